@@ -38,9 +38,9 @@ fn toolchain() {
     };
     set("TARGET", env::var("TARGET").ok());
     let rustc = env::var_os("RUSTC").expect("cargo sets RUSTC");
-    let said = Command::new(rustc).arg("--version").output().ok();
-    let said = said.and_then(|output| String::from_utf8(output.stdout).ok());
-    set("RUSTC", said.and_then(|said| said.split(' ').nth(1).map(str::to_owned)));
+    let stdout = Command::new(rustc).arg("--version").output().ok();
+    let stdout = stdout.and_then(|output| String::from_utf8(output.stdout).ok());
+    set("RUSTC", stdout.and_then(|stdout| stdout.split(' ').nth(1).map(str::to_owned)));
     let package = revision::package();
     // A published package has its own copy of the lock file.
     let locks = [package.join("../../../Cargo.lock"), package.join("Cargo.lock")];

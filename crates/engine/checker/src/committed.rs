@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{NodeId, Note};
+use squall_system::{NodeId, RaftEvent};
 
-use crate::findings::NodeEvent;
 use crate::index_table::IndexTable;
 use crate::replica::LogEntry;
 use crate::replica::Replica;
+use crate::violation_log::NodeEvent;
 
 /// A committed entry, and the event that first reported it as committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Committed {
         event: NodeEvent<'_>,
         replica: &Replica,
     ) -> Option<CommittedEntry> {
-        let Note::Commit { index } = *event.note else { return None };
+        let RaftEvent::Commit { index } = *event.note else { return None };
         if index > replica.log.last_index() {
             return None;
         }

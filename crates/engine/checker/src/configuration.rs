@@ -3,15 +3,15 @@
 use std::fmt;
 use std::fmt::{Display, Formatter};
 
-use squall_system::{NodeId, NodeSet, Note};
+use squall_system::{NodeId, NodeSet, RaftEvent};
 
-use crate::findings::NodeEvent;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
+use crate::violation_log::NodeEvent;
 
 /// The members of the cluster at the start of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Founding {
+pub struct InitialMembers {
     /// The initial voters.
     pub voters: NodeSet,
     /// The initial learners, which replicate the log but don't vote.
@@ -29,9 +29,9 @@ pub(crate) struct Configuration {
     pub(crate) learners: NodeSet,
 }
 
-impl From<Founding> for Configuration {
-    fn from(founding: Founding) -> Self {
-        let Founding { voters, learners } = founding;
+impl From<InitialMembers> for Configuration {
+    fn from(members: InitialMembers) -> Self {
+        let InitialMembers { voters, learners } = members;
         Configuration { voters, learners, ..Configuration::default() }
     }
 }
@@ -39,7 +39,7 @@ impl From<Founding> for Configuration {
 impl Configuration {
     /// Adopts the configuration that `event` reports if it has a higher index than this one.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
-        let Note::Conf { index, voters, outgoing, learners } = *event.note else { return };
+        let RaftEvent::Conf { index, voters, outgoing, learners } = *event.note else { return };
         if index > self.index {
             *self = Configuration { index, voters, outgoing, learners };
         }
@@ -98,7 +98,7 @@ pub(crate) fn node_list(nodes: NodeSet) -> String {
 /// overwrite it. Checks that compare configurations across nodes must therefore wait for the
 /// commit.
 #[derive(Debug, Default)]
-pub(crate) struct PendingConfigs(PerNode<Vec<(u64, Note)>>);
+pub(crate) struct PendingConfigs(PerNode<Vec<(u64, RaftEvent)>>);
 
 impl PendingConfigs {
     /// Forgets a restarting node's pending configurations. It will report them again.
@@ -108,10 +108,14 @@ impl PendingConfigs {
 
     /// Processes a Raft event, which `replica` must already reflect. Returns the configuration
     /// events that are now committed, with their sequence numbers.
-    pub(crate) fn observe(&mut self, event: NodeEvent<'_>, replica: &Replica) -> Vec<(u64, Note)> {
+    pub(crate) fn observe(
+        &mut self,
+        event: NodeEvent<'_>,
+        replica: &Replica,
+    ) -> Vec<(u64, RaftEvent)> {
         let waiting = &mut self.0[event.node];
         match *event.note {
-            Note::Conf { index, .. } => {
+            RaftEvent::Conf { index, .. } => {
                 let is_open = index > replica.commit && replica.log.entry(index).is_some();
                 if is_open {
                     waiting.push((event.seq, *event.note));
@@ -121,10 +125,10 @@ impl PendingConfigs {
                 let before = waiting.extract_if(.., |(_, note)| self::index(note) < index);
                 return before.chain([(event.seq, *event.note)]).collect();
             }
-            Note::Truncate { from } => waiting.retain(|(_, note)| index(note) < from),
+            RaftEvent::Truncate { from } => waiting.retain(|(_, note)| index(note) < from),
             // The discarded log may have contained configurations that were never committed.
-            Note::SnapshotInstalled { .. } => waiting.clear(),
-            Note::Commit { index: commit } => {
+            RaftEvent::SnapshotInstalled { .. } => waiting.clear(),
+            RaftEvent::Commit { index: commit } => {
                 return waiting.extract_if(.., |(_, note)| index(note) <= commit).collect();
             }
             _ => {}
@@ -133,8 +137,8 @@ impl PendingConfigs {
     }
 }
 
-fn index(note: &Note) -> u64 {
-    let Note::Conf { index, .. } = *note else {
+fn index(note: &RaftEvent) -> u64 {
+    let RaftEvent::Conf { index, .. } = *note else {
         unreachable!("only configuration events are queued")
     };
     index

@@ -8,8 +8,8 @@
 //! [`crate::CoverageTracker`].
 
 use squall_history::{History, Outcome};
-use squall_system::{EntryKind, NodeSet, Note, ReadPath, Role};
-use squall_trace::{Event, Kind, Phase};
+use squall_system::{EntryKind, NodeSet, RaftEvent, ReadPath, Role};
+use squall_trace::{Event, EventKind, Phase};
 
 use crate::invariants::CHECKS;
 
@@ -97,28 +97,28 @@ impl Prerequisite {
 ///
 /// Returns `None` if `check` is not the name of one of [`crate::checks`].
 #[must_use]
-pub fn needs(check: &str) -> Option<String> {
+pub fn prerequisites(check: &str) -> Option<String> {
     let (_, needs) = CHECKS.iter().find(|(known, _)| known.name == check)?;
     Some(needs.iter().map(|need| need.about()).collect::<Vec<_>>().join(" and "))
 }
 
 /// Returns the prerequisites that a Raft event satisfies, as a bit mask.
 #[inline]
-fn satisfied_by(note: &Note) -> u32 {
+fn satisfied_by(note: &RaftEvent) -> u32 {
     let shown: &[Prerequisite] = match note {
-        Note::Role { role: Role::Leader, .. } => &[Term, Leader],
-        Note::Role { .. } => &[Term],
-        Note::Vote { .. } => &[Term, Vote],
-        Note::Persisted { .. } => &[Term, Durable],
-        Note::Append { .. } => &[Append],
-        Note::Commit { .. } => &[Commit],
-        Note::Apply { .. } => &[Apply],
-        Note::SnapshotTaken { .. } | Note::SnapshotInstalled { .. } => &[Snapshot],
-        Note::Conf { index: 0, .. } => &[Members],
-        Note::Conf { .. } => &[Members, Change],
-        Note::Read { path: ReadPath::Lease, .. } => &[Read, LeaseRead],
-        Note::Read { path: ReadPath::ReadIndex, .. } => &[Read, IndexRead],
-        Note::Read { .. } => &[Read],
+        RaftEvent::Role { role: Role::Leader, .. } => &[Term, Leader],
+        RaftEvent::Role { .. } => &[Term],
+        RaftEvent::Vote { .. } => &[Term, Vote],
+        RaftEvent::Persisted { .. } => &[Term, Durable],
+        RaftEvent::Append { .. } => &[Append],
+        RaftEvent::Commit { .. } => &[Commit],
+        RaftEvent::Apply { .. } => &[Apply],
+        RaftEvent::SnapshotTaken { .. } | RaftEvent::SnapshotInstalled { .. } => &[Snapshot],
+        RaftEvent::Conf { index: 0, .. } => &[Members],
+        RaftEvent::Conf { .. } => &[Members, Change],
+        RaftEvent::Read { path: ReadPath::Lease, .. } => &[Read, LeaseRead],
+        RaftEvent::Read { path: ReadPath::ReadIndex, .. } => &[Read, IndexRead],
+        RaftEvent::Read { .. } => &[Read],
         _ => &[],
     };
     shown.iter().fold(Prerequisite::Note as u32, |sum, seen| sum | *seen as u32)
@@ -126,11 +126,11 @@ fn satisfied_by(note: &Note) -> u32 {
 
 /// Returns sample Raft events of every kind, chosen so that together they satisfy every
 /// prerequisite that their kind can.
-pub(crate) fn samples() -> Vec<Note> {
-    let voters = NodeSet::first(3);
+pub(crate) fn samples() -> Vec<RaftEvent> {
+    let voters = NodeSet::first_n(3);
     let (outgoing, learners, kind) = (NodeSet::EMPTY, NodeSet::EMPTY, EntryKind::Command);
     vec![
-        Note::Recovered {
+        RaftEvent::Recovered {
             term: 1,
             vote: 1,
             commit: 1,
@@ -139,36 +139,36 @@ pub(crate) fn samples() -> Vec<Note> {
             snapshot_index: 0,
             snapshot_digest: 0,
         },
-        Note::TailCut { bytes: 1 },
-        Note::Role { role: Role::Leader, term: 2, leader: 1 },
-        Note::Vote { term: 2, candidate: 1 },
-        Note::Append { index: 2, term: 1, kind, digest: 1 },
-        Note::Truncate { from: 2 },
-        Note::Persisted { term: 2, vote: 1, commit: 1, last_index: 2 },
-        Note::Commit { index: 2 },
-        Note::Apply { index: 2, term: 1, digest: 1 },
-        Note::Conf { index: 2, voters, outgoing, learners },
-        Note::SnapshotTaken { index: 2, term: 1, digest: 1 },
-        Note::SnapshotSent { to: 2, index: 2 },
-        Note::SnapshotInstalled { index: 1, term: 1, digest: 1 },
-        Note::Compact { first_index: 3 },
-        Note::Read { request: 1, path: ReadPath::Lease, index: 2 },
-        Note::Read { request: 1, path: ReadPath::ReadIndex, index: 2 },
-        Note::Proposed { request: 1, forwarded: false },
-        Note::Transfer { to: 2 },
-        Note::TransferEnded { to: 2, moved: true },
-        Note::LeaseRefused { request: 1 },
+        RaftEvent::TailCut { bytes: 1 },
+        RaftEvent::Role { role: Role::Leader, term: 2, leader: 1 },
+        RaftEvent::Vote { term: 2, candidate: 1 },
+        RaftEvent::Append { index: 2, term: 1, kind, digest: 1 },
+        RaftEvent::Truncate { from: 2 },
+        RaftEvent::Persisted { term: 2, vote: 1, commit: 1, last_index: 2 },
+        RaftEvent::Commit { index: 2 },
+        RaftEvent::Apply { index: 2, term: 1, digest: 1 },
+        RaftEvent::Conf { index: 2, voters, outgoing, learners },
+        RaftEvent::SnapshotTaken { index: 2, term: 1, digest: 1 },
+        RaftEvent::SnapshotSent { to: 2, index: 2 },
+        RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 1 },
+        RaftEvent::Compact { first_index: 3 },
+        RaftEvent::Read { request: 1, path: ReadPath::Lease, index: 2 },
+        RaftEvent::Read { request: 1, path: ReadPath::ReadIndex, index: 2 },
+        RaftEvent::Proposed { request: 1, forwarded: false },
+        RaftEvent::Transfer { to: 2 },
+        RaftEvent::TransferEnded { to: 2, moved: true },
+        RaftEvent::LeaseRefused { request: 1 },
     ]
 }
 
 /// Returns the name of each kind of Raft event, with the checks that depend on it. A check may
 /// appear under several kinds.
-pub fn fed_by_notes() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
+pub fn checks_by_raft_event() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
     let mut kinds: Vec<(&'static str, u32)> = Vec::new();
     for note in samples() {
         // Ignore the prerequisite that every Raft event satisfies.
         let shown = satisfied_by(&note) & !(Prerequisite::Note as u32);
-        let name = Kind::Note { node: 1, note }.name();
+        let name = EventKind::Note { node: 1, note }.name();
         match kinds.last_mut().filter(|(last, _)| *last == name) {
             Some((_, of_kind)) => *of_kind |= shown,
             None => kinds.push((name, shown)),
@@ -186,49 +186,51 @@ pub fn fed_by_notes() -> impl Iterator<Item = (&'static str, Vec<&'static str>)>
 /// Call [`observe`](Self::observe) for every event, and then [`finish`](Self::finish) with the
 /// client history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Exercised {
+pub struct ExercisedChecks {
     seen: u32,
     /// A bit set of the nodes that have started at least once.
     started: u64,
 }
 
-impl Exercised {
+impl ExercisedChecks {
     /// Records the prerequisites that `event` satisfies.
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
-            Kind::Note { note, .. } => self.note(note),
-            Kind::Start { node, .. } => {
+            EventKind::Note { note, .. } => self.note(note),
+            EventKind::Start { node, .. } => {
                 let bit = 1 << (node % 64);
                 let again = self.started & bit != 0;
                 self.started |= bit;
-                self.saw(if again { Restart } else { Start });
+                self.mark(if again { Restart } else { Start });
             }
-            Kind::Attempt { id, attempt, .. } if id.client > 0 && *attempt > 1 => self.saw(Retry),
-            Kind::AdminDone { .. } => self.saw(AdminDone),
-            Kind::Phase { name: Phase::FinalReads } => self.saw(End),
+            EventKind::Attempt { id, attempt, .. } if id.client > 0 && *attempt > 1 => {
+                self.mark(Retry)
+            }
+            EventKind::AdminDone { .. } => self.mark(AdminDone),
+            EventKind::Phase { name: Phase::FinalReads } => self.mark(End),
             _ => {}
         }
     }
 
     /// Records the prerequisites that the client history satisfies. Call this at the end of the
     /// run.
-    pub fn close(&mut self, history: &History) {
+    pub fn finish(&mut self, history: &History) {
         let mut done = history
             .operations
             .iter()
             .filter(|operation| matches!(operation.outcome, Outcome::Ok { .. }));
         if done.any(|operation| !operation.op.is_read()) {
-            self.saw(Write);
+            self.mark(Write);
         }
     }
 
     #[inline]
-    fn note(&mut self, note: &Note) {
+    fn note(&mut self, note: &RaftEvent) {
         self.seen |= satisfied_by(note);
     }
 
-    fn saw(&mut self, what: Prerequisite) {
+    fn mark(&mut self, what: Prerequisite) {
         self.seen |= what as u32;
     }
 
@@ -238,13 +240,13 @@ impl Exercised {
     ///
     /// Panics if `check` is not the name of one of [`crate::checks`].
     #[must_use]
-    pub fn has_fed(&self, check: &str) -> bool {
-        let (_, is_fed) = self.each().find(|(name, _)| *name == check).expect("the check exists");
+    pub fn was_exercised(&self, check: &str) -> bool {
+        let (_, is_fed) = self.iter().find(|(name, _)| *name == check).expect("the check exists");
         is_fed
     }
 
     /// Returns the name of every check and whether it was exercised.
-    pub fn each(self) -> impl Iterator<Item = (&'static str, bool)> {
+    pub fn iter(self) -> impl Iterator<Item = (&'static str, bool)> {
         let has_seen = move |need: &Prerequisite| self.seen & *need as u32 != 0;
         CHECKS.iter().map(move |(check, needs)| (check.name, needs.iter().all(has_seen)))
     }
@@ -280,8 +282,8 @@ mod tests {
 
     #[test]
     fn every_raft_event_kind_lists_its_checks() {
-        let fed: Vec<_> = fed_by_notes().collect();
-        let kinds: Vec<_> = Kind::all().map(|(name, _)| name).collect();
+        let fed: Vec<_> = checks_by_raft_event().collect();
+        let kinds: Vec<_> = EventKind::all().map(|(name, _)| name).collect();
         let notes = kinds.iter().filter(|name| name.starts_with("raft."));
         assert!(notes.eq(fed.iter().map(|(name, _)| name)), "{fed:?}");
         let of =
@@ -294,36 +296,36 @@ mod tests {
     #[test]
     fn prerequisites_are_described() {
         let of_log_kept = "an appended entry and a report of persisted state and a node restart";
-        assert_eq!(needs("log-kept").as_deref(), Some(of_log_kept));
-        assert_eq!(needs("taste"), None);
-        let nothing = Exercised::default();
+        assert_eq!(prerequisites("log-kept").as_deref(), Some(of_log_kept));
+        assert_eq!(prerequisites("taste"), None);
+        let nothing = ExercisedChecks::default();
         assert!(nothing.is_vacuous());
-        assert!(nothing.each().all(|(_, fed)| !fed));
+        assert!(nothing.iter().all(|(_, fed)| !fed));
     }
 
-    fn event(kind: Kind) -> Event {
+    fn event(kind: EventKind) -> Event {
         Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind }
     }
 
     #[test]
     fn check_is_exercised_only_with_all_prerequisites() {
-        let mut seen = Exercised::default();
-        let start = || event(Kind::Start { node: 3, incarnation: 0 });
+        let mut seen = ExercisedChecks::default();
+        let start = || event(EventKind::Start { node: 3, incarnation: 0 });
         seen.observe(&start());
-        let fed = |seen: Exercised| -> Vec<_> {
-            seen.each().filter_map(|(check, fed)| fed.then_some(check)).collect()
+        let fed = |seen: ExercisedChecks| -> Vec<_> {
+            seen.iter().filter_map(|(check, fed)| fed.then_some(check)).collect()
         };
         assert_eq!(fed(seen), ["sut"]);
         assert!(seen.is_vacuous());
         seen.observe(&start());
-        assert!(!seen.has_fed("log-kept"), "no entry was appended");
-        let note = |note| event(Kind::Note { node: 3, note });
-        seen.observe(&note(Note::Role { role: Role::Leader, term: 1, leader: 3 }));
-        assert!(seen.has_fed("election-safety") && seen.has_fed("term-monotonic"));
-        assert!(!seen.has_fed("leader-completeness"), "no entry was committed");
+        assert!(!seen.was_exercised("log-kept"), "no entry was appended");
+        let note = |note| event(EventKind::Note { node: 3, note });
+        seen.observe(&note(RaftEvent::Role { role: Role::Leader, term: 1, leader: 3 }));
+        assert!(seen.was_exercised("election-safety") && seen.was_exercised("term-monotonic"));
+        assert!(!seen.was_exercised("leader-completeness"), "no entry was committed");
         assert!(seen.is_vacuous(), "electing a leader is not enough");
-        seen.observe(&note(Note::Commit { index: 1 }));
-        assert!(seen.has_fed("commit-monotonic") && !seen.has_fed("commit-quorum"));
+        seen.observe(&note(RaftEvent::Commit { index: 1 }));
+        assert!(seen.was_exercised("commit-monotonic") && !seen.was_exercised("commit-quorum"));
         assert!(!seen.is_vacuous());
     }
 
@@ -340,24 +342,24 @@ mod tests {
             outcome,
         };
         let is_fed = |outcome| {
-            let mut seen = Exercised::default();
-            seen.close(&History { initial: None, operations: vec![write(outcome)] });
-            seen.has_fed("linearizable")
+            let mut seen = ExercisedChecks::default();
+            seen.finish(&History { initial: None, operations: vec![write(outcome)] });
+            seen.was_exercised("linearizable")
         };
         assert!(
             !is_fed(Outcome::Failed("not-leader".into()))
                 && !is_fed(Outcome::Unknown("timeout".into()))
         );
         assert!(is_fed(Outcome::Ok { output: Output::Done, path: ReadPath::Log, index: 1 }));
-        let mut seen = Exercised::default();
-        seen.saw(Write);
-        seen.observe(&event(Kind::Attempt { id, to: 1, attempt: 1 }));
-        assert!(!seen.has_fed("exactly-once"), "no request was retried");
-        seen.observe(&event(Kind::Attempt { id, to: 1, attempt: 2 }));
-        assert!(seen.has_fed("exactly-once"));
-        seen.observe(&event(Kind::AdminFailed { id, error: "gave up".into() }));
-        assert!(!seen.has_fed("admin-answers"));
-        seen.observe(&event(Kind::AdminDone { id }));
-        assert!(seen.has_fed("admin-answers"));
+        let mut seen = ExercisedChecks::default();
+        seen.mark(Write);
+        seen.observe(&event(EventKind::Attempt { id, to: 1, attempt: 1 }));
+        assert!(!seen.was_exercised("exactly-once"), "no request was retried");
+        seen.observe(&event(EventKind::Attempt { id, to: 1, attempt: 2 }));
+        assert!(seen.was_exercised("exactly-once"));
+        seen.observe(&event(EventKind::AdminFailed { id, error: "gave up".into() }));
+        assert!(!seen.was_exercised("admin-answers"));
+        seen.observe(&event(EventKind::AdminDone { id }));
+        assert!(seen.was_exercised("admin-answers"));
     }
 }

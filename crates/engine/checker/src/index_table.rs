@@ -58,11 +58,11 @@ impl<T: Default> IndexTable<T> {
             self.record_miss(index);
             return self.old.get_mut(&index);
         }
-        let place = usize::try_from(index - self.base - 1).expect("log indexes fit in usize");
-        if self.recent.len() <= place {
-            self.recent.resize_with(place + 1, T::default);
+        let offset = usize::try_from(index - self.base - 1).expect("log indexes fit in usize");
+        if self.recent.len() <= offset {
+            self.recent.resize_with(offset + 1, T::default);
         }
-        Some(&mut self.recent[place])
+        Some(&mut self.recent[offset])
     }
 
     /// Returns `true` if the value at `index` has been pruned. Unlike a lookup, this doesn't count

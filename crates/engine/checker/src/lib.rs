@@ -35,18 +35,18 @@
 //! assert_eq!(checker.violations()[0].signature(), "election-safety/two-leaders-one-term");
 //! ```
 
+pub mod checker;
 mod committed;
 mod configuration;
+pub mod coverage;
 pub mod exercised;
-mod findings;
 mod index_table;
 mod invariants;
-pub mod judge;
 mod per_node;
 mod replica;
 mod requests;
-pub mod situations;
 mod states;
+mod violation_log;
 
 use squall_history::violation::Check;
 
@@ -55,9 +55,9 @@ pub fn checks() -> impl Iterator<Item = Check> {
     invariants::CHECKS.iter().map(|(check, _)| *check)
 }
 
-pub use configuration::Founding;
-pub use exercised::{Exercised, fed_by_notes};
-pub use invariants::note_order::NOTE_ORDER;
-pub use judge::Judge;
-pub use situations::{Reached, Situations};
-pub use squall_history::violation::without_place;
+pub use checker::Checker;
+pub use configuration::InitialMembers;
+pub use coverage::{CoverageTracker, ReachedPoint};
+pub use exercised::{ExercisedChecks, checks_by_raft_event};
+pub use invariants::event_order::RAFT_EVENT_ORDER;
+pub use squall_history::violation::without_location;

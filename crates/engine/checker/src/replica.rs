@@ -6,10 +6,10 @@
 
 use std::collections::VecDeque;
 
-use squall_system::{EntryKind, NodeId, NodeSet, Note, Role, View};
+use squall_system::{EntryKind, NodeId, NodeSet, NodeStatus, RaftEvent, Role};
 
 use crate::configuration::Configuration;
-use crate::findings::NodeEvent;
+use crate::violation_log::NodeEvent;
 
 /// The sequence number of the event that last set each part of a node's state, or of its start
 /// event if none has. Violations cite these as evidence.
@@ -28,17 +28,17 @@ impl LastChanged {
     fn observe(&mut self, event: NodeEvent<'_>, recovers: bool) {
         let seq = event.seq;
         match event.note {
-            Note::Recovered { .. } | Note::SnapshotInstalled { .. } => {
+            RaftEvent::Recovered { .. } | RaftEvent::SnapshotInstalled { .. } => {
                 (self.commit, self.applied, self.snapshot) = (seq, seq, seq);
                 self.durable = Some(seq);
             }
-            Note::Persisted { .. } | Note::Truncate { .. } => self.durable = Some(seq),
-            Note::Append { .. } if recovers => self.durable = Some(seq),
-            Note::Role { .. } => self.role = seq,
-            Note::Commit { .. } => self.commit = seq,
-            Note::Conf { .. } => self.configuration = seq,
-            Note::Apply { .. } => self.applied = seq,
-            Note::SnapshotTaken { .. } => self.snapshot = seq,
+            RaftEvent::Persisted { .. } | RaftEvent::Truncate { .. } => self.durable = Some(seq),
+            RaftEvent::Append { .. } if recovers => self.durable = Some(seq),
+            RaftEvent::Role { .. } => self.role = seq,
+            RaftEvent::Commit { .. } => self.commit = seq,
+            RaftEvent::Conf { .. } => self.configuration = seq,
+            RaftEvent::Apply { .. } => self.applied = seq,
+            RaftEvent::SnapshotTaken { .. } => self.snapshot = seq,
             _ => {}
         }
     }
@@ -77,7 +77,7 @@ pub(crate) struct Replica {
     pub(crate) reports_durable: bool,
     pub(crate) reports_commit: bool,
     /// Whether the node is still reporting the entries that it recovered.
-    pub(crate) recovers: bool,
+    pub(crate) is_recovering: bool,
     /// Whether the node has reported `Recovered` in this incarnation.
     pub(crate) recovered: bool,
     /// Whether the node had any log entries, commits or applied state in an earlier incarnation.
@@ -90,7 +90,7 @@ impl Replica {
     /// Begins a new incarnation at the event `seq`, discarding all volatile state.
     pub(crate) fn start(&mut self, seq: u64) {
         // An interrupted recovery reported only part of the log, so keep the log from before it.
-        let is_whole = !self.recovers && !self.log.is_blank();
+        let is_whole = !self.is_recovering && !self.log.is_blank();
         let old = if is_whole { &mut self.log } else { &mut self.previous_log };
         let durable = self.since.durable.or(Some(seq));
         *self = Replica {
@@ -126,14 +126,14 @@ impl Replica {
     }
 
     /// Returns the node's status. The state digest is 0 if the node has never reported one.
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> NodeStatus {
         let (voters, outgoing, learners) = match self.configuration {
             Some(configuration) => {
                 (configuration.voters, configuration.outgoing, configuration.learners)
             }
             None => (NodeSet::EMPTY, NodeSet::EMPTY, NodeSet::EMPTY),
         };
-        View {
+        NodeStatus {
             role: self.role,
             term: self.term,
             vote: self.vote,
@@ -156,8 +156,9 @@ impl Replica {
     }
 
     /// Returns `true` if `note` is the first event after the node's recovery events.
-    pub(crate) fn ends_recovery(&self, note: &Note) -> bool {
-        self.recovers && !matches!(note, Note::Recovered { .. } | Note::Append { .. })
+    pub(crate) fn ends_recovery(&self, note: &RaftEvent) -> bool {
+        self.is_recovering
+            && !matches!(note, RaftEvent::Recovered { .. } | RaftEvent::Append { .. })
     }
 
     /// Advances to `term` if it is higher than the current one, which clears the vote.
@@ -173,10 +174,10 @@ impl Replica {
         if self.ends_recovery(event.note) {
             self.previous_log = LogView::default();
         }
-        let recovers = std::mem::take(&mut self.recovers);
+        let recovers = std::mem::take(&mut self.is_recovering);
         self.since.observe(event, recovers);
         match *event.note {
-            Note::Recovered {
+            RaftEvent::Recovered {
                 term,
                 vote,
                 commit,
@@ -191,47 +192,47 @@ impl Replica {
                 self.state = snapshot_digest;
                 self.snapshot = snapshot_index;
                 self.durable = snapshot_index.max(first_index.saturating_sub(1));
-                (self.recovers, self.recovered) = (true, true);
+                (self.is_recovering, self.recovered) = (true, true);
             }
-            Note::Append { index, .. } => {
+            RaftEvent::Append { index, .. } => {
                 self.reports_log = true;
                 if recovers {
                     self.durable = index;
-                    self.recovers = true;
+                    self.is_recovering = true;
                 }
             }
-            Note::Truncate { from } => self.durable = self.durable.min(from.saturating_sub(1)),
-            Note::Persisted { last_index, .. } => {
+            RaftEvent::Truncate { from } => self.durable = self.durable.min(from.saturating_sub(1)),
+            RaftEvent::Persisted { last_index, .. } => {
                 self.durable = last_index;
                 self.reports_durable = true;
             }
-            Note::Role { role, term, leader } => {
+            RaftEvent::Role { role, term, leader } => {
                 (self.role, self.leader) = (role, leader);
                 self.enter(term);
             }
-            Note::Vote { term, candidate } => {
+            RaftEvent::Vote { term, candidate } => {
                 self.enter(term);
                 self.vote = candidate;
             }
-            Note::Commit { index } => {
+            RaftEvent::Commit { index } => {
                 self.commit = self.commit.max(index);
                 self.reports_commit = true;
             }
-            Note::Conf { index, voters, outgoing, learners } => {
+            RaftEvent::Conf { index, voters, outgoing, learners } => {
                 self.configuration = Some(Configuration { index, voters, outgoing, learners });
             }
-            Note::Apply { index, digest, .. } => {
+            RaftEvent::Apply { index, digest, .. } => {
                 self.applied = index;
                 self.state = digest;
             }
-            Note::SnapshotInstalled { index, digest, .. } => {
+            RaftEvent::SnapshotInstalled { index, digest, .. } => {
                 self.applied = index;
                 self.state = digest;
                 self.commit = self.commit.max(index);
                 self.snapshot = index;
                 self.durable = self.durable.min(index);
             }
-            Note::SnapshotTaken { index, .. } => self.snapshot = self.snapshot.max(index),
+            RaftEvent::SnapshotTaken { index, .. } => self.snapshot = self.snapshot.max(index),
             _ => {}
         }
     }
@@ -285,8 +286,8 @@ impl LogView {
 
     /// Returns the entry at `index`, if it is in the log.
     pub(crate) fn entry(&self, index: u64) -> Option<LogEntry> {
-        let place = index.checked_sub(self.base_index + 1)?;
-        self.entries.get(usize::try_from(place).ok()?).copied()
+        let offset = index.checked_sub(self.base_index + 1)?;
+        self.entries.get(usize::try_from(offset).ok()?).copied()
     }
 
     /// Returns the term at `index`, which may be the base index. Returns `None` if the index is
@@ -350,25 +351,25 @@ impl LogView {
     }
 
     /// Updates the log with the Raft event whose sequence number is `seq`.
-    pub(crate) fn observe(&mut self, seq: u64, note: &Note) {
+    pub(crate) fn observe(&mut self, seq: u64, note: &RaftEvent) {
         match *note {
-            Note::Recovered { first_index, base_term, .. } => {
+            RaftEvent::Recovered { first_index, base_term, .. } => {
                 self.restart_at(first_index.saturating_sub(1), base_term, seq);
             }
-            Note::Append { index, term, digest, kind } => {
+            RaftEvent::Append { index, term, digest, kind } => {
                 self.append(index, LogEntry { term, digest, seq });
                 if kind == EntryKind::Conf && index > self.base_index {
                     self.changes.push_back((index, seq));
                 }
             }
-            Note::Truncate { from } => self.truncate(from),
-            Note::Commit { index } => {
+            RaftEvent::Truncate { from } => self.truncate(from),
+            RaftEvent::Commit { index } => {
                 while self.changes.front().is_some_and(|(change, _)| *change <= index) {
                     self.changes.pop_front();
                 }
             }
-            Note::SnapshotInstalled { index, term, .. } => self.restart_at(index, term, seq),
-            Note::Compact { first_index } => self.compact(first_index, seq),
+            RaftEvent::SnapshotInstalled { index, term, .. } => self.restart_at(index, term, seq),
+            RaftEvent::Compact { first_index } => self.compact(first_index, seq),
             _ => {}
         }
     }
@@ -379,7 +380,7 @@ mod tests {
     use super::*;
 
     fn append(log: &mut LogView, index: u64, term: u64, kind: EntryKind) {
-        log.observe(index, &Note::Append { index, term, kind, digest: index * 10 });
+        log.observe(index, &RaftEvent::Append { index, term, kind, digest: index * 10 });
     }
 
     #[test]
@@ -388,15 +389,15 @@ mod tests {
         for index in 1..=5 {
             append(&mut log, index, 1, EntryKind::Command);
         }
-        log.observe(6, &Note::Truncate { from: 4 });
+        log.observe(6, &RaftEvent::Truncate { from: 4 });
         append(&mut log, 4, 2, EntryKind::Command);
-        log.observe(7, &Note::Compact { first_index: 3 });
+        log.observe(7, &RaftEvent::Compact { first_index: 3 });
         assert_eq!(log.last_index(), 4);
         assert_eq!(log.term_at(2), Some(1));
         assert_eq!(log.entry(2), None);
         assert_eq!(log.entry(4), Some(LogEntry { term: 2, digest: 40, seq: 4 }));
         assert_eq!([1, 3, 4, 9].map(|index| log.seq_at(index)), [7, 3, 4, 4]);
-        log.observe(8, &Note::SnapshotInstalled { index: 9, term: 3, digest: 1 });
+        log.observe(8, &RaftEvent::SnapshotInstalled { index: 9, term: 3, digest: 1 });
         assert_eq!((log.last_index(), log.term_at(9)), (9, Some(3)));
     }
 
@@ -412,13 +413,13 @@ mod tests {
         let mut log = with_changes();
         assert_eq!(log.first_change_after(0), Some((1, 1)));
         assert_eq!(log.first_change_after(1), Some((3, 3)));
-        log.observe(4, &Note::Commit { index: 1 });
-        log.observe(5, &Note::Truncate { from: 3 });
+        log.observe(4, &RaftEvent::Commit { index: 1 });
+        log.observe(5, &RaftEvent::Truncate { from: 3 });
         assert_eq!(log.first_change_after(0), None);
         // Installing a snapshot discards the whole log, including entries after the snapshot's
         // index.
         let mut log = with_changes();
-        log.observe(4, &Note::SnapshotInstalled { index: 2, term: 1, digest: 1 });
+        log.observe(4, &RaftEvent::SnapshotInstalled { index: 2, term: 1, digest: 1 });
         assert_eq!(log.first_change_after(0), None);
         // An append overwrites an existing entry without an explicit truncation.
         let mut log = with_changes();

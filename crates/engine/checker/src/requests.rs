@@ -2,9 +2,9 @@
 //! compare responses against it (thesis §6.4).
 
 use squall_history::OpId;
-use squall_system::{NodeId, Note};
+use squall_system::{NodeId, RaftEvent};
 
-use crate::findings::NodeEvent;
+use crate::violation_log::NodeEvent;
 
 /// The highest value of a counter across the cluster, and the event that first reported it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,7 +47,7 @@ pub(crate) struct Requests {
 impl Requests {
     /// Updates the highest known commit index.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
-        if let Note::Commit { index } = *event.note
+        if let RaftEvent::Commit { index } = *event.note
             && index > self.committed.value
         {
             self.committed = HighWaterMark { value: index, node: event.node, seq: event.seq };
@@ -56,12 +56,12 @@ impl Requests {
 
     /// Records that `node` received a request for the operation `id`. `led` is the highest term
     /// that has had a leader. Requests for a client's earlier operations are ignored.
-    pub(crate) fn take(&mut self, seq: u64, node: NodeId, id: OpId, led: HighWaterMark) {
-        let Ok(place) = usize::try_from(id.client) else { return };
-        if self.clients.len() <= place {
-            self.clients.resize(place + 1, ClientRequests::default());
+    pub(crate) fn record(&mut self, seq: u64, node: NodeId, id: OpId, led: HighWaterMark) {
+        let Ok(client) = usize::try_from(id.client) else { return };
+        if self.clients.len() <= client {
+            self.clients.resize(client + 1, ClientRequests::default());
         }
-        let last = &mut self.clients[place];
+        let last = &mut self.clients[client];
         if id.number > last.number {
             last.number = id.number;
             last.requests.clear();

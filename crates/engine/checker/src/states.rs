@@ -4,10 +4,10 @@
 //! mismatch violates state machine safety or, if a snapshot is involved, the snapshot prefix
 //! invariant.
 
-use squall_system::{NodeId, Note};
+use squall_system::{NodeId, RaftEvent};
 
-use crate::findings::NodeEvent;
 use crate::index_table::IndexTable;
+use crate::violation_log::NodeEvent;
 
 /// One node's report of its state at some index.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ impl Mismatch {
     }
 
     /// Returns the node and sequence number of both reports.
-    pub(crate) fn proof(&self) -> [(NodeId, u64); 2] {
+    pub(crate) fn evidence(&self) -> [(NodeId, u64); 2] {
         [(self.old.node, self.old.seq), (self.new.node, self.new.seq)]
     }
 }
@@ -72,10 +72,12 @@ impl StateDigests {
     /// earlier report.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>) -> Option<Mismatch> {
         let (index, term, digest, is_snapshot) = match *event.note {
-            Note::Apply { index, term, digest } => (index, term, digest, false),
-            Note::SnapshotTaken { index, term, digest }
-            | Note::SnapshotInstalled { index, term, digest } => (index, term, digest, true),
-            Note::Recovered { snapshot_index, snapshot_digest, .. } if snapshot_digest != 0 => {
+            RaftEvent::Apply { index, term, digest } => (index, term, digest, false),
+            RaftEvent::SnapshotTaken { index, term, digest }
+            | RaftEvent::SnapshotInstalled { index, term, digest } => (index, term, digest, true),
+            RaftEvent::Recovered { snapshot_index, snapshot_digest, .. }
+                if snapshot_digest != 0 =>
+            {
                 (snapshot_index, 0, snapshot_digest, true)
             }
             _ => return None,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use squall_system::{Nanos, Op};
 
-use crate::fold::fold;
-use crate::linearizability::Limits;
+use crate::linearizability::SearchLimits;
+use crate::prune::prune;
 use crate::{History, OpId, Operation, Outcome};
 
 /// Builds a [`History`] from a stream of invocations and returns.
@@ -75,11 +75,16 @@ impl HistoryBuilder {
     /// Open operations and the `recent` newest ones are always kept. `on_pruned` receives the
     /// dropped operations, one key at a time. `limits` applies to each linearizability check
     /// separately.
-    pub fn fold(&mut self, recent: usize, limits: Limits, on_pruned: &mut dyn FnMut(&History)) {
+    pub fn prune(
+        &mut self,
+        recent: usize,
+        limits: SearchLimits,
+        on_pruned: &mut dyn FnMut(&History),
+    ) {
         let first_recent = self.operations.len().saturating_sub(recent);
         let first_retained = self.open.values().copied().fold(first_recent, usize::min);
         let horizon = self.operations.get(first_retained).map_or(u64::MAX, |kept| kept.invoked_seq);
-        fold(&mut self.operations, horizon, limits, on_pruned);
+        prune(&mut self.operations, horizon, limits, on_pruned);
         for (pos, operation) in self.operations.iter().enumerate() {
             self.open.entry(operation.id).and_modify(|open| *open = pos);
         }

@@ -15,7 +15,7 @@ use crate::line::parse_tagged;
 /// A consumer of an object's fields, such as a JSON writer or a hasher.
 ///
 /// Inside a list, pass an empty string as the key.
-pub trait Sink: Sized {
+pub trait FieldSink: Sized {
     /// Writes a value in two representations: `text` is its JSON, and `words` identifies it for
     /// hashing. A field that is derived from other fields passes no words.
     fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, words: [u64; N]);
@@ -117,16 +117,16 @@ impl fmt::Display for Names {
 }
 
 /// Appends a JSON object to a string, one field at a time.
-pub struct Object<'a> {
+pub struct ObjectWriter<'a> {
     out: &'a mut String,
     empty: bool,
 }
 
-impl<'a> Object<'a> {
+impl<'a> ObjectWriter<'a> {
     /// Starts an object at the end of `out`.
     pub fn open(out: &'a mut String) -> Self {
         out.push('{');
-        Object { out, empty: true }
+        ObjectWriter { out, empty: true }
     }
 
     /// Writes the closing brace.
@@ -157,7 +157,7 @@ impl<'a> Object<'a> {
     }
 }
 
-impl Sink for Object<'_> {
+impl FieldSink for ObjectWriter<'_> {
     fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, _words: [u64; N]) {
         write!(self.key(key), "{text}").expect("writing to a String cannot fail");
     }
@@ -214,7 +214,7 @@ pub fn quote(out: &mut String, text: &str) {
 }
 
 /// Parses a number that consists of exactly `digits` lowercase hex digits.
-pub fn hash_digits(text: &str, digits: usize) -> Option<u64> {
+pub fn parse_hex(text: &str, digits: usize) -> Option<u64> {
     let plain = text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
     if text.len() != digits || !plain {
         return None;
@@ -227,23 +227,23 @@ pub fn hash_digits(text: &str, digits: usize) -> Option<u64> {
 /// Methods that return a `Result` fail if the field is missing or has the wrong type. The error is
 /// a message that names the field.
 #[derive(Clone, Copy)]
-pub struct Fields<'a>(pub &'a Map<String, Value>);
+pub struct JsonFields<'a>(pub &'a Map<String, Value>);
 
-impl<'a> Fields<'a> {
+impl<'a> JsonFields<'a> {
     /// Returns the field `key`, if it is present.
     pub fn get(self, key: &str) -> Option<&'a Value> {
         self.0.get(key)
     }
 
     /// Returns the field `key`, which must be present.
-    pub fn need(self, key: &str) -> Result<&'a Value, String> {
+    pub fn require(self, key: &str) -> Result<&'a Value, String> {
         self.get(key).ok_or_else(|| format!("field `{key}` is missing"))
     }
 
     /// Reads an unsigned integer.
     pub fn number(self, key: &str) -> Result<u64, String> {
-        let value = self.need(key)?;
-        value.as_u64().ok_or_else(|| wrong(key, "an unsigned integer", value))
+        let value = self.require(key)?;
+        value.as_u64().ok_or_else(|| invalid_field(key, "an unsigned integer", value))
     }
 
     /// Reads an unsigned integer, or returns 0 if the field is missing.
@@ -252,38 +252,38 @@ impl<'a> Fields<'a> {
     }
 
     /// Reads an unsigned integer that fits in 32 bits.
-    pub fn small(self, key: &str) -> Result<u32, String> {
+    pub fn number_u32(self, key: &str) -> Result<u32, String> {
         let value = self.number(key)?;
         u32::try_from(value).map_err(|_| format!("field `{key}` must be below 2^32"))
     }
 
     /// Reads a boolean.
     pub fn flag(self, key: &str) -> Result<bool, String> {
-        let value = self.need(key)?;
-        value.as_bool().ok_or_else(|| wrong(key, "true or false", value))
+        let value = self.require(key)?;
+        value.as_bool().ok_or_else(|| invalid_field(key, "true or false", value))
     }
 
     /// Reads a string.
     pub fn text(self, key: &str) -> Result<&'a str, String> {
-        let value = self.need(key)?;
-        value.as_str().ok_or_else(|| wrong(key, "a string", value))
+        let value = self.require(key)?;
+        value.as_str().ok_or_else(|| invalid_field(key, "a string", value))
     }
 
     /// Reads an array.
     pub fn list(self, key: &str) -> Result<&'a [Value], String> {
-        let value = self.need(key)?;
-        value.as_array().map(Vec::as_slice).ok_or_else(|| wrong(key, "an array", value))
+        let value = self.require(key)?;
+        value.as_array().map(Vec::as_slice).ok_or_else(|| invalid_field(key, "an array", value))
     }
 
     /// Reads an array and converts each element with `parse`. Errors describe the expected value as
     /// `what`.
-    pub fn each<T>(
+    pub fn parsed_list<T>(
         self,
         key: &str,
         what: &str,
         parse: impl Fn(&'a Value) -> Option<T>,
     ) -> Result<Vec<T>, String> {
-        let item = |value| parse(value).ok_or_else(|| wrong(key, what, value));
+        let item = |value| parse(value).ok_or_else(|| invalid_field(key, what, value));
         self.list(key)?.iter().map(item).collect()
     }
 
@@ -294,8 +294,8 @@ impl<'a> Fields<'a> {
         what: &str,
         parse: impl Fn(&str) -> Option<T>,
     ) -> Result<T, String> {
-        let value = self.need(key)?;
-        value.as_str().and_then(parse).ok_or_else(|| wrong(key, what, value))
+        let value = self.require(key)?;
+        value.as_str().and_then(parse).ok_or_else(|| invalid_field(key, what, value))
     }
 
     /// Reads a node id, such as `"n1"`.
@@ -312,31 +312,32 @@ impl<'a> Fields<'a> {
 
     /// Reads an array of node ids.
     pub fn nodes(self, key: &str) -> Result<NodeSet, String> {
-        let value = self.need(key)?;
-        nodes(value).ok_or_else(|| wrong(key, "an array of node ids from \"n1\" to \"n63\"", value))
+        let value = self.require(key)?;
+        parse_nodes(value)
+            .ok_or_else(|| invalid_field(key, "an array of node ids from \"n1\" to \"n63\"", value))
     }
 
     /// Reads a string of 16 hex digits as a number.
     pub fn hex(self, key: &str) -> Result<u64, String> {
-        self.parsed(key, "16 hex digits", |text| hash_digits(text, 16))
+        self.parsed(key, "16 hex digits", |text| parse_hex(text, 16))
     }
 
     /// Reads bytes in the encoding of [`FieldSink::bytes`].
     pub fn bytes(self, key: &str) -> Result<Vec<u8>, String> {
-        let value = self.need(key)?;
-        bytes(value).ok_or_else(|| wrong(key, "a string or {\"hex\":\"...\"}", value))
+        let value = self.require(key)?;
+        parse_bytes(value).ok_or_else(|| invalid_field(key, "a string or {\"hex\":\"...\"}", value))
     }
 }
 
 /// Parses a set of nodes in the encoding of [`FieldSink::nodes`].
-pub fn nodes(value: &Value) -> Option<NodeSet> {
+pub fn parse_nodes(value: &Value) -> Option<NodeSet> {
     let node = |value: &Value| parse_tagged(value.as_str()?, 'n');
     let ids = value.as_array()?.iter();
     ids.map(|id| node(id).filter(|id| (1..=NodeSet::MAX).contains(id))).collect()
 }
 
 /// Parses bytes in the encoding of [`FieldSink::bytes`].
-pub fn bytes(value: &Value) -> Option<Vec<u8>> {
+pub fn parse_bytes(value: &Value) -> Option<Vec<u8>> {
     if let Some(text) = value.as_str() {
         return Some(text.as_bytes().to_vec());
     }
@@ -353,7 +354,7 @@ pub fn bytes(value: &Value) -> Option<Vec<u8>> {
 
 /// Formats the error for a field `key` that should be `what` but is `value`. Long values are
 /// truncated.
-pub fn wrong(key: &str, what: &str, value: &Value) -> String {
+pub fn invalid_field(key: &str, what: &str, value: &Value) -> String {
     let mut found = value.to_string();
     if found.len() > 60 {
         let cut = (0..=57).rev().find(|at| found.is_char_boundary(*at)).unwrap_or(0);

@@ -42,15 +42,15 @@
 //! provide the JSON encoding that histories share with traces.
 
 mod builder;
-pub mod fold;
-pub mod foreign;
+pub mod formats;
 pub mod json;
 pub mod line;
 pub mod linearizability;
 pub mod operation;
+pub mod prune;
 pub mod violation;
 
 pub use builder::HistoryBuilder;
 pub use linearizability::{Linearizable, linearizable};
-pub use operation::{History, OpId, Operation, Outcome, UNTIMED, Word};
+pub use operation::{CowStr, History, OpId, Operation, Outcome, UNTIMED};
 pub use violation::Violation;

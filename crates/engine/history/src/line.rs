@@ -4,24 +4,24 @@ use bytes::Bytes;
 use serde_json::Value;
 use squall_system::{Op, OpKind, Output, ReadPath};
 
-use crate::json::{Fields, Sink};
+use crate::json::{FieldSink, JsonFields};
 use crate::operation::{OpId, Outcome};
 
 /// Writes an operation id as the `op` field.
-pub fn write_id(line: &mut impl Sink, id: OpId) {
+pub fn write_id(line: &mut impl FieldSink, id: OpId) {
     line.name("op", id, [id.client, id.number]);
 }
 
 /// Reads an operation id from the `op` field.
-pub fn parse_id(line: Fields<'_>) -> Result<OpId, String> {
+pub fn parse_id(line: JsonFields<'_>) -> Result<OpId, String> {
     line.parsed("op", "an operation id like \"c2.5\"", parse_op_id)
 }
 
 /// Writes a request as the fields `f` and `key`, plus `expect` and `in` where they apply.
-pub fn write_op(line: &mut impl Sink, op: &Op) {
+pub fn write_op(line: &mut impl FieldSink, op: &Op) {
     line.text("f", op.name());
     line.bytes("key", op.key());
-    if let Some(expect) = op.expect() {
+    if let Some(expect) = op.expected() {
         line.optional_bytes("expect", expect);
     }
     if let Some(value) = op.value() {
@@ -31,11 +31,11 @@ pub fn write_op(line: &mut impl Sink, op: &Op) {
 
 /// Reads a request that [`write_op`] wrote. Returns `Ok(None)` if `f` names an unknown kind of
 /// operation.
-pub fn parse_op(line: Fields<'_>) -> Result<Option<Op>, String> {
+pub fn parse_op(line: JsonFields<'_>) -> Result<Option<Op>, String> {
     let kind = OpKind::named(line.text("f")?);
     let key = line.bytes("key")?.into();
     let Some(kind) = kind else { return Ok(None) };
-    let expect = match kind.takes_expect() && *line.need("expect")? != Value::Null {
+    let expect = match kind.takes_expected() && *line.require("expect")? != Value::Null {
         true => Some(line.bytes("expect")?.into()),
         false => None,
     };
@@ -45,7 +45,7 @@ pub fn parse_op(line: Fields<'_>) -> Result<Option<Op>, String> {
 
 /// Writes an outcome: `out`, `serve` and `index` for a success, or `err` otherwise. `out` is
 /// omitted if the operation returns no value.
-pub fn write_outcome(line: &mut impl Sink, outcome: &Outcome) {
+pub fn write_outcome(line: &mut impl FieldSink, outcome: &Outcome) {
     match outcome {
         Outcome::Ok { output, path, index } => {
             match output {
@@ -61,7 +61,7 @@ pub fn write_outcome(line: &mut impl Sink, outcome: &Outcome) {
 }
 
 /// Reads the outcome of an `op.ok`, `op.fail` or `op.info` event. `name` is the part after `op.`.
-pub fn parse_outcome(name: &str, line: Fields<'_>) -> Result<Outcome, String> {
+pub fn parse_outcome(name: &str, line: JsonFields<'_>) -> Result<Outcome, String> {
     if name != "ok" {
         let why = line.text("err")?.to_owned().into();
         return Ok(if name == "fail" { Outcome::Failed(why) } else { Outcome::Unknown(why) });
@@ -80,19 +80,19 @@ pub fn parse_outcome(name: &str, line: Fields<'_>) -> Result<Outcome, String> {
 /// 12.
 #[must_use]
 pub fn parse_tagged(text: &str, tag: char) -> Option<u64> {
-    plain_number(text.strip_prefix(tag)?)
+    parse_canonical_number(text.strip_prefix(tag)?)
 }
 
 /// Parses an operation id such as `c2.5`.
 #[must_use]
 pub fn parse_op_id(text: &str) -> Option<OpId> {
     let (client, number) = text.split_once('.')?;
-    Some(OpId { client: parse_tagged(client, 'c')?, number: plain_number(number)? })
+    Some(OpId { client: parse_tagged(client, 'c')?, number: parse_canonical_number(number)? })
 }
 
 /// Parses a decimal number that has no sign and no leading zeros.
 #[must_use]
-pub fn plain_number(text: &str) -> Option<u64> {
+pub fn parse_canonical_number(text: &str) -> Option<u64> {
     let plain = text.bytes().all(|byte| byte.is_ascii_digit());
     let canonical = text == "0" || !text.starts_with('0');
     if plain && canonical { text.parse().ok() } else { None }

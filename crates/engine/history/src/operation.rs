@@ -35,7 +35,7 @@ impl fmt::Display for OpId {
 }
 
 /// A short string that is either a constant or was read from a file.
-pub type Word = Cow<'static, str>;
+pub type CowStr = Cow<'static, str>;
 
 /// The outcome of an operation, as its client saw it. The variants correspond to Jepsen's `:ok`,
 /// `:fail` and `:info`.
@@ -51,10 +51,10 @@ pub enum Outcome {
         index: u64,
     },
     /// The operation didn't take effect and never will. The field gives the reason.
-    Failed(Word),
+    Failed(CowStr),
     /// The operation may have taken effect, or may still do so. The field gives the reason, such as
     /// a timeout.
-    Unknown(Word),
+    Unknown(CowStr),
 }
 
 /// A client operation, with its outcome and the interval during which it was in flight.

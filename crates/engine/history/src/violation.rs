@@ -2,7 +2,7 @@
 
 use squall_system::{Nanos, NodeId};
 
-use crate::operation::{OpId, Operation, Outcome, Word};
+use crate::operation::{CowStr, OpId, Operation, Outcome};
 
 /// The description of a check, as declared with [`check!`](crate::check!).
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,7 @@ macro_rules! check {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Violation {
     /// The name of the check, such as `election-safety`.
-    pub check: Word,
+    pub check: CowStr,
     /// The kind of violation, such as `two-leaders-one-term`. It may be followed by `#` and a
     /// source location, as in `panic#log.rs:12`.
     pub kind: String,
@@ -103,7 +103,7 @@ impl Violation {
 
     /// Appends `#` and a source location to the kind. Does nothing if the location is empty.
     #[must_use]
-    pub fn with_place(mut self, pos: &str) -> Violation {
+    pub fn with_location(mut self, pos: &str) -> Violation {
         if !pos.is_empty() {
             self.kind = format!("{}#{pos}", self.kind);
         }
@@ -152,7 +152,7 @@ impl Violation {
 
 /// Strips the `#` and source location from a signature, if it has them.
 #[must_use]
-pub fn without_place(signature: &str) -> &str {
+pub fn without_location(signature: &str) -> &str {
     signature.split('#').next().unwrap_or(signature)
 }
 
@@ -164,7 +164,7 @@ const SHOWN_MAX: usize = 64;
 /// Values longer than 64 bytes are shortened to their first and last 16 bytes, since similar keys
 /// can differ at either end.
 #[must_use]
-pub fn shown(bytes: &[u8]) -> String {
+pub fn display_bytes(bytes: &[u8]) -> String {
     if bytes.len() <= SHOWN_MAX {
         return bytes.escape_ascii().to_string();
     }

@@ -43,13 +43,13 @@ pub struct Case {
     /// The expected verdict.
     pub expect: CaseExpect,
     /// The name of the base scenario that the case overrides, if any.
-    pub based_on: Option<String>,
+    pub base_scenario: Option<String>,
     /// The complete scenario, with the case's overrides applied.
     pub scenario: Scenario,
     /// The seed to run the scenario with.
     pub seed: u64,
     /// Metadata about the run that the case was saved from.
-    pub recorded: Option<Recorded>,
+    pub recorded: Option<CaseOrigin>,
 }
 
 /// The verdict that a case expects.
@@ -58,7 +58,7 @@ pub enum CaseExpect {
     /// The case must pass.
     Pass {
         /// The signature (`check/kind`) that the case failed with before the bug was fixed, if any.
-        was: Option<String>,
+        former_signature: Option<String>,
     },
     /// The case must fail.
     Fail {
@@ -73,7 +73,7 @@ impl CaseExpect {
     #[must_use]
     pub fn signature(&self) -> Option<&str> {
         match self {
-            CaseExpect::Pass { was } => was.as_deref(),
+            CaseExpect::Pass { former_signature: was } => was.as_deref(),
             CaseExpect::Fail { signature } => Some(signature),
         }
     }
@@ -90,7 +90,7 @@ impl CaseExpect {
 
 /// Metadata about the run that a case was saved from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recorded {
+pub struct CaseOrigin {
     /// The version of Squall that performed the run.
     pub squall: String,
     /// The name and version of the system under test, such as `raft-rs 0.7.0`.
@@ -105,12 +105,12 @@ impl Case {
     /// Creates a case from a run. The scenario's random faults are replaced by `faults`, the list
     /// in the run's plan.
     #[must_use]
-    pub fn of_run(
+    pub fn from_run(
         title: String,
         expect: CaseExpect,
         scenario: &Scenario,
         (seed, faults): (u64, &[ScriptedFault]),
-        recorded: Recorded,
+        recorded: CaseOrigin,
     ) -> Case {
         // Shrinking can leave a fault that starts just as the fault phase ends. The parser rejects
         // such a fault unless it is optional.
@@ -119,17 +119,17 @@ impl Case {
             ScriptedFault { optional, ..fault.clone() }
         };
         let scenario = Scenario {
-            about: title.clone(),
+            description: title.clone(),
             draws: Vec::new(),
             swarm: Vec::new(),
             faults: faults.iter().map(readable).collect(),
-            require: Vec::new(),
+            required_coverage: Vec::new(),
             expect: scenario_expect(&expect),
             // Recovery bounds apply to a whole sweep, not to a single run.
             recovery: RecoveryBounds::default(),
             ..scenario.clone()
         };
-        Case { title, expect, based_on: None, scenario, seed, recorded: Some(recorded) }
+        Case { title, expect, base_scenario: None, scenario, seed, recorded: Some(recorded) }
     }
 
     /// Serializes the case as TOML that [`crate::parse_case`] reads back unchanged.
@@ -137,23 +137,23 @@ impl Case {
     /// Options that have their default value are omitted. The output is self-contained and doesn't
     /// refer to a base scenario.
     #[must_use]
-    pub fn to_text(&self) -> String {
+    pub fn to_toml(&self) -> String {
         let document = self.scenario.to_document();
         let defaults = Scenario::default().to_document();
         let mut out = String::new();
-        line(&mut out, "squall-case", &CASE_VERSION.into());
-        line(&mut out, "title", &self.title.as_str().into());
-        line(&mut out, "expect", &expect_document(&self.expect));
+        write_key(&mut out, "squall-case", &CASE_VERSION.into());
+        write_key(&mut out, "title", &self.title.as_str().into());
+        write_key(&mut out, "expect", &expect_document(&self.expect));
         let seed =
             i64::try_from(self.seed).map_or_else(|_| self.seed.to_string().into(), Value::from);
-        line(&mut out, "seed", &seed);
+        write_key(&mut out, "seed", &seed);
         if let Some(recorded) = &self.recorded {
-            line(&mut out, "recorded", &recorded_document(recorded));
+            write_key(&mut out, "recorded", &recorded_document(recorded));
         }
         out.push('\n');
-        line(&mut out, "name", &self.scenario.name.as_str().into());
-        if self.scenario.about != self.title {
-            line(&mut out, "about", &self.scenario.about.as_str().into());
+        write_key(&mut out, "name", &self.scenario.name.as_str().into());
+        if self.scenario.description != self.title {
+            write_key(&mut out, "about", &self.scenario.description.as_str().into());
         }
         let document = document.as_object().expect("a scenario serializes to a table");
         let own = |key: &str| {
@@ -164,7 +164,7 @@ impl Case {
         // TOML requires top-level values to precede the first table.
         for (key, value) in document.iter().filter(changed).filter(|(_, value)| !value.is_object())
         {
-            line(&mut out, key, value);
+            write_key(&mut out, key, value);
         }
         let pinned = self.scenario.swarm.is_empty();
         if pinned && self.scenario.faults.is_empty() {
@@ -172,18 +172,18 @@ impl Case {
         }
         for (key, value) in document.iter().filter(changed) {
             if let Value::Object(fields) = value {
-                section(&mut out, key, fields, &defaults[key]);
+                write_table(&mut out, key, fields, &defaults[key]);
             }
         }
-        entries(&mut out, "op", &document["op"]);
+        write_table_array(&mut out, "op", &document["op"]);
         if let Some(draws) = document.get("draw") {
-            entries(&mut out, "draw", draws);
+            write_table_array(&mut out, "draw", draws);
         }
         if !pinned {
-            entries(&mut out, "swarm", &document["swarm"]);
+            write_table_array(&mut out, "swarm", &document["swarm"]);
         }
         let faults = self.scenario.faults.iter().map(fault_document).collect();
-        entries(&mut out, "fault", &faults);
+        write_table_array(&mut out, "fault", &faults);
         out
     }
 }
@@ -207,7 +207,7 @@ fn expect_document(expect: &CaseExpect) -> Value {
     Value::Object(fields)
 }
 
-fn recorded_document(recorded: &Recorded) -> Value {
+fn recorded_document(recorded: &CaseOrigin) -> Value {
     serde_json::json!({
         "squall": recorded.squall,
         "system": recorded.system,
@@ -217,26 +217,26 @@ fn recorded_document(recorded: &Recorded) -> Value {
 }
 
 /// Writes a TOML table, omitting the keys that have their default value.
-fn section(out: &mut String, name: &str, fields: &Map<String, Value>, defaults: &Value) {
+fn write_table(out: &mut String, name: &str, fields: &Map<String, Value>, defaults: &Value) {
     write!(out, "\n[{name}]\n").expect("writing to a String cannot fail");
     for (key, value) in fields.iter().filter(|(key, value)| defaults.get(key) != Some(value)) {
-        line(out, key, value);
+        write_key(out, key, value);
     }
 }
 
 /// Writes a TOML array of tables, with each entry's `id` first.
-fn entries(out: &mut String, name: &str, list: &Value) {
+fn write_table_array(out: &mut String, name: &str, list: &Value) {
     for entry in list.as_array().expect("the value is an array") {
         write!(out, "\n[[{name}]]\n").expect("writing to a String cannot fail");
         let fields = entry.as_object().expect("each entry is a table");
         let (first, rest): (Vec<_>, Vec<_>) = fields.iter().partition(|(key, _)| *key == "id");
         for (key, value) in first.into_iter().chain(rest) {
-            line(out, key, value);
+            write_key(out, key, value);
         }
     }
 }
 
-fn line(out: &mut String, key: &str, value: &Value) {
+fn write_key(out: &mut String, key: &str, value: &Value) {
     let value = toml::Value::try_from(value).expect("scenario documents contain no nulls");
     writeln!(out, "{key} = {value}").expect("writing to a String cannot fail");
 }
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn case_round_trips() {
         let text = r#"
             name = "odd"
             about = "Quotes \" and \\, a line\nand \u007f."
@@ -268,7 +268,7 @@ mod tests {
             ]
         "#;
         let scenario = parse_scenario("odd.toml", text, &[]).expect("valid scenario");
-        let recorded = Recorded {
+        let recorded = CaseOrigin {
             squall: "0.1.0".to_owned(),
             system: "raft-rs 0.7.0".to_owned(),
             hash: "0123456789ab".to_owned(),
@@ -278,25 +278,25 @@ mod tests {
             let expect = CaseExpect::Fail { signature: signature.to_owned() };
             let run = (seed, scenario.faults.as_slice());
             let title = "What it \"shows\".".to_owned();
-            let case = Case::of_run(title, expect, &scenario, run, recorded.clone());
-            let text = case.to_text();
+            let case = Case::from_run(title, expect, &scenario, run, recorded.clone());
+            let text = case.to_toml();
             let read = parse_case("odd.case.toml", &text, &[], &mut nothing);
             assert_eq!(read.map_err(|p| p.render(false)), Ok(case), "{text}");
         }
     }
 
     #[test]
-    fn a_run_without_faults_stays_without() {
+    fn fault_free_case_pins_empty_fault_list() {
         let scenario = parse_scenario("s.toml", "about = \"x\"", &[]).expect("valid scenario");
-        let recorded = Recorded {
+        let recorded = CaseOrigin {
             squall: String::new(),
             system: String::new(),
             hash: "0123456789ab".to_owned(),
             events: 0,
         };
-        let expect = CaseExpect::Pass { was: None };
-        let case = Case::of_run("t".to_owned(), expect, &scenario, (1, &[]), recorded);
-        let text = case.to_text();
+        let expect = CaseExpect::Pass { former_signature: None };
+        let case = Case::from_run("t".to_owned(), expect, &scenario, (1, &[]), recorded);
+        let text = case.to_toml();
         assert!(text.contains("fault = []") && !text.contains("[net]"), "{text}");
     }
 }

@@ -29,14 +29,14 @@ impl Expect {
     #[must_use]
     pub fn allows(&self, signature: &str) -> bool {
         let Expect::Fail { signatures, .. } = self else { return false };
-        signatures.iter().any(|pattern| is_signature(pattern, signature))
+        signatures.iter().any(|pattern| signature_matches(pattern, signature))
     }
 }
 
 /// Returns `true` if `signature` matches `pattern`, which is either an exact signature or a
 /// wildcard such as `linearizable/*`.
 #[must_use]
-pub fn is_signature(pattern: &str, signature: &str) -> bool {
+pub fn signature_matches(pattern: &str, signature: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(check) => signature.starts_with(check),
         None => pattern == signature,
@@ -60,10 +60,10 @@ pub struct RecoveryBounds {
 impl RecoveryBounds {
     /// The failure signature of a sweep that exceeds a bound. Individual runs never have this
     /// signature.
-    pub const BROKEN: &'static str = "recovery/slow";
+    pub const FAILURE_SIGNATURE: &'static str = "recovery/slow";
 
     /// Returns each configured bound as `(name, quantile in thousandths, bound)`.
-    pub fn each(self) -> impl Iterator<Item = (&'static str, u64, Nanos)> {
+    pub fn iter(self) -> impl Iterator<Item = (&'static str, u64, Nanos)> {
         let all = [("p50", 500, self.p50), ("p99", 990, self.p99), ("max", 1_000, self.max)];
         all.into_iter().filter_map(|(name, part, bound)| Some((name, part, bound?)))
     }
@@ -76,7 +76,8 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expect, RecoveryBo
     };
     let table = reader.table(node, "[expect]", &["verdict", "signatures", "within", "recovery"]);
     let bounds = reader.optional(table, "recovery", recovery);
-    let verdict = |r: &mut Reader, n: &_| r.word(n, "verdict", &[("pass", false), ("fail", true)]);
+    let verdict =
+        |r: &mut Reader, n: &_| r.keyword(n, "verdict", &[("pass", false), ("fail", true)]);
     let fails = match bounds {
         None => reader.required(table, "verdict", verdict),
         Some(_) => reader.optional(table, "verdict", verdict).or(Some(false)),
@@ -86,12 +87,12 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expect, RecoveryBo
         for key in ["signatures", "within"] {
             if let (Some(span), Some(false)) = (table.key_span(key), fails) {
                 let message = format!("`{key}` requires `verdict = \"fail\"`");
-                reader.problem("S014", message, span, "the verdict is \"pass\"");
+                reader.error("S014", message, span, "the verdict is \"pass\"");
             }
         }
         return (Expect::Pass, bounds);
     }
-    let signatures = reader.required(table, "signatures", |r, n| r.some(n, signature));
+    let signatures = reader.required(table, "signatures", |r, n| r.nonempty_list(n, signature));
     let within = reader.optional(table, "within", |r, n| r.int(n, 1..=INT_MAX));
     let signatures = signatures.unwrap_or_default();
     (Expect::Fail { signatures, within: within.unwrap_or(50) }, bounds)
@@ -103,9 +104,9 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
     let table = reader.table(node, "`recovery`", &keys);
     if keys.iter().all(|key| table.get(key).is_none()) && matches!(node.value, Value::Table(_)) {
         let message = "`recovery` sets no bounds".to_owned();
-        reader.problem("S024", message, node.span, "expected `p50`, `p99` or `max`");
+        reader.error("S024", message, node.span, "expected `p50`, `p99` or `max`");
     }
-    let mut bound = |key| reader.optional(table, key, |r, n| r.duration_from(n, 1_000_000));
+    let mut bound = |key| reader.optional(table, key, |r, n| r.duration_at_least(n, 1_000_000));
     Some(RecoveryBounds { p50: bound("p50"), p99: bound("p99"), max: bound("max") })
 }
 
@@ -117,13 +118,13 @@ pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
     };
     // A kind may carry a source location, as in `sut/panic#raft-0.7.0/src/raft_log.rs:292`.
     let kind = |kind: &str| match kind.split_once('#') {
-        Some((kind, place)) => word(kind) && place.bytes().all(|b| b.is_ascii_graphic()),
+        Some((kind, index)) => word(kind) && index.bytes().all(|b| b.is_ascii_graphic()),
         None => kind == "*" || word(kind),
     };
     let good = text.split_once('/').is_some_and(|(check, rest)| word(check) && kind(rest));
     if !good {
         let message = format!("invalid failure signature `{text}`");
-        reader.problem("S028", message, node.span, "expected \"check/kind\" or \"check/*\"");
+        reader.error("S028", message, node.span, "expected \"check/kind\" or \"check/*\"");
     }
     Some(text)
 }
@@ -136,7 +137,7 @@ pub(crate) fn expect_document(expect: &Expect, recovery: RecoveryBounds) -> Json
             json!({ "verdict": "fail", "signatures": signatures, "within": within })
         }
     };
-    for (name, _, bound) in recovery.each() {
+    for (name, _, bound) in recovery.iter() {
         document["recovery"][name] = write_duration(bound).into();
     }
     document
@@ -145,13 +146,13 @@ pub(crate) fn expect_document(expect: &Expect, recovery: RecoveryBounds) -> Json
 /// Returns the JSON schema of the `[expect]` section.
 pub(crate) fn expect_schema() -> Json {
     let signature = json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+|\\*)$" });
-    let bound = |about: &str| described(reference("duration"), about);
+    let bound = |description: &str| described(reference("duration"), description);
     let recovery = [
         ("p50", bound("Upper bound on the median recovery time.")),
         ("p99", bound("Upper bound on the 99th percentile of recovery times.")),
         ("max", bound("Upper bound on the longest recovery time.")),
     ];
-    let about = "Bounds on recovery time across a sweep, measured from the moment a quorum is available \
+    let description = "Bounds on recovery time across a sweep, measured from the moment a quorum is available \
          again to the first client response.";
     let signatures =
         "The failure signatures that the sweep must find, each as check/kind or check/*.";
@@ -159,7 +160,7 @@ pub(crate) fn expect_schema() -> Json {
          50.";
     let fields = [
         ("verdict", one_of(&["pass", "fail"])),
-        ("recovery", described(table_of(&[], recovery), about)),
+        ("recovery", described(table_of(&[], recovery), description)),
         ("signatures", described(one_or_more(signature), signatures)),
         ("within", int(1, INT_MAX, within)),
     ];

@@ -16,10 +16,10 @@ mod declare;
 mod disk;
 pub(crate) mod ends;
 mod entry;
+mod field;
 mod links;
 mod load;
 mod members;
-mod part;
 mod place;
 mod process;
 mod reconfigure;
@@ -31,25 +31,27 @@ mod when;
 use std::convert::Infallible;
 
 use serde_json::{Value as Json, json};
-use squall_sim::{Quality as LinkFault, Stream};
-use squall_system::{ConfChange, MessageKind, Nanos, NodeId, Setup, Transition};
+use squall_sim::{LinkConditions as LinkFault, RngStream};
+use squall_system::{ConfChange, ConfigOverrides, MessageKind, Nanos, NodeId, Transition};
 
 use crate::parse::reader::{Reader, Table};
 pub use clock::Direction;
 pub use declare::Timing;
 use declare::faults;
-pub use disk::{DiskFaultKind, DiskFaultOptions, Loss};
+pub use disk::{DataLoss, DiskFaultKind, DiskFaultOptions};
 pub use entry::{ScriptedFault, Swarm, fault_document};
 pub(crate) use entry::{fault_schema, scripted, swarm, swarm_document, swarm_schema};
+pub use field::KnobValues;
+use field::{FaultField, part};
 pub use links::LinkRange;
-pub use load::{NewPace, Orders};
-pub use members::{MemberChange, MemberKind, MemberRange, VoterBounds};
-pub use part::Strengths;
-use part::{Part, part};
+pub use load::{LoadChange, PaceOverride};
+pub use members::{MemberChange, MemberChangeKind, MemberRange, VoterBounds};
 pub use place::LinkOptions;
-pub use process::{CRASH_EFFECTS, CrashHow, CrashPoint, EffectClass, EffectRange, EffectStage};
+pub use process::{
+    CRASH_EFFECTS, CrashMode, CrashPoint, CrashPointRange, EffectClass, EffectStage,
+};
 pub use setup::SetupChoices;
-pub use shape::Shape;
+pub use shape::LinkShape;
 use squall_system::options::Ppm;
 pub use target::Target;
 pub use when::{Trigger, When};
@@ -58,7 +60,7 @@ faults! { $
     /// Cuts the network links selected by a shape or by explicit nodes.
     Partition = "partition", Timing::Lasting, {
         /// The links to cut.
-        shape: Vec<Shape> => Shape = shape::Shapes<true>,
+        shape: Vec<LinkShape> => LinkShape = shape::Shapes<true>,
     }
 
     /// Cuts a node's power, kills it or stops it gracefully, and restarts it later.
@@ -66,9 +68,9 @@ faults! { $
         /// The node to crash.
         target: Vec<Target> => Target,
         /// Whether the node loses power, is killed or stops gracefully.
-        how: Vec<CrashHow> => CrashHow,
+        how: Vec<CrashMode> => CrashMode,
         /// Whether the crash happens immediately or at one of the node's next effects.
-        point: EffectRange => CrashPoint,
+        point: CrashPointRange => CrashPoint,
     }
 
     /// Changes the delay, loss, duplication, ordering, corruption or bandwidth of links.
@@ -76,7 +78,7 @@ faults! { $
         /// The link conditions to override.
         quality: LinkRange => LinkFault,
         /// The affected links. `None` selects all links, including those of clients.
-        shape: Vec<Shape> => Option<Shape> = place::SomeLinks,
+        shape: Vec<LinkShape> => Option<LinkShape> = place::OptionalShape,
         /// The affected message types. An empty list selects all of them.
         kinds: Vec<MessageKind> => Vec<MessageKind>,
     }
@@ -100,7 +102,7 @@ faults! { $
     /// Transfers leadership to a specific node.
     Transfer = "transfer", Timing::Deadline, {
         /// The node that should become leader.
-        to: Infallible => NodeId = reconfigure::NextLeader,
+        to: Infallible => NodeId = reconfigure::TransferTarget,
     }
 
     /// Requests a random membership change that is valid for the current configuration.
@@ -112,13 +114,13 @@ faults! { $
     /// Holds back the messages on some links, then delivers them all at once.
     Clog = "clog", Timing::Lasting, {
         /// The links to clog.
-        shape: Vec<Shape> => Shape = shape::Shapes<false>,
+        shape: Vec<LinkShape> => LinkShape = shape::Shapes<false>,
     }
 
     /// Repeatedly cuts and heals the same links.
     Flap = "flap", Timing::Lasting, {
         /// The links to cut.
-        shape: Vec<Shape> => Shape = shape::Shapes<false>,
+        shape: Vec<LinkShape> => LinkShape = shape::Shapes<false>,
         /// The length of each cut interval and each healed interval, in nanoseconds.
         period: (Nanos, Nanos) => Nanos = links::Period,
     }
@@ -134,7 +136,7 @@ faults! { $
         /// The node to crash.
         target: Vec<Target> => Target,
         /// Whether the node loses power, is killed or stops gracefully.
-        how: Vec<CrashHow> => CrashHow,
+        how: Vec<CrashMode> => CrashMode,
         /// The range from which each uptime and downtime is sampled, in nanoseconds.
         up: (Nanos, Nanos) => (Nanos, Nanos) = process::UpTime,
     }
@@ -144,9 +146,9 @@ faults! { $
         /// The node to restart.
         target: Vec<Target> => Target,
         /// Whether the node loses power, is killed or stops gracefully.
-        how: Vec<CrashHow> => CrashHow,
+        how: Vec<CrashMode> => CrashMode,
         /// The settings that apply after the restart.
-        setup: SetupChoices => Setup,
+        setup: SetupChoices => ConfigOverrides,
     }
 
     /// Makes a node's clock run fast or slow.
@@ -172,7 +174,7 @@ faults! { $
     /// Pauses clients, changes their request rate, or directs them to one node.
     Load = "load", Timing::Lasting, {
         /// The affected clients and their new behavior.
-        orders: Infallible => Orders,
+        orders: Infallible => LoadChange,
     }
 
     /// Prevents a node's timers from firing.
@@ -188,29 +190,33 @@ pub struct FaultKind {
     /// The key that selects this kind under `[[fault]]` and `[[swarm]]`.
     pub name: &'static str,
     /// A one-line description of the fault.
-    pub about: &'static str,
+    pub description: &'static str,
     /// Whether this kind can be generated randomly, under `[[swarm]]`.
-    pub is_drawn: bool,
+    pub supports_swarm: bool,
     /// Returns the names of the variants that sweeps track separately, such as partition shapes.
     /// Many kinds have none.
     pub variants: fn() -> Vec<&'static str>,
     pub(crate) timing: Timing,
     /// The required keys of each field: first for `[[swarm]]`, then for `[[fault]]`.
-    needs: [&'static [&'static [&'static str]]; 2],
+    required_keys: [&'static [&'static [&'static str]]; 2],
     /// Returns the keys that are specific to this kind, with their schemas.
-    keys: fn(is_drawn: bool) -> Vec<(&'static str, Json)>,
+    keys: fn(supports_swarm: bool) -> Vec<(&'static str, Json)>,
     read_range: fn(&mut Reader, Table<'_>) -> Option<FaultRange>,
     read: fn(&mut Reader, Table<'_>) -> Option<Fault>,
 }
 
 impl FaultKind {
-    fn named(name: &str) -> &'static FaultKind {
+    fn from_name(name: &str) -> &'static FaultKind {
         FAULTS.iter().find(|kind| kind.name == name).expect("the fault name was validated")
     }
 
     /// Returns the names of all kinds, or only of those that `[[swarm]]` supports.
-    fn names(is_drawn: bool) -> Vec<&'static str> {
-        FAULTS.iter().filter(|kind| kind.is_drawn || !is_drawn).map(|kind| kind.name).collect()
+    fn names(is_swarm: bool) -> Vec<&'static str> {
+        FAULTS
+            .iter()
+            .filter(|kind| kind.supports_swarm || !is_swarm)
+            .map(|kind| kind.name)
+            .collect()
     }
 }
 
@@ -221,7 +227,7 @@ impl Fault {
     pub fn is_lasting(&self) -> bool {
         match self {
             Fault::Disk(disk) => disk.fault.kind.is_lasting(),
-            other => FaultKind::named(other.kind()).timing == Timing::Lasting,
+            other => FaultKind::from_name(other.kind()).timing == Timing::Lasting,
         }
     }
 }

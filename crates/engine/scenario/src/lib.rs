@@ -35,24 +35,24 @@
 //! ```
 
 pub mod case;
+pub mod diagnostic;
 pub mod expect;
 pub mod faults;
 pub mod need;
 pub mod parse;
 pub mod plan;
-pub mod problem;
 pub mod scenario;
 pub mod schema;
 pub mod workload;
 
-pub use case::{CASE_VERSION, Case, CaseExpect, Recorded};
-pub use expect::{Expect, RecoveryBounds, is_signature};
+pub use case::{CASE_VERSION, Case, CaseExpect, CaseOrigin};
+pub use diagnostic::{Diagnostic, Diagnostics};
+pub use expect::{Expect, RecoveryBounds, signature_matches};
 pub use faults::*;
 pub use parse::case::{is_case, parse_case, parse_case_bytes};
 pub use parse::settings::check_settings;
 pub use parse::{SCENARIO_BYTES_MAX, parse_fault, parse_scenario, parse_scenario_bytes};
 pub use plan::*;
-pub use problem::{Problem, Problems};
 pub use scenario::*;
 pub use schema::{case_schema, scenario_schema};
 pub use workload::*;

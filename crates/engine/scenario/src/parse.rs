@@ -15,10 +15,10 @@ pub mod case;
 pub mod document;
 pub mod quantity;
 
+pub(crate) mod codec;
 pub(crate) mod delay;
 pub(crate) mod draw;
-pub(crate) mod form;
-mod idle;
+mod ineffective;
 mod json;
 pub(crate) mod reader;
 pub(crate) mod sections;
@@ -31,8 +31,8 @@ use reader::Reader;
 use source::{Node, Origin};
 use toml::de::DeTable;
 
+use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::faults::{ScriptedFault, scripted};
-use crate::problem::{Problem, Problems};
 use crate::scenario::Scenario;
 
 /// The maximum size of a scenario file, in bytes.
@@ -47,12 +47,12 @@ pub fn parse_scenario_bytes(
     file_name: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
-) -> Result<Scenario, Problems> {
+) -> Result<Scenario, Diagnostics> {
     parse_scenario(file_name, text_of(file_name, bytes)?, overrides)
 }
 
 /// Checks the size and encoding of a file and returns its text.
-fn text_of<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Problems> {
+fn text_of<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Diagnostics> {
     if bytes.len() > SCENARIO_BYTES_MAX {
         return Err(too_large(file_name, bytes.len()));
     }
@@ -62,7 +62,7 @@ fn text_of<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Problems> {
             "file is not valid UTF-8: byte {at} is 0x{:02x}",
             bytes.get(at).copied().unwrap_or_default()
         );
-        only(file_name, "", problem("S001", message, at..at + 1))
+        single_error(file_name, "", problem("S001", message, at..at + 1))
     })
 }
 
@@ -79,17 +79,18 @@ pub fn parse_scenario(
     file_name: &str,
     text: &str,
     overrides: &[(String, String)],
-) -> Result<Scenario, Problems> {
+) -> Result<Scenario, Diagnostics> {
     if text.len() > SCENARIO_BYTES_MAX {
         return Err(too_large(file_name, text.len()));
     }
-    let mut root = parse_tree(text).map_err(|problem| only(file_name, text, *problem))?;
+    let mut root =
+        parse_tree(text).map_err(|diagnostic| single_error(file_name, text, *diagnostic))?;
     let mut reader = Reader::new();
     for (position, flag) in overrides.iter().enumerate() {
         set::apply(&mut reader, &mut root, position + 1, flag);
     }
     let mut scenario = sections::scenario(&mut reader, &root, stem(file_name));
-    if let (Some(scenario), true) = (&mut scenario, reader.problems.is_empty()) {
+    if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty()) {
         scenario.draws = draw::draws(&mut reader, &root, stem(file_name), overrides);
     }
     finish(reader, scenario, file_name, text, overrides)
@@ -102,16 +103,18 @@ fn finish<T>(
     file_name: &str,
     text: &str,
     overrides: &[(String, String)],
-) -> Result<T, Problems> {
+) -> Result<T, Diagnostics> {
     match read {
-        Some(read) if reader.problems.is_empty() => Ok(read),
+        Some(read) if reader.diagnostics.is_empty() => Ok(read),
         _ => {
-            let mut list = reader.problems;
+            let mut list = reader.diagnostics;
             assert!(!list.is_empty(), "parsing failed without a diagnostic");
-            list.sort_by_key(|problem| (problem.source, problem.span.start, problem.span.end));
+            list.sort_by_key(|diagnostic| {
+                (diagnostic.source, diagnostic.span.start, diagnostic.span.end)
+            });
             list.dedup();
             let flags = overrides.iter().map(set::flag_text).collect();
-            Err(Problems { file: file_name.to_owned(), text: text.to_owned(), flags, list })
+            Err(Diagnostics { file: file_name.to_owned(), text: text.to_owned(), flags, list })
         }
     }
 }
@@ -129,20 +132,20 @@ pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, String
     let mut reader = Reader::new();
     let fault = scripted(&mut reader, &node, 1);
     match fault {
-        Some(fault) if reader.problems.is_empty() => Ok(fault),
+        Some(fault) if reader.diagnostics.is_empty() => Ok(fault),
         _ => {
-            let messages = reader.problems.into_iter().map(|problem| problem.message);
+            let messages = reader.diagnostics.into_iter().map(|diagnostic| diagnostic.message);
             Err(messages.collect::<Vec<_>>().join("; "))
         }
     }
 }
 
 /// Parses TOML or JSON text into a tree, stopping at the first syntax error.
-fn parse_tree(text: &str) -> Result<Node, Box<Problem>> {
+fn parse_tree(text: &str) -> Result<Node, Box<Diagnostic>> {
     parse_tree_of(text, Origin { source: 0, shift: 0 })
 }
 
-fn parse_tree_of(text: &str, origin: Origin) -> Result<Node, Box<Problem>> {
+fn parse_tree_of(text: &str, origin: Origin) -> Result<Node, Box<Diagnostic>> {
     if text.trim_start().starts_with('{') {
         json::parse(text, origin).map_err(|error| {
             let message = format!("invalid JSON: {}", error.message);
@@ -163,20 +166,20 @@ fn stem(file_name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(stem, _)| stem)
 }
 
-fn problem(code: &'static str, message: String, span: std::ops::Range<usize>) -> Problem {
-    Problem { code, message, source: 0, span, label: String::new(), also: None, help: None }
+fn problem(code: &'static str, message: String, span: std::ops::Range<usize>) -> Diagnostic {
+    Diagnostic { code, message, source: 0, span, label: String::new(), related: None, help: None }
 }
 
-fn too_large(file_name: &str, bytes: usize) -> Problems {
+fn too_large(file_name: &str, bytes: usize) -> Diagnostics {
     let message = format!("file is too large: {bytes} bytes (the limit is {SCENARIO_BYTES_MAX})");
-    only(file_name, "", problem("S002", message, 0..0))
+    single_error(file_name, "", problem("S002", message, 0..0))
 }
 
-fn only(file_name: &str, text: &str, problem: Problem) -> Problems {
-    Problems {
+fn single_error(file_name: &str, text: &str, diagnostic: Diagnostic) -> Diagnostics {
+    Diagnostics {
         file: file_name.to_owned(),
         text: text.to_owned(),
         flags: Vec::new(),
-        list: vec![problem],
+        list: vec![diagnostic],
     }
 }

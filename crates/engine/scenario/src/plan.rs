@@ -1,7 +1,7 @@
 //! Plans: scenarios whose random choices have been resolved for one seed.
 
 use squall_system::Nanos;
-use squall_trace::{Build, Header};
+use squall_trace::{BuildInfo, TraceHeader};
 
 use crate::faults::{ScriptedFault, fault_document};
 use crate::parse::{parse_fault, parse_scenario};
@@ -70,12 +70,12 @@ impl RandomSource {
 impl Plan {
     /// Returns the trace header that records this plan.
     #[must_use]
-    pub fn header(&self, overrides: &[(String, String)], build: Build) -> Header {
+    pub fn header(&self, overrides: &[(String, String)], build: BuildInfo) -> TraceHeader {
         let cluster = &self.scenario.cluster;
-        Header {
+        TraceHeader {
             name: self.scenario.name.clone(),
             scenario: self.scenario.to_document(),
-            flaw: self.scenario.flaw.clone(),
+            injected_bug: self.scenario.flaw.clone(),
             nodes: cluster.nodes + cluster.learners + cluster.spares,
             clients: cluster.clients,
             seed: self.seed,
@@ -91,16 +91,15 @@ impl Plan {
     /// # Errors
     ///
     /// Returns a message if this build cannot parse the recorded scenario or one of the faults.
-    pub fn recorded(header: &Header) -> Result<Plan, String> {
+    pub fn from_header(header: &TraceHeader) -> Result<Plan, String> {
         let scenario = parse_scenario(&header.name, &header.scenario.to_string(), &[]);
-        let scenario = scenario.map_err(|problems| {
-            let messages = problems.list.iter().map(|problem| &*problem.message);
+        let scenario = scenario.map_err(|diagnostics| {
+            let messages = diagnostics.list.iter().map(|diagnostic| &*diagnostic.message);
             format!("scenario: {}", messages.collect::<Vec<_>>().join("; "))
         })?;
-        let faults = header
-            .faults
-            .iter()
-            .map(|fault| parse_fault(fault).map_err(|problem| format!("plan.faults: {problem}")));
+        let faults = header.faults.iter().map(|fault| {
+            parse_fault(fault).map_err(|diagnostic| format!("plan.faults: {diagnostic}"))
+        });
         Ok(Plan {
             scenario,
             seed: header.seed,

@@ -6,16 +6,16 @@ mod draw;
 
 use std::collections::BTreeMap;
 
-pub use squall_sim::{DiskOptions, NetworkOptions, Quality as LinkFault};
+pub use squall_sim::{DiskOptions, LinkConditions as LinkFault, NetworkOptions};
 use squall_system::options;
 pub use squall_system::options::{Delay, Ppm};
-use squall_system::options::{INT_MAX, Kind, MILLI, SECOND};
+use squall_system::options::{INT_MAX, MILLI, OptionKind, SECOND};
 use squall_system::{Nanos, NodeSet, NodeSettings, OptionValues, PortableSettings};
-use squall_trace::Situation;
+use squall_trace::CoveragePoint;
 
 use crate::expect::{Expect, RecoveryBounds};
 use crate::faults::{LinkOptions, ScriptedFault, Swarm};
-use crate::parse::form::{Choice, Nodes, section};
+use crate::parse::codec::{Choice, Nodes, section};
 use crate::workload::Workload;
 pub use draw::Draw;
 
@@ -25,7 +25,7 @@ pub struct Scenario {
     /// The scenario's name. Defaults to the file stem.
     pub name: String,
     /// A one- or two-sentence description of what the scenario tests.
-    pub about: String,
+    pub description: String,
     /// The behavior profile of the reference node.
     pub profile: Profile,
     /// The id of the bug to inject into the system under test, if any. The system validates the id.
@@ -55,7 +55,7 @@ pub struct Scenario {
     /// The scripted faults.
     pub faults: Vec<ScriptedFault>,
     /// The coverage points that a sweep must reach.
-    pub require: Vec<Situation>,
+    pub required_coverage: Vec<CoveragePoint>,
     /// The duration of a run and its resource limits.
     pub limits: Limits,
     /// The expected verdict.
@@ -91,10 +91,10 @@ section! {
         /// learners, and start with an empty disk when they are first added.
         pub spares: u64 = 0, Nodes(0..=62);
         /// The number of clients, named `c1`, `c2` and so on.
-        pub clients: u64 = 5, Kind::Int(0, 10_000);
+        pub clients: u64 = 5, OptionKind::Int(0, 10_000);
         /// The rate at which a node encodes and decodes messages and file data, in bytes per
         /// second. The node is blocked meanwhile. Default: unlimited.
-        pub cpu_bandwidth: Option<u64> = None, Kind::Bound(1_000, 1 << 40);
+        pub cpu_bandwidth: Option<u64> = None, OptionKind::Limit(1_000, 1 << 40);
     }
 }
 
@@ -104,15 +104,15 @@ options! {
     pub struct Budget {
         /// The maximum number of nodes that can be down, paused or cut off from a majority at the
         /// same time. Default: unlimited.
-        pub unavailable: Option<u64> = None, Kind::Bound(0, NodeSet::MAX);
+        pub unavailable: Option<u64> = None, OptionKind::Limit(0, NodeSet::MAX);
         /// The maximum number of nodes that can lose durable data during a run. A node that detects
         /// the loss stays down. A node that may not detect it is kept down, unless `silent-loss`
         /// allows it to restart.
-        pub data_loss: u64 = 0, Kind::Int(0, NodeSet::MAX);
+        pub data_loss: u64 = 0, OptionKind::Int(0, NodeSet::MAX);
         /// The maximum number of nodes that can rejoin after an undetected loss of durable data.
         /// Raft assumes stable storage (Raft §5.1), so any value above 0 can make a correct system
         /// fail.
-        pub silent_loss: u64 = 0, Kind::Int(0, NodeSet::MAX);
+        pub silent_loss: u64 = 0, OptionKind::Int(0, NodeSet::MAX);
     }
 }
 
@@ -121,45 +121,45 @@ section! {
     pub struct Limits {
         /// The length of the fault phase, during which clients run the workload and faults are
         /// injected.
-        pub storm: Nanos = 8 * SECOND, Kind::Duration(MILLI);
+        pub storm: Nanos = 8 * SECOND, OptionKind::Duration(MILLI);
         /// The time that the cluster has, after healing, to elect a leader, commit its log and
         /// converge.
-        pub settle: Nanos = 10 * SECOND, Kind::Duration(MILLI);
+        pub settle: Nanos = 10 * SECOND, OptionKind::Duration(MILLI);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: Heal = Heal::All, Choice::new("heal");
         /// The longest time that clients may go without a response during the fault phase while a
         /// quorum is up, connected and free of other faults. Values below twelve election timeouts
         /// are raised to that. 0 disables the check.
-        pub available_within: Nanos = 3 * SECOND, Kind::Duration(0);
+        pub available_within: Nanos = 3 * SECOND, OptionKind::Duration(0);
         /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
         /// 500,000 per second of the fault phase, and at least 5,000,000.
-        pub events_max: u64 = Limits::events_max_of(8 * SECOND), Kind::Int(1, INT_MAX);
+        pub events_max: u64 = Limits::default_events_max(8 * SECOND), OptionKind::Int(1, INT_MAX);
         /// The maximum number of simulation steps, such as message deliveries and timer firings. A
         /// run that exceeds it is inconclusive, and stops at the same event on every machine.
         /// Default: ten times the default of `events-max`.
-        pub steps_max: u64 = Limits::steps_max_of(8 * SECOND), Kind::Int(1, INT_MAX);
+        pub steps_max: u64 = Limits::default_steps_max(8 * SECOND), OptionKind::Int(1, INT_MAX);
         /// The maximum number of states that the linearizability search may visit. If the search
         /// exceeds it, the run is inconclusive.
-        pub check_max: u64 = 5_000_000, Kind::Int(1, INT_MAX);
+        pub check_max: u64 = 5_000_000, OptionKind::Int(1, INT_MAX);
         /// The probability that a run first tries the order of the Raft log as a proof of
         /// linearizability. This is faster than a search and can only confirm a history. The
         /// remaining runs use the full search, so that it is exercised too.
-        pub witness: Ppm = 900_000, Kind::Chance;
+        pub witness: Ppm = 900_000, OptionKind::Probability;
         /// Whether to end the run at the first invariant violation or non-linearizable response.
-        pub stop_on_violation: bool = false, Kind::Flag;
+        pub stop_on_violation: bool = false, OptionKind::Flag;
     }
 }
 
 impl Limits {
     /// Returns the default event limit for a fault phase of the given length. For comparison, a
     /// busy cluster of seven nodes records about 20,000 events per second.
-    pub(crate) fn events_max_of(storm: Nanos) -> u64 {
-        (storm.div_ceil(SECOND) * 500_000).max(5_000_000)
+    pub(crate) fn default_events_max(fault_phase: Nanos) -> u64 {
+        (fault_phase.div_ceil(SECOND) * 500_000).max(5_000_000)
     }
 
     /// Returns the default step limit for a fault phase of the given length.
-    pub(crate) fn steps_max_of(storm: Nanos) -> u64 {
-        Limits::events_max_of(storm) * 10
+    pub(crate) fn default_steps_max(fault_phase: Nanos) -> u64 {
+        Limits::default_events_max(fault_phase) * 10
     }
 }
 
@@ -195,7 +195,7 @@ impl Scenario {
     ///
     /// Panics if `entry` is out of bounds.
     #[must_use]
-    pub fn knob(&self, entry: usize) -> String {
+    pub fn knob_name(&self, entry: usize) -> String {
         let kind = self.swarm[entry].fault.kind();
         let earlier = &self.swarm[..entry];
         match earlier.iter().filter(|other| other.fault.kind() == kind).count() {

@@ -9,14 +9,14 @@ mod definitions;
 
 use build::{described, list, one_of, one_or_more, table, text};
 use serde_json::{Value, json};
-use squall_system::options::Value as Plain;
+use squall_system::options::OptionValue as Plain;
 use squall_system::{OptionSpec, PortableSettings};
-use squall_trace::Situation;
+use squall_trace::CoveragePoint;
 
 use crate::expect::expect_schema;
 use crate::faults::{LinkOptions, fault_schema, swarm_schema};
-use crate::parse::draw::DRAWN;
-use crate::parse::form::{Form, Section as _};
+use crate::parse::codec::{Section as _, ValueCodec};
+use crate::parse::draw::DRAW_SECTIONS;
 use crate::parse::settings::write_option;
 use crate::scenario::{Budget, ClusterOptions, DiskOptions, Limits};
 use crate::workload::{Workload, op_schema};
@@ -107,7 +107,7 @@ fn add_options(top: &mut Value, options: &[OptionSpec]) {
     let node = &mut top["properties"]["node"];
     node["additionalProperties"] = options.is_empty().into();
     for option in options {
-        let mut schema = described(Form::<Plain>::schema(&option.kind), option.about);
+        let mut schema = described(ValueCodec::<Plain>::schema(&option.kind), option.about);
         schema["default"] = write_option(option.default).into();
         node["properties"][option.key] = schema;
     }
@@ -116,14 +116,14 @@ fn add_options(top: &mut Value, options: &[OptionSpec]) {
         let setup = top.pointer_mut(&path).expect("the schema of a restart has a setup");
         setup["additionalProperties"] = options.is_empty().into();
         for option in options.iter().filter(|option| option.per_node) {
-            let values = one_or_more(Form::<Plain>::schema(&option.kind));
+            let values = one_or_more(ValueCodec::<Plain>::schema(&option.kind));
             setup["properties"][option.key] = described(values, option.about);
         }
     }
 }
 
 fn draw() -> Value {
-    let sections = DRAWN.join("|");
+    let sections = DRAW_SECTIONS.join("|");
     let entry = json!({
         "type": "object",
         "minProperties": 1,
@@ -136,7 +136,7 @@ fn draw() -> Value {
 }
 
 fn require() -> Value {
-    let names: Vec<&str> = Situation::ALL.iter().map(|situation| situation.name()).collect();
+    let names: Vec<&str> = CoveragePoint::ALL.iter().map(|point| point.name()).collect();
     let situations = list(
         one_of(&names),
         "The coverage points that a sweep must reach. See `squall list coverage`.",
@@ -160,20 +160,20 @@ mod tests {
     use squall_system::OpKind;
 
     #[test]
-    fn the_schema_has_the_keys_of_the_parser() {
+    fn schema_keys_match_parser() {
         let schema = scenario_schema(&[]);
         let pairs: [(&str, &[&str], &[&str]); 2] = [
             ("", TOP_KEYS, &[]),
             ("/properties/op/items", &OpKind::NAMES, &["client", "at", "to"]),
         ];
-        for (place, keys, more) in pairs {
-            let properties = schema.pointer(&format!("{place}/properties")).unwrap();
+        for (pointer, keys, more) in pairs {
+            let properties = schema.pointer(&format!("{pointer}/properties")).unwrap();
             let mut found: Vec<&str> =
                 properties.as_object().unwrap().keys().map(String::as_str).collect();
             let mut known = [keys, more].concat();
             found.sort_unstable();
             known.sort_unstable();
-            assert_eq!(found, known, "{place}");
+            assert_eq!(found, known, "{pointer}");
         }
     }
 }

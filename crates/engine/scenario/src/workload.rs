@@ -4,11 +4,11 @@ mod forms;
 mod op;
 
 use squall_system::options;
-use squall_system::options::{Kind, MILLI, Ppm, SECOND};
+use squall_system::options::{MILLI, OptionKind, Ppm, SECOND};
 use squall_system::{Model, Nanos, OpKind, ReadMode};
 
-use crate::parse::form::{Choice, section};
-pub(crate) use forms::PaceForm;
+use crate::parse::codec::{Choice, section};
+pub(crate) use forms::PaceCodec;
 pub use op::ScriptedOp;
 pub(crate) use op::{client, op_document, op_schema, scripted_op};
 
@@ -61,44 +61,44 @@ section! {
     pub struct Workload {
         /// When clients start operations: after a think time that follows the previous operation
         /// (`closed`), or at a fixed mean rate (`open`).
-        pub pace: Pace = Pace::Closed { think: 5 * MILLI }, forms::PaceForm;
+        pub pace: Pace = Pace::Closed { think: 5 * MILLI }, forms::PaceCodec;
         /// The number of distinct keys.
-        pub keys: u64 = 5, Kind::Int(1, 1_000_000);
+        pub keys: u64 = 5, OptionKind::Int(1, 1_000_000);
         /// How keys are chosen: `uniform`, `zipf`, or `{ hot = 0.9 }` to direct that fraction of
         /// the operations to one key.
-        pub distribution: KeyDistribution = KeyDistribution::Uniform, forms::DistributionForm;
+        pub distribution: KeyDistribution = KeyDistribution::Uniform, forms::DistributionCodec;
         /// The data type stored under each key: `kv` for plain values, or a model from
         /// `squall list models`. With a model, the weight of `get` in `mix` is used for reads, and
         /// the other weights for the model's own operations.
-        pub model: Option<ModelRef> = None, forms::ModelForm, if changed;
+        pub model: Option<ModelRef> = None, forms::ModelCodec, if changed;
         /// The relative weights of the operation types. Omitted types have weight 0.
-        pub mix: Mix = Mix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, forms::MixForm;
+        pub mix: Mix = Mix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, forms::MixCodec;
         /// The number of read-only clients, starting from `c1`. These expose stale reads better,
         /// because a client that writes soon abandons a partitioned leader, while a read-only
         /// client stays as long as it gets responses.
-        pub readers: u64 = 0, Kind::Int(0, 10_000), if changed;
+        pub readers: u64 = 0, OptionKind::Int(0, 10_000), if changed;
         /// The length of written values, in bytes. Values are made longer where necessary to keep
         /// them unique.
-        pub value_bytes: u32 = 16, Kind::Int(1, 1 << 20);
+        pub value_bytes: u32 = 16, OptionKind::Int(1, 1 << 20);
         /// Occasional large values: the probability that a write uses one, and their length in
         /// bytes.
-        pub large_values: Option<LargeValues> = None, forms::LargeForm;
+        pub large_values: Option<LargeValues> = None, forms::LargeValuesCodec;
         /// The probability that a written value is empty or one byte long.
-        pub small_values: Ppm = 0, Kind::Chance, if changed;
+        pub small_values: Ppm = 0, OptionKind::Probability, if changed;
         /// The minimum length of a key, in bytes. Keys are padded so that they share a long prefix.
-        pub key_bytes: u32 = 0, Kind::Int(0, 4_096), if changed;
+        pub key_bytes: u32 = 0, OptionKind::Int(0, 4_096), if changed;
         /// The probability that a client sends an operation to a random node first, instead of the
         /// node that responded last.
-        pub roam: Ppm = 0, Kind::Chance, if changed;
+        pub roam: Ppm = 0, OptionKind::Probability, if changed;
         /// The read mode that clients request.
         pub read: ReadMode = ReadMode::ReadIndex, Choice::new("read mode");
         /// Whether writes use client sessions, which makes it safe to retry them.
-        pub sessions: bool = true, Kind::Flag;
+        pub sessions: bool = true, OptionKind::Flag;
         /// How long a client waits for a response before it tries another node.
-        pub attempt_timeout: Nanos = 500 * MILLI, Kind::Duration(MILLI);
+        pub attempt_timeout: Nanos = 500 * MILLI, OptionKind::Duration(MILLI);
         /// How long a client keeps retrying an operation. After that, the outcome of a write that
         /// may have been applied is recorded as unknown.
-        pub op_timeout: Nanos = 3 * SECOND, Kind::Duration(MILLI);
+        pub op_timeout: Nanos = 3 * SECOND, OptionKind::Duration(MILLI);
     } and {
         /// Scripted operations. If the list is not empty, it replaces the random workload.
         pub script: Vec<ScriptedOp> = Vec::new();
@@ -137,15 +137,15 @@ options! {
     /// The relative weights of the operation types.
     pub struct Mix {
         /// The weight of `get` operations.
-        pub get: u32 = 0, Kind::Int(0, 1_000_000);
+        pub get: u32 = 0, OptionKind::Int(0, 1_000_000);
         /// The weight of `put` operations.
-        pub put: u32 = 0, Kind::Int(0, 1_000_000);
+        pub put: u32 = 0, OptionKind::Int(0, 1_000_000);
         /// The weight of `delete` operations.
-        pub delete: u32 = 0, Kind::Int(0, 1_000_000);
+        pub delete: u32 = 0, OptionKind::Int(0, 1_000_000);
         /// The weight of compare-and-swap operations.
-        pub cas: u32 = 0, Kind::Int(0, 1_000_000);
+        pub cas: u32 = 0, OptionKind::Int(0, 1_000_000);
         /// The weight of `append` operations.
-        pub append: u32 = 0, Kind::Int(0, 1_000_000);
+        pub append: u32 = 0, OptionKind::Int(0, 1_000_000);
     }
 }
 
@@ -168,7 +168,7 @@ impl Mix {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LargeValues {
     /// The probability that a write uses a large value.
-    pub chance: Ppm,
+    pub probability: Ppm,
     /// The length of a large value in bytes, from 1 to 1 MiB.
     pub bytes: u32,
 }

@@ -53,15 +53,15 @@ use squall_system::files::copy_range;
 use squall_system::options::SECOND;
 use squall_system::{DiskError, Effect, FilePath, Nanos, NodeId};
 
-use crate::chance::{Chance, MILLION, Stream, StreamName, mix, scale};
+use crate::rng::{KeyedRng, MILLION, RngStream, StreamKey, mix, scale};
 use calls::Calls;
 use fault::OperationKind;
 use inode::Inode;
 use names::{InodeId, Namespace};
 use outcome::{OpOutcome, OpRandomness, Survivors};
 
-pub use fault::{DiskFault, InjectedFault, PathPrefix, Rates, Trouble};
-pub use options::{DiskOptions, Loss};
+pub use fault::{DiskFault, DiskFaultRates, DiskFaultSpec, InjectedDiskFault, PathPrefix};
+pub use options::{DiskOptions, PowerLossReport};
 pub use shared::SharedDisk;
 
 /// The maximum size of a file, in bytes. A write beyond it fails with [`DiskError::Full`].
@@ -78,7 +78,7 @@ const READS: u64 = 1 << 41;
 #[derive(Clone, Debug)]
 struct ActiveFault {
     number: u32,
-    trouble: Trouble,
+    spec: DiskFaultSpec,
     /// Whether the fault has been reported as slowing an operation. It is reported only once.
     has_slowed: bool,
     /// The disk's capacity while the fault is active, in bytes.
@@ -88,14 +88,14 @@ struct ActiveFault {
 impl ActiveFault {
     /// Returns whether the fault applies to the file or directory at `path`.
     fn applies_to(&self, path: &str) -> bool {
-        self.trouble.files.as_ref().is_none_or(|files| files.matches(path))
+        self.spec.files.as_ref().is_none_or(|files| files.matches(path))
     }
 }
 
 /// A point-in-time copy of all files on a disk, used to simulate restoring a backup or cloning
 /// another node's data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DiskCopy(Vec<(FilePath, Vec<u8>)>);
+pub struct DiskImage(Vec<(FilePath, Vec<u8>)>);
 
 /// The disk of one node. The [module documentation](self) describes its crash model.
 #[derive(Clone, Debug)]
@@ -108,20 +108,20 @@ pub struct Disk {
     /// The total size of all files, in bytes.
     used: u64,
     /// The baseline fault rates from `options`.
-    base_rates: Rates,
+    base_rates: DiskFaultRates,
     faults: Vec<ActiveFault>,
     /// The maximum of the baseline rates and those of all active faults.
-    rates: Rates,
+    rates: DiskFaultRates,
     /// The current capacity, in bytes.
     limit: u64,
     /// The faults that have fired since the last call to [`Disk::take_injected`].
-    injected: Vec<InjectedFault>,
+    injected: Vec<InjectedDiskFault>,
     lost_silently: bool,
     /// The most recently used file, cached because consecutive operations usually share a path.
     recent: Option<(FilePath, InodeId)>,
-    latencies: Stream,
-    outcomes: Stream,
-    reads: Stream,
+    latencies: RngStream,
+    outcomes: RngStream,
+    reads: RngStream,
     /// Synchronous calls whose results the node already has, but which haven't been performed yet.
     calls: Calls,
 }
@@ -133,7 +133,7 @@ impl Disk {
     ///
     /// Panics if the sector size is 0 or a probability exceeds one million.
     #[must_use]
-    pub fn new(options: DiskOptions, node: NodeId, chance: &Chance) -> Self {
+    pub fn new(options: DiskOptions, node: NodeId, rng: &KeyedRng) -> Self {
         assert!(options.sector_bytes > 0, "the sector size must be positive");
         assert!(
             options.survive <= MILLION && options.tear <= MILLION,
@@ -145,7 +145,7 @@ impl Disk {
             options.stall
         );
         options.rates().assert_valid();
-        let outcomes = chance.stream(StreamName::Disk(node));
+        let outcomes = rng.stream(StreamKey::Disk(node));
         let [mut latencies, mut reads] = [outcomes.clone(), outcomes.clone()];
         latencies.seek(LATENCIES);
         reads.seek(READS);
@@ -180,7 +180,7 @@ impl Disk {
         assert!(effect.is_disk(), "{} is not a file operation", effect.name());
         let delay = if effect.is_sync() { &self.options.sync } else { &self.options.write };
         let word = self.latencies.next_u64();
-        let mut latency = delay.draw(word) + self.transfer(effect);
+        let mut latency = delay.sample(word) + self.transfer(effect);
         if !self.faults.is_empty() {
             latency = self.slowed(effect, latency);
         }
@@ -188,7 +188,7 @@ impl Disk {
             return latency;
         }
         self.record_fault(DiskFault::Stall, String::new().into(), 0);
-        latency + self.options.stall_for.draw(mix(word))
+        latency + self.options.stall_for.sample(mix(word))
     }
 
     /// Returns the time that a sync needs to write out the file's dirty bytes at the configured
@@ -232,14 +232,14 @@ impl Disk {
     /// # Panics
     ///
     /// Panics in the same cases as [`Disk::perform`].
-    pub fn perform_inside<M>(&mut self, effect: &Effect<M>) -> u64 {
+    pub fn perform_interrupted<M>(&mut self, effect: &Effect<M>) -> u64 {
         // The node never sees the error, and the failed operation had no effect.
         self.operate(effect, true).unwrap_or(0)
     }
 
     /// Simulates a power failure, in which each unsynced change randomly survives, is torn or is
     /// lost.
-    pub fn power_loss(&mut self) -> Loss {
+    pub fn power_loss(&mut self) -> PowerLossReport {
         let options = self.options;
         self.lose_power(Survivors::Random(&options))
     }
@@ -249,14 +249,14 @@ impl Disk {
     /// Each unsynced change either survives or is lost. A write that spans several sectors may also
     /// keep only its first or second half. In outcome 0 nothing survives, and
     /// [`PowerLossReport::outcomes`] gives the number of outcomes.
-    pub fn power_loss_with(&mut self, outcome: u64) -> Loss {
+    pub fn power_loss_with(&mut self, outcome: u64) -> PowerLossReport {
         self.lose_power(Survivors::outcome(outcome))
     }
 
-    fn lose_power(&mut self, mut survivors: Survivors<'_>) -> Loss {
-        let mut loss = Loss::default();
+    fn lose_power(&mut self, mut survivors: Survivors<'_>) -> PowerLossReport {
+        let mut loss = PowerLossReport::default();
         let sector = self.options.sector_bytes as usize;
-        self.forget_calls();
+        self.discard_pending_calls();
         self.discard_lookahead();
         self.names.power_loss(&mut survivors, &mut loss);
         // Process the most recently used file last, so that its newest change is the most
@@ -274,14 +274,14 @@ impl Disk {
             self.release(id as InodeId);
         }
         self.count_used();
-        self.lost_silently |= loss.broken_promises > 0;
+        self.lost_silently |= loss.lost_after_sync > 0;
         self.assert_consistent();
         loss
     }
 
     /// Switches to the random streams of another seed for all future operations.
-    pub fn reseed(&mut self, node: NodeId, chance: &Chance) {
-        let outcomes = chance.stream(StreamName::Disk(node));
+    pub fn reseed(&mut self, node: NodeId, rng: &KeyedRng) {
+        let outcomes = rng.stream(StreamKey::Disk(node));
         (self.latencies, self.reads) = (outcomes.clone(), outcomes.clone());
         self.latencies.seek(LATENCIES);
         self.reads.seek(READS);
@@ -352,7 +352,7 @@ impl Disk {
 
     #[inline]
     fn operate<M>(&mut self, effect: &Effect<M>, crashes: bool) -> Result<u64, DiskError> {
-        if let Effect::Called(called) = effect {
+        if let Effect::Resolved(called) = effect {
             return self.perform_called(called, crashes);
         }
         let randomness = OpRandomness::draw(&mut self.outcomes);
@@ -409,7 +409,7 @@ impl Disk {
     ) -> OpOutcome {
         if crashes {
             OpOutcome::Interrupted(randomness.interruption)
-        } else if self.rates == Rates::default() {
+        } else if self.rates == DiskFaultRates::default() {
             OpOutcome::Whole
         } else {
             self.rates_on(path).outcome(randomness.fault, execute)
@@ -679,10 +679,10 @@ impl Disk {
     /// # Panics
     ///
     /// Panics if `number` is 0 or a rate exceeds one million.
-    pub fn set_fault(&mut self, number: u32, trouble: Trouble) {
+    pub fn set_fault(&mut self, number: u32, spec: DiskFaultSpec) {
         assert!(number > 0, "fault number 0 is reserved for the disk's own options");
-        let limit = trouble.room.map(|room| self.used.saturating_add(room));
-        self.faults.push(ActiveFault { number, trouble, has_slowed: false, limit });
+        let limit = spec.free_bytes.map(|room| self.used.saturating_add(room));
+        self.faults.push(ActiveFault { number, spec, has_slowed: false, limit });
         self.update_effective_faults();
     }
 
@@ -696,11 +696,11 @@ impl Disk {
     /// options.
     pub fn heal(&mut self) {
         self.faults.clear();
-        self.base_rates = Rates::default();
+        self.base_rates = DiskFaultRates::default();
         self.options.stall = 0;
         self.options.capacity = None;
         self.update_effective_faults();
-        let is_healthy = self.rates == Rates::default() && self.limit == u64::MAX;
+        let is_healthy = self.rates == DiskFaultRates::default() && self.limit == u64::MAX;
         assert!(
             is_healthy,
             "a healed disk still has {:?} and a limit of {} bytes",
@@ -715,14 +715,14 @@ impl Disk {
     }
 
     /// Returns the faults that have fired since the previous call, oldest first.
-    pub fn take_injected(&mut self) -> Vec<InjectedFault> {
+    pub fn take_injected(&mut self) -> Vec<InjectedDiskFault> {
         std::mem::take(&mut self.injected)
     }
 
     /// Returns `true` if no fault has fired since the last call to [`Disk::take_injected`].
     #[inline]
     #[must_use]
-    pub fn is_quiet(&self) -> bool {
+    pub fn no_faults_injected(&self) -> bool {
         self.injected.is_empty()
     }
 
@@ -740,33 +740,33 @@ impl Disk {
     }
 
     fn update_effective_faults(&mut self) {
-        let rates = self.faults.iter().map(|fault| fault.trouble.rates);
-        self.rates = rates.fold(self.base_rates, Rates::max);
+        let rates = self.faults.iter().map(|fault| fault.spec.rates);
+        self.rates = rates.fold(self.base_rates, DiskFaultRates::max);
         let limits = self.faults.iter().filter_map(|fault| fault.limit);
         self.limit = limits.chain(self.options.capacity).min().unwrap_or(u64::MAX);
         self.rates.assert_valid();
     }
 
     /// Returns the effective fault rates for the file at `path`.
-    fn rates_on(&self, path: &str) -> Rates {
+    fn rates_on(&self, path: &str) -> DiskFaultRates {
         let here = self.faults.iter().filter(|fault| fault.applies_to(path));
-        here.map(|fault| fault.trouble.rates).fold(self.base_rates, Rates::max)
+        here.map(|fault| fault.spec.rates).fold(self.base_rates, DiskFaultRates::max)
     }
 
     /// Applies the slowest active fault to an operation whose normal latency is `usual`.
     fn slowed<M>(&mut self, effect: &Effect<M>, usual: Nanos) -> Nanos {
         let path = effect.path();
-        let time = |trouble: &Trouble| {
-            let least = if effect.is_sync() { trouble.sync } else { 0 };
-            least.max(usual * u64::from(trouble.times))
+        let time = |spec: &DiskFaultSpec| {
+            let least = if effect.is_sync() { spec.min_sync_latency } else { 0 };
+            least.max(usual * u64::from(spec.slowdown))
         };
         let here = self.faults.iter_mut().filter(|fault| fault.applies_to(path));
-        let Some(worst) = here.max_by_key(|fault| time(&fault.trouble)) else { return usual };
-        let slowed = time(&worst.trouble);
+        let Some(worst) = here.max_by_key(|fault| time(&fault.spec)) else { return usual };
+        let slowed = time(&worst.spec);
         if slowed > usual && !std::mem::replace(&mut worst.has_slowed, true) {
             let fault = worst.number;
             let (what, path) = (DiskFault::Slow, path.clone());
-            self.injected.push(InjectedFault { what, fault, path, bytes: 0 });
+            self.injected.push(InjectedDiskFault { kind: what, fault, path, bytes: 0 });
         }
         slowed
     }
@@ -775,7 +775,7 @@ impl Disk {
     /// caused it.
     fn record_fault(&mut self, what: DiskFault, path: FilePath, bytes: u64) {
         let owner = self.faults.iter().rev().find(|fault| {
-            let rates = &fault.trouble.rates;
+            let rates = &fault.spec.rates;
             match what {
                 DiskFault::Full => fault.limit == Some(self.limit),
                 // On a directory, `sync_drops` also shows up as `SyncKeeps`.
@@ -786,7 +786,7 @@ impl Disk {
             }
         });
         let fault = owner.map_or(0, |fault| fault.number);
-        self.injected.push(InjectedFault { what, fault, path, bytes });
+        self.injected.push(InjectedDiskFault { kind: what, fault, path, bytes });
     }
 
     /// Records that a fault fired, and returns the error that the operation reports.
@@ -799,12 +799,12 @@ impl Disk {
     ///
     /// Each flip picks a non-empty file first and then a byte in it, so a small metadata file is
     /// hit as often as a large log.
-    pub fn rot(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
+    pub fn flip_bits(&mut self, stream: &mut RngStream, count: u32, files: Option<&PathPrefix>) {
         self.discard_lookahead();
         for _ in 0..count {
             let bits = stream.next_u64();
             if let Some((path, id, byte)) = self.pick_file_then_byte(stream.next_u64(), files) {
-                self.inode_mut(id).rot(byte, (bits & 7) as u32);
+                self.inode_mut(id).flip_bit(byte, (bits & 7) as u32);
                 self.record_fault(DiskFault::BitRot, path, 1);
             }
         }
@@ -812,7 +812,7 @@ impl Disk {
 
     /// Makes `count` random sectors unreadable until they are overwritten. Sectors are chosen in
     /// the same way as bytes in [`Disk::flip_bits`].
-    pub fn lose_sectors(&mut self, stream: &mut Stream, count: u32, files: Option<&PathPrefix>) {
+    pub fn lose_sectors(&mut self, stream: &mut RngStream, count: u32, files: Option<&PathPrefix>) {
         self.discard_lookahead();
         let sector = self.options.sector_bytes as usize;
         for _ in 0..count {
@@ -882,10 +882,10 @@ impl Disk {
         assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, but the disk total is {all}");
         if evicts {
             let options = self.options;
-            let mut loss = Loss::default();
+            let mut loss = PowerLossReport::default();
             self.inode_mut(id).evict(&options, &mut loss);
             self.count_used();
-            self.lost_silently |= loss.broken_promises > 0;
+            self.lost_silently |= loss.lost_after_sync > 0;
         } else {
             self.inode_mut(id).drop_dirty();
         }
@@ -938,15 +938,15 @@ impl Disk {
 
     /// Copies all files, including their unsynced content.
     #[must_use]
-    pub fn copy(&self) -> DiskCopy {
+    pub fn image(&self) -> DiskImage {
         let file = |(path, id): (&FilePath, _)| (path.clone(), self.inode(id).content().to_vec());
-        DiskCopy(self.names.iter().map(file).collect())
+        DiskImage(self.names.iter().map(file).collect())
     }
 
     /// Durably replaces all files with those in the image. If that changes anything, it counts as
     /// [silent data loss](Disk::has_lost_silently).
-    pub fn restore(&mut self, copy: &DiskCopy) {
-        self.lost_silently |= self.copy() != *copy;
+    pub fn restore(&mut self, copy: &DiskImage) {
+        self.lost_silently |= self.image() != *copy;
         self.clear();
         for (id, (path, data)) in (0..).zip(&copy.0) {
             let id: InodeId = id;
@@ -963,7 +963,7 @@ impl Disk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Chance, DiskOptions};
+    use crate::{DiskOptions, KeyedRng};
     use squall_system::Effect;
     use squall_system::options::Delay;
 
@@ -980,9 +980,9 @@ mod tests {
     #[test]
     fn restore_is_durable_and_discards_later_writes() {
         let options = DiskOptions { survive: 0, tear: 0, ..DiskOptions::default() };
-        let mut disk = Disk::new(options, 1, &Chance::new(1));
+        let mut disk = Disk::new(options, 1, &KeyedRng::new(1));
         write(&mut disk, "wal", b"old");
-        let copy = disk.copy();
+        let copy = disk.image();
         disk.restore(&copy);
         assert!(!disk.has_lost_silently(), "restoring identical files loses nothing");
         write(&mut disk, "wal", b", new");
@@ -990,7 +990,7 @@ mod tests {
         disk.restore(&copy);
         assert!(disk.has_lost_silently());
         disk.power_loss();
-        assert_eq!((disk.copy(), disk.used_bytes()), (copy, 3));
+        assert_eq!((disk.image(), disk.used_bytes()), (copy, 3));
     }
 
     #[test]
@@ -998,7 +998,7 @@ mod tests {
         let (write, sync) = (Delay::Fixed(1), Delay::Fixed(5));
         let options =
             DiskOptions { write, sync, bandwidth: Some(1_000_000), ..DiskOptions::default() };
-        let mut disk = Disk::new(options, 1, &Chance::new(1));
+        let mut disk = Disk::new(options, 1, &KeyedRng::new(1));
         let (path, data) = (FilePath::from("wal"), vec![7; 2_000]);
         disk.perform(&TestEffect::Append { path: path.clone(), data }).expect("no fault is active");
         let sync = TestEffect::Sync { path };

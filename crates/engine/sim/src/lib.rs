@@ -37,16 +37,19 @@
 //!
 //! Misusing the API is a bug in the caller, and causes a panic.
 
-pub mod chance;
 pub mod disk;
 pub mod network;
 pub mod partition;
 pub mod queue;
+pub mod rng;
 
-pub use chance::{Chance, Stream, StreamName};
 pub use disk::{
-    Disk, DiskFault, DiskOptions, InjectedFault, Loss, PathPrefix, Rates, SharedDisk, Trouble,
+    Disk, DiskFault, DiskFaultRates, DiskFaultSpec, DiskOptions, InjectedDiskFault, PathPrefix,
+    PowerLossReport, SharedDisk,
 };
-pub use network::{Fate, LossCause, Network, NetworkOptions, Quality, Sent, damage};
-pub use queue::Queue;
+pub use network::{
+    LinkConditions, LossCause, MessageOutcome, Network, NetworkOptions, SentMessage, corrupt_bytes,
+};
+pub use queue::EventQueue;
+pub use rng::{KeyedRng, RngStream, StreamKey};
 pub use squall_system::options::{Delay, Ppm};

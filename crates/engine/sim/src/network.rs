@@ -27,19 +27,19 @@ mod options;
 
 use squall_system::Nanos;
 
-use crate::chance::{Chance, MILLION, StreamName, hits};
-pub use layers::Scope;
+use crate::rng::{KeyedRng, MILLION, StreamKey, hits};
+pub use layers::MessageScope;
 use layers::{Clogs, Layers, LinkSets};
-pub use link::{BACKLOG_MAX, Fate, LossCause, damage};
+pub use link::{BACKLOG_MAX, LossCause, MessageOutcome, corrupt_bytes};
 use link::{Link, MessageDraws};
-pub use options::{BANDWIDTH_MAX, NetworkOptions, Quality};
+pub use options::{BANDWIDTH_MAX, LinkConditions, NetworkOptions};
 
 /// The highest endpoint number. Nodes use 1 to 63, and client `c` uses `64 + c`.
 pub const ENDPOINT_MAX: u64 = (1 << 16) - 1;
 
 /// The properties of a message that the network needs to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Load {
+pub struct MessageInfo {
     /// The message's size in bytes.
     pub bytes: u32,
     /// A caller-defined message type, at most [`MessageInfo::NO_KIND`]. [`MessageScope::kinds`]
@@ -47,25 +47,25 @@ pub struct Load {
     pub kind: u8,
 }
 
-impl Load {
+impl MessageInfo {
     /// The kind of a message that has no specific type.
     pub const NO_KIND: u8 = 63;
 }
 
-impl From<u32> for Load {
+impl From<u32> for MessageInfo {
     /// Describes an untyped message of this size.
     fn from(bytes: u32) -> Self {
-        Load { bytes, kind: Load::NO_KIND }
+        MessageInfo { bytes, kind: MessageInfo::NO_KIND }
     }
 }
 
 /// The result of [`Network::send`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sent {
+pub struct SentMessage {
     /// The message's number on its directed link, starting at 1.
     pub number: u64,
     /// The network's decision about the message.
-    pub fate: Fate,
+    pub outcome: MessageOutcome,
 }
 
 /// The directed links between all nodes and clients of a run. See the [module documentation](self).
@@ -78,7 +78,7 @@ pub struct Network {
     clogs: Clogs,
     /// Indexed by sender and then by receiver. A link is created when it is first used.
     links: Vec<Vec<Option<Box<Link>>>>,
-    chance: Chance,
+    rng: KeyedRng,
 }
 
 impl Network {
@@ -88,7 +88,7 @@ impl Network {
     ///
     /// Panics if the bandwidth is 0 or a probability exceeds one million.
     #[must_use]
-    pub fn new(options: NetworkOptions, chance: &Chance) -> Self {
+    pub fn new(options: NetworkOptions, rng: &KeyedRng) -> Self {
         assert_ne!(options.bandwidth, Some(0), "the bandwidth must be positive");
         let chances = [options.loss, options.duplicate, options.reorder, options.corrupt];
         assert!(
@@ -101,14 +101,14 @@ impl Network {
             holds: false,
             clogs: Clogs::default(),
             links: Vec::new(),
-            chance: chance.clone(),
+            rng: rng.clone(),
         }
     }
 
     /// Makes [`Network::send`] ignore partitions. The caller is then responsible for holding each
     /// message until [`Network::partitioned_by`] returns `None`.
     #[must_use]
-    pub fn holding(self) -> Self {
+    pub fn with_held_partitions(self) -> Self {
         Network { holds: true, ..self }
     }
 
@@ -121,26 +121,32 @@ impl Network {
     ///
     /// Panics if an endpoint exceeds [`ENDPOINT_MAX`].
     #[inline]
-    pub fn send(&mut self, now: Nanos, from: u64, to: u64, load: impl Into<Load>) -> Sent {
+    pub fn send(
+        &mut self,
+        now: Nanos,
+        from: u64,
+        to: u64,
+        load: impl Into<MessageInfo>,
+    ) -> SentMessage {
         let load = load.into();
         let cut = if self.holds { None } else { self.cuts.find(from, to) };
         let free_at = self.clogs.free_at(from, to);
-        let options = self.layers.quality(from, to, load);
+        let options = self.layers.effective_options(from, to, load);
         let link = self.link(from, to);
         link.sent += 1;
         let draws = MessageDraws::draw(&mut link.stream);
         let departure = link.depart(now, load.bytes, options.bandwidth);
         let lost = match cut {
-            Some(fault) => Some(LossCause::Cut(fault)),
+            Some(fault) => Some(LossCause::Partition(fault)),
             None if departure.is_none() => Some(LossCause::Backlog),
-            None if hits(draws.loss, options.loss) => Some(LossCause::Chance),
+            None if hits(draws.loss, options.loss) => Some(LossCause::Random),
             None => None,
         };
-        let fate = match (lost, departure) {
+        let outcome = match (lost, departure) {
             (None, Some(departure)) => link.arrive(departure, free_at, &draws, &options),
-            _ => Fate { arrival: None, copy: None, lost, damage: None },
+            _ => MessageOutcome { arrival: None, duplicate: None, lost, corruption: None },
         };
-        let (arrival, cause) = (fate.arrival, fate.lost);
+        let (arrival, cause) = (outcome.arrival, outcome.lost);
         assert!(
             arrival.is_some() != cause.is_some(),
             "a message must either arrive ({arrival:?}) or be lost ({cause:?})"
@@ -150,16 +156,16 @@ impl Network {
             "a message sent at {now} arrives at {arrival:?}"
         );
         assert!(
-            cause.is_none() || fate.copy.is_none(),
+            cause.is_none() || outcome.duplicate.is_none(),
             "a lost message ({cause:?}) has a duplicate"
         );
-        Sent { number: link.sent, fate }
+        SentMessage { number: link.sent, outcome }
     }
 
     /// Returns the oldest fault that currently cuts the link from `from` to `to`, if any.
     #[inline]
     #[must_use]
-    pub fn is_cut(&self, from: u64, to: u64) -> Option<u32> {
+    pub fn partitioned_by(&self, from: u64, to: u64) -> Option<u32> {
         self.cuts.find(from, to)
     }
 
@@ -169,7 +175,7 @@ impl Network {
     /// # Panics
     ///
     /// Panics if an endpoint exceeds [`ENDPOINT_MAX`].
-    pub fn cut(&mut self, fault: u32, pairs: impl IntoIterator<Item = (u64, u64)>) {
+    pub fn partition(&mut self, fault: u32, pairs: impl IntoIterator<Item = (u64, u64)>) {
         self.cuts.add(fault, pairs);
     }
 
@@ -200,9 +206,9 @@ impl Network {
     /// # Panics
     ///
     /// Panics if the bandwidth is 0 or a probability exceeds one million.
-    pub fn set_quality(&mut self, fault: u32, scope: &Scope, quality: Quality) {
-        assert_valid(&quality);
-        self.layers.add(Some(fault), scope, quality);
+    pub fn set_conditions(&mut self, fault: u32, scope: &MessageScope, conditions: LinkConditions) {
+        assert_valid(&conditions);
+        self.layers.add(Some(fault), scope, conditions);
     }
 
     /// Overrides the link conditions for the rest of the run, for example to model distant regions.
@@ -211,13 +217,13 @@ impl Network {
     /// # Panics
     ///
     /// Panics if the bandwidth is 0 or a probability exceeds one million.
-    pub fn place_quality(&mut self, scope: &Scope, quality: Quality) {
-        assert_valid(&quality);
-        self.layers.add(None, scope, quality);
+    pub fn set_permanent_conditions(&mut self, scope: &MessageScope, conditions: LinkConditions) {
+        assert_valid(&conditions);
+        self.layers.add(None, scope, conditions);
     }
 
     /// Removes the link conditions that `fault` set, if any.
-    pub fn clear_quality(&mut self, fault: u32) {
+    pub fn clear_conditions(&mut self, fault: u32) {
         self.layers.remove(fault);
     }
 
@@ -249,22 +255,22 @@ impl Network {
         if self.links[row].len() <= column {
             self.links[row].resize_with(column + 1, || None);
         }
-        let stream = self.chance.stream(StreamName::Link { from, to });
-        let damage = self.chance.stream(StreamName::Damage { from, to });
-        let link = Link { stream, damage, sent: 0, free_at: 0, last_arrival: 0 };
+        let stream = self.rng.stream(StreamKey::Link { from, to });
+        let damage = self.rng.stream(StreamKey::Corruption { from, to });
+        let link = Link { stream, corruption: damage, sent: 0, free_at: 0, last_arrival: 0 };
         // Recreating a link would restart its random stream.
         assert!(self.links[row][column].is_none(), "the link from {from} to {to} already exists");
         self.links[row][column] = Some(Box::new(link));
     }
 
     /// Switches every link to the random streams of another seed for all future messages.
-    pub fn reseed(&mut self, chance: &Chance) {
-        self.chance = chance.clone();
+    pub fn reseed(&mut self, rng: &KeyedRng) {
+        self.rng = rng.clone();
         for (from, row) in (0..).zip(&mut self.links) {
             for (to, link) in (0..).zip(row) {
                 if let Some(link) = link {
-                    link.stream = chance.stream(StreamName::Link { from, to });
-                    link.damage = chance.stream(StreamName::Damage { from, to });
+                    link.stream = rng.stream(StreamKey::Link { from, to });
+                    link.corruption = rng.stream(StreamKey::Corruption { from, to });
                 }
             }
         }
@@ -272,9 +278,9 @@ impl Network {
 }
 
 /// Asserts that the bandwidth is positive and that no probability exceeds one million.
-fn assert_valid(quality: &Quality) {
-    assert_ne!(quality.bandwidth, Some(0), "the bandwidth must be positive");
-    let chances = [quality.loss, quality.duplicate, quality.reorder, quality.corrupt];
+fn assert_valid(conditions: &LinkConditions) {
+    assert_ne!(conditions.bandwidth, Some(0), "the bandwidth must be positive");
+    let chances = [conditions.loss, conditions.duplicate, conditions.reorder, conditions.corrupt];
     let is_chance = |ppm: &Option<u32>| ppm.is_none_or(|ppm| ppm <= MILLION);
     assert!(chances.iter().all(is_chance), "a probability exceeds one million ppm: {chances:?}");
 }

@@ -7,7 +7,7 @@
 use squall_system::{NodeId, NodeSet};
 
 /// A directed link, as `(sender, receiver)`.
-pub type Pair = (NodeId, NodeId);
+pub type DirectedLink = (NodeId, NodeId);
 
 /// Cuts all links between different groups. A node in `all` that belongs to no group is isolated.
 ///
@@ -15,7 +15,7 @@ pub type Pair = (NodeId, NodeId);
 ///
 /// Panics if two groups share a node.
 #[must_use]
-pub fn groups(groups: &[NodeSet], all: NodeSet) -> Vec<Pair> {
+pub fn groups(groups: &[NodeSet], all: NodeSet) -> Vec<DirectedLink> {
     let mut seen = NodeSet::EMPTY;
     for &group in groups {
         assert!(seen.intersection(group).is_empty(), "a node is in two groups: {group}");
@@ -27,19 +27,19 @@ pub fn groups(groups: &[NodeSet], all: NodeSet) -> Vec<Pair> {
 
 /// Cuts all links to and from `node`. Cuts nothing if `node` isn't in `all`.
 #[must_use]
-pub fn isolate(node: NodeId, all: NodeSet) -> Vec<Pair> {
+pub fn isolate(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
     pairs(all, all, |from, to| from == node || to == node)
 }
 
 /// Cuts all links from `node`, which can still receive messages.
 #[must_use]
-pub fn mute(node: NodeId, all: NodeSet) -> Vec<Pair> {
+pub fn mute(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
     pairs(all, all, |from, _| from == node)
 }
 
 /// Cuts all links to `node`, which can still send messages.
 #[must_use]
-pub fn deaf(node: NodeId, all: NodeSet) -> Vec<Pair> {
+pub fn deaf(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
     pairs(all, all, |_, to| to == node)
 }
 
@@ -49,7 +49,7 @@ pub fn deaf(node: NodeId, all: NodeSet) -> Vec<Pair> {
 ///
 /// Panics if `a` equals `b`.
 #[must_use]
-pub fn pair(a: NodeId, b: NodeId) -> Vec<Pair> {
+pub fn pair(a: NodeId, b: NodeId) -> Vec<DirectedLink> {
     assert_ne!(a, b, "cannot partition a node from itself");
     vec![(a, b), (b, a)]
 }
@@ -60,14 +60,14 @@ pub fn pair(a: NodeId, b: NodeId) -> Vec<Pair> {
 ///
 /// Panics if `from` equals `to`.
 #[must_use]
-pub fn one_way(from: NodeId, to: NodeId) -> Vec<Pair> {
+pub fn one_way(from: NodeId, to: NodeId) -> Vec<DirectedLink> {
     assert_ne!(from, to, "cannot partition a node from itself");
     vec![(from, to)]
 }
 
 /// Cuts all links from a node in `from` to a node in `to`.
 #[must_use]
-pub fn from_to(from: NodeSet, to: NodeSet) -> Vec<Pair> {
+pub fn from_to(from: NodeSet, to: NodeSet) -> Vec<DirectedLink> {
     pairs(from, to, |_, _| true)
 }
 
@@ -78,7 +78,7 @@ pub fn from_to(from: NodeSet, to: NodeSet) -> Vec<Pair> {
 ///
 /// Panics if the sides overlap or either contains `middle`.
 #[must_use]
-pub fn bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Pair> {
+pub fn bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<DirectedLink> {
     assert!(left.intersection(right).is_empty(), "{left} and {right} share a node");
     assert!(
         !left.union(right).contains(middle),
@@ -99,7 +99,7 @@ pub fn bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Pair> {
 ///
 /// Panics if `order` contains a node twice.
 #[must_use]
-pub fn majority_ring(order: &[NodeId]) -> Vec<Pair> {
+pub fn majority_ring(order: &[NodeId]) -> Vec<DirectedLink> {
     let all: NodeSet = order.iter().copied().collect();
     assert_eq!(all.len(), order.len(), "a node is in the ring twice");
     let [count, majority] = [order.len(), all.majority()];
@@ -116,7 +116,7 @@ pub fn majority_ring(order: &[NodeId]) -> Vec<Pair> {
     cut
 }
 
-fn pairs(from: NodeSet, to: NodeSet, cut: impl Fn(NodeId, NodeId) -> bool) -> Vec<Pair> {
+fn pairs(from: NodeSet, to: NodeSet, cut: impl Fn(NodeId, NodeId) -> bool) -> Vec<DirectedLink> {
     let mut found = Vec::new();
     for sender in from.iter() {
         for receiver in to.iter() {
@@ -137,13 +137,13 @@ mod tests {
     }
 
     /// Returns the nodes that `node` can receive from, including itself.
-    fn heard(node: NodeId, all: NodeSet, cut: &[Pair]) -> NodeSet {
+    fn heard(node: NodeId, all: NodeSet, cut: &[DirectedLink]) -> NodeSet {
         all.iter().filter(|&from| !cut.contains(&(from, node))).collect()
     }
 
     #[test]
     fn groups_are_separated_and_other_nodes_isolated() {
-        let all = NodeSet::first(5);
+        let all = NodeSet::first_n(5);
         let cut = groups(&[set(&[1, 2]), set(&[3, 4])], all);
         let expected = [set(&[1, 2]), set(&[1, 2]), set(&[3, 4]), set(&[3, 4]), set(&[5])];
         for (node, expected) in all.iter().zip(expected) {
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn isolate_cuts_both_directions() {
-        let all = NodeSet::first(3);
+        let all = NodeSet::first_n(3);
         assert_eq!(mute(2, all), [(2, 1), (2, 3)]);
         assert_eq!(deaf(2, all), [(1, 2), (3, 2)]);
         assert_eq!(isolate(2, all), [(1, 2), (2, 1), (2, 3), (3, 2)]);
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn pair_leaves_other_links_intact() {
-        let all = NodeSet::first(4);
+        let all = NodeSet::first_n(4);
         let cut = pair(1, 4);
         assert_eq!(heard(1, all, &cut), set(&[1, 2, 3]));
         assert_eq!(heard(4, all, &cut), set(&[2, 3, 4]));
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn one_way_leaves_reverse_link_intact() {
-        let all = NodeSet::first(3);
+        let all = NodeSet::first_n(3);
         let cut = one_way(1, 3);
         assert_eq!(heard(3, all, &cut), set(&[2, 3]));
         assert_eq!(heard(1, all, &cut), all);
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn bridge_node_reaches_both_sides() {
-        let all = NodeSet::first(5);
+        let all = NodeSet::first_n(5);
         let cut = bridge(3, set(&[1, 2]), set(&[4, 5]));
         assert_eq!(heard(3, all, &cut), all);
         assert_eq!(heard(1, all, &cut), set(&[1, 2, 3]));
@@ -189,7 +189,7 @@ mod tests {
     fn ring_gives_each_node_a_different_majority() {
         for count in 3..12 {
             let order: Vec<_> = (1..=count).rev().collect();
-            let all = NodeSet::first(count);
+            let all = NodeSet::first_n(count);
             let cut = majority_ring(&order);
             let mut seen = Vec::new();
             for node in all.iter() {

@@ -25,7 +25,7 @@ const BUCKETS: usize = 64 * WORDS;
 
 /// A priority queue of events ordered by virtual time, with ties broken by insertion order.
 #[derive(Clone, Debug)]
-pub struct Queue<T> {
+pub struct EventQueue<T> {
     wheel: Wheel,
     heap: BinaryHeap<Reverse<Key>>,
     slots: Vec<Option<T>>,
@@ -56,9 +56,9 @@ impl Key {
 }
 
 /// Creates an empty queue with the clock at 0.
-impl<T> Default for Queue<T> {
+impl<T> Default for EventQueue<T> {
     fn default() -> Self {
-        Queue {
+        EventQueue {
             wheel: Wheel::default(),
             heap: BinaryHeap::new(),
             slots: Vec::new(),
@@ -69,7 +69,7 @@ impl<T> Default for Queue<T> {
     }
 }
 
-impl<T> Queue<T> {
+impl<T> EventQueue<T> {
     /// Schedules `item` for time `at`, in nanoseconds.
     ///
     /// # Panics
@@ -133,7 +133,7 @@ impl<T> Queue<T> {
     /// Returns the time of the earliest pending event.
     #[inline]
     #[must_use]
-    pub fn peek_at(&self) -> Option<Nanos> {
+    pub fn peek_time(&self) -> Option<Nanos> {
         let far = self.heap.peek().map(|Reverse(key)| *key);
         self.wheel.first(self.now).into_iter().chain(far).min().map(Key::at)
     }

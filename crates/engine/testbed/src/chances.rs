@@ -1,47 +1,47 @@
 use squall_scenario::{RandomSource, Reseed};
-use squall_sim::Chance;
+use squall_sim::KeyedRng;
 use squall_system::Nanos;
 
 /// The run's source of randomness, which can switch to a second seed partway through (see
 /// [`crate::explore`]).
-pub(crate) struct Chances {
-    first: Chance,
+pub(crate) struct RunRng {
+    original: KeyedRng,
     /// The RNG for the second seed, once the switch has happened.
-    branch: Option<Chance>,
+    branch: Option<KeyedRng>,
     reseed: Option<Reseed>,
 }
 
-impl Chances {
-    pub(crate) fn new(first: Chance, reseed: Option<Reseed>) -> Self {
-        Chances { first, branch: None, reseed }
+impl RunRng {
+    pub(crate) fn new(first: KeyedRng, reseed: Option<Reseed>) -> Self {
+        RunRng { original: first, branch: None, reseed }
     }
 
     /// Returns the RNG for the run's original seed, even after a switch.
-    pub(crate) fn first(&self) -> &Chance {
-        &self.first
+    pub(crate) fn original(&self) -> &KeyedRng {
+        &self.original
     }
 
     /// Returns the RNG that `source` currently uses.
-    pub(crate) fn of(&self, source: RandomSource) -> &Chance {
+    pub(crate) fn for_source(&self, source: RandomSource) -> &KeyedRng {
         match &self.branch {
-            Some(branch) if self.changes(source) => branch,
-            _ => &self.first,
+            Some(branch) if self.reseeds(source) => branch,
+            _ => &self.original,
         }
     }
 
     /// Switches to the second seed if its time has come. Returns `true` if this call made the
     /// switch.
     #[inline]
-    pub(crate) fn branches(&mut self, now: Nanos) -> bool {
-        let due = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
-        if let Some(reseed) = due {
-            self.branch = Some(Chance::new(reseed.seed));
+    pub(crate) fn switch_if_due(&mut self, now: Nanos) -> bool {
+        let event = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
+        if let Some(reseed) = event {
+            self.branch = Some(KeyedRng::new(reseed.seed));
         }
-        due.is_some()
+        event.is_some()
     }
 
     /// Returns `true` if the switch applies to `source`.
-    pub(crate) fn changes(&self, source: RandomSource) -> bool {
+    pub(crate) fn reseeds(&self, source: RandomSource) -> bool {
         self.reseed.is_some_and(|reseed| reseed.only.is_none_or(|only| only == source))
     }
 }

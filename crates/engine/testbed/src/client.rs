@@ -18,20 +18,20 @@ mod turns;
 
 use std::collections::VecDeque;
 
-use squall_history::{OpId, Word};
+use squall_history::{CowStr, OpId};
 use squall_scenario::{ScriptedOp, Workload};
-use squall_sim::Chance;
+use squall_sim::KeyedRng;
 use squall_system::{ClientId, Nanos, NodeId, Op, SessionSeq};
 
-use crate::workload::Generator;
-pub(crate) use order::{Order, mean};
+use crate::workload::WorkloadGenerator;
+pub(crate) use order::{LoadOverride, mean_interval};
 
 /// The delay before retrying a rejected attempt.
 const BACKOFF: Nanos = 10_000_000;
 
 pub(crate) struct Client {
     id: ClientId,
-    generator: Generator,
+    generator: WorkloadGenerator,
     /// The remaining scripted operations, or `None` if operations are generated randomly.
     script: Option<VecDeque<ScriptedOp>>,
     /// The number of operations started so far.
@@ -40,24 +40,24 @@ pub(crate) struct Client {
     /// The sequence number of the latest request in the current session.
     seq: u64,
     /// The node that receives the next attempt.
-    prefer: NodeId,
+    preferred_node: NodeId,
     operation: Option<Operation>,
     /// The override from the active `load` fault, if any.
-    order: Option<Order>,
+    load_override: Option<LoadOverride>,
     wake_at: Nanos,
     scheduled: Option<Nanos>,
     /// The scheduled start of the latest operation in an open-loop workload.
     pace_at: Nanos,
     /// Whether the client still has to complete its final write.
-    owes_write: bool,
+    needs_final_write: bool,
     /// The most recent unsuccessful final write, and the reason.
-    write_failed: Option<(OpId, Word)>,
+    write_failed: Option<(OpId, CowStr)>,
     /// The keys that the client still has to read in the current phase.
-    last_keys: VecDeque<Op>,
+    pending_reads: VecDeque<Op>,
     /// The final read that failed after the client had used up its retry.
     read_failed: Option<OpId>,
     /// Whether the client has used its one retry of a final read.
-    reads_again: bool,
+    has_retried_read: bool,
 }
 
 /// An operation in flight.
@@ -70,17 +70,17 @@ struct Operation {
     deadline: Nanos,
     attempt: u32,
     /// The number of leader redirects received after the cluster settled.
-    hints: u32,
+    redirects: u32,
     /// Whether an earlier attempt may have taken effect.
     ambiguous: bool,
-    awaits: Awaits,
+    waiting_for: WaitingFor,
     session: Option<SessionSeq>,
     cause: u64,
 }
 
 /// The event that an operation in flight is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Awaits {
+enum WaitingFor {
     /// The reply to the request that opens a session.
     Session,
     /// The reply to the operation itself.
@@ -90,36 +90,36 @@ enum Awaits {
 }
 
 impl Client {
-    pub(crate) fn new(id: ClientId, workload: &Workload, chance: &Chance) -> Self {
+    pub(crate) fn new(id: ClientId, workload: &Workload, rng: &KeyedRng) -> Self {
         let own = || workload.script.iter().filter(|op| op.client == id).cloned().collect();
         Client {
             id,
-            generator: Generator::new(workload, id, chance),
+            generator: WorkloadGenerator::new(workload, id, rng),
             script: (!workload.script.is_empty()).then(own),
             number: 0,
             session: None,
             seq: 0,
-            prefer: 1,
+            preferred_node: 1,
             operation: None,
-            order: None,
+            load_override: None,
             wake_at: 0,
             scheduled: None,
             pace_at: 0,
-            owes_write: false,
+            needs_final_write: false,
             write_failed: None,
-            last_keys: VecDeque::new(),
+            pending_reads: VecDeque::new(),
             read_failed: None,
-            reads_again: false,
+            has_retried_read: false,
         }
     }
 
     /// Switches the workload generator to another RNG.
-    pub(crate) fn reseed(&mut self, chance: &Chance) {
-        self.generator.reseed(chance);
+    pub(crate) fn reseed(&mut self, rng: &KeyedRng) {
+        self.generator.reseed(rng);
     }
 
     /// Returns the id of the operation in flight, if any.
-    pub(crate) fn waits_for(&self) -> Option<OpId> {
+    pub(crate) fn pending_op(&self) -> Option<OpId> {
         self.operation.as_ref().map(|operation| operation.id)
     }
 

@@ -1,8 +1,8 @@
 //! Per-run statistics, which show whether the faults and the workload had any effect.
 
 use squall_history::Outcome;
-use squall_system::{DiskFault, EffectKind, Note, ReadPath, Role};
-use squall_trace::{CrashKind, DropReason, Event, Kind};
+use squall_system::{DiskFault, EffectKind, RaftEvent, ReadPath, Role};
+use squall_trace::{CrashKind, DropReason, Event, EventKind};
 
 macro_rules! counters {
     ($(
@@ -15,7 +15,7 @@ macro_rules! counters {
         impl Counters {
             /// Returns the name and value of every counter, in a fixed order.
             #[must_use]
-            pub fn each(&self) -> Vec<(&'static str, u64)> {
+            pub fn entries(&self) -> Vec<(&'static str, u64)> {
                 vec![$(($name, self.$field),)*]
             }
         }
@@ -125,18 +125,18 @@ impl Counters {
     #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event) {
         match &event.kind {
-            Kind::Note { note, .. } => self.note(note),
-            Kind::Send { .. } => self.sent += 1,
-            Kind::Drop { why, .. } => match why {
+            EventKind::Note { note, .. } => self.note(note),
+            EventKind::Send { .. } => self.sent += 1,
+            EventKind::Drop { why: reason, .. } => match reason {
                 DropReason::Loss => self.lost += 1,
                 DropReason::Partition => self.cut += 1,
                 DropReason::Down => self.undelivered += 1,
                 DropReason::Corrupt => self.refused += 1,
                 DropReason::Queue | DropReason::Size => self.overflowed += 1,
             },
-            Kind::Duplicate { .. } => self.duplicated += 1,
-            Kind::Corrupt { .. } => self.corrupted += 1,
-            Kind::Crash { how, lost_bytes, torn_writes, .. } => {
+            EventKind::Duplicate { .. } => self.duplicated += 1,
+            EventKind::Corrupt { .. } => self.corrupted += 1,
+            EventKind::Crash { how, lost_bytes, torn_writes, .. } => {
                 match how {
                     CrashKind::Power => self.power_losses += 1,
                     CrashKind::Kill => self.kills += 1,
@@ -144,13 +144,13 @@ impl Counters {
                 self.lost_bytes += lost_bytes;
                 self.torn_writes += u64::from(*torn_writes);
             }
-            Kind::DiskFault { what, .. } => self.disk_fault(*what),
-            Kind::Halt { .. } => self.halts += 1,
-            Kind::FaultStart { .. } => self.faults += 1,
-            Kind::Disk { act: EffectKind::Sync, error: None, .. } => self.syncs += 1,
-            Kind::Invoke { .. } => self.invoked += 1,
-            Kind::Attempt { attempt, .. } if *attempt > 1 => self.retries += 1,
-            Kind::Return { outcome, .. } => match **outcome {
+            EventKind::DiskFault { what, .. } => self.disk_fault(*what),
+            EventKind::Halt { .. } => self.halts += 1,
+            EventKind::FaultStart { .. } => self.faults += 1,
+            EventKind::Disk { act: EffectKind::Sync, error: None, .. } => self.syncs += 1,
+            EventKind::Invoke { .. } => self.invoked += 1,
+            EventKind::Attempt { attempt, .. } if *attempt > 1 => self.retries += 1,
+            EventKind::Return { outcome, .. } => match **outcome {
                 Outcome::Ok { path, .. } => {
                     self.ok += 1;
                     self.session_answers += u64::from(path == ReadPath::Session);
@@ -158,7 +158,7 @@ impl Counters {
                 Outcome::Failed(_) => self.failed += 1,
                 Outcome::Unknown(_) => self.unknown += 1,
             },
-            Kind::AdminDone { .. } => self.admin_done += 1,
+            EventKind::AdminDone { .. } => self.admin_done += 1,
             _ => {}
         }
     }
@@ -182,15 +182,15 @@ impl Counters {
         *counter += 1;
     }
 
-    fn note(&mut self, note: &Note) {
+    fn note(&mut self, note: &RaftEvent) {
         match note {
-            Note::Role { role: Role::Leader, .. } => self.elections += 1,
-            Note::TailCut { .. } => self.tails_cut += 1,
-            Note::SnapshotTaken { .. } => self.snapshots_taken += 1,
-            Note::SnapshotSent { .. } => self.snapshots_sent += 1,
-            Note::SnapshotInstalled { .. } => self.snapshots_installed += 1,
-            Note::Truncate { .. } => self.truncations += 1,
-            Note::Conf { index, .. } if *index > 0 => self.conf_changes += 1,
+            RaftEvent::Role { role: Role::Leader, .. } => self.elections += 1,
+            RaftEvent::TailCut { .. } => self.tails_cut += 1,
+            RaftEvent::SnapshotTaken { .. } => self.snapshots_taken += 1,
+            RaftEvent::SnapshotSent { .. } => self.snapshots_sent += 1,
+            RaftEvent::SnapshotInstalled { .. } => self.snapshots_installed += 1,
+            RaftEvent::Truncate { .. } => self.truncations += 1,
+            RaftEvent::Conf { index, .. } if *index > 0 => self.conf_changes += 1,
             _ => {}
         }
     }

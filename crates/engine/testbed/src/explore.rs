@@ -16,37 +16,37 @@ use std::collections::BTreeMap;
 use squall_scenario::{Plan, RandomSource, Reseed};
 use squall_system::Nanos;
 
-use crate::shrink::Run;
+use crate::shrink::RunFn;
 
 /// The number of intervals in the initial grid.
-const MOMENTS: u64 = 12;
+const GRID_INTERVALS: u64 = 12;
 
 /// The maximum number of branch times.
-const MOMENTS_MAX: usize = 48;
+const MAX_BRANCH_TIMES: usize = 48;
 
 /// The difference in failure rate, in percentage points, above which a change is significant.
-const JUMP: u64 = 20;
+const JUMP_THRESHOLD: u64 = 20;
 
 /// The interval length at which bisection stops.
-const CLOSE: Nanos = 1_000_000;
+const RESOLUTION: Nanos = 1_000_000;
 
 /// Branch times are rounded to a multiple of this for readability.
-const DIGITS: Nanos = 100_000;
+const TIME_GRANULARITY: Nanos = 100_000;
 
 /// The number of failing branches out of those that were run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Share {
+pub struct FailureRate {
     /// The number of branches that failed with the original signature.
     pub failed: u64,
     /// The number of branches that were run.
-    pub of: u64,
+    pub total: u64,
 }
 
-impl Share {
+impl FailureRate {
     /// Returns the failure rate as a rounded percentage.
     #[must_use]
     pub fn percent(self) -> u64 {
-        (self.failed * 200 + self.of) / (2 * self.of.max(1))
+        (self.failed * 200 + self.total) / (2 * self.total.max(1))
     }
 
     /// Returns the 95% Wilson score interval of the failure probability, in percent.
@@ -56,7 +56,7 @@ impl Share {
         const Z: u64 = 19_600;
         const Z2: u64 = 38_416;
         const ONE: u64 = 10_000;
-        let Share { failed, of } = self;
+        let FailureRate { failed, total: of } = self;
         let wide = of * ONE + Z2;
         let middle = (failed * ONE + Z2 / 2) * 100 * ONE / wide;
         let variance = failed * (of - failed) * ONE * ONE / of.max(1) + Z2 * ONE / 4;
@@ -68,22 +68,22 @@ impl Share {
 
 /// The result of [`explore`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Explored {
+pub struct Exploration {
     /// The failure rate of the branches at each sampled time, in chronological order.
-    pub moments: Vec<(Nanos, Share)>,
+    pub by_time: Vec<(Nanos, FailureRate)>,
     /// The failure rate when only one source of randomness is reseeded, from time 0. A low rate
     /// means that the failure depends strongly on that source.
-    pub parts: Vec<(&'static str, Share)>,
+    pub by_source: Vec<(&'static str, FailureRate)>,
     /// The virtual time at which the original run ended.
     pub fails_at: Nanos,
 }
 
-impl Explored {
+impl Exploration {
     /// Returns the pairs of adjacent branch times between which the failure rate changes by more
     /// than 20 percentage points.
-    pub fn jumps(&self) -> impl Iterator<Item = [(Nanos, Share); 2]> {
-        let pairs = self.moments.windows(2).map(|pair| [pair[0], pair[1]]);
-        pairs.filter(|[a, b]| a.1.percent().abs_diff(b.1.percent()) > JUMP)
+    pub fn jumps(&self) -> impl Iterator<Item = [(Nanos, FailureRate); 2]> {
+        let pairs = self.by_time.windows(2).map(|pair| [pair[0], pair[1]]);
+        pairs.filter(|[a, b]| a.1.percent().abs_diff(b.1.percent()) > JUMP_THRESHOLD)
     }
 }
 
@@ -101,16 +101,16 @@ pub fn explore(
     plan: &Plan,
     signature: &str,
     branches: u64,
-    run: &mut Run<'_>,
-    go_on: &mut dyn FnMut(usize) -> bool,
-) -> Result<Explored, String> {
+    run: &mut RunFn<'_>,
+    on_progress: &mut dyn FnMut(usize) -> bool,
+) -> Result<Exploration, String> {
     // Prefer to stop at the first violation, but that may not be the one with the requested
     // signature.
     let mut short = plan.clone();
     short.scenario.limits.stop_on_violation = true;
     let ended = run(&short, &mut |_| {});
-    let is_meant = ended.verdict.signature().as_deref() == Some(signature);
-    let (mut plan, first) = match is_meant {
+    let is_match = ended.verdict.signature().as_deref() == Some(signature);
+    let (mut plan, first) = match is_match {
         true => (short, ended),
         false => (plan.clone(), run(plan, &mut |_| {})),
     };
@@ -119,40 +119,45 @@ pub fn explore(
         return Err(now.unwrap_or_else(|| first.verdict.name().to_owned()));
     }
     // Cut off branches that run much longer than the original did before it failed.
-    plan.scenario.limits.steps_max = plan.scenario.limits.steps_max.min(3 * first.dues + 10_000);
+    plan.scenario.limits.steps_max = plan.scenario.limits.steps_max.min(3 * first.steps + 10_000);
     let mut share = |at, only| {
         let fails = |seed: &u64| {
             let reseed = Some(Reseed { at, seed: *seed, only });
             let report = run(&Plan { reseed, ..plan.clone() }, &mut |_| {});
             report.verdict.signature().as_deref() == Some(signature)
         };
-        Share { failed: (1..=branches).filter(fails).count() as u64, of: branches }
+        FailureRate { failed: (1..=branches).filter(fails).count() as u64, total: branches }
     };
-    let mut moments: BTreeMap<Nanos, Share> = BTreeMap::new();
+    let mut moments: BTreeMap<Nanos, FailureRate> = BTreeMap::new();
     let mut next = Some(0);
     while let Some(at) = next {
         moments.insert(at, share(at, None));
-        if !go_on(moments.len()) || moments.len() == MOMENTS_MAX {
+        if !on_progress(moments.len()) || moments.len() == MAX_BRANCH_TIMES {
             break;
         }
-        next = next_moment(&moments, first.at);
+        next = next_branch_time(&moments, first.end_time);
     }
     let parts = RandomSource::ALL.map(|(source, name)| (name, share(0, Some(source)))).to_vec();
-    Ok(Explored { moments: moments.into_iter().collect(), parts, fails_at: first.at })
+    Ok(Exploration {
+        by_time: moments.into_iter().collect(),
+        by_source: parts,
+        fails_at: first.end_time,
+    })
 }
 
 /// Returns the next time to sample: an unvisited grid point, or else the midpoint of the largest
 /// change that is not yet located.
-fn next_moment(known: &BTreeMap<Nanos, Share>, end: Nanos) -> Option<Nanos> {
-    let rounded = |at: Nanos| at / DIGITS * DIGITS;
-    let grid = (0..=MOMENTS).map(|step| rounded(end * step / MOMENTS));
+fn next_branch_time(known: &BTreeMap<Nanos, FailureRate>, end: Nanos) -> Option<Nanos> {
+    let rounded = |at: Nanos| at / TIME_GRANULARITY * TIME_GRANULARITY;
+    let grid = (0..=GRID_INTERVALS).map(|step| rounded(end * step / GRID_INTERVALS));
     if let Some(at) = grid.into_iter().find(|at| !known.contains_key(at)) {
         return Some(at);
     }
     let pairs = known.iter().zip(known.iter().skip(1));
     let jumps = pairs.filter_map(|((from, before), (to, after))| {
         let height = before.percent().abs_diff(after.percent());
-        (height > JUMP && to - from > CLOSE).then(|| (height, rounded(from.midpoint(*to))))
+        (height > JUMP_THRESHOLD && to - from > RESOLUTION)
+            .then(|| (height, rounded(from.midpoint(*to))))
     });
     jumps.max().map(|(_, middle)| middle)
 }
@@ -162,26 +167,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn intervals_are_those_of_the_tables() {
-        let interval = |failed, of| Share { failed, of }.interval();
+    fn wilson_intervals_match_reference_values() {
+        let interval = |failed, of| FailureRate { failed, total: of }.interval();
         assert_eq!(interval(0, 64), (0, 6));
         assert_eq!(interval(20, 64), (21, 43));
         assert_eq!(interval(32, 64), (38, 62));
         assert_eq!(interval(64, 64), (94, 100));
-        assert_eq!(Share { failed: 1, of: 3 }.percent(), 33);
+        assert_eq!(FailureRate { failed: 1, total: 3 }.percent(), 33);
     }
 
     #[test]
-    fn a_jump_is_halved_until_it_is_located() {
+    fn bisection_locates_jump() {
         let end = 120_000_000;
         let mut known = BTreeMap::new();
         let decided = 47_300_000;
-        while let Some(at) = next_moment(&known, end) {
+        while let Some(at) = next_branch_time(&known, end) {
             let failed = if at < decided { 10 } else { 60 };
-            known.insert(at, Share { failed, of: 64 });
-            assert!(known.len() <= MOMENTS_MAX);
+            known.insert(at, FailureRate { failed, total: 64 });
+            assert!(known.len() <= MAX_BRANCH_TIMES);
         }
         let after = known.keys().find(|at| **at >= decided).expect("a later time was sampled");
-        assert!(after - decided <= CLOSE, "{after}");
+        assert!(after - decided <= RESOLUTION, "{after}");
     }
 }

@@ -1,11 +1,11 @@
 use squall_history::OpId;
 use squall_system::NodeId;
 
-use crate::signatures::Liveness;
+use crate::checks::Liveness;
 
 /// A liveness failure, before it is recorded as a violation.
 #[derive(Clone, Debug)]
-pub(crate) struct Finding {
+pub(crate) struct LivenessFailure {
     pub(crate) kind: Liveness,
     pub(crate) message: String,
     /// The sequence number of the event at which the stall was first noticed.
@@ -14,23 +14,23 @@ pub(crate) struct Finding {
     pub(crate) ops: Vec<OpId>,
 }
 
-impl Finding {
+impl LivenessFailure {
     pub(crate) fn new(kind: Liveness, message: String) -> Self {
-        Finding { kind, message, since: None, nodes: Vec::new(), ops: Vec::new() }
+        LivenessFailure { kind, message, since: None, nodes: Vec::new(), ops: Vec::new() }
     }
 
     /// Sets the event at which the stall was first noticed.
     pub(crate) fn since(self, since: Option<u64>) -> Self {
-        Finding { since, ..self }
+        LivenessFailure { since, ..self }
     }
 
     /// Sets the affected nodes.
-    pub(crate) fn of_nodes(self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
-        Finding { nodes: nodes.into_iter().collect(), ..self }
+    pub(crate) fn with_nodes(self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        LivenessFailure { nodes: nodes.into_iter().collect(), ..self }
     }
 
     /// Sets the affected operation.
-    pub(crate) fn of_op(self, id: impl Into<Option<OpId>>) -> Self {
-        Finding { ops: id.into().into_iter().collect(), ..self }
+    pub(crate) fn with_op(self, id: impl Into<Option<OpId>>) -> Self {
+        LivenessFailure { ops: id.into().into_iter().collect(), ..self }
     }
 }

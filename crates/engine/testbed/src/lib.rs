@@ -11,42 +11,42 @@
 //! **Not done here:** printing, files, threads, processes. A caller that wants a trace writes the
 //! events that the observer is given.
 
-pub mod certify;
 mod chances;
+mod checks;
 mod client;
 mod cluster;
+mod contract;
 mod counters;
+pub mod crash_test;
 mod demand;
 pub mod explore;
 mod finding;
+mod liveness;
 mod nemesis;
 mod panics;
+mod phase;
 mod plan;
 mod progress;
 mod record;
 mod run;
-mod scope;
 pub mod shrink;
-mod signatures;
-mod stage;
 mod swarm;
 mod twice;
-mod watch;
 mod workload;
 mod world;
 
+pub use checks::{checks, signatures};
+pub use contract::{EffectivePlan, Unsupported};
 pub use counters::Counters;
-pub use demand::is_final;
+pub use demand::is_permanent_refusal;
 pub use nemesis::budget::unavailable;
-pub use nemesis::describe;
-pub use nemesis::members::{Roster, steps as membership_steps};
+pub use nemesis::describe_admin;
+pub use nemesis::members::{ClusterMembers, steps as membership_steps};
 pub use nemesis::missed::MissedFault;
 pub use nemesis::shape::resolve as resolve_shape;
 pub use nemesis::target::resolve as resolve_target;
 pub use plan::{PlannedOp, operations, plan};
 pub use run::run_system;
-pub use scope::{LeftOut, Scope};
-pub use signatures::{checks, signatures};
-pub use twice::{Divergence, twice};
-pub use workload::{DrawnOp, Generator, final_reads, key_name};
-pub use world::Report;
+pub use twice::{Divergence, run_twice};
+pub use workload::{GeneratedOp, WorkloadGenerator, final_reads, key_name};
+pub use world::RunReport;

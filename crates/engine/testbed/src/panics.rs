@@ -22,7 +22,7 @@ pub(crate) fn guard<T>(call: impl FnOnce() -> T) -> Result<T, PanicInfo> {
     GUARDED.set(true);
     let result = catch_unwind(AssertUnwindSafe(call));
     GUARDED.set(false);
-    result.map_err(|payload| LAST.take().unwrap_or_else(|| without_place(payload)))
+    result.map_err(|payload| LAST.take().unwrap_or_else(|| without_location(payload)))
 }
 
 /// Installs a panic hook that captures guarded panics and forwards all others to the previous hook.
@@ -40,21 +40,21 @@ fn install_hook() {
             .unwrap_or_default();
         let place = panic
             .location()
-            .map(|location| format!("{}:{}", short(location.file()), location.line()))
+            .map(|location| format!("{}:{}", short_path(location.file()), location.line()))
             .unwrap_or_default();
         LAST.set(Some(PanicInfo { place, message }));
     }));
 }
 
 /// Describes a panic that bypassed the hook, as `resume_unwind` does. Its location is unknown.
-fn without_place(payload: Box<dyn Any + Send>) -> PanicInfo {
+fn without_location(payload: Box<dyn Any + Send>) -> PanicInfo {
     let message = payload.downcast().map_or("a panic without a message".to_owned(), |text| *text);
     PanicInfo { place: String::new(), message }
 }
 
 /// Returns the last three components of a path, so that failure signatures don't depend on the
 /// build directory.
-fn short(file: &str) -> String {
+fn short_path(file: &str) -> String {
     let segments: Vec<&str> = file.split(['/', '\\']).collect();
     segments[segments.len().saturating_sub(3)..].join("/")
 }
@@ -64,14 +64,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_is_described_with_its_place() {
+    fn guard_captures_message_and_location() {
         let panic = guard(|| panic!("to_commit {} is out of range", 7)).unwrap_err();
         assert_eq!(panic.message, "to_commit 7 is out of range");
         assert!(panic.place.starts_with("testbed/src/panics.rs:"), "{}", panic.place);
     }
 
     #[test]
-    fn what_does_not_panic_returns() {
+    fn guard_passes_through_return_value() {
         assert_eq!(guard(|| 7), Ok(7));
     }
 }

@@ -24,11 +24,11 @@
 
 use squall_history::OpId;
 use squall_scenario::{Plan, Scenario, ScriptedFault};
-use squall_sim::{Chance, StreamName};
+use squall_sim::{KeyedRng, StreamKey};
 use squall_system::{Nanos, Op};
 
 use crate::swarm;
-use crate::workload::Generator;
+use crate::workload::WorkloadGenerator;
 
 /// Creates the plan for one seed: resolves the scenario's `[[draw]]` entries, samples its
 /// `[[swarm]]` entries, and merges the result with the scripted faults.
@@ -37,15 +37,16 @@ use crate::workload::Generator;
 /// others generate.
 #[must_use]
 pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
-    let chance = Chance::new(seed);
-    let (scenario, drawn) = scenario.settled(|entry, choices| {
-        chance.stream(StreamName::Draw(entry as u64)).below(choices as u64) as usize
+    let rng = KeyedRng::new(seed);
+    let (scenario, drawn) = scenario.resolve_draws(|entry, choices| {
+        rng.stream(StreamKey::Swarm(entry as u64)).below(choices as u64) as usize
     });
-    let mut faults: Vec<ScriptedFault> = scenario.faults.iter().flat_map(each_time).collect();
-    let mut knobs: Vec<(String, u64)> = drawn.into_iter().map(|words| (words, 1)).collect();
+    let mut faults: Vec<ScriptedFault> =
+        scenario.faults.iter().flat_map(expand_repetitions).collect();
+    let mut knobs: Vec<(String, u64)> = drawn.into_iter().map(|message| (message, 1)).collect();
     for (kind, swarm) in scenario.swarm.iter().enumerate() {
-        let drawn = swarm::draw(swarm, kind as u64, &chance, scenario.limits.storm);
-        let name = scenario.knob(kind);
+        let drawn = swarm::sample_swarm(swarm, kind as u64, &rng, scenario.limits.storm);
+        let name = scenario.knob_name(kind);
         knobs.push((name.clone(), u64::from(drawn.is_some())));
         if let Some((strengths, occurrences)) = drawn {
             knobs.extend(strengths.iter().map(|(knob, at)| (format!("{name}.{knob}"), *at)));
@@ -63,11 +64,11 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
 }
 
 /// Expands a repeating triggered fault into one fault per repetition, named `f1`, `f1-2` and so on.
-fn each_time(fault: &ScriptedFault) -> Vec<ScriptedFault> {
+fn expand_repetitions(fault: &ScriptedFault) -> Vec<ScriptedFault> {
     let Some(when) = &fault.when else { return vec![fault.clone()] };
     let once = |time| {
         let id = if time == 1 { fault.id.clone() } else { format!("{}-{time}", fault.id) };
-        ScriptedFault { id, when: Some(when.of_time(time)), ..fault.clone() }
+        ScriptedFault { id, when: Some(when.for_repetition(time)), ..fault.clone() }
     };
     (1..=when.times).map(once).collect()
 }
@@ -104,9 +105,9 @@ pub fn operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
             .map(|(n, op)| PlannedOp { id: id(n), at: op.at, scripted: true, op: op.op.clone() })
             .collect();
     }
-    let mut generator = Generator::new(workload, client, &Chance::new(plan.seed));
+    let mut generator = WorkloadGenerator::new(workload, client, &KeyedRng::new(plan.seed));
     let mut planned = |number| {
-        let drawn = generator.draw(workload, number);
+        let drawn = generator.generate(workload, number);
         PlannedOp { id: id(number), at: drawn.pause, scripted: false, op: drawn.op }
     };
     (1..=count).map(&mut planned).collect()

@@ -4,35 +4,35 @@
 //! caller's observer. None of these see anything else, so a trace contains all the evidence for its
 //! verdict.
 
-use squall_checker::{Exercised, Founding, Judge, Situations};
-use squall_history::linearizability::is_broken;
+use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
+use squall_history::linearizability::has_violation;
 use squall_history::{HistoryBuilder, OpId};
-use squall_system::{FileNames, MessageKind, Nanos, NodeId, Note, Summary};
-use squall_trace::{Event, Kind, MessageId, RunHash, Verdict};
+use squall_system::{FilePrefixes, MessageKind, MessageSummary, Nanos, NodeId, RaftEvent};
+use squall_trace::{Event, EventKind, MessageId, RunHash, Verdict};
 
 use crate::counters::Counters;
+use crate::liveness::LivenessMonitor;
 use crate::nemesis::conditions::Conditions;
-use crate::nemesis::missed::Misses;
-use crate::watch::Watch;
+use crate::nemesis::missed::MissTracker;
 
 /// Controls how often `stop-on-violation` checks linearizability: after each of the first 64
 /// responses, and then about 44 times whenever their number doubles.
-const LOOKS: u64 = 64;
+const EARLY_CHECK_INTERVAL: u64 = 64;
 
 /// The search budget of one early linearizability check. Harder histories are left to the final
 /// check.
-const LOOK_MAX: u64 = 20_000;
+const EARLY_CHECK_BUDGET: u64 = 20_000;
 
 /// Passes each event to everything that observes the run.
 pub(crate) struct Recorder<'a> {
-    pub(crate) events: Events<'a>,
-    pub(crate) judge: Judge,
-    pub(crate) situations: Situations,
-    pub(crate) exercised: Exercised,
+    pub(crate) events: EventLog<'a>,
+    pub(crate) checker: Checker,
+    pub(crate) coverage: CoverageTracker,
+    pub(crate) exercised: ExercisedChecks,
     pub(crate) history: HistoryBuilder,
     pub(crate) counters: Counters,
-    pub(crate) watch: Watch,
-    pub(crate) misses: Misses,
+    pub(crate) liveness: LivenessMonitor,
+    pub(crate) misses: MissTracker,
     pub(crate) conditions: Conditions,
     /// The most recently completed operation, until it has been considered for an early check.
     answered: Option<OpId>,
@@ -41,7 +41,7 @@ pub(crate) struct Recorder<'a> {
 }
 
 /// Numbers and hashes events, and holds the caller's observer.
-pub(crate) struct Events<'a> {
+pub(crate) struct EventLog<'a> {
     seq: u64,
     now: Nanos,
     hash: RunHash,
@@ -57,17 +57,17 @@ pub(crate) struct Prefix {
     pub(crate) hash: u64,
 }
 
-impl Events<'_> {
+impl EventLog<'_> {
     /// Builds the next event. The closure lets its payload be constructed in place.
     #[inline(always)]
-    fn next(&self, cause: u64, kind: impl FnOnce() -> Kind) -> Event {
+    fn next(&self, cause: u64, kind: impl FnOnce() -> EventKind) -> Event {
         Event { seq: self.seq, at: self.now, cause, kind: kind() }
     }
 
     #[inline(always)]
     fn add(&mut self, event: &Event) {
         self.seq += 1;
-        self.hash.event(event);
+        self.hash.update(event);
     }
 
     /// Appends the violations of a failing verdict to the trace, without passing them back to the
@@ -76,7 +76,7 @@ impl Events<'_> {
         let Verdict::Fail(found) = verdict else { return };
         for violation in found {
             let found = Box::new(violation.clone());
-            let event = self.next(Event::NO_CAUSE, || Kind::Violation { found });
+            let event = self.next(Event::NO_CAUSE, || EventKind::Violation { found });
             self.add(&event);
             (self.observer)(&event);
         }
@@ -107,20 +107,20 @@ impl<'a> Recorder<'a> {
     }
 
     pub(crate) fn new(
-        founding: Founding,
-        files: FileNames,
-        watch: Watch,
+        founding: InitialMembers,
+        files: FilePrefixes,
+        monitor: LivenessMonitor,
         observer: &'a mut dyn FnMut(&Event),
     ) -> Self {
         Recorder {
-            events: Events { seq: 0, now: 0, hash: RunHash::new(), observer, abandoned: None },
-            judge: Judge::new(founding),
-            situations: Situations::new(founding).with_files(files),
-            exercised: Exercised::default(),
+            events: EventLog { seq: 0, now: 0, hash: RunHash::new(), observer, abandoned: None },
+            checker: Checker::new(founding),
+            coverage: CoverageTracker::new(founding).with_files(files),
+            exercised: ExercisedChecks::default(),
             history: HistoryBuilder::default(),
             counters: Counters::default(),
-            watch,
-            misses: Misses::default(),
+            liveness: monitor,
+            misses: MissTracker::default(),
             conditions: Conditions::default(),
             answered: None,
             answers: 0,
@@ -133,18 +133,23 @@ impl<'a> Recorder<'a> {
     }
 
     /// Records an event and returns its sequence number, for use as the cause of later events.
-    pub(crate) fn record(&mut self, cause: u64, kind: Kind) -> u64 {
-        self.pass_on(cause, || kind)
+    pub(crate) fn record(&mut self, cause: u64, kind: EventKind) -> u64 {
+        self.dispatch(cause, || kind)
     }
 
     /// Specializes [`Recorder::record`] for Raft events.
-    pub(crate) fn record_note(&mut self, cause: u64, node: NodeId, note: Note) -> u64 {
-        self.pass_on(cause, || Kind::Note { node, note })
+    pub(crate) fn record_raft_event(&mut self, cause: u64, node: NodeId, note: RaftEvent) -> u64 {
+        self.dispatch(cause, || EventKind::Note { node, note })
     }
 
     /// Specializes [`Recorder::record`] for sent messages.
-    pub(crate) fn record_send(&mut self, cause: u64, message: MessageId, summary: Summary) -> u64 {
-        self.pass_on(cause, || Kind::Send { message, summary })
+    pub(crate) fn record_send(
+        &mut self,
+        cause: u64,
+        message: MessageId,
+        summary: MessageSummary,
+    ) -> u64 {
+        self.dispatch(cause, || EventKind::Send { message, summary })
     }
 
     /// Specializes [`Recorder::record`] for received messages.
@@ -154,7 +159,7 @@ impl<'a> Recorder<'a> {
         message: MessageId,
         kind: MessageKind,
     ) -> u64 {
-        self.pass_on(cause, || Kind::Receive { message, kind })
+        self.dispatch(cause, || EventKind::Receive { message, kind })
     }
 
     /// Builds an event and passes it to all observers.
@@ -163,20 +168,20 @@ impl<'a> Recorder<'a> {
     /// specialized callers lets the compiler resolve each observer's match on the event type
     /// statically.
     #[inline(always)]
-    fn pass_on(&mut self, cause: u64, kind: impl FnOnce() -> Kind) -> u64 {
+    fn dispatch(&mut self, cause: u64, kind: impl FnOnce() -> EventKind) -> u64 {
         let event = self.events.next(cause, kind);
         self.events.add(&event);
         self.counters.observe(&event);
-        self.watch.observe(&event);
+        self.liveness.observe(&event);
         self.misses.observe(&event);
-        self.judge.observe(&event);
-        self.situations.observe(&event);
+        self.checker.observe(&event);
+        self.coverage.observe(&event);
         self.exercised.observe(&event);
-        self.conditions.observe(&event, &self.situations);
-        if matches!(event.kind, Kind::Invoke { .. } | Kind::Return { .. }) {
-            squall_trace::recorded::observe(&mut self.history, &event);
+        self.conditions.observe(&event, &self.coverage);
+        if matches!(event.kind, EventKind::Invoke { .. } | EventKind::Return { .. }) {
+            squall_trace::client_history::observe(&mut self.history, &event);
         }
-        if let Kind::Return { id, .. } = &event.kind {
+        if let EventKind::Return { id, .. } = &event.kind {
             self.answered = Some(*id);
             self.answers += 1;
         }
@@ -188,17 +193,17 @@ impl<'a> Recorder<'a> {
     ///
     /// A linearizability check takes time proportional to the history, so long runs check only a
     /// sample of the responses. A violation may therefore be noticed slightly late.
-    pub(crate) fn is_broken(&mut self, check_max: u64) -> bool {
-        if !self.judge.violations().is_empty() {
+    pub(crate) fn has_violation(&mut self, check_max: u64) -> bool {
+        if !self.checker.violations().is_empty() {
             return true;
         }
         let Some(operation) = self.answered.take().and_then(|id| self.history.find(id)) else {
             return false;
         };
-        if !self.answers.is_multiple_of(1 + self.answers / LOOKS) {
+        if !self.answers.is_multiple_of(1 + self.answers / EARLY_CHECK_INTERVAL) {
             return false;
         }
         let operations: Vec<_> = self.history.on_key(operation.op.key()).collect();
-        is_broken(&operations, check_max.min(LOOK_MAX))
+        has_violation(&operations, check_max.min(EARLY_CHECK_BUDGET))
     }
 }

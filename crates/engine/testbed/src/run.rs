@@ -47,11 +47,11 @@ use squall_trace::Event;
 
 use crate::client::Client;
 use crate::cluster::Cluster;
+use crate::contract::EffectivePlan;
 use crate::nemesis::{Injector, Nemesis, backup};
+use crate::phase::Phase;
 use crate::record::Prefix;
-use crate::scope::Scope;
-use crate::stage::Phase;
-use crate::world::{Due, Report, World, parts};
+use crate::world::{RunReport, ScheduledEvent, World, split_request_id};
 
 /// Runs a plan on the system `S`, and passes every event to `observer`.
 ///
@@ -64,28 +64,31 @@ pub fn run_system<S: System>(
     plan: &Plan,
     config: &S::Config,
     observer: &mut dyn FnMut(&Event),
-) -> Report {
-    let scope = Scope::new(plan, S::contract(config));
-    match play::<S>(World::new(&scope, observer), config) {
+) -> RunReport {
+    let scope = EffectivePlan::new(plan, S::contract(config));
+    match simulate::<S>(World::new(&scope, observer), config) {
         (report, None) => report,
         (first, Some(shown)) => {
-            again::play_again::<S>(&scope, config, (first.verdict, shown), observer)
+            again::rerun_without_pruning::<S>(&scope, config, (first.verdict, shown), observer)
         }
     }
 }
 
 /// Executes the simulation once. Also returns the prefix that the observer saw, if the run has to
 /// be repeated.
-fn play<S: System>(world: World<'_, S::Message>, config: &S::Config) -> (Report, Option<Prefix>) {
-    let mut run = Run::<S>::new(world, config.clone());
+fn simulate<S: System>(
+    world: World<'_, S::Message>,
+    config: &S::Config,
+) -> (RunReport, Option<Prefix>) {
+    let mut run = Simulator::<S>::new(world, config.clone());
     run.begin();
-    while run.world.stage().phase() != Phase::Over
-        && let Some(due) = run.world.step()
+    while run.world.phases().phase() != Phase::Finished
+        && let Some(event) = run.world.step()
     {
-        if run.world.branches() {
+        if run.world.switch_seed_if_due() {
             run.reseed();
         }
-        run.dispatch(due);
+        run.dispatch(event);
         if !run.world.is_within_limits() {
             break;
         }
@@ -94,81 +97,88 @@ fn play<S: System>(world: World<'_, S::Message>, config: &S::Config) -> (Report,
 }
 
 /// The complete state of a running simulation.
-struct Run<'a, S: System> {
+struct Simulator<'a, S: System> {
     world: World<'a, S::Message>,
     cluster: Cluster<S>,
     clients: Vec<Client>,
     nemesis: Nemesis,
 }
 
-impl<'a, S: System> Run<'a, S> {
+impl<'a, S: System> Simulator<'a, S> {
     fn new(world: World<'a, S::Message>, config: S::Config) -> Self {
         let scenario = world.scenario();
-        let client = |id| Client::new(id, &scenario.workload, world.chances().first());
+        let client = |id| Client::new(id, &scenario.workload, world.rng().original());
         let clients = (1..=scenario.cluster.clients).map(client).collect();
-        Run { cluster: Cluster::new(&world, config), clients, nemesis: Nemesis::default(), world }
+        Simulator {
+            cluster: Cluster::new(&world, config),
+            clients,
+            nemesis: Nemesis::default(),
+            world,
+        }
     }
 
     /// Starts the initial members and the clients, and schedules the faults and the end of the
     /// fault phase.
     fn begin(&mut self) {
         let world = &mut self.world;
-        world.enter(Phase::Storm);
+        world.enter(Phase::Faults);
         let founders = &world.scenario().cluster;
         for id in 1..=founders.nodes + founders.learners {
             self.cluster.start(world, id, Event::NO_CAUSE);
         }
         self.clients.iter_mut().for_each(|client| client.begin(world));
         for (at, fault) in backup::times(world.plan()) {
-            world.schedule(at, Due::Backup(fault));
+            world.schedule(at, ScheduledEvent::Backup(fault));
         }
         world.schedule_faults();
-        world.schedule(world.stage().ends(), Due::Phase);
-        world.schedule(0, Due::Watch);
+        world.schedule(world.phases().deadline(), ScheduledEvent::PhaseCheck);
+        world.schedule(0, ScheduledEvent::LivenessCheck);
     }
 
     #[inline(always)]
-    fn dispatch(&mut self, due: Due<S::Message>) {
-        let Run { world, cluster, clients, .. } = self;
+    fn dispatch(&mut self, event: ScheduledEvent<S::Message>) {
+        let Simulator { world, cluster, clients, .. } = self;
         let place = |client: ClientId| client as usize - 1;
-        match due {
-            Due::Arrival(arrival) => cluster.arrive(world, arrival),
-            Due::Node { node, incarnation, due } => {
-                if let Some(slot) = cluster[node].running(incarnation) {
-                    slot.wake(world, due);
+        match event {
+            ScheduledEvent::Arrival(arrival) => cluster.deliver(world, arrival),
+            ScheduledEvent::Node { node, incarnation, due: event } => {
+                if let Some(slot) = cluster[node].if_running(incarnation) {
+                    slot.wake(world, event);
                 }
             }
-            Due::Request { to, id, request, cause } => {
-                cluster[to].take_request(world, id, *request, cause)
+            ScheduledEvent::Request { to, id, request, cause } => {
+                cluster[to].handle_request(world, id, *request, cause)
             }
-            Due::Reply { id, from, reply, cause } => match parts(id) {
-                (0, number, _) => self.injector().take_admin_reply(number, *reply, cause),
-                (client, ..) => clients[place(client)].take_reply(world, id, from, *reply, cause),
+            ScheduledEvent::Reply { id, from, reply, cause } => match split_request_id(id) {
+                (0, number, _) => self.injector().handle_admin_reply(number, *reply, cause),
+                (client, ..) => clients[place(client)].handle_reply(world, id, from, *reply, cause),
             },
-            Due::Client { client } => clients[place(client)].wake(world),
-            Due::Admin { index } => self.injector().wake_admin(index),
-            Due::Backup(fault) => self.injector().back_up(fault),
-            Due::FaultStart(fault) => {
+            ScheduledEvent::Client { client } => clients[place(client)].wake(world),
+            ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
+            ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
+            ScheduledEvent::FaultStart(fault) => {
                 self.injector().start_fault(fault);
-                self.watch_fault(fault);
+                self.update_fault(fault);
             }
-            Due::FaultEnd(fault) => {
+            ScheduledEvent::FaultEnd(fault) => {
                 self.injector().end_fault(fault);
-                self.watch_fault(fault);
-                self.cluster.release(&mut self.world);
+                self.update_fault(fault);
+                self.cluster.release_held(&mut self.world);
             }
-            Due::Flap { fault } => {
+            ScheduledEvent::Flap { fault } => {
                 self.injector().flap(fault);
-                self.watch_links();
-                self.cluster.release(&mut self.world);
+                self.update_links();
+                self.cluster.release_held(&mut self.world);
             }
-            Due::Restart { node, incarnation } => {
+            ScheduledEvent::Restart { node, incarnation } => {
                 cluster.restart(world, node, incarnation);
-                self.watch_links();
+                self.update_links();
             }
-            Due::Recall { node, incarnation } => cluster.recall(world, node, incarnation),
-            Due::Phase => self.check_phase(),
-            Due::Watch => self.check_liveness(),
+            ScheduledEvent::Recall { node, incarnation } => {
+                cluster.restart_if_member(world, node, incarnation)
+            }
+            ScheduledEvent::PhaseCheck => self.check_phase(),
+            ScheduledEvent::LivenessCheck => self.check_liveness(),
         }
     }
 
@@ -178,11 +188,11 @@ impl<'a, S: System> Run<'a, S> {
 
     /// Propagates a seed switch to the nodes and clients (see [`crate::explore`]).
     fn reseed(&mut self) {
-        let chances = self.world.chances();
+        let chances = self.world.rng();
         self.cluster.reseed(chances);
-        if chances.changes(RandomSource::Clients) {
-            let chance = chances.of(RandomSource::Clients);
-            self.clients.iter_mut().for_each(|client| client.reseed(chance));
+        if chances.reseeds(RandomSource::Clients) {
+            let rng = chances.for_source(RandomSource::Clients);
+            self.clients.iter_mut().for_each(|client| client.reseed(rng));
         }
     }
 }

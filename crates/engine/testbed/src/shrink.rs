@@ -47,33 +47,33 @@
 
 mod candidate;
 mod cluster;
-mod jolt;
-mod lists;
+mod ddmin;
+mod jitter;
 pub(crate) mod operations;
-mod pins;
-mod ranges;
+mod pin;
+mod resample;
 mod search;
 mod seeds;
+mod sensitivity;
 mod settings;
-mod small;
 mod times;
 
 use squall_scenario::Plan;
 use squall_trace::Event;
 
-use crate::Report;
+use crate::RunReport;
 
-pub use candidate::{Candidate, Size};
-pub use search::Progress;
+pub use candidate::{Candidate, RunSize};
+pub use search::ShrinkProgress;
 
 use search::Search;
 
 /// A callback that runs a plan and passes every event to the given observer.
-pub type Run<'a> = dyn FnMut(&Plan, &mut dyn FnMut(&Event)) -> Report + 'a;
+pub type RunFn<'a> = dyn FnMut(&Plan, &mut dyn FnMut(&Event)) -> RunReport + 'a;
 
 /// The result of [`shrink`].
 #[derive(Clone, Debug)]
-pub struct Shrunk {
+pub struct ShrinkResult {
     /// The smallest failing run that was found. It stops at the violation if that can be detected
     /// during the run.
     pub best: Candidate,
@@ -81,12 +81,12 @@ pub struct Shrunk {
     /// linearizability failure became a named anomaly.
     pub signature: String,
     /// The size of the run before and after shrinking.
-    pub size: [Size; 2],
+    pub size: [RunSize; 2],
     /// Sentences that describe how far fault timings and the seed can vary without losing the
     /// failure.
     pub ranges: Vec<String>,
     /// The first candidate found for each other failure signature.
-    pub slipped: Vec<(String, Candidate)>,
+    pub other_failures: Vec<(String, Candidate)>,
     /// The number of runs performed.
     pub runs: u64,
     /// Whether all passes ran to completion. If `false`, the progress callback stopped the search
@@ -106,50 +106,50 @@ pub struct Shrunk {
 pub fn shrink(
     plan: &Plan,
     signature: &str,
-    run: &mut Run<'_>,
-    go_on: &mut dyn FnMut(&Progress<'_>) -> bool,
-) -> Result<Shrunk, String> {
-    let mut search = Search::new(Candidate::of(plan), signature, run, go_on)?;
+    run: &mut RunFn<'_>,
+    on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
+) -> Result<ShrinkResult, String> {
+    let mut search = Search::new(Candidate::from_plan(plan), signature, run, on_progress)?;
     let before = search.size();
-    seeds::earliest(&mut search, plan);
-    pins::pin(&mut search);
-    small::runs(&mut search);
-    lists::faults(&mut search);
+    seeds::other_schedules(&mut search, plan);
+    pin::pin(&mut search);
+    resample::short_runs(&mut search);
+    ddmin::faults(&mut search);
     // Sample again, now that the remaining faults are more likely to be relevant.
-    small::runs(&mut search);
-    settings::hurry(&mut search);
+    resample::short_runs(&mut search);
+    settings::try_aggressive_values(&mut search);
     operations::thin_out(&mut search);
-    seeds::sooner(&mut search);
+    seeds::other_seeds(&mut search);
     times::shorten(&mut search);
-    operations::write_down(&mut search);
+    operations::script_workload(&mut search);
     loop {
         let before = search.size();
-        lists::operations(&mut search);
+        ddmin::operations(&mut search);
         settings::simplify(&mut search);
         cluster::fewer_nodes(&mut search);
         cluster::fewer_clients(&mut search);
-        lists::faults(&mut search);
+        ddmin::faults(&mut search);
         operations::rename(&mut search);
         times::shorten(&mut search);
-        seeds::sooner(&mut search);
+        seeds::other_seeds(&mut search);
         if search.is_stopped() || search.size().weight() >= before.weight() {
             let before = search.size().weight();
-            jolt::remove(&mut search);
+            jitter::remove(&mut search);
             if search.size().weight() >= before {
                 break;
             }
         }
     }
     // The last changes may have made further faults or operations redundant.
-    search.forget();
+    search.clear_rejected();
     let mut last = None;
     while last != Some(search.size()) && !search.is_stopped() {
         last = Some(search.size());
-        lists::faults(&mut search);
-        lists::operations(&mut search);
+        ddmin::faults(&mut search);
+        ddmin::operations(&mut search);
     }
     operations::sort(&mut search);
     let is_minimal = !search.is_stopped();
-    let ranges = ranges::ranges(&mut search);
+    let ranges = sensitivity::ranges(&mut search);
     Ok(search.finish(before, ranges, is_minimal))
 }

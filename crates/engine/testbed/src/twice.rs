@@ -3,7 +3,7 @@ use squall_system::System;
 use squall_trace::Event;
 
 use crate::run::run_system;
-use crate::world::Report;
+use crate::world::RunReport;
 
 /// The first difference between two runs of the same plan.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub struct Divergence {
 ///
 /// Returns the first difference. Typical causes are the wall clock, unseeded randomness and hash
 /// map iteration order.
-pub fn twice<S: System>(plan: &Plan, config: &S::Config) -> Result<Report, Box<Divergence>> {
+pub fn run_twice<S: System>(plan: &Plan, config: &S::Config) -> Result<RunReport, Box<Divergence>> {
     let mut events = Vec::new();
     let report = run_system::<S>(plan, config, &mut |event| events.push(event.clone()));
     let mut events = events.into_iter();

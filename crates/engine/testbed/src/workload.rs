@@ -9,9 +9,9 @@ use std::io::Write as _;
 
 use bytes::Bytes;
 use squall_scenario::{KeyDistribution, Pace, Workload};
-use squall_sim::{Chance, Stream, StreamName};
+use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::model::READ;
-use squall_system::{Change, ClientId, Key, Model, Nanos, Op, OpKind, Output, Value};
+use squall_system::{ClientId, Key, Model, Nanos, Op, OpKind, Output, Value, ValueChange};
 
 /// The number of random words reserved for each operation.
 const WORDS_PER_OP: u64 = 4;
@@ -20,9 +20,9 @@ const WORDS_PER_LONG_OP: u64 = 8;
 
 /// Generates the random operations of one client.
 #[derive(Debug)]
-pub struct Generator {
+pub struct WorkloadGenerator {
     client: ClientId,
-    stream: Stream,
+    stream: RngStream,
     /// The cumulative weights of the keys.
     weights: Vec<u64>,
     /// The precomputed key names.
@@ -36,12 +36,12 @@ pub struct Generator {
     is_small: bool,
     /// The operation that `pause` generated ahead of time, with its number. Cleared when its inputs
     /// change.
-    next: Option<(u64, DrawnOp)>,
+    next: Option<(u64, GeneratedOp)>,
 }
 
 /// A randomly generated client operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DrawnOp {
+pub struct GeneratedOp {
     /// The operation to send.
     pub op: Op,
     /// The index of the operation's key.
@@ -54,13 +54,13 @@ pub struct DrawnOp {
     pub pause: Nanos,
 }
 
-impl Generator {
+impl WorkloadGenerator {
     /// Creates the generator for one client, using that client's stream of the run's RNG.
     #[must_use]
-    pub fn new(workload: &Workload, client: ClientId, chance: &Chance) -> Self {
-        Generator {
+    pub fn new(workload: &Workload, client: ClientId, rng: &KeyedRng) -> Self {
+        WorkloadGenerator {
             client,
-            stream: chance.stream(StreamName::Client(client)),
+            stream: rng.stream(StreamKey::Client(client)),
             weights: weights(workload),
             keys: (0..workload.keys).map(|key| key_name(key, workload.key_bytes)).collect(),
             seen: vec![None; workload.keys as usize],
@@ -71,19 +71,19 @@ impl Generator {
     }
 
     /// Switches to another RNG for all further operations.
-    pub(crate) fn reseed(&mut self, chance: &Chance) {
+    pub(crate) fn reseed(&mut self, rng: &KeyedRng) {
         self.next = None;
-        self.stream = chance.stream(StreamName::Client(self.client));
+        self.stream = rng.stream(StreamKey::Client(self.client));
     }
 
     /// Returns the pause before the operation with this number.
     pub(crate) fn pause(&mut self, workload: &Workload, number: u64) -> Nanos {
-        let drawn = self.draw(workload, number);
+        let drawn = self.generate(workload, number);
         self.next.insert((number, drawn)).1.pause
     }
 
     /// Generates the client's operation with this 1-based number.
-    pub fn draw(&mut self, workload: &Workload, number: u64) -> DrawnOp {
+    pub fn generate(&mut self, workload: &Workload, number: u64) -> GeneratedOp {
         if let Some((_, drawn)) = self.next.take().filter(|(of, _)| *of == number) {
             return drawn;
         }
@@ -92,12 +92,12 @@ impl Generator {
         let words = if is_long { WORDS_PER_LONG_OP } else { WORDS_PER_OP };
         self.stream.seek(number * words);
         let roams = (may_roam && self.stream.chance(workload.roam)).then(|| self.stream.next_u64());
-        let large = workload.large_values.filter(|large| self.stream.chance(large.chance));
+        let large = workload.large_values.filter(|large| self.stream.chance(large.probability));
         self.value_bytes = large.map_or(workload.value_bytes, |large| large.bytes) as usize;
         self.is_small = workload.small_values > 0 && self.stream.chance(workload.small_values);
         let key = self.draw_key();
         let op = self.draw_op(workload, key, number);
-        DrawnOp { op, key, roams, pause: self.draw_pause(workload.pace) }
+        GeneratedOp { op, key, roams, pause: self.draw_pause(workload.pace) }
     }
 
     fn draw_key(&mut self) -> usize {
@@ -111,7 +111,7 @@ impl Generator {
         let mut at = self.stream.below(shares.iter().map(|share| u64::from(share.1)).sum()) as u32;
         let name = self.keys[key].clone();
         if self.client <= workload.readers {
-            return look(model_of(workload), name);
+            return read_op(model_of(workload), name);
         }
         let falls_in = |share: &(OpKind, u32)| {
             let inside = at < share.1;
@@ -137,20 +137,20 @@ impl Generator {
     /// Generates the client's final write, which goes to a key that no other client writes. Returns
     /// `None` if the workload is read-only.
     #[must_use]
-    pub fn closing_write(&mut self, workload: &Workload, number: u64) -> Option<Op> {
+    pub fn final_write(&mut self, workload: &Workload, number: u64) -> Option<Op> {
         let has = |kind: &OpKind| match &workload.script[..] {
             [] => workload.mix.share(*kind) > 0,
             script => script.iter().any(|scripted| scripted.op.kind() == *kind),
         };
         (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
-        let key = own_key(workload, self.client);
+        let key = final_write_key(workload, self.client);
         if let Some(model) = final_write_model(workload) {
             return Some(self.call(model, key, false, number));
         }
         let kinds = OpKind::ALL.into_iter().filter(|kind| *kind != OpKind::Call).filter(has);
         let ops = kinds.map(|kind| self.op(kind, key.clone(), None, number));
         // Prefer an unconditional write that leaves a value, because its loss is easiest to detect.
-        let rank = |op: &Op| (op.value().is_none(), op.expect().is_some());
+        let rank = |op: &Op| (op.value().is_none(), op.expected().is_some());
         ops.filter(|op| !op.is_read()).min_by_key(rank)
     }
 
@@ -158,7 +158,7 @@ impl Generator {
     fn call(&mut self, model: &'static dyn Model, key: Key, reads: bool, number: u64) -> Op {
         let call = match reads {
             true => READ.name.to_owned(),
-            false => model.draw(&mut self.stream, self.client, number),
+            false => model.generate(&mut self.stream, self.client, number),
         };
         Op::new_call(key, model, &call)
     }
@@ -187,14 +187,14 @@ impl Generator {
 
     /// Records the value that a completed operation read or wrote, for use by later
     /// compare-and-swap operations. Keys outside the workload's range are ignored.
-    pub fn saw(&mut self, key: usize, op: &Op, output: &Output) {
+    pub fn observe(&mut self, key: usize, op: &Op, output: &Output) {
         if key >= self.seen.len() {
             return;
         }
         self.next = None;
         match (op.change(), output) {
             (_, Output::Value(value)) => self.seen[key] = value.clone(),
-            (Change::Set(value), Output::Done | Output::Swapped(true)) => {
+            (ValueChange::Set(value), Output::Done | Output::Swapped(true)) => {
                 self.seen[key] = value.cloned();
             }
             _ => {}
@@ -211,18 +211,18 @@ impl Generator {
 pub fn final_reads(workload: &Workload) -> Vec<Op> {
     if workload.script.is_empty() {
         let keys = (0..workload.keys).map(|number| key_name(number, workload.key_bytes));
-        return keys.map(|key| look(model_of(workload), key)).collect();
+        return keys.map(|key| read_op(model_of(workload), key)).collect();
     }
     let mut seen = BTreeSet::new();
     let ops = workload.script.iter().map(|scripted| &scripted.op);
     ops.filter(|op| seen.insert(op.key()))
-        .map(|op| look(called_model(op), op.key().clone()))
+        .map(|op| read_op(called_model(op), op.key().clone()))
         .collect()
 }
 
 /// Returns the read of the key that `client` uses for its final write.
 pub(crate) fn final_write_read(workload: &Workload, client: ClientId) -> Op {
-    look(final_write_model(workload), own_key(workload, client))
+    read_op(final_write_model(workload), final_write_key(workload, client))
 }
 
 /// Returns the model of the final writes: the configured one, or else the first that the script
@@ -238,7 +238,7 @@ fn called_model(op: &Op) -> Option<&'static dyn Model> {
 }
 
 /// Returns the operation that reads `key`, which holds an object of `model` or a plain value.
-fn look(model: Option<&'static dyn Model>, key: Key) -> Op {
+fn read_op(model: Option<&'static dyn Model>, key: Key) -> Op {
     match model {
         Some(model) => Op::new_call(key, model, READ.name),
         None => Op::Get { key },
@@ -263,7 +263,7 @@ pub fn key_name(number: u64, bytes: u32) -> Key {
 ///
 /// If the script uses that name, underscores are appended. Overwriting a scripted key could hide the
 /// loss of an earlier write.
-fn own_key(workload: &Workload, client: ClientId) -> Key {
+fn final_write_key(workload: &Workload, client: ClientId) -> Key {
     let mut name = format!("end{client}");
     while workload.script.iter().any(|scripted| *scripted.op.key() == name) {
         name.push('_');

@@ -6,14 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use squall_history::Word;
-use squall_history::json::{Fields, Object, Sink as _};
+use squall_history::CowStr;
+use squall_history::json::{FieldSink as _, JsonFields, ObjectWriter};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
     Counts, FaultRef, Flatten, Hex, MaybeText, Node, NonEmptyText, Number, ParseError, Text, fields,
 };
-use crate::event::{Event, FaultId, Kind};
+use crate::event::{Event, EventKind, FaultId};
 use crate::fault::FaultDetail;
 use crate::line::{KindTable as _, events};
 use crate::state::{NodeState, StateTable};
@@ -49,14 +49,14 @@ events! {
             /// The ID of the active fault.
             fault: FaultId = FaultRef,
             /// The fault kind, as written in scenarios.
-            name: Word = Text("kind"),
+            name: CowStr = Text("kind"),
             /// The targets and parameters of the fault.
             detail: Box<FaultDetail> = Flatten,
         },
         /// The footer, which is the last line of a complete trace.
         End "end" {
             /// The hash, verdict and event counts of the run.
-            footer: Box<Footer> = Flatten,
+            footer: Box<TraceFooter> = Flatten,
         },
     }
 }
@@ -70,19 +70,19 @@ impl Checkpoint {
 
     /// Appends this checkpoint to `out` as JSON, without a trailing newline.
     pub fn write_line(&self, out: &mut String) {
-        let mut line = Object::open(out);
+        let mut line = ObjectWriter::open(out);
         line.text("k", self.kind());
         self.write(&mut line);
         line.close();
     }
 
     /// Parses a checkpoint, or returns `None` if the line is of some other kind.
-    pub(crate) fn parse_fields(line: Fields<'_>) -> Result<Option<Checkpoint>, String> {
+    pub(crate) fn parse_fields(line: JsonFields<'_>) -> Result<Option<Checkpoint>, String> {
         let name = line.text("k")?;
         match Checkpoint::parse(name, line) {
             Ok(checkpoint) => Ok(Some(checkpoint)),
             Err(ParseError::UnknownKind) => Ok(None),
-            Err(ParseError::BadField(problem)) => Err(format!("{name}: {problem}")),
+            Err(ParseError::BadField(error)) => Err(format!("{name}: {error}")),
         }
     }
 }
@@ -132,7 +132,7 @@ impl StateTable {
 fields! {
     /// The last line of a trace, which records how the run ended.
     #[derive(Clone, Debug, PartialEq, Eq)]
-    Footer {
+    TraceFooter {
         /// The total number of events.
         events: u64 = Number,
         /// The hash of all events in the run.
@@ -151,10 +151,10 @@ fields! {
 
 /// Increments the counter for the kind of `event`. A sent message also increments the counter for
 /// its type, such as `msg.send:Append`.
-pub fn count(counts: &mut BTreeMap<String, u64>, event: &Event) {
+pub fn count_event(counts: &mut BTreeMap<String, u64>, event: &Event) {
     let name = event.kind.name();
     add(counts, name);
-    if let Kind::Send { summary, .. } = &event.kind
+    if let EventKind::Send { summary, .. } = &event.kind
         && summary.kind != MessageKind::Other
     {
         add(counts, &format!("{name}:{}", summary.kind.name()));

@@ -14,16 +14,16 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use serde_json::{Value, json};
-use squall_history::json::{Fields, Sink, hash_digits, nodes, wrong};
+use squall_history::json::{FieldSink, JsonFields, invalid_field, parse_hex, parse_nodes};
 use squall_history::line::{parse_op_id, parse_tagged};
-use squall_history::{OpId, Outcome, Violation, Word, line as ops};
+use squall_history::{CowStr, OpId, Outcome, Violation, line as ops};
 use squall_system::{
-    Admin, ConfChange, EffectKind, MessageKind, Named, NodeId, NodeSet, Op, RequestId, Summary,
-    Transition,
+    AdminRequest, ConfChange, EffectKind, MessageKind, MessageSummary, Named, NodeId, NodeSet, Op,
+    RequestId, Transition,
 };
 
-use crate::event::{About, FaultId, MessageId};
-use crate::fault::Setting;
+use crate::event::{EventSubject, FaultId, MessageId};
+use crate::fault::FaultParameter;
 use crate::line::{KindName, KindSchema, KindTable};
 
 /// The reason why a line could not be parsed as an event.
@@ -36,8 +36,8 @@ pub(crate) enum ParseError {
 }
 
 impl From<String> for ParseError {
-    fn from(problem: String) -> ParseError {
-        ParseError::BadField(problem)
+    fn from(error: String) -> ParseError {
+        ParseError::BadField(error)
     }
 }
 
@@ -60,13 +60,13 @@ pub(crate) trait Codec<T> {
     const EXTRA_KEYS: &[[&'static str; 3]] = &[];
 
     /// Writes the field to a JSON line or to the run hash.
-    fn write(value: &T, key: &str, line: &mut impl Sink);
+    fn write(value: &T, key: &str, line: &mut impl FieldSink);
 
     /// Parses the field from a JSON line.
-    fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError>;
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<T, ParseError>;
 
     /// Records the entity that this field refers to, if any.
-    fn add_subject(_value: &T, _about: &mut About) {}
+    fn add_subject(_value: &T, _about: &mut EventSubject) {}
 
     /// Appends the schemas of the keys that this codec writes for an event of the given `kind`.
     fn add_schema(_kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
@@ -93,15 +93,15 @@ macro_rules! simple_codecs {
             const TYPE: &'static str = $of;
 
             #[inline]
-            fn write(value: &$T, key: &str, line: &mut impl Sink) {
+            fn write(value: &$T, key: &str, line: &mut impl FieldSink) {
                 line.$method(key, *value);
             }
 
-            fn parse(key: &str, line: Fields<'_>) -> Result<$T, ParseError> {
+            fn parse(key: &str, line: JsonFields<'_>) -> Result<$T, ParseError> {
                 Ok(line.$method(key)?)
             }
 
-            $(fn add_subject($value: &$T, $about: &mut About) {
+            $(fn add_subject($value: &$T, $about: &mut EventSubject) {
                 $add;
             })?
         }
@@ -133,12 +133,12 @@ impl Codec<u32> for Number {
     const TYPE: &'static str = "number";
 
     #[inline]
-    fn write(value: &u32, key: &str, line: &mut impl Sink) {
+    fn write(value: &u32, key: &str, line: &mut impl FieldSink) {
         line.number(key, (*value).into());
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<u32, ParseError> {
-        Ok(line.small(key)?)
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<u32, ParseError> {
+        Ok(line.number_u32(key)?)
     }
 }
 
@@ -149,11 +149,11 @@ impl<T: AsRef<str> + From<String>> Codec<T> for Text {
     const TYPE: &'static str = "text";
 
     #[inline]
-    fn write(value: &T, key: &str, line: &mut impl Sink) {
+    fn write(value: &T, key: &str, line: &mut impl FieldSink) {
         line.text(key, value.as_ref());
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError> {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<T, ParseError> {
         Ok(line.text(key)?.to_owned().into())
     }
 }
@@ -165,15 +165,15 @@ impl<T: Named> Codec<T> for Name {
     const TYPE: &'static str = "text";
 
     #[inline]
-    fn write(value: &T, key: &str, line: &mut impl Sink) {
+    fn write(value: &T, key: &str, line: &mut impl FieldSink) {
         line.name(key, value.value_name(), [value.position()]);
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError> {
-        let value = line.need(key)?;
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<T, ParseError> {
+        let value = line.require(key)?;
         let found = T::VALUES.iter().find(|each| Some(each.value_name()) == value.as_str());
         let expected = || format!("one of {}", names::<T>().join(", "));
-        Ok(*found.ok_or_else(|| wrong(key, &expected(), value))?)
+        Ok(*found.ok_or_else(|| invalid_field(key, &expected(), value))?)
     }
 
     fn add_schema(_kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
@@ -232,14 +232,14 @@ impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
     const TYPE: &'static str = F::TYPE;
 
     #[inline]
-    fn write(value: &Option<T>, key: &str, line: &mut impl Sink) {
+    fn write(value: &Option<T>, key: &str, line: &mut impl FieldSink) {
         match value {
             Some(value) => F::write(value, key, line),
             None => line.absent(),
         }
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<Option<T>, ParseError> {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<Option<T>, ParseError> {
         line.get(key).map(|_| F::parse(key, line)).transpose()
     }
 
@@ -252,15 +252,15 @@ impl<T: Default + PartialEq, F: Codec<T>> Codec<T> for NonDefault<F> {
     const TYPE: &'static str = F::TYPE;
 
     #[inline]
-    fn write(value: &T, key: &str, line: &mut impl Sink) {
+    fn write(value: &T, key: &str, line: &mut impl FieldSink) {
         if *value == T::default() { line.absent() } else { F::write(value, key, line) }
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<T, ParseError> {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<T, ParseError> {
         if line.get(key).is_some() { F::parse(key, line) } else { Ok(T::default()) }
     }
 
-    fn add_subject(value: &T, about: &mut About) {
+    fn add_subject(value: &T, about: &mut EventSubject) {
         if *value != T::default() {
             F::add_subject(value, about);
         }
@@ -296,7 +296,7 @@ macro_rules! fields {
         impl $crate::codec::Codec<Box<$Type>> for $crate::codec::Flatten {
             const TYPE: &'static str = "";
 
-            fn write(value: &Box<$Type>, _: &str, line: &mut impl squall_history::json::Sink) {
+            fn write(value: &Box<$Type>, _: &str, line: &mut impl squall_history::json::FieldSink) {
                 $(<$Codec as $crate::codec::Codec<$Value>>::write(
                     &value.$field, $crate::codec::key!($field $($key)?), line,
                 );)*
@@ -304,7 +304,7 @@ macro_rules! fields {
 
             fn parse(
                 _: &str,
-                line: squall_history::json::Fields<'_>,
+                line: squall_history::json::JsonFields<'_>,
             ) -> Result<Box<$Type>, $crate::codec::ParseError> {
                 $(let $field = <$Codec as $crate::codec::Codec<$Value>>::parse(
                     $crate::codec::key!($field $($key)?), line,
@@ -312,7 +312,7 @@ macro_rules! fields {
                 Ok(Box::new($Type { $($field),* }))
             }
 
-            fn add_subject(value: &Box<$Type>, about: &mut $crate::event::About) {
+            fn add_subject(value: &Box<$Type>, about: &mut $crate::event::EventSubject) {
                 $(<$Codec as $crate::codec::Codec<$Value>>::add_subject(&value.$field, about);)*
             }
 
@@ -354,12 +354,12 @@ macro_rules! list_codecs {
         impl Codec<Vec<$Item>> for $Codec {
             const TYPE: &'static str = $of;
 
-            fn write(value: &Vec<$Item>, key: &str, line: &mut impl Sink) {
+            fn write(value: &Vec<$Item>, key: &str, line: &mut impl FieldSink) {
                 line.list(key, value.iter(), |$list, $item| $write);
             }
 
-            fn parse(key: &str, line: Fields<'_>) -> Result<Vec<$Item>, ParseError> {
-                Ok(line.each(key, $what, |$value| $parse)?)
+            fn parse(key: &str, line: JsonFields<'_>) -> Result<Vec<$Item>, ParseError> {
+                Ok(line.parsed_list(key, $what, |$value| $parse)?)
             }
         }
     )*};
@@ -368,7 +368,7 @@ macro_rules! list_codecs {
 list_codecs! {
     /// Encodes a list of node sets.
     GroupList: NodeSet = "groups", "a list of lists of nodes",
-        |list, group| list.nodes("", *group), |value| nodes(value);
+        |list, group| list.nodes("", *group), |value| parse_nodes(value);
     /// Encodes a list of directed links, such as `n1>n3`.
     LinkList: (NodeId, NodeId) = "links", "a list of links like \"n1>n3\"",
         |list, link| list.name("", format_args!("n{}>n{}", link.0, link.1), [link.0, link.1]),
@@ -377,19 +377,19 @@ list_codecs! {
             Some((parse_tagged(from, 'n')?, parse_tagged(to, 'n')?))
         };
     /// Encodes fault parameters as `[name, value]` pairs.
-    SettingList: (Word, Setting) = "settings", "a list of [name, value] pairs",
+    SettingList: (CowStr, FaultParameter) = "settings", "a list of [name, value] pairs",
         |list, setting| list.list("", [true, false].into_iter(), |pair, is_name| {
             match &setting.1 {
                 _ if is_name => pair.text("", &setting.0),
-                Setting::Number(number) => pair.value("", number, [number.cast_unsigned()]),
-                Setting::Word(word) => pair.text("", word),
+                FaultParameter::Number(number) => pair.value("", number, [number.cast_unsigned()]),
+                FaultParameter::Text(word) => pair.text("", word),
             }
         }),
         |value| {
             let [name, value] = value.as_array()?.as_slice() else { return None };
             let setting = match value.as_str() {
-                Some(word) => Setting::Word(word.to_owned().into()),
-                None => Setting::Number(value.as_i64()?),
+                Some(word) => FaultParameter::Text(word.to_owned().into()),
+                None => FaultParameter::Number(value.as_i64()?),
             };
             Some((name.as_str()?.to_owned().into(), setting))
         };
@@ -401,7 +401,7 @@ list_codecs! {
         },
         |value| {
             let [term, digest] = value.as_array()?.as_slice() else { return None };
-            Some((term.as_u64()?, hash_digits(digest.as_str()?, 16)?))
+            Some((term.as_u64()?, parse_hex(digest.as_str()?, 16)?))
         };
     /// Encodes the terms in a log as `[first index, term]` pairs.
     LogTerms: (u64, u64) = "terms", "a list of [index, term] pairs",
@@ -427,16 +427,16 @@ pub(crate) struct Counts;
 impl Codec<BTreeMap<String, u64>> for Counts {
     const TYPE: &'static str = "counts";
 
-    fn write(value: &BTreeMap<String, u64>, key: &str, line: &mut impl Sink) {
+    fn write(value: &BTreeMap<String, u64>, key: &str, line: &mut impl FieldSink) {
         line.object(key, |counts| {
             value.iter().for_each(|(name, number)| counts.number(name, *number));
         });
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<BTreeMap<String, u64>, ParseError> {
-        let fields = line.need(key)?.as_object();
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<BTreeMap<String, u64>, ParseError> {
+        let fields = line.require(key)?.as_object();
         let fields = fields.ok_or_else(|| format!("field `{key}` should be an object"))?;
-        let number = |name: &String| Ok((name.clone(), Fields(fields).number(name)?));
+        let number = |name: &String| Ok((name.clone(), JsonFields(fields).number(name)?));
         fields.keys().map(number).collect()
     }
 }
@@ -457,17 +457,17 @@ macro_rules! message_id_codecs {
             ];
 
             #[inline]
-            fn write(value: &MessageId, key: &str, line: &mut impl Sink) {
+            fn write(value: &MessageId, key: &str, line: &mut impl FieldSink) {
                 line.name("node", format_args!("n{}", value.$node), []);
                 line.name(key, value, [value.from << 32 ^ value.to, value.number]);
                 $(line.name("to", format_args!("n{}", value.$to), []);)?
             }
 
-            fn parse(key: &str, line: Fields<'_>) -> Result<MessageId, ParseError> {
+            fn parse(key: &str, line: JsonFields<'_>) -> Result<MessageId, ParseError> {
                 Ok(line.parsed(key, "a message ID like \"n1>n3#88\"", MessageId::parse)?)
             }
 
-            fn add_subject(value: &MessageId, about: &mut About) {
+            fn add_subject(value: &MessageId, about: &mut EventSubject) {
                 (about.node, about.message) = (Some(value.$node), Some(*value));
             }
         }
@@ -490,15 +490,15 @@ impl Codec<MessageKind> for MessageType {
     const TYPE: &'static str = "type";
 
     #[inline]
-    fn write(value: &MessageKind, key: &str, line: &mut impl Sink) {
+    fn write(value: &MessageKind, key: &str, line: &mut impl FieldSink) {
         Name::write(value, key, line);
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<MessageKind, ParseError> {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<MessageKind, ParseError> {
         Name::parse(key, line)
     }
 
-    fn add_subject(value: &MessageKind, about: &mut About) {
+    fn add_subject(value: &MessageKind, about: &mut EventSubject) {
         about.message_kind = Some(*value);
     }
 }
@@ -507,7 +507,7 @@ impl Codec<MessageKind> for MessageType {
 /// a nested object, and are omitted if they are zero.
 pub(crate) struct SummaryFields;
 
-impl Codec<Summary> for SummaryFields {
+impl Codec<MessageSummary> for SummaryFields {
     const TYPE: &'static str = "summary";
     const EXTRA_KEYS: &[[&'static str; 3]] = &[
         ["type", "type", "The message type."],
@@ -516,7 +516,7 @@ impl Codec<Summary> for SummaryFields {
     ];
 
     #[inline(always)]
-    fn write(value: &Summary, key: &str, line: &mut impl Sink) {
+    fn write(value: &MessageSummary, key: &str, line: &mut impl FieldSink) {
         // Pack the type and the reject flag into one hash word, because this is the most frequent
         // event.
         let kind = (value.kind as u64) << 1 | u64::from(value.reject);
@@ -534,14 +534,14 @@ impl Codec<Summary> for SummaryFields {
         });
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<Summary, ParseError> {
-        let d = line.need(key)?;
-        let d = Fields(d.as_object().ok_or_else(|| wrong(key, "an object", d))?);
-        Ok(Summary {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<MessageSummary, ParseError> {
+        let d = line.require(key)?;
+        let d = JsonFields(d.as_object().ok_or_else(|| invalid_field(key, "an object", d))?);
+        Ok(MessageSummary {
             kind: Name::parse("type", line)?,
             reject: d.get("reject").is_some() && d.flag("reject")?,
-            entries: if d.get("entries").is_some() { d.small("entries")? } else { 0 },
-            bytes: line.small("bytes")?,
+            entries: if d.get("entries").is_some() { d.number_u32("entries")? } else { 0 },
+            bytes: line.number_u32("bytes")?,
             term: line.number("term")?,
             index: d.number_or_zero("index")?,
             log_term: d.number_or_zero("log_term")?,
@@ -549,7 +549,7 @@ impl Codec<Summary> for SummaryFields {
         })
     }
 
-    fn add_subject(value: &Summary, about: &mut About) {
+    fn add_subject(value: &MessageSummary, about: &mut EventSubject) {
         about.message_kind = Some(value.kind);
         (about.term, about.index) = (Some(value.term), Some(value.index));
     }
@@ -565,15 +565,15 @@ impl<T: KindTable> Codec<T> for Nested {
     const TYPE: &'static str = "";
 
     #[inline]
-    fn write(value: &T, _key: &str, line: &mut impl Sink) {
+    fn write(value: &T, _key: &str, line: &mut impl FieldSink) {
         value.write(line);
     }
 
-    fn parse(_key: &str, line: Fields<'_>) -> Result<T, ParseError> {
+    fn parse(_key: &str, line: JsonFields<'_>) -> Result<T, ParseError> {
         T::parse(line.text("k")?, line)
     }
 
-    fn add_subject(value: &T, about: &mut About) {
+    fn add_subject(value: &T, about: &mut EventSubject) {
         value.add_subject(about);
     }
 
@@ -606,7 +606,7 @@ impl KindTable for EffectKind {
         DISK_KINDS.iter().any(|(name, _)| name.text == kind)
     }
 
-    fn parse(kind: &str, _line: Fields<'_>) -> Result<Self, ParseError> {
+    fn parse(kind: &str, _line: JsonFields<'_>) -> Result<Self, ParseError> {
         let found = DISK_KINDS.iter().find(|(name, _)| name.text == kind);
         found.map(|(_, act)| *act).ok_or(ParseError::UnknownKind)
     }
@@ -637,7 +637,7 @@ impl KindTable for Box<Outcome> {
     }
 
     #[inline]
-    fn write(&self, line: &mut impl Sink) {
+    fn write(&self, line: &mut impl FieldSink) {
         ops::write_outcome(line, self);
     }
 
@@ -645,7 +645,7 @@ impl KindTable for Box<Outcome> {
         matches!(kind, "op.ok" | "op.fail" | "op.info")
     }
 
-    fn parse(kind: &str, line: Fields<'_>) -> Result<Self, ParseError> {
+    fn parse(kind: &str, line: JsonFields<'_>) -> Result<Self, ParseError> {
         Ok(Box::new(ops::parse_outcome(kind.trim_start_matches("op."), line)?))
     }
 
@@ -684,15 +684,15 @@ impl Codec<OpId> for OpRef {
     const TYPE: &'static str = "op";
 
     #[inline]
-    fn write(value: &OpId, _key: &str, line: &mut impl Sink) {
+    fn write(value: &OpId, _key: &str, line: &mut impl FieldSink) {
         ops::write_id(line, *value);
     }
 
-    fn parse(_key: &str, line: Fields<'_>) -> Result<OpId, ParseError> {
+    fn parse(_key: &str, line: JsonFields<'_>) -> Result<OpId, ParseError> {
         Ok(ops::parse_id(line)?)
     }
 
-    fn add_subject(value: &OpId, about: &mut About) {
+    fn add_subject(value: &OpId, about: &mut EventSubject) {
         about.op = Some(*value);
     }
 }
@@ -706,16 +706,16 @@ impl Codec<OpId> for ClientOp {
         &[["client", "client", "The client that invoked the operation."]];
 
     #[inline]
-    fn write(value: &OpId, key: &str, line: &mut impl Sink) {
+    fn write(value: &OpId, key: &str, line: &mut impl FieldSink) {
         OpRef::write(value, key, line);
         line.name("client", format_args!("c{}", value.client), []);
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<OpId, ParseError> {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<OpId, ParseError> {
         OpRef::parse(key, line)
     }
 
-    fn add_subject(value: &OpId, about: &mut About) {
+    fn add_subject(value: &OpId, about: &mut EventSubject) {
         OpRef::add_subject(value, about);
     }
 }
@@ -729,16 +729,16 @@ impl Codec<RequestId> for Request {
         &[["op", "op", "The operation that the request belongs to."]];
 
     #[inline]
-    fn write(value: &RequestId, key: &str, line: &mut impl Sink) {
+    fn write(value: &RequestId, key: &str, line: &mut impl FieldSink) {
         line.number(key, *value);
         line.name("op", OpId::of(*value), []);
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<RequestId, ParseError> {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<RequestId, ParseError> {
         Ok(line.number(key)?)
     }
 
-    fn add_subject(value: &RequestId, about: &mut About) {
+    fn add_subject(value: &RequestId, about: &mut EventSubject) {
         about.op = Some(OpId::of(*value));
     }
 }
@@ -760,11 +760,11 @@ impl Codec<Box<Op>> for OpFields {
     ];
 
     #[inline]
-    fn write(value: &Box<Op>, _key: &str, line: &mut impl Sink) {
+    fn write(value: &Box<Op>, _key: &str, line: &mut impl FieldSink) {
         ops::write_op(line, value);
     }
 
-    fn parse(_key: &str, line: Fields<'_>) -> Result<Box<Op>, ParseError> {
+    fn parse(_key: &str, line: JsonFields<'_>) -> Result<Box<Op>, ParseError> {
         ops::parse_op(line)?.map(Box::new).ok_or(ParseError::UnknownKind)
     }
 }
@@ -772,7 +772,7 @@ impl Codec<Box<Op>> for OpFields {
 /// Encodes a membership change or a leadership transfer.
 pub(crate) struct AdminFields;
 
-impl Codec<Box<Admin>> for AdminFields {
+impl Codec<Box<AdminRequest>> for AdminFields {
     const TYPE: &'static str = "text";
     const EXTRA_KEYS: &[[&'static str; 3]] = &[
         ["to", "node?", "The target of a leadership transfer."],
@@ -784,18 +784,18 @@ impl Codec<Box<Admin>> for AdminFields {
         ],
     ];
 
-    fn write(value: &Box<Admin>, key: &str, line: &mut impl Sink) {
+    fn write(value: &Box<AdminRequest>, key: &str, line: &mut impl FieldSink) {
         match &**value {
-            Admin::Transfer { to } => {
+            AdminRequest::Transfer { to } => {
                 line.text(key, "transfer");
                 line.node("to", *to);
             }
-            Admin::Reconfigure { changes, transition } => {
+            AdminRequest::Reconfigure { changes, transition } => {
                 line.text(key, "reconfigure");
                 line.list("changes", changes.iter(), |list, change| {
                     let pair =
                         format_args!("[\"{}\",\"n{}\"]", action_name(*change), change.node());
-                    list.value("", pair, [place(*change) as u64, change.node()]);
+                    list.value("", pair, [action_index(*change) as u64, change.node()]);
                 });
                 let is_joint = *transition == Transition::Joint;
                 line.text("transition", if is_joint { "joint" } else { "auto" });
@@ -803,18 +803,19 @@ impl Codec<Box<Admin>> for AdminFields {
         }
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<Box<Admin>, ParseError> {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<Box<AdminRequest>, ParseError> {
         let admin = match line.text(key)? {
-            "transfer" => Admin::Transfer { to: line.node("to")? },
+            "transfer" => AdminRequest::Transfer { to: line.node("to")? },
             "reconfigure" => {
-                let changes = line.each("changes", "a list of [action, node] pairs", change)?;
+                let changes =
+                    line.parsed_list("changes", "a list of [action, node] pairs", change)?;
                 let transition =
                     line.parsed("transition", "`auto` or `joint`", |text| match text {
                         "auto" => Some(Transition::Auto),
                         "joint" => Some(Transition::Joint),
                         _ => None,
                     })?;
-                Admin::Reconfigure { changes, transition }
+                AdminRequest::Reconfigure { changes, transition }
             }
             _ => return Err(ParseError::UnknownKind),
         };
@@ -833,10 +834,10 @@ const ACTIONS: [Action; 3] = [
 
 /// Returns the name of a membership change in traces, such as `add-voter`.
 pub(crate) fn action_name(change: ConfChange) -> &'static str {
-    ACTIONS[place(change)].0
+    ACTIONS[action_index(change)].0
 }
 
-fn place(change: ConfChange) -> usize {
+fn action_index(change: ConfChange) -> usize {
     let found = ACTIONS.iter().position(|(_, of)| of(change.node()) == change);
     found.expect("every membership change is listed in `ACTIONS`")
 }
@@ -866,7 +867,7 @@ impl Codec<Box<Violation>> for ViolationFields {
         ],
     ];
 
-    fn write(value: &Box<Violation>, key: &str, line: &mut impl Sink) {
+    fn write(value: &Box<Violation>, key: &str, line: &mut impl FieldSink) {
         line.text(key, &value.check);
         line.text("sig", &value.signature());
         line.text("msg", &value.message);
@@ -877,7 +878,7 @@ impl Codec<Box<Violation>> for ViolationFields {
         line.list("core", value.core.iter(), |list, seq| list.number("", *seq));
     }
 
-    fn parse(key: &str, line: Fields<'_>) -> Result<Box<Violation>, ParseError> {
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<Box<Violation>, ParseError> {
         let check = line.text(key)?;
         let kind = line.parsed("sig", "a signature of the form `check/kind`", |sig| {
             Some(sig.strip_prefix(check)?.strip_prefix('/')?.to_owned())
@@ -887,10 +888,12 @@ impl Codec<Box<Violation>> for ViolationFields {
             kind,
             message: line.text("msg")?.into(),
             at: line.number("at")?,
-            ops: line.each("ops", "a list of operations", |value| parse_op_id(value.as_str()?))?,
-            nodes: line.each("nodes", "a list of nodes", |id| parse_tagged(id.as_str()?, 'n'))?,
-            indexes: line.each("indexes", "a list of numbers", Value::as_u64)?,
-            core: line.each("core", "a list of numbers", Value::as_u64)?,
+            ops: line
+                .parsed_list("ops", "a list of operations", |value| parse_op_id(value.as_str()?))?,
+            nodes: line
+                .parsed_list("nodes", "a list of nodes", |id| parse_tagged(id.as_str()?, 'n'))?,
+            indexes: line.parsed_list("indexes", "a list of numbers", Value::as_u64)?,
+            core: line.parsed_list("core", "a list of numbers", Value::as_u64)?,
         }))
     }
 }

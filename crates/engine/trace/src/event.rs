@@ -10,11 +10,11 @@
 
 use std::fmt;
 
-use squall_history::line::{parse_tagged, plain_number};
-use squall_history::{OpId, Outcome, Violation, Word};
+use squall_history::line::{parse_canonical_number, parse_tagged};
+use squall_history::{CowStr, OpId, Outcome, Violation};
 use squall_system::{
-    Admin, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind, Nanos, NodeId,
-    Note, Op, Summary,
+    AdminRequest, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind,
+    MessageSummary, Nanos, NodeId, Op, RaftEvent,
 };
 
 use crate::codec::{
@@ -35,7 +35,7 @@ pub struct Event {
     /// The `seq` of the event that caused this one, or [`Event::NO_CAUSE`].
     pub cause: u64,
     /// The kind of event and its payload.
-    pub kind: Kind,
+    pub kind: EventKind,
 }
 
 impl Event {
@@ -43,7 +43,7 @@ impl Event {
     pub const NO_CAUSE: u64 = u64::MAX;
 }
 
-impl Kind {
+impl EventKind {
     /// Returns the name of this event kind, such as `msg.send`. Traces store it in the `k` field.
     #[must_use]
     pub fn name(&self) -> &'static str {
@@ -52,7 +52,7 @@ impl Kind {
 
     /// Returns the name and a one-sentence description of every event kind.
     pub fn all() -> impl Iterator<Item = (&'static str, String)> {
-        Kind::kinds().into_iter().map(|kind| {
+        EventKind::kinds().into_iter().map(|kind| {
             let about = kind.about.trim().replace(['[', ']', '`'], "");
             let sentence = about.split_inclusive(". ").next().unwrap_or_default().trim();
             (kind.name, sentence.to_owned())
@@ -61,8 +61,8 @@ impl Kind {
 
     /// Returns the node, message, operation and other entities that this event refers to.
     #[must_use]
-    pub fn about(&self) -> About {
-        let mut about = About::default();
+    pub fn subject(&self) -> EventSubject {
+        let mut about = EventSubject::default();
         self.add_subject(&mut about);
         about
     }
@@ -71,7 +71,7 @@ impl Kind {
 events! {
     /// The kind of an [`Event`], together with the data specific to that kind.
     #[derive(Clone, Debug, PartialEq, Eq)]
-    Kind {
+    EventKind {
         /// A node starts or restarts from the contents of its disk.
         Start "node.start" {
             /// The node that starts.
@@ -111,25 +111,25 @@ events! {
             panic: Box<PanicInfo> = Flatten,
         },
         /// A node reports a change in its Raft state.
-        Note (note: Note) {
+        Note (note: RaftEvent) {
             /// The node that reports the event.
             node: NodeId = Node,
             /// The reported Raft event.
-            note: Note = Nested,
+            note: RaftEvent = Nested,
         },
         /// One of a node's timers fires.
         Timer "timer.fire" {
             /// The node that set the timer.
             node: NodeId = Node,
             /// The name of the timer.
-            timer: Word = Text,
+            timer: CowStr = Text,
         },
         /// A node sends a message.
         Send "msg.send" {
             /// The message ID. `n1>n3#88` is the 88th message from n1 to n3.
             message: MessageId = SentTo("msg"),
             /// The main Raft fields of the message.
-            summary: Summary = SummaryFields("d"),
+            summary: MessageSummary = SummaryFields("d"),
         },
         /// A message is delivered to the receiver's mailbox.
         Receive "msg.recv" {
@@ -197,7 +197,7 @@ events! {
             /// The fault ID. `f1` is the first fault in the plan.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
-            name: Word = Text("kind"),
+            name: CowStr = Text("kind"),
             /// The targets and parameters of the fault.
             detail: Box<FaultDetail> = Flatten,
         },
@@ -206,7 +206,7 @@ events! {
             /// The fault ID. `f1` is the first fault in the plan.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
-            name: Word = Text("kind"),
+            name: CowStr = Text("kind"),
         },
         /// A client invokes an operation.
         Invoke "op.invoke" {
@@ -246,7 +246,7 @@ events! {
             /// The ID of the admin operation.
             id: OpId = OpRef("op"),
             /// The requested operation: `reconfigure` or `transfer`.
-            admin: Box<Admin> = AdminFields("f"),
+            admin: Box<AdminRequest> = AdminFields("f"),
         },
         /// A membership change or leadership transfer succeeds.
         AdminDone "admin.ok" {
@@ -258,7 +258,7 @@ events! {
             /// The ID of the admin operation.
             id: OpId = OpRef("op"),
             /// The reason for the failure.
-            error: Word = Text("err"),
+            error: CowStr = Text("err"),
         },
         /// The run enters a new phase.
         Phase "phase" {
@@ -266,11 +266,11 @@ events! {
             name: Phase = Name,
         },
         /// The final durability check recovers a node's state from its disk.
-        Autopsy "disk.autopsy" {
+        DiskContents "disk.autopsy" {
             /// The node that owns the disk.
             node: NodeId = Node,
             /// The recovered state.
-            found: Box<Autopsy> = Flatten,
+            found: Box<DiskContents> = Flatten,
         },
         /// A check detects a violation.
         Violation "check.violation" {
@@ -295,7 +295,7 @@ impl PanicInfo {
     /// Returns `" at "` followed by the source location, or an empty string if the location is
     /// unknown, as it is for a subprocess.
     #[must_use]
-    pub fn at_place(&self) -> String {
+    pub fn location_suffix(&self) -> String {
         if self.place.is_empty() { String::new() } else { format!(" at {}", self.place) }
     }
 }
@@ -304,7 +304,7 @@ fields! {
     /// The state that a node recovers from its disk after the simulated power failure that ends a
     /// run.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
-    Autopsy {
+    DiskContents {
         /// The error message, if recovery failed.
         refused: Option<String> = MaybeText,
         /// The persisted term.
@@ -326,11 +326,11 @@ squall_system::named! {
     /// A phase of a run. The variants are listed in chronological order.
     pub enum Phase {
         /// The fault phase: clients run the workload while the nemesis injects faults.
-        Storm = "storm",
+        Faults = "storm",
         /// All remaining faults are healed.
         Heal = "heal",
         /// All processes are restarted because the cluster did not recover by itself.
-        StartAllOver = "start-all-over",
+        RestartAll = "start-all-over",
         /// The cluster must elect a leader, commit an entry and converge.
         Settle = "settle",
         /// Clients read every key.
@@ -339,9 +339,9 @@ squall_system::named! {
         FinalWrites = "final-writes",
         /// The final durability check: power is cut, and each node's state is recovered from its
         /// disk.
-        Autopsy = "autopsy",
+        DurabilityCheck = "autopsy",
         /// The run has finished. This phase never appears in an event.
-        Over = "over",
+        Finished = "over",
     }
 }
 
@@ -405,7 +405,7 @@ impl MessageId {
         let (link, number) = text.split_once('#')?;
         let (from, to) = link.split_once('>')?;
         let [from, to] = [parse_tagged(from, 'n')?, parse_tagged(to, 'n')?];
-        Some(MessageId { from, to, number: plain_number(number)? })
+        Some(MessageId { from, to, number: parse_canonical_number(number)? })
     }
 }
 
@@ -413,7 +413,7 @@ impl MessageId {
 ///
 /// Filters and reports use this to treat all event kinds uniformly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct About {
+pub struct EventSubject {
     /// The node on which the event occurs. For a message event, this is the sender or the receiver.
     pub node: Option<NodeId>,
     /// The message that is sent, delivered, dropped, duplicated or corrupted.

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use squall_history::Word;
-use squall_system::{Admin, NodeId, NodeSet};
+use squall_history::CowStr;
+use squall_system::{AdminRequest, NodeId, NodeSet};
 
 use crate::codec::{Groups, Links, NonEmptyNodes, NonEmptyText, Settings, action_name, fields};
 use crate::text::duration;
@@ -28,7 +28,7 @@ fields! {
     FaultDetail {
         /// The variant of the fault, such as the type of crash, the disk failure mode or the shape
         /// of a partition.
-        how: Word = NonEmptyText,
+        how: CowStr = NonEmptyText,
         /// The nodes that the fault targets.
         nodes: NodeSet = NonEmptyNodes,
         /// The groups of nodes that the fault separates from each other.
@@ -37,56 +37,58 @@ fields! {
         links: Vec<(NodeId, NodeId)> = Links,
         /// The parameters of the fault, as name-value pairs. The name of a numeric parameter ends
         /// in its unit, as in `every_ns` or `n1_ppm`.
-        settings: Vec<(Word, Setting)> = Settings,
+        settings: Vec<(CowStr, FaultParameter)> = Settings,
     }
 }
 
 /// The value of a fault parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Setting {
+pub enum FaultParameter {
     /// A number. Its unit is the suffix of the parameter's name.
     Number(i64),
     /// A keyword or a node name.
-    Word(Word),
+    Text(CowStr),
 }
 
 impl FaultDetail {
     /// Creates a description of a fault that targets no particular node.
     #[must_use]
-    pub fn new(how: impl Into<Word>) -> Self {
+    pub fn new(how: impl Into<CowStr>) -> Self {
         FaultDetail { how: how.into(), ..FaultDetail::default() }
     }
 
     /// Creates a description of a fault that targets `nodes`.
     #[must_use]
-    pub fn of_nodes(how: impl Into<Word>, nodes: NodeSet) -> Self {
+    pub fn for_nodes(how: impl Into<CowStr>, nodes: NodeSet) -> Self {
         FaultDetail { nodes, ..FaultDetail::new(how) }
     }
 
     /// Creates a description of a sequence of admin operations, with one parameter per step, such
     /// as `add-voter n4`.
     #[must_use]
-    pub fn of_changes(how: impl Into<Word>, steps: &[Admin]) -> Self {
+    pub fn for_admin_ops(how: impl Into<CowStr>, steps: &[AdminRequest]) -> Self {
         steps.iter().fold(FaultDetail::new(how), |detail, step| match step {
-            Admin::Transfer { to } => detail.with_word("transfer", format!("n{to}")),
-            Admin::Reconfigure { changes, .. } => changes.iter().fold(detail, |detail, change| {
-                detail.with_word(action_name(*change), format!("n{}", change.node()))
-            }),
+            AdminRequest::Transfer { to } => detail.with_text("transfer", format!("n{to}")),
+            AdminRequest::Reconfigure { changes, .. } => {
+                changes.iter().fold(detail, |detail, change| {
+                    detail.with_text(action_name(*change), format!("n{}", change.node()))
+                })
+            }
         })
     }
 
     /// Adds a numeric parameter. If the value has a unit, `name` must end in it, as in `every_ns`.
     #[must_use]
-    pub fn with(mut self, name: impl Into<Word>, value: impl TryInto<i64>) -> Self {
+    pub fn with(mut self, name: impl Into<CowStr>, value: impl TryInto<i64>) -> Self {
         let value = value.try_into().unwrap_or(i64::MAX);
-        self.settings.push((name.into(), Setting::Number(value)));
+        self.settings.push((name.into(), FaultParameter::Number(value)));
         self
     }
 
     /// Adds a text parameter.
     #[must_use]
-    pub fn with_word(mut self, name: impl Into<Word>, value: impl Into<Word>) -> Self {
-        self.settings.push((name.into(), Setting::Word(value.into())));
+    pub fn with_text(mut self, name: impl Into<CowStr>, value: impl Into<CowStr>) -> Self {
+        self.settings.push((name.into(), FaultParameter::Text(value.into())));
         self
     }
 }
@@ -120,14 +122,14 @@ fn applies_to_node(setting: &str, node: NodeId) -> bool {
 
 /// Formats a parameter with its unit, for example as `every 50ms`, `n1 -20ppm` or
 /// `snapshot-every 60`.
-fn setting(name: &str, value: &Setting) -> String {
+fn setting(name: &str, value: &FaultParameter) -> String {
     match (name.rsplit_once('_'), value) {
-        (Some((name, "ns")), Setting::Number(nanos)) => {
+        (Some((name, "ns")), FaultParameter::Number(nanos)) => {
             let sign = if *nanos < 0 { "-" } else { "" };
             format!("{name} {sign}{}", duration(nanos.unsigned_abs()))
         }
-        (Some((name, "ppm")), Setting::Number(rate)) => format!("{name} {rate:+}ppm"),
-        (_, Setting::Number(number)) => format!("{name} {number}"),
-        (_, Setting::Word(word)) => format!("{name} {word}"),
+        (Some((name, "ppm")), FaultParameter::Number(rate)) => format!("{name} {rate:+}ppm"),
+        (_, FaultParameter::Number(number)) => format!("{name} {number}"),
+        (_, FaultParameter::Text(word)) => format!("{name} {word}"),
     }
 }

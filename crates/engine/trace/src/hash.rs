@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use squall_history::json::Sink;
+use squall_history::json::FieldSink;
 use squall_system::Digest;
 
 use crate::event::Event;
@@ -28,7 +28,7 @@ impl RunHash {
 
     /// Feeds the next event into the hash.
     #[inline(always)]
-    pub fn event(&mut self, event: &Event) {
+    pub fn update(&mut self, event: &Event) {
         let mut words = WordHasher { digest: self.0.pair(event.seq, event.at), odd: None };
         // The kind and the cause share one word. They can't cancel out, because causes are small
         // and kind hashes differ in their upper 32 bits.
@@ -48,7 +48,7 @@ impl RunHash {
 
 /// Formats a hash for display, as its upper 48 bits in 12 hex digits.
 #[must_use]
-pub fn hash_text(value: u64) -> String {
+pub fn format_hash(value: u64) -> String {
     format!("{:012x}", value >> 16)
 }
 
@@ -81,7 +81,7 @@ impl WordHasher {
     }
 }
 
-impl Sink for WordHasher {
+impl FieldSink for WordHasher {
     #[inline]
     fn value<const N: usize>(&mut self, _key: &str, _text: impl fmt::Display, words: [u64; N]) {
         words.into_iter().for_each(|word| self.add(word));

@@ -1,10 +1,10 @@
 //! The header of a trace, which holds everything needed to replay the run.
 
 use serde_json::Value;
-use squall_history::json::{Fields, Object, Sink as _};
+use squall_history::json::{FieldSink as _, JsonFields, ObjectWriter};
 use squall_system::Digest;
 
-use crate::hash::hash_text;
+use crate::hash::format_hash;
 
 /// The trace format version that this build writes, as `major.minor`. It reads any trace with the
 /// same major version.
@@ -12,7 +12,7 @@ pub const TRACE_VERSION: &str = "2.0";
 
 /// Identifies the binary that wrote a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Build {
+pub struct BuildInfo {
     /// The Squall version.
     pub squall: String,
     /// The name of the system under test, such as `raft-rs`.
@@ -34,13 +34,13 @@ pub struct Build {
 ///
 /// The scenario and the faults are stored as JSON values, which `squall_scenario` interprets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Header {
+pub struct TraceHeader {
     /// The name of the scenario.
     pub name: String,
     /// The scenario, with the overrides applied.
     pub scenario: Value,
     /// The name of the bug that was injected into the nodes, if any.
-    pub flaw: Option<String>,
+    pub injected_bug: Option<String>,
     /// The number of nodes, including those that may join later. They are numbered from `n1`.
     pub nodes: u64,
     /// The number of clients. They are numbered from `c1`.
@@ -55,15 +55,15 @@ pub struct Header {
     /// only.
     pub overrides: Vec<(String, String)>,
     /// The build that wrote the trace.
-    pub build: Build,
+    pub build: BuildInfo,
 }
 
-impl Header {
+impl TraceHeader {
     /// Returns the run ID: 12 hex digits that hash the inputs of the run, but not the build.
     #[must_use]
-    pub fn run(&self) -> String {
+    pub fn run_id(&self) -> String {
         let mut text = String::new();
-        let mut line = Object::open(&mut text);
+        let mut line = ObjectWriter::open(&mut text);
         self.write_inputs(&mut line);
         line.close();
         run_id_of(&text)
@@ -71,16 +71,16 @@ impl Header {
 
     /// Appends the header to `out` as JSON, without a trailing newline.
     pub fn write(&self, out: &mut String) {
-        let mut line = Object::open(out);
+        let mut line = ObjectWriter::open(out);
         line.text("squall", "trace");
         line.text("v", TRACE_VERSION);
-        line.text("run", &self.run());
+        line.text("run", &self.run_id());
         self.write_inputs(&mut line);
-        let mut system = Object::open(line.key("system"));
+        let mut system = ObjectWriter::open(line.key("system"));
         system.text("name", &self.build.system);
         system.text("version", &self.build.system_version);
         system.close();
-        let mut build = Object::open(line.key("build"));
+        let mut build = ObjectWriter::open(line.key("build"));
         build.text("squall", &self.build.squall);
         build.text("profile", &self.build.profile);
         build.text("target", &self.build.target);
@@ -91,14 +91,14 @@ impl Header {
         line.close();
     }
 
-    fn write_inputs(&self, line: &mut Object<'_>) {
+    fn write_inputs(&self, line: &mut ObjectWriter<'_>) {
         line.text("name", &self.name);
         line.key("scenario").push_str(&self.scenario.to_string());
         line.number("seed", self.seed);
-        let mut plan = Object::open(line.key("plan"));
+        let mut plan = ObjectWriter::open(line.key("plan"));
         plan.list("faults", self.faults.iter(), |list, fault| list.value("", fault, []));
         if !self.knobs.is_empty() {
-            let mut knobs = Object::open(plan.key("knobs"));
+            let mut knobs = ObjectWriter::open(plan.key("knobs"));
             for (name, value) in &self.knobs {
                 knobs.number(name, *value);
             }
@@ -108,15 +108,15 @@ impl Header {
         let overrides: Vec<Value> =
             self.overrides.iter().map(|(key, value)| Value::from(vec![&**key, &**value])).collect();
         line.key("overrides").push_str(&Value::Array(overrides).to_string());
-        if let Some(flaw) = &self.flaw {
+        if let Some(flaw) = &self.injected_bug {
             line.text("flaw", flaw);
         }
     }
 
     /// Lists the nodes and clients explicitly, so that readers don't have to interpret the
     /// scenario.
-    fn write_cluster(&self, line: &mut Object<'_>) {
-        let names = |object: &mut Object<'_>, key: &str, tag: char, count: u64| {
+    fn write_cluster(&self, line: &mut ObjectWriter<'_>) {
+        let names = |object: &mut ObjectWriter<'_>, key: &str, tag: char, count: u64| {
             let ids = (1..=count).map(|id| format!("\"{tag}{id}\"")).collect::<Vec<_>>();
             object.value(key, format_args!("[{}]", ids.join(",")), []);
         };
@@ -127,10 +127,10 @@ impl Header {
     }
 
     /// Parses a header and verifies its run ID.
-    pub(crate) fn parse(line: Fields<'_>) -> Result<Header, String> {
+    pub(crate) fn parse(line: JsonFields<'_>) -> Result<TraceHeader, String> {
         let object = |key: &str| {
-            let value = line.need(key)?;
-            value.as_object().map(Fields).ok_or(format!("field `{key}` should be an object"))
+            let value = line.require(key)?;
+            value.as_object().map(JsonFields).ok_or(format!("field `{key}` should be an object"))
         };
         let (plan, system, build) = (object("plan")?, object("system")?, object("build")?);
         let cluster = object("cluster")?;
@@ -148,17 +148,20 @@ impl Header {
                 "field `overrides` should be a list of [key, value] pairs".to_string()
             })
         });
-        Ok(Header {
+        Ok(TraceHeader {
             name: line.text("name")?.into(),
-            scenario: line.need("scenario")?.clone(),
-            flaw: line.get("flaw").map(|_| line.text("flaw").map(Into::into)).transpose()?,
+            scenario: line.require("scenario")?.clone(),
+            injected_bug: line
+                .get("flaw")
+                .map(|_| line.text("flaw").map(Into::into))
+                .transpose()?,
             nodes: cluster.list("nodes")?.len() as u64,
             clients: cluster.list("clients")?.len() as u64,
             seed: line.number("seed")?,
             faults: plan.list("faults")?.to_vec(),
             knobs: knobs(plan)?,
             overrides: overrides.collect::<Result<_, _>>()?,
-            build: Build {
+            build: BuildInfo {
                 squall: build.text("squall")?.into(),
                 system: system.text("name")?.into(),
                 system_version: system.text("version")?.into(),
@@ -171,7 +174,7 @@ impl Header {
     }
 }
 
-fn knobs(plan: Fields<'_>) -> Result<Vec<(String, u64)>, String> {
+fn knobs(plan: JsonFields<'_>) -> Result<Vec<(String, u64)>, String> {
     let Some(value) = plan.get("knobs") else { return Ok(Vec::new()) };
     let fields = value.as_object().ok_or("field `plan.knobs` should be an object")?;
     let knob = |(name, value): (&String, &Value)| {
@@ -182,16 +185,16 @@ fn knobs(plan: Fields<'_>) -> Result<Vec<(String, u64)>, String> {
 }
 
 fn run_id_of(inputs: &str) -> String {
-    hash_text(Digest::new().bytes(inputs.as_bytes()).finish())
+    format_hash(Digest::new().bytes(inputs.as_bytes()).finish())
 }
 
 /// Checks that the run ID matches the inputs in the header.
 ///
 /// This hashes the JSON as it was written, not a parsed scenario, so old traces stay valid when
 /// scenarios gain new options.
-fn verify_run_id(line: Fields<'_>) -> Result<(), String> {
+fn verify_run_id(line: JsonFields<'_>) -> Result<(), String> {
     let mut text = String::new();
-    let mut inputs = Object::open(&mut text);
+    let mut inputs = ObjectWriter::open(&mut text);
     for key in ["name", "scenario", "seed", "plan", "overrides", "flaw"] {
         if let Some(value) = line.get(key) {
             inputs.key(key).push_str(&value.to_string());

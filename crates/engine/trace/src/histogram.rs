@@ -26,7 +26,7 @@ impl Histogram {
     }
 
     /// Adds all durations in `other` to this histogram. Merging is commutative and associative.
-    pub fn join(&mut self, other: &Histogram) {
+    pub fn merge(&mut self, other: &Histogram) {
         for (bucket, count) in &other.buckets {
             *self.buckets.entry(*bucket).or_default() += count;
         }
@@ -58,8 +58,9 @@ impl Histogram {
     ///
     /// Panics if `per_mille` is greater than 1000.
     #[must_use]
-    pub fn at_least(&self, part: u64) -> Option<Nanos> {
-        self.bucket_at(part).map(|bucket| bucket.checked_sub(1).map_or(0, |b| bucket_max(b) + 1))
+    pub fn quantile_lower_bound(&self, per_mille: u64) -> Option<Nanos> {
+        self.bucket_at(per_mille)
+            .map(|bucket| bucket.checked_sub(1).map_or(0, |b| bucket_max(b) + 1))
     }
 
     /// Returns an upper bound for a quantile, or `None` if the histogram is empty.
@@ -70,13 +71,13 @@ impl Histogram {
     ///
     /// Panics if `per_mille` is greater than 1000.
     #[must_use]
-    pub fn at_most(&self, part: u64) -> Option<Nanos> {
-        self.bucket_at(part).map(bucket_max)
+    pub fn quantile_upper_bound(&self, per_mille: u64) -> Option<Nanos> {
+        self.bucket_at(per_mille).map(bucket_max)
     }
 
-    fn bucket_at(&self, part: u64) -> Option<u32> {
-        assert!(part <= 1_000, "the quantile must be at most 1000 per mille, got {part}");
-        let wanted = (u128::from(self.count()) * u128::from(part)).div_ceil(1_000).max(1);
+    fn bucket_at(&self, per_mille: u64) -> Option<u32> {
+        assert!(per_mille <= 1_000, "the quantile must be at most 1000 per mille, got {per_mille}");
+        let wanted = (u128::from(self.count()) * u128::from(per_mille)).div_ceil(1_000).max(1);
         let mut seen = 0;
         self.buckets.iter().find_map(|(bucket, count)| {
             seen += u128::from(*count);
@@ -114,31 +115,38 @@ mod tests {
     fn buckets_are_contiguous_and_contain_their_durations() {
         let mut last = None;
         for duration in (0..4_096).chain([1 << 40, (1 << 40) + 1, u64::MAX - 1, u64::MAX]) {
-            let place = bucket(duration);
-            assert!(last.is_none_or(|last| place == last || place == last + 1 || duration > 4_096));
-            assert!(duration <= bucket_max(place), "{duration}");
-            assert!(place == 0 || duration > bucket_max(place - 1), "{duration}");
-            last = Some(place);
+            let index = bucket(duration);
+            assert!(last.is_none_or(|last| index == last || index == last + 1 || duration > 4_096));
+            assert!(duration <= bucket_max(index), "{duration}");
+            assert!(index == 0 || duration > bucket_max(index - 1), "{duration}");
+            last = Some(index);
         }
     }
 
     #[test]
     fn quantiles_are_accurate_to_one_eighth() {
         let mut all = Histogram::default();
-        assert_eq!(all.at_most(500), None);
+        assert_eq!(all.quantile_upper_bound(500), None);
         for half in [1..=500, 501..=1_000] {
             let mut some = Histogram::default();
             half.for_each(|millis| some.add(millis * 1_000_000));
-            all.join(&some);
+            all.merge(&some);
         }
-        let within = |part: u64, exact: u64| {
-            let found = all.at_most(part).expect("the histogram is not empty");
+        let within = |per_mille: u64, exact: u64| {
+            let found = all.quantile_upper_bound(per_mille).expect("the histogram is not empty");
             (exact..=exact + exact / 8).contains(&found)
         };
-        for part in [0, 10, 500, 990, 1_000] {
-            let exact = (part.max(1)) * 1_000_000;
-            assert!(all.at_least(part).is_some_and(|least| least <= exact), "{part}");
-            assert!(all.at_least(part).zip(all.at_most(part)).is_some_and(|(a, b)| a < b));
+        for per_mille in [0, 10, 500, 990, 1_000] {
+            let exact = (per_mille.max(1)) * 1_000_000;
+            assert!(
+                all.quantile_lower_bound(per_mille).is_some_and(|least| least <= exact),
+                "{per_mille}"
+            );
+            assert!(
+                all.quantile_lower_bound(per_mille)
+                    .zip(all.quantile_upper_bound(per_mille))
+                    .is_some_and(|(a, b)| a < b)
+            );
         }
         assert_eq!(all.count(), 1_000);
         assert!(within(0, 1_000_000) && within(500, 500_000_000) && within(990, 990_000_000));

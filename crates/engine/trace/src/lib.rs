@@ -35,7 +35,9 @@
 //! ```
 
 pub mod checkpoint;
+pub mod client_history;
 mod codec;
+pub mod coverage;
 pub mod event;
 pub mod fault;
 pub mod hash;
@@ -45,28 +47,29 @@ pub mod line;
 mod nearest;
 pub mod query;
 pub mod read;
-pub mod recorded;
-pub mod situation;
 pub mod state;
 pub mod text;
 pub mod trace_schema;
 pub mod verdict;
 pub mod write;
 
-pub use checkpoint::{Checkpoint, Footer, count};
+pub use checkpoint::{Checkpoint, TraceFooter, count_event};
+pub use coverage::{CoveragePoint, Precondition};
 pub use event::{
-    About, Autopsy, CrashKind, DropReason, Event, FaultId, Kind, MessageId, PanicInfo, Phase,
+    CrashKind, DiskContents, DropReason, Event, EventKind, EventSubject, FaultId, MessageId,
+    PanicInfo, Phase,
 };
-pub use fault::{FaultDetail, Setting};
-pub use hash::{RunHash, hash_text};
-pub use header::{Build, Header, TRACE_VERSION};
+pub use fault::{FaultDetail, FaultParameter};
+pub use hash::{RunHash, format_hash};
+pub use header::{BuildInfo, TRACE_VERSION, TraceHeader};
 pub use histogram::Histogram;
 pub use line::{parse_line, write_line};
-pub use nearest::nearest;
-pub use query::{Query, QueryProblem};
-pub use read::{LINE_BYTES_MAX, Line, Reader, Recording, TraceProblem, open_reader, reader};
-pub use situation::{Need, Situation};
+pub use nearest::closest_match;
+pub use query::{Query, QueryError};
+pub use read::{
+    MAX_LINE_BYTES, Recording, TraceError, TraceLine, TraceReader, open_reader, reader,
+};
 pub use state::{NodeState, StateTable};
 pub use trace_schema::trace_schema;
 pub use verdict::Verdict;
-pub use write::{MARK_EVERY, Writer, compressed};
+pub use write::{CHECKPOINT_INTERVAL, TraceWriter, compressed};

@@ -10,13 +10,13 @@
 //! and `squall_system`.
 
 use serde_json::Value;
-use squall_history::json::{Fields, Object, Sink};
-use squall_system::{EntryKind, NodeId, NodeSet, Note, ReadPath, RequestId, Role};
+use squall_history::json::{FieldSink, JsonFields, ObjectWriter};
+use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
 
 use crate::codec::{
     FieldSchema, Flag, Hex, Index, MaybePeer, Name, Nodes, Number, ParseError, Peer, Request, Term,
 };
-use crate::event::{About, Event, Kind};
+use crate::event::{Event, EventKind, EventSubject};
 
 /// An enum whose variants correspond to kinds of trace line. Usually implemented by `lines!`.
 pub(crate) trait KindTable: Sized {
@@ -24,16 +24,16 @@ pub(crate) trait KindTable: Sized {
     fn name(&self) -> KindName;
 
     /// Writes the fields that are specific to this kind.
-    fn write(&self, _line: &mut impl Sink) {}
+    fn write(&self, _line: &mut impl FieldSink) {}
 
     /// Returns `true` if `kind` names one of this table's kinds.
     fn has_kind(kind: &str) -> bool;
 
     /// Parses a line of the given `kind`.
-    fn parse(kind: &str, line: Fields<'_>) -> Result<Self, ParseError>;
+    fn parse(kind: &str, line: JsonFields<'_>) -> Result<Self, ParseError>;
 
     /// Records the entities that the fields refer to.
-    fn add_subject(&self, _about: &mut About) {}
+    fn add_subject(&self, _about: &mut EventSubject) {}
 
     /// Returns the schema of every kind in this table.
     fn kinds() -> Vec<KindSchema>;
@@ -95,7 +95,7 @@ macro_rules! lines {
             }
 
             #[inline(always)]
-            fn write(&self, line: &mut impl squall_history::json::Sink) {
+            fn write(&self, line: &mut impl squall_history::json::FieldSink) {
                 match self { $($Type::$Kind { $($field),* } => {
                     $(<$Codec as $crate::codec::Codec<$Value>>::write($field, $crate::codec::key!($field $($key)?), line);)*
                 })* }
@@ -105,7 +105,7 @@ macro_rules! lines {
                 $($crate::line::name!(is $name, kind))||*
             }
 
-            fn parse(kind: &str, line: squall_history::json::Fields<'_>) -> Result<Self, $crate::codec::ParseError> {
+            fn parse(kind: &str, line: squall_history::json::JsonFields<'_>) -> Result<Self, $crate::codec::ParseError> {
                 $(if $crate::line::name!(is $name, kind) {
                     return Ok($Type::$Kind {
                         $($field: <$Codec as $crate::codec::Codec<$Value>>::parse($crate::codec::key!($field $($key)?), line)?,)*
@@ -114,7 +114,7 @@ macro_rules! lines {
                 Err($crate::codec::ParseError::UnknownKind)
             }
 
-            fn add_subject(&self, about: &mut $crate::event::About) {
+            fn add_subject(&self, about: &mut $crate::event::EventSubject) {
                 match self { $($Type::$Kind { $($field),* } => {
                     $(<$Codec as $crate::codec::Codec<$Value>>::add_subject($field, about);)*
                 })* }
@@ -179,11 +179,11 @@ macro_rules! events {
 
 pub(crate) use {events, lines, name};
 
-squall_system::notes!(lines);
+squall_system::raft_events!(lines);
 
 /// Appends `event` to `out` as JSON, without a trailing newline.
 pub fn write_line(event: &Event, out: &mut String) {
-    let mut line = Object::open(out);
+    let mut line = ObjectWriter::open(out);
     line.number("seq", event.seq);
     line.number("t", event.at);
     line.text("k", event.kind.name());
@@ -205,16 +205,16 @@ pub fn parse_line(text: &str) -> Result<Option<Event>, String> {
     let value: Value =
         serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
     let Value::Object(fields) = value else { return Err("expected a JSON object".into()) };
-    parse_fields(Fields(&fields))
+    parse_fields(JsonFields(&fields))
 }
 
 /// Parses an event from a JSON object, or returns `None` if its kind is unknown.
-pub(crate) fn parse_fields(line: Fields<'_>) -> Result<Option<Event>, String> {
+pub(crate) fn parse_fields(line: JsonFields<'_>) -> Result<Option<Event>, String> {
     let name = line.text("k")?;
-    let kind = match Kind::parse(name, line) {
+    let kind = match EventKind::parse(name, line) {
         Ok(kind) => kind,
         Err(ParseError::UnknownKind) => return Ok(None),
-        Err(ParseError::BadField(problem)) => return Err(format!("{name}: {problem}")),
+        Err(ParseError::BadField(error)) => return Err(format!("{name}: {error}")),
     };
     let cause = if line.get("cause").is_some() { line.number("cause")? } else { Event::NO_CAUSE };
     Ok(Some(Event { seq: line.number("seq")?, at: line.number("t")?, cause, kind }))
@@ -227,11 +227,11 @@ pub(crate) mod arbitrary;
 mod tests {
     use proptest::prelude::*;
     use squall_history::{OpId, Outcome};
-    use squall_system::{MessageKind, Note, Op, Output, ReadPath, Role, Summary};
+    use squall_system::{MessageKind, MessageSummary, Op, Output, RaftEvent, ReadPath, Role};
 
     use super::arbitrary::event;
     use super::{parse_line, write_line};
-    use crate::event::{DropReason, Event, Kind, MessageId};
+    use crate::event::{DropReason, Event, EventKind, MessageId};
     use crate::hash::RunHash;
 
     fn written(event: &Event) -> String {
@@ -240,7 +240,7 @@ mod tests {
         out
     }
 
-    fn at(seq: u64, at: u64, kind: Kind) -> Event {
+    fn at(seq: u64, at: u64, kind: EventKind) -> Event {
         Event { seq, at, cause: Event::NO_CAUSE, kind }
     }
 
@@ -257,7 +257,7 @@ mod tests {
         fn events_with_different_lines_have_different_hashes(a in event(), b in event()) {
             let hash = |event: &Event| {
                 let mut hash = RunHash::new();
-                hash.event(event);
+                hash.update(event);
                 hash.value()
             };
             // Use the same sequence number, time and cause, so that only the payloads can differ.
@@ -281,7 +281,7 @@ mod tests {
         let put = Op::Put { key: "x".into(), value: vec![0xff, 0].into() };
         let message = MessageId { from: 1, to: 3, number: 88 };
         let id = OpId { client: 2, number: 5 };
-        let append = Summary {
+        let append = MessageSummary {
             kind: MessageKind::Append,
             reject: false,
             entries: 2,
@@ -292,20 +292,24 @@ mod tests {
             commit: 0,
         };
         let ok = Outcome::Ok { output: Output::Value(None), path: ReadPath::Lease, index: 11 };
-        let drop =
-            Kind::Drop { message, kind: MessageKind::Append, why: DropReason::Partition, fault: 1 };
-        let leader = Note::Role { role: Role::Leader, term: 2, leader: 3 };
+        let drop = EventKind::Drop {
+            message,
+            kind: MessageKind::Append,
+            why: DropReason::Partition,
+            fault: 1,
+        };
+        let leader = RaftEvent::Role { role: Role::Leader, term: 2, leader: 3 };
         let cases = [
             (
-                Kind::Start { node: 1, incarnation: 0 },
+                EventKind::Start { node: 1, incarnation: 0 },
                 r#"{"seq":7,"t":9,"k":"node.start","node":"n1","inc":0}"#,
             ),
             (
-                Kind::Note { node: 3, note: leader },
+                EventKind::Note { node: 3, note: leader },
                 r#"{"seq":7,"t":9,"k":"raft.role","node":"n3","role":"leader","term":2,"lead":"n3"}"#,
             ),
             (
-                Kind::Send { message, summary: append },
+                EventKind::Send { message, summary: append },
                 r#"{"seq":7,"t":9,"k":"msg.send","node":"n1","msg":"n1>n3#88","to":"n3","type":"Append","term":1,"bytes":64,"d":{"entries":2,"index":11,"log_term":1}}"#,
             ),
             (
@@ -313,11 +317,11 @@ mod tests {
                 r#"{"seq":7,"t":9,"k":"msg.drop","node":"n1","msg":"n1>n3#88","type":"Append","why":"partition","fault":"f1"}"#,
             ),
             (
-                Kind::Invoke { id, op: Box::new(put) },
+                EventKind::Invoke { id, op: Box::new(put) },
                 r#"{"seq":7,"t":9,"k":"op.invoke","op":"c2.5","client":"c2","f":"put","key":"x","in":{"hex":"ff00"}}"#,
             ),
             (
-                Kind::Return { id, outcome: Box::new(ok), node: 1 },
+                EventKind::Return { id, outcome: Box::new(ok), node: 1 },
                 r#"{"seq":7,"t":9,"k":"op.ok","node":"n1","op":"c2.5","client":"c2","out":null,"serve":"lease","index":11}"#,
             ),
         ];
@@ -328,7 +332,8 @@ mod tests {
 
     #[test]
     fn cause_is_the_last_field() {
-        let event = Event { cause: 12, ..at(13, 1, Kind::Timer { node: 2, timer: "tick".into() }) };
+        let event =
+            Event { cause: 12, ..at(13, 1, EventKind::Timer { node: 2, timer: "tick".into() }) };
         let line = r#"{"seq":13,"t":1,"k":"timer.fire","node":"n2","timer":"tick","cause":12}"#;
         assert_eq!(written(&event), line);
     }
@@ -344,11 +349,8 @@ mod tests {
     #[test]
     fn parse_error_names_field_and_expected_value() {
         let line = r#"{"seq":1,"t":2,"k":"timer.fire","node":"node1","timer":"tick"}"#;
-        let problem = parse_line(line).expect_err("`node1` is not a valid node name");
-        assert_eq!(
-            problem,
-            r#"timer.fire: field `node` should be a node like "n1", found "node1""#
-        );
+        let error = parse_line(line).expect_err("`node1` is not a valid node name");
+        assert_eq!(error, r#"timer.fire: field `node` should be a node like "n1", found "node1""#);
         assert!(parse_line(r#"{"seq":1"#).expect_err("cut").starts_with("invalid JSON"));
     }
 }

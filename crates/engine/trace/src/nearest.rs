@@ -3,7 +3,7 @@
 /// Returns the entry of `known` with the smallest edit distance to `word`, or `None` if no entry is
 /// close enough to be a likely typo.
 #[must_use]
-pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
+pub fn closest_match<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let limit = match word.chars().count() {
         0..=3 => 1,
         4..=8 => 2,
@@ -21,9 +21,9 @@ mod tests {
     #[test]
     fn suggests_closest_word_for_typos() {
         let known = ["partition", "crash", "links"];
-        assert_eq!(nearest("partiton", &known), Some("partition"));
-        assert_eq!(nearest("crahs", &known), Some("crash"));
-        assert_eq!(nearest("crush", &known), Some("crash"));
-        assert_eq!(nearest("disk", &known), None);
+        assert_eq!(closest_match("partiton", &known), Some("partition"));
+        assert_eq!(closest_match("crahs", &known), Some("crash"));
+        assert_eq!(closest_match("crush", &known), Some("crash"));
+        assert_eq!(closest_match("disk", &known), None);
     }
 }

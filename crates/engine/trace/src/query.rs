@@ -26,26 +26,26 @@ use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_tagged};
 use squall_system::{MessageKind, Nanos};
 
-use crate::event::{About, Event, Kind, MessageId};
+use crate::event::{Event, EventKind, EventSubject, MessageId};
 use crate::line::{KindName, KindTable};
 use crate::text::event_line;
 
 /// A syntax error in an event filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QueryProblem {
+pub struct QueryError {
     /// The byte offset of the invalid term in the filter.
-    pub at: usize,
+    pub offset: usize,
     /// A description of the error and of the expected syntax.
     pub message: String,
 }
 
-impl fmt::Display for QueryProblem {
+impl fmt::Display for QueryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invalid filter at column {}: {}", self.at + 1, self.message)
+        write!(f, "invalid filter at column {}: {}", self.offset + 1, self.message)
     }
 }
 
-impl std::error::Error for QueryProblem {}
+impl std::error::Error for QueryError {}
 
 /// A parsed event filter. See the [module documentation](self) for the syntax.
 ///
@@ -58,12 +58,12 @@ pub struct Query {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Term {
-    wanted: bool,
-    test: Test,
+    expected: bool,
+    test: Predicate,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Test {
+enum Predicate {
     Node(u64),
     From(u64),
     To(u64),
@@ -98,7 +98,7 @@ impl Query {
     /// # Errors
     ///
     /// Returns an error for the first invalid term.
-    pub fn parse(text: &str) -> Result<Query, QueryProblem> {
+    pub fn parse(text: &str) -> Result<Query, QueryError> {
         let mut terms = Vec::new();
         let mut at = 0;
         while let Some(start) = text[at..].find(|c: char| !c.is_whitespace()) {
@@ -109,8 +109,8 @@ impl Query {
                 Some(rest) if !rest.is_empty() => (false, rest),
                 _ => (true, word),
             };
-            let test = test(word).map_err(|message| QueryProblem { at: start, message })?;
-            terms.push(Term { wanted, test });
+            let test = test(word).map_err(|message| QueryError { offset: start, message })?;
+            terms.push(Term { expected: wanted, test });
         }
         Ok(Query { text: text.to_owned(), terms })
     }
@@ -124,13 +124,13 @@ impl Query {
     /// Returns `true` if `event` satisfies every term of this filter.
     #[must_use]
     pub fn matches(&self, event: &Event) -> bool {
-        self.terms.iter().all(|term| term.test.holds(event) == term.wanted)
+        self.terms.iter().all(|term| term.test.matches(event) == term.expected)
     }
 }
 
 /// Returns the term that begins at byte offset `start`, and its end offset. Whitespace inside
 /// quotes doesn't end a term.
-fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
+fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
     let mut quoted = false;
     for (offset, c) in text[start..].char_indices() {
         if c == '"' {
@@ -140,52 +140,54 @@ fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryProblem> {
         }
     }
     if quoted {
-        return Err(QueryProblem { at: start, message: "unterminated quote".into() });
+        return Err(QueryError { offset: start, message: "unterminated quote".into() });
     }
     Ok((&text[start..], text.len()))
 }
 
 /// Parses the value of a `k:` term, which is an event kind or a family of kinds.
-fn kind(value: &str) -> Result<Test, String> {
+fn kind(value: &str) -> Result<Predicate, String> {
     match KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
-        true => Ok(Test::Kind(value.into())),
+        true => Ok(Predicate::Kind(value.into())),
         false => Err(unknown("event kind", value, &KIND_NAMES)),
     }
 }
 
 /// Formats the error for an unknown name, with a suggestion if there is a similar one.
 fn unknown(what: &str, word: &str, known: &[&str]) -> String {
-    let near = crate::nearest(word, known);
+    let near = crate::closest_match(word, known);
     let near = near.map_or(String::new(), |near| format!(" (did you mean `{near}`?)"));
     format!("unknown {what} `{word}`{near}; expected one of: {}", known.join(", "))
 }
 
-fn test(word: &str) -> Result<Test, String> {
+fn test(word: &str) -> Result<Predicate, String> {
     let expected = |what: &str| format!("invalid term `{word}`: expected {what}");
     let Some((key, value)) = word.split_once(':').filter(|_| !word.starts_with('"')) else {
         let text = word.replace('"', "");
-        return Ok(Test::Text(text.to_lowercase()));
+        return Ok(Predicate::Text(text.to_lowercase()));
     };
     let range = |scale: fn(&str) -> Option<u64>| Range::parse(value, scale);
     match key {
         "node" => {
-            parse_tagged(value, 'n').map(Test::Node).ok_or(expected("a node, as in `node:n1`"))
+            parse_tagged(value, 'n').map(Predicate::Node).ok_or(expected("a node, as in `node:n1`"))
         }
         "from" => {
-            parse_tagged(value, 'n').map(Test::From).ok_or(expected("a node, as in `from:n1`"))
+            parse_tagged(value, 'n').map(Predicate::From).ok_or(expected("a node, as in `from:n1`"))
         }
-        "to" => parse_tagged(value, 'n').map(Test::To).ok_or(expected("a node, as in `to:n3`")),
+        "to" => {
+            parse_tagged(value, 'n').map(Predicate::To).ok_or(expected("a node, as in `to:n3`"))
+        }
         "client" => parse_tagged(value, 'c')
-            .map(Test::Client)
+            .map(Predicate::Client)
             .ok_or(expected("a client, as in `client:c2`")),
-        "op" => {
-            parse_op_id(value).map(Test::Op).ok_or(expected("an operation ID, as in `op:c2.4`"))
-        }
+        "op" => parse_op_id(value)
+            .map(Predicate::Op)
+            .ok_or(expected("an operation ID, as in `op:c2.4`")),
         "msg" => MessageId::parse(value)
-            .map(Test::Message)
+            .map(Predicate::Message)
             .ok_or(expected("a message ID, as in `msg:n1>n3#88`")),
         "fault" => parse_tagged(value, 'f')
-            .map(Test::Fault)
+            .map(Predicate::Fault)
             .ok_or(expected("a fault ID, as in `fault:f1`")),
         "k" => kind(value),
         "type" => message_type(value),
@@ -199,13 +201,13 @@ fn test(word: &str) -> Result<Test, String> {
             let range = range.ok_or(expected(
                 "a number, a range such as `1..5`, or a comparison such as `>=2`",
             ))?;
-            Ok(Test::Number(number, range))
+            Ok(Predicate::Number(number, range))
         }
         "t" => {
-            let range = range(duration);
+            let range = range(parse_duration);
             let range =
                 range.ok_or(expected("a time with a unit, as in `t:1.2s..1.5s` or `t:>=20ms`"))?;
-            Ok(Test::Number(Number::Time, range))
+            Ok(Predicate::Number(Number::Time, range))
         }
         _ => Err(unknown("key", key, &KEYS)
             + ". To search for text that contains a colon, put it in quotes"),
@@ -216,10 +218,10 @@ const KEYS: [&str; 13] = [
     "node", "from", "to", "client", "op", "msg", "fault", "k", "type", "term", "index", "seq", "t",
 ];
 
-fn message_type(value: &str) -> Result<Test, String> {
+fn message_type(value: &str) -> Result<Predicate, String> {
     let found = MessageKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(value));
     let names = MessageKind::ALL.map(MessageKind::name);
-    found.map(Test::Type).ok_or_else(|| unknown("message type", value, &names))
+    found.map(Predicate::Type).ok_or_else(|| unknown("message type", value, &names))
 }
 
 impl Range {
@@ -245,7 +247,7 @@ impl Range {
         Some(Range { from: exact, to: exact })
     }
 
-    fn holds(self, value: Option<u64>) -> bool {
+    fn contains(self, value: Option<u64>) -> bool {
         value.is_some_and(|value| (self.from..=self.to).contains(&value))
     }
 }
@@ -255,7 +257,7 @@ impl Range {
 ///
 /// Returns `None` if `text` is malformed, has no unit, or overflows.
 #[must_use]
-pub fn duration(text: &str) -> Option<Nanos> {
+pub fn parse_duration(text: &str) -> Option<Nanos> {
     const UNITS: [(&str, u64); 5] =
         [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("m", 60_000_000_000), ("s", 1_000_000_000)];
     let unit = UNITS.iter().find(|(unit, _)| text.ends_with(unit));
@@ -272,41 +274,41 @@ pub fn duration(text: &str) -> Option<Nanos> {
     whole.parse::<u64>().ok()?.checked_mul(scale)?.checked_add(u64::try_from(part).ok()?)
 }
 
-impl Test {
-    fn holds(&self, event: &Event) -> bool {
+impl Predicate {
+    fn matches(&self, event: &Event) -> bool {
         let kind = &event.kind;
-        let about = || kind.about();
+        let about = || kind.subject();
         match self {
-            Test::Node(id) => involves_node(kind, *id),
-            Test::From(id) => about().message.is_some_and(|message| message.from == *id),
-            Test::To(id) => about().message.is_some_and(|message| message.to == *id),
-            Test::Client(id) => about().op.is_some_and(|op| op.client == *id),
-            Test::Op(id) => match kind {
-                Kind::Violation { found } => found.ops.contains(id),
+            Predicate::Node(id) => involves_node(kind, *id),
+            Predicate::From(id) => about().message.is_some_and(|message| message.from == *id),
+            Predicate::To(id) => about().message.is_some_and(|message| message.to == *id),
+            Predicate::Client(id) => about().op.is_some_and(|op| op.client == *id),
+            Predicate::Op(id) => match kind {
+                EventKind::Violation { found } => found.ops.contains(id),
                 _ => about().op == Some(*id),
             },
-            Test::Message(id) => about().message == Some(*id),
-            Test::Fault(id) => about().fault.is_some_and(|fault| u64::from(fault) == *id),
-            Test::Kind(family) => is_in_family(kind.name(), family),
-            Test::Type(kind) => about().message_kind == Some(*kind),
-            Test::Number(Number::Seq, range) => range.holds(Some(event.seq)),
-            Test::Number(Number::Time, range) => range.holds(Some(event.at)),
-            Test::Number(Number::Term, range) => range.holds(about().term),
-            Test::Number(Number::Index, range) => range.holds(about().index),
-            Test::Text(text) => event_line(event).to_lowercase().contains(text.as_str()),
+            Predicate::Message(id) => about().message == Some(*id),
+            Predicate::Fault(id) => about().fault.is_some_and(|fault| u64::from(fault) == *id),
+            Predicate::Kind(family) => is_in_family(kind.name(), family),
+            Predicate::Type(kind) => about().message_kind == Some(*kind),
+            Predicate::Number(Number::Seq, range) => range.contains(Some(event.seq)),
+            Predicate::Number(Number::Time, range) => range.contains(Some(event.at)),
+            Predicate::Number(Number::Term, range) => range.contains(about().term),
+            Predicate::Number(Number::Index, range) => range.contains(about().index),
+            Predicate::Text(text) => event_line(event).to_lowercase().contains(text.as_str()),
         }
     }
 }
 
-fn involves_node(kind: &Kind, id: u64) -> bool {
+fn involves_node(kind: &EventKind, id: u64) -> bool {
     match kind {
-        Kind::Attempt { to, .. } => *to == id,
-        Kind::Return { node, .. } => *node == id,
-        Kind::Violation { found } => found.nodes.contains(&id),
-        Kind::AdminInvoke { admin, .. } => admin.nodes().contains(id),
-        Kind::FaultStart { detail, .. } => detail.nodes.contains(id),
-        _ => match kind.about() {
-            About { message: Some(message), .. } => message.from == id || message.to == id,
+        EventKind::Attempt { to, .. } => *to == id,
+        EventKind::Return { node, .. } => *node == id,
+        EventKind::Violation { found } => found.nodes.contains(&id),
+        EventKind::AdminInvoke { admin, .. } => admin.nodes().contains(id),
+        EventKind::FaultStart { detail, .. } => detail.nodes.contains(id),
+        _ => match kind.subject() {
+            EventSubject { message: Some(message), .. } => message.from == id || message.to == id,
             about => about.node == Some(id),
         },
     }
@@ -315,7 +317,7 @@ fn involves_node(kind: &Kind, id: u64) -> bool {
 /// The names of all event kinds. Cached because building the schema takes about as long as a short
 /// run.
 static KIND_NAMES: LazyLock<Vec<&str>> =
-    LazyLock::new(|| Kind::kinds().iter().map(|kind| kind.name).collect());
+    LazyLock::new(|| EventKind::kinds().iter().map(|kind| kind.name).collect());
 
 /// Returns `true` if `kind` equals `family` or belongs to it, as `raft.role` belongs to `raft`.
 fn is_in_family(kind: &str, family: &str) -> bool {
@@ -329,17 +331,17 @@ fn is_in_family(kind: &str, family: &str) -> bool {
 /// This is a Bloom filter over kind names with a single hash function, so it has occasional false
 /// positives but no false negatives. The default value rejects every event.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sieve([u64; 8]);
+pub struct KindPrefilter([u64; 8]);
 
-impl Sieve {
+impl KindPrefilter {
     /// Extends the prefilter to accept every event kind that `query` could match.
     pub fn add(&mut self, query: &Query) {
         for name in KIND_NAMES.iter() {
             let can_match = query.terms.iter().all(|term| match &term.test {
-                Test::Kind(family) => is_in_family(name, family) == term.wanted,
+                Predicate::Kind(family) => is_in_family(name, family) == term.expected,
                 _ => true,
             });
-            let (word, bit) = place(KindName::new(name));
+            let (word, bit) = bit_position(KindName::new(name));
             self.0[word] |= u64::from(can_match) << bit;
         }
     }
@@ -347,14 +349,14 @@ impl Sieve {
     /// Returns `false` if none of the added filters can match an event of this kind.
     #[inline]
     #[must_use]
-    pub fn passes(&self, kind: &Kind) -> bool {
-        let (word, bit) = place(KindTable::name(kind));
+    pub fn may_match(&self, kind: &EventKind) -> bool {
+        let (word, bit) = bit_position(KindTable::name(kind));
         self.0[word] >> bit & 1 == 1
     }
 }
 
 #[inline]
-fn place(name: KindName) -> (usize, u64) {
+fn bit_position(name: KindName) -> (usize, u64) {
     ((name.hash >> 6) as usize % 8, name.hash % 64)
 }
 
@@ -362,21 +364,21 @@ fn place(name: KindName) -> (usize, u64) {
 mod tests {
     use proptest::prelude::*;
     use squall_history::OpId;
-    use squall_system::{MessageKind, Note, Role, Summary};
+    use squall_system::{MessageKind, MessageSummary, RaftEvent, Role};
 
-    use super::{Query, Sieve, duration};
-    use crate::event::{Event, Kind, MessageId};
+    use super::{KindPrefilter, Query, parse_duration};
+    use crate::event::{Event, EventKind, MessageId};
     use crate::line::arbitrary::event;
 
     const MESSAGE: MessageId = MessageId { from: 1, to: 3, number: 88 };
 
-    fn matches(query: &str, kind: Kind) -> bool {
+    fn matches(query: &str, kind: EventKind) -> bool {
         let event = Event { seq: 40, at: 1_500_000_000, cause: Event::NO_CAUSE, kind };
-        Query::parse(query).unwrap_or_else(|problem| panic!("{query}: {problem}")).matches(&event)
+        Query::parse(query).unwrap_or_else(|error| panic!("{query}: {error}")).matches(&event)
     }
 
-    fn append() -> Kind {
-        let summary = Summary {
+    fn append() -> EventKind {
+        let summary = MessageSummary {
             kind: MessageKind::Append,
             reject: false,
             entries: 1,
@@ -386,7 +388,7 @@ mod tests {
             log_term: 1,
             commit: 10,
         };
-        Kind::Send { message: MESSAGE, summary }
+        EventKind::Send { message: MESSAGE, summary }
     }
 
     #[test]
@@ -412,12 +414,12 @@ mod tests {
     #[test]
     fn filters_match_operations_roles_and_faults() {
         let id = OpId { client: 2, number: 4 };
-        let attempt = || Kind::Attempt { id, to: 1, attempt: 1 };
+        let attempt = || EventKind::Attempt { id, to: 1, attempt: 1 };
         assert!(matches("op:c2.4 client:c2 node:n1", attempt()));
         assert!(!matches("op:c2.40", attempt()));
-        let leader = Note::Role { role: Role::Leader, term: 2, leader: 3 };
-        assert!(matches("k:raft.role leader", Kind::Note { node: 3, note: leader }));
-        let end = || Kind::FaultEnd { fault: 1, name: "partition".into() };
+        let leader = RaftEvent::Role { role: Role::Leader, term: 2, leader: 3 };
+        assert!(matches("k:raft.role leader", EventKind::Note { node: 3, note: leader }));
+        let end = || EventKind::FaultEnd { fault: 1, name: "partition".into() };
         assert!(matches("fault:f1 partition", end()));
         assert!(
             !matches("term:>=0", end()),
@@ -435,22 +437,22 @@ mod tests {
             ("k:phase \"open", 8, "unterminated quote"),
             ("term:>x", 0, "a number, a range"),
         ] {
-            let problem = Query::parse(query).expect_err(query);
-            assert_eq!(problem.at, at, "{problem}");
-            assert!(problem.message.contains(part), "{problem}");
+            let error = Query::parse(query).expect_err(query);
+            assert_eq!(error.offset, at, "{error}");
+            assert!(error.message.contains(part), "{error}");
         }
     }
 
     #[test]
     fn durations_parse_without_rounding() {
-        assert_eq!(duration("1.303029958s"), Some(1_303_029_958));
-        assert_eq!(duration("20ms"), Some(20_000_000));
-        assert_eq!(duration("3us"), Some(3_000));
-        assert_eq!(duration("2m"), Some(120_000_000_000));
-        assert_eq!(duration("7ns"), Some(7));
-        assert_eq!(duration("7"), None);
+        assert_eq!(parse_duration("1.303029958s"), Some(1_303_029_958));
+        assert_eq!(parse_duration("20ms"), Some(20_000_000));
+        assert_eq!(parse_duration("3us"), Some(3_000));
+        assert_eq!(parse_duration("2m"), Some(120_000_000_000));
+        assert_eq!(parse_duration("7ns"), Some(7));
+        assert_eq!(parse_duration("7"), None);
         for bad in ["", "s", ".5s", "-1s", "1.2.3s", "99999999999999999999s", "20000000000s"] {
-            assert_eq!(duration(bad), None, "{bad}");
+            assert_eq!(parse_duration(bad), None, "{bad}");
         }
     }
 
@@ -485,8 +487,8 @@ mod tests {
         }
     }
 
-    fn prefilter_for(query: &Query) -> Sieve {
-        let mut sieve = Sieve::default();
+    fn prefilter_for(query: &Query) -> KindPrefilter {
+        let mut sieve = KindPrefilter::default();
         sieve.add(query);
         sieve
     }
@@ -494,7 +496,7 @@ mod tests {
     #[test]
     fn prefilter_rejects_other_kinds() {
         let query = Query::parse("k:raft.role leader").expect("the filter is valid");
-        assert!(!prefilter_for(&query).passes(&append()));
+        assert!(!prefilter_for(&query).may_match(&append()));
     }
 
     proptest! {
@@ -502,7 +504,7 @@ mod tests {
         fn prefilter_has_no_false_negatives(event in event()) {
             for text in ["", "k:raft", "-k:raft", "k:raft -k:raft.role", &format!("k:{}", event.kind.name())] {
                 let query = Query::parse(text).expect("the filter is valid");
-                prop_assert!(prefilter_for(&query).passes(&event.kind) || !query.matches(&event), "{text}");
+                prop_assert!(prefilter_for(&query).may_match(&event.kind) || !query.matches(&event), "{text}");
             }
         }
     }

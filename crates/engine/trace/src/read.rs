@@ -15,23 +15,23 @@ use std::io::{BufRead, BufReader, Cursor, Read};
 use std::{fmt, io};
 
 use serde_json::{Map, Value};
-use squall_history::json::Fields;
+use squall_history::json::JsonFields;
 
-use crate::checkpoint::{Checkpoint, Footer};
+use crate::checkpoint::{Checkpoint, TraceFooter};
 use crate::event::Event;
-use crate::hash::{RunHash, hash_text};
-use crate::header::{Header, TRACE_VERSION};
+use crate::hash::{RunHash, format_hash};
+use crate::header::{TRACE_VERSION, TraceHeader};
 use crate::line::{parse_fields, write_line};
 use crate::state::StateTable;
 
 /// The maximum length of a line in a trace, in bytes.
-pub const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+pub const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
 
 const TRUNCATED_HEADER: &str = "the file ends in the middle of the trace header";
 
 /// A line of a trace other than the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Line {
+pub struct TraceLine {
     /// The one-based line number. The header is line 1.
     pub number: u64,
     /// The text of the line, without the trailing newline.
@@ -45,20 +45,20 @@ pub struct Line {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recording {
     /// The inputs of the run.
-    pub header: Header,
+    pub header: TraceHeader,
     /// The events in order, except for those of kinds that this build doesn't know.
     pub events: Vec<Event>,
     /// The result of the run, or `None` if the trace is truncated.
-    pub footer: Option<Footer>,
+    pub footer: Option<TraceFooter>,
 }
 
 /// An iterator that parses and verifies the lines of a trace.
 ///
 /// After an error in one line, iteration continues with the next line. It stops after an I/O error,
 /// an oversized line or data after the footer.
-pub struct Reader<R> {
+pub struct TraceReader<R> {
     input: R,
-    header: Header,
+    header: TraceHeader,
     /// True if the trace has a newer minor version, and so may contain unknown fields and kinds.
     newer: bool,
     number: u64,
@@ -68,26 +68,26 @@ pub struct Reader<R> {
     hash: Option<RunHash>,
     state: StateTable,
     verified: u64,
-    footer: Option<Footer>,
-    truncated: bool,
+    footer: Option<TraceFooter>,
+    is_truncated: bool,
     done: bool,
 }
 
-impl<R: BufRead> Reader<R> {
+impl<R: BufRead> TraceReader<R> {
     /// Creates a reader for an uncompressed trace and reads its header.
     ///
     /// # Errors
     ///
     /// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
     /// header.
-    pub fn new(mut input: R) -> Result<Self, TraceProblem> {
+    pub fn new(mut input: R) -> Result<Self, TraceError> {
         let mut line = Vec::new();
         if let Err(error) = read_bounded_line(&mut input, &mut line) {
             let cut = error.kind() == io::ErrorKind::UnexpectedEof;
-            return Err(if cut { at(1, TRUNCATED_HEADER) } else { io_error(1, &error) });
+            return Err(if cut { error_at(1, TRUNCATED_HEADER) } else { io_error(1, &error) });
         }
         let (header, newer) = header(&line)?;
-        Ok(Reader {
+        Ok(TraceReader {
             input,
             header,
             newer,
@@ -97,20 +97,20 @@ impl<R: BufRead> Reader<R> {
             state: StateTable::new(),
             verified: 1,
             footer: None,
-            truncated: false,
+            is_truncated: false,
             done: false,
         })
     }
 
     /// Returns the header of the trace.
     #[must_use]
-    pub fn header(&self) -> &Header {
+    pub fn header(&self) -> &TraceHeader {
         &self.header
     }
 
     /// Returns the footer, or `None` if it has not been read yet.
     #[must_use]
-    pub fn footer(&self) -> Option<&Footer> {
+    pub fn footer(&self) -> Option<&TraceFooter> {
         self.footer.as_ref()
     }
 
@@ -123,8 +123,8 @@ impl<R: BufRead> Reader<R> {
     /// Returns `true` if the trace ended without a footer. The result is only meaningful after the
     /// iterator has returned `None`.
     #[must_use]
-    pub fn truncated(&self) -> bool {
-        self.truncated
+    pub fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
     /// Reads the rest of the trace into memory.
@@ -132,7 +132,7 @@ impl<R: BufRead> Reader<R> {
     /// # Errors
     ///
     /// Returns the first error in the remaining lines. Truncation is not an error.
-    pub fn read_all(mut self) -> Result<Recording, TraceProblem> {
+    pub fn read_all(mut self) -> Result<Recording, TraceError> {
         let mut events = Vec::new();
         for line in &mut self {
             events.extend(line?.event);
@@ -140,29 +140,29 @@ impl<R: BufRead> Reader<R> {
         Ok(Recording { header: self.header, events, footer: self.footer })
     }
 
-    fn problem(&mut self, column: Option<u64>, message: impl Into<String>) -> TraceProblem {
+    fn error(&mut self, column: Option<u64>, message: impl Into<String>) -> TraceError {
         self.hash = None;
-        TraceProblem { line: self.number, column, message: message.into() }
+        TraceError { line: self.number, column, message: message.into() }
     }
 
-    fn parse_and_verify(&mut self, text: String) -> Result<Line, TraceProblem> {
+    fn parse_and_verify(&mut self, text: String) -> Result<TraceLine, TraceError> {
         let fields: Map<String, Value> = serde_json::from_str(&text).map_err(|error| {
-            let message = format!("expected a JSON object: {}", plain(&error));
-            self.problem(Some(error.column() as u64), message)
+            let message = format!("expected a JSON object: {}", json_error_message(&error));
+            self.error(Some(error.column() as u64), message)
         })?;
-        let line = Fields(&fields);
+        let line = JsonFields(&fields);
         let event = match Checkpoint::parse_fields(line) {
             Ok(Some(checkpoint)) => self.checkpoint(checkpoint, &text).map(|()| None),
             Ok(None) => self.event(line, &text),
             Err(problem) => Err(problem),
         };
         match event {
-            Ok(event) => Ok(Line { number: self.number, text, event }),
-            Err(message) => Err(self.problem(None, message)),
+            Ok(event) => Ok(TraceLine { number: self.number, text, event }),
+            Err(message) => Err(self.error(None, message)),
         }
     }
 
-    fn event(&mut self, line: Fields<'_>, text: &str) -> Result<Option<Event>, String> {
+    fn event(&mut self, line: JsonFields<'_>, text: &str) -> Result<Option<Event>, String> {
         self.events += 1;
         let Some(event) = parse_fields(line)? else {
             self.hash = None;
@@ -179,7 +179,7 @@ impl<R: BufRead> Reader<R> {
         }
         self.state.observe(&event);
         if let Some(hash) = &mut self.hash {
-            hash.event(&event);
+            hash.update(&event);
         }
         Ok(Some(event))
     }
@@ -215,7 +215,8 @@ impl<R: BufRead> Reader<R> {
             ));
         }
         if hash != found.value() {
-            let (number, hash, found) = (self.number, hash_text(hash), hash_text(found.value()));
+            let (number, hash, found) =
+                (self.number, format_hash(hash), format_hash(found.value()));
             return Err(format!(
                 "hash mismatch between line {from} and line {number}: the trace records {hash}, \
                  but its events hash to {found}"
@@ -225,20 +226,20 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// Stops iteration at the end of the input, and records whether the footer is missing.
-    fn cut(&mut self) -> Option<Result<Line, TraceProblem>> {
-        self.truncated = self.footer.is_none();
+    fn end_of_input(&mut self) -> Option<Result<TraceLine, TraceError>> {
+        self.is_truncated = self.footer.is_none();
         self.done = true;
         None
     }
 
-    fn stop(&mut self, column: Option<u64>, message: impl Into<String>) -> TraceProblem {
+    fn stop(&mut self, column: Option<u64>, message: impl Into<String>) -> TraceError {
         self.done = true;
-        self.problem(column, message)
+        self.error(column, message)
     }
 }
 
-impl<R: BufRead> Iterator for Reader<R> {
-    type Item = Result<Line, TraceProblem>;
+impl<R: BufRead> Iterator for TraceReader<R> {
+    type Item = Result<TraceLine, TraceError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.done {
@@ -248,26 +249,28 @@ impl<R: BufRead> Iterator for Reader<R> {
         self.number += 1;
         match read_bounded_line(&mut self.input, &mut bytes) {
             Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return self.cut(),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return self.end_of_input();
+            }
             Err(error) => {
                 return Some(Err(self.stop(None, format!("cannot read the trace: {error}"))));
             }
         }
         if bytes.is_empty() {
-            return self.cut();
+            return self.end_of_input();
         }
         if self.footer.is_some() {
             return Some(Err(self.stop(None, "unexpected data after the footer")));
         }
         let whole = bytes.pop_if(|last| *last == b'\n').is_some();
         if !whole && serde_json::from_slice::<Value>(&bytes).is_err() {
-            return self.cut();
+            return self.end_of_input();
         }
         match String::from_utf8(bytes) {
             Ok(text) => Some(self.parse_and_verify(text)),
             Err(error) => {
                 let column = error.utf8_error().valid_up_to() as u64 + 1;
-                Some(Err(self.problem(Some(column), "invalid UTF-8")))
+                Some(Err(self.error(Some(column), "invalid UTF-8")))
             }
         }
     }
@@ -275,9 +278,9 @@ impl<R: BufRead> Iterator for Reader<R> {
 
 /// Reads one line, including its newline, into `line`. Reads nothing at the end of the input.
 fn read_bounded_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<()> {
-    input.by_ref().take(LINE_BYTES_MAX + 1).read_until(b'\n', line)?;
-    if line.len() as u64 > LINE_BYTES_MAX {
-        let text = format!("the line is longer than {} MiB", LINE_BYTES_MAX >> 20);
+    input.by_ref().take(MAX_LINE_BYTES + 1).read_until(b'\n', line)?;
+    if line.len() as u64 > MAX_LINE_BYTES {
+        let text = format!("the line is longer than {} MiB", MAX_LINE_BYTES >> 20);
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     Ok(())
@@ -285,7 +288,7 @@ fn read_bounded_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result
 
 /// An error encountered while reading a trace, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TraceProblem {
+pub struct TraceError {
     /// The one-based line number.
     pub line: u64,
     /// The one-based byte offset within the line, if known.
@@ -294,7 +297,7 @@ pub struct TraceProblem {
     pub message: String,
 }
 
-impl fmt::Display for TraceProblem {
+impl fmt::Display for TraceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.column {
             Some(column) => write!(f, "line {}, column {column}: {}", self.line, self.message),
@@ -303,7 +306,7 @@ impl fmt::Display for TraceProblem {
     }
 }
 
-impl std::error::Error for TraceProblem {}
+impl std::error::Error for TraceError {}
 
 /// Checks that a line is identical to its canonical encoding, `expected`.
 fn check_canonical(text: &str, expected: &str, name: &str) -> Result<(), String> {
@@ -318,63 +321,63 @@ fn check_canonical(text: &str, expected: &str, name: &str) -> Result<(), String>
     ))
 }
 
-fn at(line: u64, message: impl Into<String>) -> TraceProblem {
-    TraceProblem { line, column: None, message: message.into() }
+fn error_at(line: u64, message: impl Into<String>) -> TraceError {
+    TraceError { line, column: None, message: message.into() }
 }
 
-fn io_error(line: u64, error: &io::Error) -> TraceProblem {
-    at(line, format!("cannot read the trace: {error}"))
+fn io_error(line: u64, error: &io::Error) -> TraceError {
+    error_at(line, format!("cannot read the trace: {error}"))
 }
 
 /// Returns the message of a JSON error without its position, which [`TraceError`] reports
 /// separately.
-fn plain(error: &serde_json::Error) -> String {
+fn json_error_message(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.split(" at line ").next().unwrap_or_default().to_string()
 }
 
 /// Parses the header line. Also returns whether the trace has a newer minor version than this
 /// build.
-fn header(bytes: &[u8]) -> Result<(Header, bool), TraceProblem> {
+fn header(bytes: &[u8]) -> Result<(TraceHeader, bool), TraceError> {
     if bytes.is_empty() {
-        return Err(at(1, "expected a trace, but the file is empty"));
+        return Err(error_at(1, "expected a trace, but the file is empty"));
     }
     if bytes.starts_with(&[0x1f, 0x8b]) {
-        return Err(at(
+        return Err(error_at(
             1,
             "the file is compressed with gzip, but only zstd is supported; decompress it first",
         ));
     }
     let Ok(text) = std::str::from_utf8(bytes) else {
-        return Err(at(1, "this is a binary file, not a trace"));
+        return Err(error_at(1, "this is a binary file, not a trace"));
     };
     if text.contains('\0') {
-        return Err(at(1, "this is a binary file, not a trace"));
+        return Err(error_at(1, "this is a binary file, not a trace"));
     }
     let whole = text.ends_with('\n');
     let fields: Map<String, Value> = serde_json::from_str(text.trim_end()).map_err(|error| {
         if text.starts_with("{\"squall\":\"trace\"") {
-            let problem = format!("expected a JSON object: {}", plain(&error));
+            let problem = format!("expected a JSON object: {}", json_error_message(&error));
             let message = if whole { &problem } else { TRUNCATED_HEADER };
-            return TraceProblem { column: Some(error.column() as u64), ..at(1, message) };
+            return TraceError { column: Some(error.column() as u64), ..error_at(1, message) };
         }
-        at(1, "this file is not a trace: expected it to start with {\"squall\":\"trace\"")
+        error_at(1, "this file is not a trace: expected it to start with {\"squall\":\"trace\"")
     })?;
-    let line = Fields(&fields);
+    let line = JsonFields(&fields);
     if fields.get("squall").and_then(Value::as_str) != Some("trace") {
-        return Err(at(
+        return Err(error_at(
             1,
             "this file is not a trace: expected it to start with {\"squall\":\"trace\"",
         ));
     }
-    let newer = version(line).map_err(|message| at(1, message))?;
-    let header = Header::parse(line).map_err(|message| at(1, message))?;
+    let newer = version(line).map_err(|message| error_at(1, message))?;
+    let header = TraceHeader::parse(line).map_err(|message| error_at(1, message))?;
     Ok((header, newer))
 }
 
 /// Checks that the major version is supported, and returns `true` if the minor version is newer
 /// than this build's.
-fn version(line: Fields<'_>) -> Result<bool, String> {
+fn version(line: JsonFields<'_>) -> Result<bool, String> {
     let found = line.text("v")?;
     let parts = |text: &str| {
         let (major, minor) = text.split_once('.')?;
@@ -398,7 +401,7 @@ fn version(line: Fields<'_>) -> Result<bool, String> {
 /// header.
 pub fn reader<'a, R: Read + 'a>(
     mut input: R,
-) -> Result<Reader<Box<dyn BufRead + 'a>>, TraceProblem> {
+) -> Result<TraceReader<Box<dyn BufRead + 'a>>, TraceError> {
     const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
     let mut first = Vec::with_capacity(4);
     input.by_ref().take(4).read_to_end(&mut first).map_err(|error| io_error(1, &error))?;
@@ -415,14 +418,14 @@ pub fn reader<'a, R: Read + 'a>(
 pub fn open_reader<'a, R: Read + 'a>(
     input: R,
     compressed: bool,
-) -> Result<Reader<Box<dyn BufRead + 'a>>, TraceProblem> {
+) -> Result<TraceReader<Box<dyn BufRead + 'a>>, TraceError> {
     let input: Box<dyn BufRead + 'a> = if compressed {
         let decoder = zstd::Decoder::new(input).map_err(|error| io_error(1, &error))?;
         Box::new(BufReader::new(decoder))
     } else {
         Box::new(BufReader::new(input))
     };
-    Reader::new(input)
+    TraceReader::new(input)
 }
 
 #[cfg(test)]
@@ -430,28 +433,28 @@ mod tests {
     use proptest::prelude::*;
     use serde_json::json;
 
-    use super::{Reader, TraceProblem, reader};
-    use crate::checkpoint::{Footer, count};
-    use crate::event::{Event, Kind};
+    use super::{TraceError, TraceReader, reader};
+    use crate::checkpoint::{TraceFooter, count_event};
+    use crate::event::{Event, EventKind};
     use crate::hash::RunHash;
-    use crate::header::{Build, Header};
+    use crate::header::{BuildInfo, TraceHeader};
     use crate::line::arbitrary;
-    use crate::write::{Writer, compressed};
+    use crate::write::{TraceWriter, compressed};
 
-    fn header() -> Header {
+    fn header() -> TraceHeader {
         let fault =
             json!({ "partition": { "at": "1s", "for": "800ms", "groups": [["n1"], ["n2"]] } });
-        Header {
+        TraceHeader {
             name: "test".into(),
             scenario: json!({ "about": "a scenario for the reader tests", "flaw": "skip-sync" }),
-            flaw: Some("skip-sync".into()),
+            injected_bug: Some("skip-sync".into()),
             nodes: 3,
             clients: 2,
             faults: vec![fault],
             knobs: vec![("clog".into(), 1), ("clog.every".into(), 7)],
             seed: u64::MAX,
             overrides: vec![("workload.keys".into(), "3".into())],
-            build: Build {
+            build: BuildInfo {
                 squall: "0.1.0".into(),
                 system: "raft-rs".into(),
                 system_version: "0.7.0".into(),
@@ -464,13 +467,13 @@ mod tests {
     }
 
     fn ticks(number: u64) -> Vec<Event> {
-        let kind = Kind::Timer { node: 1, timer: "tick".into() };
+        let kind = EventKind::Timer { node: 1, timer: "tick".into() };
         (0..number).map(|seq| Event { seq, at: seq * 7, cause: 5, kind: kind.clone() }).collect()
     }
 
-    fn footer(events: &[Event]) -> Footer {
+    fn footer(events: &[Event]) -> TraceFooter {
         let mut hash = RunHash::new();
-        let mut footer = Footer {
+        let mut footer = TraceFooter {
             events: events.len() as u64,
             hash: 0,
             verdict: "fail".into(),
@@ -479,15 +482,16 @@ mod tests {
             counts: [].into(),
         };
         for event in events {
-            hash.event(event);
-            count(&mut footer.counts, event);
+            hash.update(event);
+            count_event(&mut footer.counts, event);
         }
         footer.hash = hash.value();
         footer
     }
 
     fn written(events: &[Event]) -> Vec<u8> {
-        let mut writer = Writer::new(Vec::new(), &header()).expect("writing to a Vec cannot fail");
+        let mut writer =
+            TraceWriter::new(Vec::new(), &header()).expect("writing to a Vec cannot fail");
         for event in events {
             writer.event(event).expect("writing to a Vec cannot fail");
         }
@@ -495,16 +499,16 @@ mod tests {
     }
 
     /// Reads a whole file and returns all errors and the number of events that were parsed.
-    fn problems(bytes: &[u8]) -> (Vec<TraceProblem>, usize) {
+    fn problems(bytes: &[u8]) -> (Vec<TraceError>, usize) {
         let reader = match reader(bytes) {
             Ok(reader) => reader,
-            Err(problem) => return (vec![problem], 0),
+            Err(error) => return (vec![error], 0),
         };
         let (mut problems, mut events) = (Vec::new(), 0);
         for line in reader {
             match line {
                 Ok(line) => events += usize::from(line.event.is_some()),
-                Err(problem) => problems.push(problem),
+                Err(error) => problems.push(error),
             }
         }
         (problems, events)
@@ -542,7 +546,7 @@ mod tests {
     fn compressed_trace_is_detected() {
         let events = ticks(1500);
         let mut writer =
-            Writer::new(compressed(Vec::new()).expect("zstd"), &header()).expect("memory");
+            TraceWriter::new(compressed(Vec::new()).expect("zstd"), &header()).expect("memory");
         for event in &events {
             writer.event(event).expect("writing to a Vec cannot fail");
         }
@@ -556,7 +560,7 @@ mod tests {
         // A truncated compressed trace is readable up to its last complete block.
         let mut cut = reader(&bytes[..bytes.len() - 9]).expect("the header is intact");
         assert!(cut.by_ref().all(|line| line.is_ok()));
-        assert!(cut.truncated());
+        assert!(cut.is_truncated());
     }
 
     #[test]
@@ -570,7 +574,7 @@ mod tests {
                 .by_ref()
                 .inspect(|line| assert!(line.is_ok(), "truncation is not an error"))
                 .count();
-            assert!(events >= last && cut.truncated(), "truncated at byte {len}");
+            assert!(events >= last && cut.is_truncated(), "truncated at byte {len}");
             last = events;
         }
         assert_eq!(last, 20);
@@ -656,14 +660,14 @@ mod tests {
                 Ok(buffer.len())
             }
         }
-        let problem = reader(Endless).err().expect("an endless line must be rejected");
+        let error = reader(Endless).err().expect("an endless line must be rejected");
         assert_eq!(
-            problem.to_string(),
+            error.to_string(),
             "line 1: cannot read the trace: the line is longer than 16 MiB"
         );
     }
 
-    fn drain<R: std::io::BufRead>(reader: Reader<R>) {
+    fn drain<R: std::io::BufRead>(reader: TraceReader<R>) {
         for line in reader.take(10_000) {
             let _ = line;
         }
@@ -694,7 +698,7 @@ mod tests {
             let mut damaged = reader(&bytes[..]).expect("the header is intact");
             let found = damaged.by_ref().any(|line| line.is_err());
             let footer_kept = damaged.footer() == Some(&footer(&events));
-            prop_assert!(found || damaged.truncated() || !footer_kept, "byte {}", body);
+            prop_assert!(found || damaged.is_truncated() || !footer_kept, "byte {}", body);
         }
 
         #[test]

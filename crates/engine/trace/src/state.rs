@@ -6,14 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use squall_history::Word;
-use squall_system::{DiskError, Nanos, NodeId, NodeSet, Note, Role};
+use squall_history::CowStr;
+use squall_system::{DiskError, Nanos, NodeId, NodeSet, RaftEvent, Role};
 
 use crate::codec::{
     Flag, IfTrue, LogTerms, MaybeName, MaybePeer, Name, NonEmptyNodes, NonEmptyText, NonZero,
     Number, Term, fields,
 };
-use crate::event::{Event, FaultId, Kind};
+use crate::event::{Event, EventKind, FaultId};
 use crate::fault::{self, FaultDetail};
 use crate::text;
 
@@ -71,7 +71,7 @@ fields! {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateTable {
     nodes: BTreeMap<NodeId, NodeState>,
-    faults: BTreeMap<FaultId, (Word, FaultDetail)>,
+    faults: BTreeMap<FaultId, (CowStr, FaultDetail)>,
 }
 
 impl StateTable {
@@ -84,28 +84,28 @@ impl StateTable {
     /// Updates the table with the next event of the run.
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
-            Kind::Start { node, incarnation } => {
+            EventKind::Start { node, incarnation } => {
                 // A restart discards all volatile state. Recovery reports the durable state again.
                 let state =
                     NodeState { up: true, incarnation: *incarnation, ..NodeState::default() };
                 self.nodes.insert(*node, state);
             }
-            Kind::Crash { node, fault, .. } => {
+            EventKind::Crash { node, fault, .. } => {
                 let by = if *fault == 0 { String::new() } else { format!(" (f{fault})") };
                 self.down(*node, format!("crashed{by}"));
             }
-            Kind::Halt { node, reason, .. } => {
+            EventKind::Halt { node, reason, .. } => {
                 self.down(*node, format!("halted: {}", reason.name()));
             }
-            Kind::Panic { node, .. } => self.down(*node, "panicked".into()),
-            Kind::Note { node, note } => self.nodes.entry(*node).or_default().note(note),
-            Kind::Disk { node, error, .. } => {
+            EventKind::Panic { node, .. } => self.down(*node, "panicked".into()),
+            EventKind::Note { node, note } => self.nodes.entry(*node).or_default().note(note),
+            EventKind::Disk { node, error, .. } => {
                 self.nodes.entry(*node).or_default().disk_error = *error;
             }
-            Kind::FaultStart { fault, name, detail } => {
+            EventKind::FaultStart { fault, name, detail } => {
                 self.faults.insert(*fault, (name.clone(), (**detail).clone()));
             }
-            Kind::FaultEnd { fault, .. } => {
+            EventKind::FaultEnd { fault, .. } => {
                 self.faults.remove(fault);
             }
             _ => {}
@@ -132,7 +132,7 @@ impl StateTable {
     }
 
     /// Returns the ID, kind and details of each active fault.
-    pub fn faults(&self) -> impl Iterator<Item = (FaultId, &Word, &FaultDetail)> {
+    pub fn faults(&self) -> impl Iterator<Item = (FaultId, &CowStr, &FaultDetail)> {
         self.faults.iter().map(|(id, (name, detail))| (*id, name, detail))
     }
 
@@ -142,7 +142,7 @@ impl StateTable {
     }
 
     /// Marks a fault as active, for restoring from a checkpoint.
-    pub fn set_fault(&mut self, fault: FaultId, name: Word, detail: FaultDetail) {
+    pub fn set_fault(&mut self, fault: FaultId, name: CowStr, detail: FaultDetail) {
         self.faults.insert(fault, (name, detail));
     }
 
@@ -183,11 +183,17 @@ impl NodeState {
         (self.last_index, self.terms.last().map_or(0, |(_, term)| *term))
     }
 
-    fn note(&mut self, note: &Note) {
-        self.recovering &= matches!(note, Note::Append { .. } | Note::Conf { .. });
+    fn note(&mut self, note: &RaftEvent) {
+        self.recovering &= matches!(note, RaftEvent::Append { .. } | RaftEvent::Conf { .. });
         match *note {
-            Note::Recovered {
-                term, vote, commit, first_index, base_term, snapshot_index, ..
+            RaftEvent::Recovered {
+                term,
+                vote,
+                commit,
+                first_index,
+                base_term,
+                snapshot_index,
+                ..
             } => {
                 (self.term, self.vote, self.vote_term) = (term, vote, term);
                 (self.commit, self.applied) = (commit, snapshot_index);
@@ -196,11 +202,11 @@ impl NodeState {
                 self.synced = self.last_index;
                 self.recovering = true;
             }
-            Note::Role { role, term, leader } => {
+            RaftEvent::Role { role, term, leader } => {
                 (self.role, self.term, self.leader) = (role, term, leader);
             }
-            Note::Vote { term, candidate } => (self.vote, self.vote_term) = (candidate, term),
-            Note::Append { index, term, .. } => {
+            RaftEvent::Vote { term, candidate } => (self.vote, self.vote_term) = (candidate, term),
+            RaftEvent::Append { index, term, .. } => {
                 self.truncate_log(index);
                 self.last_index = index;
                 if self.terms.last().is_none_or(|(_, last)| *last != term) {
@@ -210,21 +216,21 @@ impl NodeState {
                     self.synced = index;
                 }
             }
-            Note::Truncate { from } => {
+            RaftEvent::Truncate { from } => {
                 self.truncate_log(from);
                 self.synced = self.synced.min(self.last_index);
             }
-            Note::Persisted { last_index, .. } => self.synced = last_index,
-            Note::Commit { index } => self.commit = index,
-            Note::Apply { index, .. } => self.applied = index,
-            Note::SnapshotTaken { index, .. } => self.snapshot_index = index,
-            Note::SnapshotInstalled { index, term, .. } => {
+            RaftEvent::Persisted { last_index, .. } => self.synced = last_index,
+            RaftEvent::Commit { index } => self.commit = index,
+            RaftEvent::Apply { index, .. } => self.applied = index,
+            RaftEvent::SnapshotTaken { index, .. } => self.snapshot_index = index,
+            RaftEvent::SnapshotInstalled { index, term, .. } => {
                 (self.snapshot_index, self.applied) = (index, index);
                 self.commit = self.commit.max(index);
                 self.reset_log(index.saturating_add(1), term);
                 self.synced = self.synced.min(index);
             }
-            Note::Compact { first_index } => {
+            RaftEvent::Compact { first_index } => {
                 let before = first_index.saturating_sub(1);
                 let held = self.terms.iter().rev().find(|(index, _)| *index <= before);
                 let term = held.map_or(0, |(_, term)| *term);
@@ -232,7 +238,7 @@ impl NodeState {
                 self.terms.insert(0, (before, term));
                 self.first_index = first_index;
             }
-            Note::Conf { voters, outgoing, learners, .. } => {
+            RaftEvent::Conf { voters, outgoing, learners, .. } => {
                 (self.voters, self.outgoing, self.learners) = (voters, outgoing, learners);
             }
             _ => {}
@@ -297,16 +303,16 @@ fn columns<const N: usize>(rows: &[[String; N]]) -> String {
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
-    use squall_history::json::Fields;
-    use squall_system::{EffectKind, EntryKind, NodeSet, Note, Role};
+    use squall_history::json::JsonFields;
+    use squall_system::{EffectKind, EntryKind, NodeSet, RaftEvent, Role};
 
     use super::StateTable;
     use crate::checkpoint::Checkpoint;
-    use crate::event::{CrashKind, Event, Kind};
+    use crate::event::{CrashKind, Event, EventKind};
     use crate::fault::FaultDetail;
     use crate::line::arbitrary::event;
 
-    fn table(kinds: Vec<Kind>) -> StateTable {
+    fn table(kinds: Vec<EventKind>) -> StateTable {
         let mut table = StateTable::new();
         for (seq, kind) in (0..).zip(kinds) {
             table.observe(&Event { seq, at: seq, cause: Event::NO_CAUSE, kind });
@@ -314,30 +320,30 @@ mod tests {
         table
     }
 
-    fn note(node: u64, note: Note) -> Kind {
-        Kind::Note { node, note }
+    fn note(node: u64, note: RaftEvent) -> EventKind {
+        EventKind::Note { node, note }
     }
 
-    fn append(node: u64, index: u64, term: u64) -> Kind {
-        note(node, Note::Append { index, term, kind: EntryKind::Command, digest: 0 })
+    fn append(node: u64, index: u64, term: u64) -> EventKind {
+        note(node, RaftEvent::Append { index, term, kind: EntryKind::Command, digest: 0 })
     }
 
     #[test]
     fn table_shows_roles_logs_disks_and_partition_sides() {
-        let groups = vec![NodeSet::first(2), [3].into_iter().collect()];
+        let groups = vec![NodeSet::first_n(2), [3].into_iter().collect()];
         let detail = Box::new(FaultDetail { groups, ..FaultDetail::default() });
         let table = table(vec![
-            Kind::Start { node: 1, incarnation: 0 },
-            Kind::Start { node: 3, incarnation: 2 },
-            note(1, Note::Role { role: Role::Leader, term: 1, leader: 1 }),
+            EventKind::Start { node: 1, incarnation: 0 },
+            EventKind::Start { node: 3, incarnation: 2 },
+            note(1, RaftEvent::Role { role: Role::Leader, term: 1, leader: 1 }),
             append(1, 1, 1),
             append(1, 2, 1),
-            note(1, Note::Persisted { term: 1, vote: 1, commit: 0, last_index: 2 }),
+            note(1, RaftEvent::Persisted { term: 1, vote: 1, commit: 0, last_index: 2 }),
             append(1, 3, 1),
-            note(1, Note::Commit { index: 2 }),
-            note(1, Note::Apply { index: 1, term: 1, digest: 5 }),
-            Kind::FaultStart { fault: 1, name: "partition".into(), detail },
-            Kind::Crash {
+            note(1, RaftEvent::Commit { index: 2 }),
+            note(1, RaftEvent::Apply { index: 1, term: 1, digest: 5 }),
+            EventKind::FaultStart { fault: 1, name: "partition".into(), detail },
+            EventKind::Crash {
                 node: 3,
                 how: CrashKind::Power,
                 fault: 2,
@@ -358,7 +364,7 @@ fault f1 (partition): {n1 n2}|{n3}
 
     #[test]
     fn synced_index_follows_recovery_and_truncation() {
-        let recovered = Note::Recovered {
+        let recovered = RaftEvent::Recovered {
             term: 3,
             vote: 0,
             commit: 6,
@@ -368,7 +374,7 @@ fault f1 (partition): {n1 n2}|{n3}
             snapshot_digest: 1,
         };
         let mut events = vec![
-            Kind::Start { node: 2, incarnation: 1 },
+            EventKind::Start { node: 2, incarnation: 1 },
             note(2, recovered),
             append(2, 6, 2),
             append(2, 7, 3),
@@ -379,11 +385,11 @@ fault f1 (partition): {n1 n2}|{n3}
             (state.last(), state.synced, state.snapshot_index, state.applied),
             ((7, 3), 7, 5, 5)
         );
-        events.extend([note(2, Note::Truncate { from: 6 })]);
+        events.extend([note(2, RaftEvent::Truncate { from: 6 })]);
         let state = table(events.clone());
         let state = state.node(2).expect("the node has started");
         assert_eq!((state.last(), state.synced), ((5, 2), 5));
-        events.extend([append(2, 6, 4), note(2, Note::Compact { first_index: 7 })]);
+        events.extend([append(2, 6, 4), note(2, RaftEvent::Compact { first_index: 7 })]);
         let state = table(events);
         let state = state.node(2).expect("the node has started");
         assert_eq!((state.last(), state.synced), ((6, 4), 5));
@@ -391,18 +397,18 @@ fault f1 (partition): {n1 n2}|{n3}
 
     #[test]
     fn installed_snapshot_replaces_whole_log() {
-        let mut events = vec![Kind::Start { node: 1, incarnation: 0 }];
+        let mut events = vec![EventKind::Start { node: 1, incarnation: 0 }];
         events.extend((1..=5).map(|index| append(1, index, 1)));
-        events.push(note(1, Note::Persisted { term: 1, vote: 0, commit: 0, last_index: 5 }));
-        events.push(note(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 1 }));
+        events.push(note(1, RaftEvent::Persisted { term: 1, vote: 0, commit: 0, last_index: 5 }));
+        events.push(note(1, RaftEvent::SnapshotInstalled { index: 3, term: 2, digest: 1 }));
         let state = table(events);
         let state = state.node(1).expect("the node has started");
         assert_eq!((state.last(), state.synced, state.snapshot_index), ((3, 2), 3, 3));
         // An installed snapshot doesn't count as durable until the node reports it as persisted.
         let state = table(vec![
-            Kind::Start { node: 1, incarnation: 0 },
+            EventKind::Start { node: 1, incarnation: 0 },
             append(1, 1, 1),
-            note(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 1 }),
+            note(1, RaftEvent::SnapshotInstalled { index: 3, term: 2, digest: 1 }),
         ]);
         let state = state.node(1).expect("the node has started");
         assert_eq!((state.last(), state.synced), ((3, 2), 0));
@@ -411,10 +417,10 @@ fault f1 (partition): {n1 n2}|{n3}
     #[test]
     fn fully_truncated_log_is_empty() {
         let state = table(vec![
-            Kind::Start { node: 1, incarnation: 0 },
+            EventKind::Start { node: 1, incarnation: 0 },
             append(1, 1, 1),
             append(1, 2, 1),
-            note(1, Note::Truncate { from: 1 }),
+            note(1, RaftEvent::Truncate { from: 1 }),
         ]);
         assert_eq!(state.node(1).expect("the node has started").last(), (0, 0));
     }
@@ -443,7 +449,7 @@ fault f1 (partition): {n1 n2}|{n3}
                 let mut line = String::new();
                 checkpoint.write_line(&mut line);
                 let fields = serde_json::from_str(&line).expect("the line is valid JSON");
-                let read = Checkpoint::parse_fields(Fields(&fields)).expect("the checkpoint is valid");
+                let read = Checkpoint::parse_fields(JsonFields(&fields)).expect("the checkpoint is valid");
                 prop_assert_eq!(read.as_ref(), Some(&checkpoint), "{}", line);
                 restored.restore(checkpoint);
             }

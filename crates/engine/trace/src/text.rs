@@ -7,11 +7,12 @@ use std::fmt::Write as _;
 
 use squall_history::{OpId, Outcome};
 use squall_system::{
-    Admin, ConfChange, EffectKind, Nanos, NodeId, Note, Op, Output, Role, Summary, Transition,
+    AdminRequest, ConfChange, EffectKind, MessageSummary, Nanos, NodeId, Op, Output, RaftEvent,
+    Role, Transition,
 };
 
 use crate::codec::action_name;
-use crate::event::{About, Autopsy, CrashKind, DropReason, Event, FaultId, Kind};
+use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, EventSubject, FaultId};
 use crate::fault::FaultDetail;
 
 const SECOND: Nanos = 1_000_000_000;
@@ -34,21 +35,24 @@ pub fn bytes(bytes: &[u8]) -> String {
 /// Formats an event as a single line with its time, [`actor`] and [description](describe).
 #[must_use]
 pub fn event_line(event: &Event) -> String {
-    format!("{} {:<3} {}", exact_time(event.at), who(&event.kind), what(&event.kind))
+    format!("{} {:<3} {}", exact_time(event.at), actor(&event.kind), describe(&event.kind))
 }
 
 /// Returns the node or client at which an event occurs, such as `n1` or `c2`.
 ///
 /// The result is `--` for cluster-wide events and `!!` for violations.
 #[must_use]
-pub fn who(kind: &Kind) -> String {
-    match (kind, kind.about()) {
-        (Kind::Violation { .. }, _) => "!!".into(),
-        (Kind::AdminInvoke { .. } | Kind::AdminDone { .. } | Kind::AdminFailed { .. }, _) => {
-            "--".into()
-        }
-        (_, About { node: Some(node), .. }) => format!("n{node}"),
-        (_, About { op: Some(op), .. }) => format!("c{}", op.client),
+pub fn actor(kind: &EventKind) -> String {
+    match (kind, kind.subject()) {
+        (EventKind::Violation { .. }, _) => "!!".into(),
+        (
+            EventKind::AdminInvoke { .. }
+            | EventKind::AdminDone { .. }
+            | EventKind::AdminFailed { .. },
+            _,
+        ) => "--".into(),
+        (_, EventSubject { node: Some(node), .. }) => format!("n{node}"),
+        (_, EventSubject { op: Some(op), .. }) => format!("c{}", op.client),
         _ => "--".into(),
     }
 }
@@ -57,59 +61,65 @@ pub fn who(kind: &Kind) -> String {
 ///
 /// The description of a message event ends in the message ID, in square brackets.
 #[must_use]
-pub fn what(kind: &Kind) -> String {
+pub fn describe(kind: &EventKind) -> String {
     match kind {
-        Kind::Start { incarnation: 0, .. } => "starts".into(),
-        Kind::Start { incarnation, .. } => format!("restarts (incarnation {incarnation})"),
-        Kind::Crash { how, fault, during, lost_bytes, torn_writes, .. } => {
+        EventKind::Start { incarnation: 0, .. } => "starts".into(),
+        EventKind::Start { incarnation, .. } => format!("restarts (incarnation {incarnation})"),
+        EventKind::Crash { how, fault, during, lost_bytes, torn_writes, .. } => {
             crash(*how, *fault, *during, *lost_bytes, *torn_writes)
         }
-        Kind::Halt { reason, detail, .. } => format!("halts ({}): {detail}", reason.name()),
-        Kind::Panic { panic, .. } => format!("panics{}: {}", panic.at_place(), panic.message),
-        Kind::Note { note, .. } => raft_event(note),
-        Kind::Timer { timer, .. } => format!("timer {timer} fires"),
-        Kind::Send { message, summary } => {
+        EventKind::Halt { reason, detail, .. } => format!("halts ({}): {detail}", reason.name()),
+        EventKind::Panic { panic, .. } => {
+            format!("panics{}: {}", panic.location_suffix(), panic.message)
+        }
+        EventKind::Note { note, .. } => raft_event(note),
+        EventKind::Timer { timer, .. } => format!("timer {timer} fires"),
+        EventKind::Send { message, summary } => {
             let (name, fields) = (summary.kind.name(), message_fields(summary));
             format!("sends {name} to n{}: {fields} [{message}]", message.to)
         }
-        Kind::Receive { message, kind } => {
+        EventKind::Receive { message, kind } => {
             format!("receives {} from n{} [{message}]", kind.name(), message.from)
         }
-        Kind::Drop { message, kind, why, fault } => {
+        EventKind::Drop { message, kind, why, fault } => {
             let (name, why, fault) = (kind.name(), drop_reason(*why), fault_suffix(*fault));
             format!("{name} to n{} dropped: {why}{fault} [{message}]", message.to)
         }
-        Kind::Duplicate { message, kind } => {
+        EventKind::Duplicate { message, kind } => {
             format!("{} to n{} duplicated [{message}]", kind.name(), message.to)
         }
-        Kind::Corrupt { message, kind } => {
+        EventKind::Corrupt { message, kind } => {
             format!("{} to n{} corrupted [{message}]", kind.name(), message.to)
         }
-        Kind::Disk { act, path, bytes, error, .. } => {
+        EventKind::Disk { act, path, bytes, error, .. } => {
             let error = error.map_or(String::new(), |error| format!(" failed: {}", error.name()));
             format!("disk {} {path}{}{error}", act.name(), size_suffix(*bytes))
         }
-        Kind::DiskFault { fault, what, path, bytes, .. } => {
+        EventKind::DiskFault { fault, what, path, bytes, .. } => {
             let file = if path.is_empty() { String::new() } else { format!(" in {path}") };
             let (size, fault) = (size_suffix(*bytes), fault_suffix(*fault));
             format!("disk fault: {}{file}{size}{fault}", what.name())
         }
-        Kind::FaultStart { fault, name, detail } => active_fault(*fault, name, detail),
-        Kind::FaultEnd { fault, name } => format!("fault f{fault} ({name}) ends"),
-        Kind::Invoke { id, op } => format!("invokes op {id}: {}", operation(op)),
-        Kind::Attempt { id, to, attempt: 1 } => format!("sends op {id} to n{to}"),
-        Kind::Attempt { id, to, attempt } => format!("sends op {id} to n{to} (attempt {attempt})"),
-        Kind::Request { id, .. } => format!("receives op {id}"),
-        Kind::Return { id, outcome: result, node } => {
+        EventKind::FaultStart { fault, name, detail } => active_fault(*fault, name, detail),
+        EventKind::FaultEnd { fault, name } => format!("fault f{fault} ({name}) ends"),
+        EventKind::Invoke { id, op } => format!("invokes op {id}: {}", operation(op)),
+        EventKind::Attempt { id, to, attempt: 1 } => format!("sends op {id} to n{to}"),
+        EventKind::Attempt { id, to, attempt } => {
+            format!("sends op {id} to n{to} (attempt {attempt})")
+        }
+        EventKind::Request { id, .. } => format!("receives op {id}"),
+        EventKind::Return { id, outcome: result, node } => {
             let from = if *node == 0 { String::new() } else { format!(" from n{node}") };
             format!("op {id} returns {}{from}", outcome(result))
         }
-        Kind::AdminInvoke { id, admin: request } => format!("admin op {id}: {}", admin(request)),
-        Kind::AdminDone { id } => format!("admin op {id} succeeds"),
-        Kind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
-        Kind::Phase { name } => format!("phase {} begins", name.name()),
-        Kind::Autopsy { found, .. } => disk_contents(found),
-        Kind::Violation { found } => format!("{}: {}", found.signature(), found.message),
+        EventKind::AdminInvoke { id, admin: request } => {
+            format!("admin op {id}: {}", admin(request))
+        }
+        EventKind::AdminDone { id } => format!("admin op {id} succeeds"),
+        EventKind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
+        EventKind::Phase { name } => format!("phase {} begins", name.name()),
+        EventKind::DiskContents { found, .. } => disk_contents(found),
+        EventKind::Violation { found } => format!("{}: {}", found.signature(), found.message),
     }
 }
 
@@ -168,32 +178,32 @@ fn crash(
     text
 }
 
-fn raft_event(event: &Note) -> String {
+fn raft_event(event: &RaftEvent) -> String {
     match *event {
-        Note::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
+        RaftEvent::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
             "recovers term {term}, {}, commit {commit}, {}, log from index {first_index}",
             vote_text(vote),
             snapshot_text(snapshot_index),
         ),
-        Note::TailCut { bytes } => format!("discards a torn log tail{}", size_suffix(bytes)),
+        RaftEvent::TailCut { bytes } => format!("discards a torn log tail{}", size_suffix(bytes)),
         // Fault triggers match on role names, so each of these mentions exactly one role.
-        Note::Role { role: Role::Leader, term, .. } => format!("is leader in term {term}"),
-        Note::Role { role, term, leader: 0 } => format!("is {} in term {term}", role.name()),
-        Note::Role { role, term, leader } => {
+        RaftEvent::Role { role: Role::Leader, term, .. } => format!("is leader in term {term}"),
+        RaftEvent::Role { role, term, leader: 0 } => format!("is {} in term {term}", role.name()),
+        RaftEvent::Role { role, term, leader } => {
             format!("is {} of n{leader} in term {term}", role.name())
         }
-        Note::Vote { term, candidate } => format!("votes for n{candidate} in term {term}"),
-        Note::Append { index, term, kind, .. } => {
+        RaftEvent::Vote { term, candidate } => format!("votes for n{candidate} in term {term}"),
+        RaftEvent::Append { index, term, kind, .. } => {
             format!("appends entry {index} (term {term}, {})", kind.name())
         }
-        Note::Truncate { from } => format!("truncates its log from index {from}"),
-        Note::Persisted { term, vote, commit, last_index } => format!(
+        RaftEvent::Truncate { from } => format!("truncates its log from index {from}"),
+        RaftEvent::Persisted { term, vote, commit, last_index } => format!(
             "persists term {term}, {}, commit {commit}, log up to index {last_index}",
             vote_text(vote),
         ),
-        Note::Commit { index } => format!("commits up to index {index}"),
-        Note::Apply { index, term, .. } => format!("applies entry {index} (term {term})"),
-        Note::Conf { index, voters, outgoing, learners } => {
+        RaftEvent::Commit { index } => format!("commits up to index {index}"),
+        RaftEvent::Apply { index, term, .. } => format!("applies entry {index} (term {term})"),
+        RaftEvent::Conf { index, voters, outgoing, learners } => {
             let mut text = format!("uses the configuration at index {index}: voters {voters}");
             if !outgoing.is_empty() {
                 text += &format!(", outgoing {outgoing}");
@@ -203,25 +213,27 @@ fn raft_event(event: &Note) -> String {
             }
             text
         }
-        Note::SnapshotTaken { index, term, .. } => {
+        RaftEvent::SnapshotTaken { index, term, .. } => {
             format!("takes a snapshot at index {index} (term {term})")
         }
-        Note::SnapshotSent { to, index } => format!("sends n{to} a snapshot at index {index}"),
-        Note::SnapshotInstalled { index, term, .. } => {
+        RaftEvent::SnapshotSent { to, index } => format!("sends n{to} a snapshot at index {index}"),
+        RaftEvent::SnapshotInstalled { index, term, .. } => {
             format!("installs a snapshot at index {index} (term {term})")
         }
-        Note::Compact { first_index } => format!("compacts its log before index {first_index}"),
-        Note::Read { request, path, index } => {
+        RaftEvent::Compact { first_index } => {
+            format!("compacts its log before index {first_index}")
+        }
+        RaftEvent::Read { request, path, index } => {
             format!("serves op {} at index {index} ({} read)", OpId::of(request), path.name())
         }
-        Note::Proposed { request, forwarded } => {
+        RaftEvent::Proposed { request, forwarded } => {
             format!("{} op {}", if forwarded { "forwards" } else { "proposes" }, OpId::of(request))
         }
-        Note::Transfer { to } => format!("starts a leadership transfer to n{to}"),
-        Note::TransferEnded { to, moved } => {
+        RaftEvent::Transfer { to } => format!("starts a leadership transfer to n{to}"),
+        RaftEvent::TransferEnded { to, moved } => {
             format!("leadership transfer to n{to} {}", if moved { "succeeds" } else { "fails" })
         }
-        Note::LeaseRefused { request } => format!("has no lease for op {}", OpId::of(request)),
+        RaftEvent::LeaseRefused { request } => format!("has no lease for op {}", OpId::of(request)),
     }
 }
 
@@ -233,8 +245,8 @@ fn snapshot_text(index: u64) -> String {
     if index == 0 { "no snapshot".into() } else { format!("snapshot at index {index}") }
 }
 
-fn message_fields(summary: &Summary) -> String {
-    let Summary { term, index, log_term, entries, commit, reject, .. } = *summary;
+fn message_fields(summary: &MessageSummary) -> String {
+    let MessageSummary { term, index, log_term, entries, commit, reject, .. } = *summary;
     let mut text = format!("term {term}");
     if index > 0 || log_term > 0 {
         text += &format!(", index {index}");
@@ -257,7 +269,7 @@ fn message_fields(summary: &Summary) -> String {
 /// Formats an operation and its arguments, for example as `put x 7`.
 #[must_use]
 pub fn operation(op: &Op) -> String {
-    op.words(bytes)
+    op.describe(bytes)
 }
 
 /// Formats the outcome of an operation, for example as `ok -> 3 (lease)`, `fail: not-leader` or
@@ -280,10 +292,10 @@ pub fn outcome(outcome: &Outcome) -> String {
     }
 }
 
-fn admin(admin: &Admin) -> String {
+fn admin(admin: &AdminRequest) -> String {
     match admin {
-        Admin::Transfer { to } => format!("transfer leadership to n{to}"),
-        Admin::Reconfigure { changes, transition } => {
+        AdminRequest::Transfer { to } => format!("transfer leadership to n{to}"),
+        AdminRequest::Reconfigure { changes, transition } => {
             let describe =
                 |&change: &ConfChange| format!("{} n{}", action_name(change), change.node());
             let changes: Vec<String> = changes.iter().map(describe).collect();
@@ -293,11 +305,11 @@ fn admin(admin: &Admin) -> String {
     }
 }
 
-fn disk_contents(disk: &Autopsy) -> String {
+fn disk_contents(disk: &DiskContents) -> String {
     if let Some(error) = &disk.refused {
         return format!("cannot recover from its disk: {error}");
     }
-    let Autopsy { term, commit, first_index, .. } = disk;
+    let DiskContents { term, commit, first_index, .. } = disk;
     format!(
         "disk holds term {term}, commit {commit}, {}, {} from index {first_index}",
         snapshot_text(disk.snapshot_index),

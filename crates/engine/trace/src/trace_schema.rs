@@ -8,7 +8,7 @@ use squall_system::{MessageKind, ReadPath};
 
 use crate::checkpoint::Checkpoint;
 use crate::codec::{FieldSchema, field};
-use crate::event::Kind;
+use crate::event::EventKind;
 use crate::header::TRACE_VERSION;
 use crate::line::{KindSchema, KindTable as _};
 
@@ -18,7 +18,7 @@ use crate::line::{KindSchema, KindTable as _};
 pub fn trace_schema() -> Value {
     let mut lines = vec![json!({"$ref": "#/$defs/header"})];
     lines.extend(Checkpoint::kinds().into_iter().map(|kind| line(kind, Vec::new())));
-    lines.extend(Kind::kinds().into_iter().map(event));
+    lines.extend(EventKind::kinds().into_iter().map(event));
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": format!("A line of a Squall trace, format version {TRACE_VERSION}"),
@@ -48,14 +48,14 @@ fn line(kind: KindSchema, mut fields: Vec<FieldSchema>) -> Value {
     fields.insert(0, name);
     fields.extend(kind.fields);
     let mut line = object(fields);
-    line["description"] = plain(kind.about);
+    line["description"] = description(kind.about);
     line
 }
 
 fn object(fields: Vec<FieldSchema>) -> Value {
     let (mut properties, mut required) = (Map::new(), Vec::new());
     for FieldSchema { key, about, mut schema, is_required } in fields {
-        schema["description"] = plain(about);
+        schema["description"] = description(about);
         properties.insert(key.into(), schema);
         if is_required {
             required.push(key);
@@ -65,7 +65,7 @@ fn object(fields: Vec<FieldSchema>) -> Value {
 }
 
 /// Converts a doc comment to a schema description by removing its intra-doc link brackets.
-fn plain(about: &str) -> Value {
+fn description(about: &str) -> Value {
     about.trim().replace("[`", "`").replace("`]", "`").into()
 }
 
@@ -178,7 +178,7 @@ mod tests {
 
     use super::trace_schema;
     use crate::checkpoint::Checkpoint;
-    use crate::event::Kind;
+    use crate::event::EventKind;
     use crate::line::arbitrary::{AnyValue as _, event};
     use crate::line::{KindName, KindTable as _, write_line};
 
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn kind_names_and_hashes_are_unique() {
-        let mut kinds = Kind::kinds();
+        let mut kinds = EventKind::kinds();
         kinds.extend(Checkpoint::kinds());
         let names: BTreeSet<&str> = kinds.iter().map(|kind| kind.name).collect();
         assert_eq!(names.len(), kinds.len(), "two kinds have the same name");

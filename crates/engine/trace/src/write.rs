@@ -7,15 +7,15 @@
 use std::io::{self, Write};
 
 use crate::checkpoint::Checkpoint;
-use crate::checkpoint::Footer;
+use crate::checkpoint::TraceFooter;
 use crate::event::Event;
 use crate::hash::RunHash;
-use crate::header::Header;
+use crate::header::TraceHeader;
 use crate::line::write_line;
 use crate::state::StateTable;
 
 /// The number of events between two groups of checkpoints.
-pub const MARK_EVERY: u64 = 1000;
+pub const CHECKPOINT_INTERVAL: u64 = 1000;
 
 /// The writer flushes once it has buffered this many bytes.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -24,7 +24,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 ///
 /// The output depends only on the header, events and footer that are passed in. Call
 /// [`finish`](Self::finish) to complete the trace; dropping the writer discards any buffered lines.
-pub struct Writer<W: Write> {
+pub struct TraceWriter<W: Write> {
     out: W,
     buffer: String,
     hash: RunHash,
@@ -32,14 +32,14 @@ pub struct Writer<W: Write> {
     events: u64,
 }
 
-impl<W: Write> Writer<W> {
+impl<W: Write> TraceWriter<W> {
     /// Creates a writer and buffers the header.
     ///
     /// # Errors
     ///
     /// Currently never fails, because nothing is written to `out` until the first flush.
-    pub fn new(out: W, header: &Header) -> io::Result<Self> {
-        let mut writer = Writer {
+    pub fn new(out: W, header: &TraceHeader) -> io::Result<Self> {
+        let mut writer = TraceWriter {
             out,
             buffer: String::with_capacity(BUFFER_BYTES + 4096),
             hash: RunHash::new(),
@@ -57,12 +57,12 @@ impl<W: Write> Writer<W> {
     ///
     /// Returns any I/O error from the underlying writer.
     pub fn event(&mut self, event: &Event) -> io::Result<()> {
-        self.hash.event(event);
+        self.hash.update(event);
         self.state.observe(event);
         self.events += 1;
         write_line(event, &mut self.buffer);
         self.buffer.push('\n');
-        if self.events.is_multiple_of(MARK_EVERY) {
+        if self.events.is_multiple_of(CHECKPOINT_INTERVAL) {
             let mark = Checkpoint::Mark { events: self.events, hash: self.hash.value() };
             for checkpoint in std::iter::once(mark).chain(self.state.checkpoints(event)) {
                 checkpoint.write_line(&mut self.buffer);
@@ -104,7 +104,7 @@ impl<W: Write> Writer<W> {
     /// # Panics
     ///
     /// Panics if the event count or hash in `footer` doesn't match the events that were written.
-    pub fn finish(mut self, footer: &Footer) -> io::Result<W> {
+    pub fn finish(mut self, footer: &TraceFooter) -> io::Result<W> {
         assert_eq!(footer.events, self.events, "the footer's event count does not match the trace");
         assert_eq!(footer.hash, self.hash(), "the footer's hash does not match the trace");
         Checkpoint::End { footer: Box::new(footer.clone()) }.write_line(&mut self.buffer);

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn integers_and_bytes_come_back() {
+    fn integers_and_bytes_round_trip() {
         let numbers = [0, 1, 127, 128, 300, u64::from(u32::MAX), u64::MAX];
         let mut out = Vec::new();
         for number in numbers {
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_or_too_large_is_refused() {
+    fn truncated_or_oversized_input_is_rejected() {
         assert_eq!(Reader::new(Bytes::from_static(&[0x80])).u64(), None);
         assert_eq!(Reader::new(Bytes::from_static(&[0xff; 10])).u64(), None);
         assert_eq!(Reader::new(Bytes::from_static(&[3, b'a'])).bytes(), None);

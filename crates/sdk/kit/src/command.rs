@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use squall_system::{Answer, NodeId, Op, OpKind, Refusal, Request, SessionSeq, Value};
+use squall_system::{NodeId, Op, OpKind, OutputKind, Refusal, Request, SessionSeq, Value};
 
 use crate::codec::{Reader, put, put_bytes};
 use crate::machine::check_size;
@@ -33,13 +33,13 @@ impl ProposalId {
 
 /// Converts client requests into commands with unique proposal IDs.
 #[derive(Clone, Copy, Debug)]
-pub struct Proposals(ProposalId);
+pub struct CommandFactory(ProposalId);
 
-impl Proposals {
+impl CommandFactory {
     /// Creates a factory for the node `origin`. `nonce` must be different for each incarnation.
     #[must_use]
     pub fn new(origin: NodeId, nonce: u64) -> Self {
-        Proposals(ProposalId { origin, nonce, counter: 0 })
+        CommandFactory(ProposalId { origin, nonce, counter: 0 })
     }
 
     /// Converts a request into a command with a new proposal ID.
@@ -52,9 +52,9 @@ impl Proposals {
         let (session, action) = match request {
             Request::Op { op, session, .. } => {
                 check_size(&op)?;
-                (session, Action::Op(op))
+                (session, CommandAction::Op(op))
             }
-            Request::OpenSession => (None, Action::OpenSession),
+            Request::OpenSession => (None, CommandAction::OpenSession),
             Request::Admin(_) => return Err(Refusal::Unsupported),
         };
         self.0.counter += 1;
@@ -70,12 +70,12 @@ pub struct Command {
     /// The session and sequence number used to deduplicate retries.
     pub session: Option<SessionSeq>,
     /// The action to perform.
-    pub action: Action,
+    pub action: CommandAction,
 }
 
 /// The action that a [`Command`] performs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum CommandAction {
     /// Executes an operation on the state machine.
     Op(Op),
     /// Opens a session. The index of the log entry becomes the session ID.
@@ -98,8 +98,8 @@ impl Command {
         if let Some(SessionSeq { session, seq }) = self.session {
             put(&mut out, &(session, seq));
         }
-        if let Action::Op(op) = &self.action {
-            let arguments = [Some(op.key()), op.expect().flatten(), op.value()];
+        if let CommandAction::Op(op) = &self.action {
+            let arguments = [Some(op.key()), op.expected().flatten(), op.value()];
             arguments.into_iter().flatten().for_each(|bytes| put_bytes(&mut out, bytes));
         }
         out
@@ -117,8 +117,8 @@ impl Command {
             _ => Some(SessionSeq { session: reader.u64()?, seq: reader.u64()? }),
         };
         let action = match kind & !WITH_SESSION {
-            OPEN_SESSION => Action::OpenSession,
-            kind => Action::Op(decode_op(kind, &mut reader)?),
+            OPEN_SESSION => CommandAction::OpenSession,
+            kind => CommandAction::Op(decode_op(kind, &mut reader)?),
         };
         reader.is_empty().then_some(Command { id, session, action })
     }
@@ -128,22 +128,22 @@ fn decode_op(code: u8, reader: &mut Reader) -> Option<Op> {
     let kind = |code| OpKind::ALL.into_iter().find(|kind| *kind as u8 == code);
     let (kind, expects_absent) = match kind(code) {
         Some(kind) => (kind, false),
-        None => (kind(code.wrapping_sub(1)).filter(|kind| kind.takes_expect())?, true),
+        None => (kind(code.wrapping_sub(1)).filter(|kind| kind.takes_expected())?, true),
     };
     let key = reader.bytes()?;
-    let has_expect = kind.takes_expect() && !expects_absent;
+    let has_expect = kind.takes_expected() && !expects_absent;
     let expect = if has_expect { Some(reader.bytes()?) } else { None };
     let value = if kind.takes_value() { reader.bytes()? } else { Value::new() };
     Some(kind.op(key, expect, value))
 }
 
-impl Action {
+impl CommandAction {
     /// Returns the opcode. An operation that expects an absent key uses its kind's opcode plus one.
     fn code(&self) -> u8 {
         match self {
-            Action::OpenSession => OPEN_SESSION,
-            Action::Op(op) => {
-                let code = op.kind() as u8 + u8::from(op.expect() == Some(None));
+            CommandAction::OpenSession => OPEN_SESSION,
+            CommandAction::Op(op) => {
+                let code = op.kind() as u8 + u8::from(op.expected() == Some(None));
                 assert!(code != OPEN_SESSION, "the opcode of {op:?} collides with OPEN_SESSION");
                 code
             }
@@ -152,21 +152,21 @@ impl Action {
 
     /// Returns whether the action's result is a plain acknowledgment, and so is known without
     /// applying it.
-    pub fn needs_no_state(&self) -> bool {
-        matches!(self, Action::Op(op) if op.answer() == Answer::Done)
+    pub fn is_blind_write(&self) -> bool {
+        matches!(self, CommandAction::Op(op) if op.output_kind() == OutputKind::Done)
     }
 
     fn len(&self) -> usize {
         match self {
-            Action::OpenSession => 0,
-            Action::Op(op) => op.key().len() + value_len(op),
+            CommandAction::OpenSession => 0,
+            CommandAction::Op(op) => op.key().len() + value_len(op),
         }
     }
 }
 
 /// Returns the total size in bytes of an operation's value and expected value.
 pub fn value_len(op: &Op) -> usize {
-    op.expect().flatten().map_or(0, Bytes::len) + op.value().map_or(0, Bytes::len)
+    op.expected().flatten().map_or(0, Bytes::len) + op.value().map_or(0, Bytes::len)
 }
 
 #[cfg(test)]
@@ -174,21 +174,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_comes_back_and_none_of_its_beginnings_does() {
+    fn commands_round_trip_and_prefixes_are_rejected() {
         let key = Bytes::from_static(b"key");
         let value = Bytes::from_static(b"value");
         let actions = [
-            Action::OpenSession,
-            Action::Op(Op::Get { key: key.clone() }),
-            Action::Op(Op::Put { key: key.clone(), value: value.clone() }),
-            Action::Op(Op::Delete { key: key.clone() }),
-            Action::Op(Op::Cas { key: key.clone(), expect: None, value: value.clone() }),
-            Action::Op(Op::Cas {
+            CommandAction::OpenSession,
+            CommandAction::Op(Op::Get { key: key.clone() }),
+            CommandAction::Op(Op::Put { key: key.clone(), value: value.clone() }),
+            CommandAction::Op(Op::Delete { key: key.clone() }),
+            CommandAction::Op(Op::Cas { key: key.clone(), expect: None, value: value.clone() }),
+            CommandAction::Op(Op::Cas {
                 key: key.clone(),
                 expect: Some(Bytes::new()),
                 value: key.clone(),
             }),
-            Action::Op(Op::Append { key, value }),
+            CommandAction::Op(Op::Append { key, value }),
         ];
         let id = ProposalId { origin: 63, nonce: u64::MAX - 1, counter: 1 << 40 };
         for action in actions {

@@ -33,7 +33,7 @@
 use std::ops::Range;
 
 /// The size of a frame header in bytes.
-pub const HEAD_BYTES: usize = 28;
+pub const HEADER_BYTES: usize = 28;
 
 /// The unit that a power failure keeps or loses atomically. Assuming 512 is also correct for disks
 /// with larger sectors.
@@ -45,7 +45,7 @@ pub const ALIGNMENT: usize = 8;
 
 /// The location and log state at which a frame is written.
 #[derive(Clone, Copy, Debug)]
-pub struct Position {
+pub struct FramePosition {
     /// The segment's sequence number.
     pub sequence: u64,
     /// The frame's byte offset within the segment.
@@ -72,7 +72,7 @@ pub struct Frame {
 }
 
 /// A header with a valid header CRC, and the hasher state needed to verify the payload.
-struct Head {
+struct FrameHeader {
     length: usize,
     watermark: u64,
     chain: u32,
@@ -83,8 +83,8 @@ struct Head {
 /// Allocates a frame with a blank header and capacity for the payload. Append the payload, then
 /// call [`seal`].
 pub fn begin(payload_bytes: usize) -> Vec<u8> {
-    let mut frame = Vec::with_capacity(HEAD_BYTES + payload_bytes + ALIGNMENT);
-    frame.resize(HEAD_BYTES, 0);
+    let mut frame = Vec::with_capacity(HEADER_BYTES + payload_bytes + ALIGNMENT);
+    frame.resize(HEADER_BYTES, 0);
     frame
 }
 
@@ -94,12 +94,16 @@ pub fn begin(payload_bytes: usize) -> Vec<u8> {
 ///
 /// Panics if the offset is misaligned, the watermark is past the offset, or the payload is 4 GiB or
 /// larger.
-pub fn seal(frame: &mut Vec<u8>, at: Position) -> u32 {
-    let Position { offset, watermark, .. } = at;
-    assert!(frame.len() >= HEAD_BYTES, "frame of {} bytes is too short for a header", frame.len());
+pub fn seal(frame: &mut Vec<u8>, at: FramePosition) -> u32 {
+    let FramePosition { offset, watermark, .. } = at;
+    assert!(
+        frame.len() >= HEADER_BYTES,
+        "frame of {} bytes is too short for a header",
+        frame.len()
+    );
     assert!(offset % ALIGNMENT as u64 == 0, "frame offset {offset} is misaligned");
     assert!(watermark <= offset, "watermark {watermark} is past the frame offset {offset}");
-    let length = u32::try_from(frame.len() - HEAD_BYTES).expect("records are smaller than 4 GiB");
+    let length = u32::try_from(frame.len() - HEADER_BYTES).expect("records are smaller than 4 GiB");
     frame[0..4].copy_from_slice(&MAGIC.to_le_bytes());
     frame[4..8].copy_from_slice(&length.to_le_bytes());
     frame[8..16].copy_from_slice(&at.watermark.to_le_bytes());
@@ -107,7 +111,7 @@ pub fn seal(frame: &mut Vec<u8>, at: Position) -> u32 {
     let mut hasher = hasher(at.sequence, at.offset);
     hasher.update(&frame[..20]);
     frame[20..24].copy_from_slice(&hasher.clone().finalize().to_le_bytes());
-    hasher.update(&frame[HEAD_BYTES..]);
+    hasher.update(&frame[HEADER_BYTES..]);
     let crc = hasher.finalize();
     frame[24..28].copy_from_slice(&crc.to_le_bytes());
     frame.resize(frame.len().next_multiple_of(ALIGNMENT), 0);
@@ -117,8 +121,8 @@ pub fn seal(frame: &mut Vec<u8>, at: Position) -> u32 {
 /// Reads the frame at `offset` in the segment numbered `sequence`. Returns `None` if it is
 /// truncated or fails a checksum.
 pub fn read(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
-    let mut head = read_head(segment, sequence, offset)?;
-    let start = offset + HEAD_BYTES;
+    let mut head = read_header(segment, sequence, offset)?;
+    let start = offset + HEADER_BYTES;
     let payload = start..start.checked_add(head.length)?;
     let end = payload.end.checked_next_multiple_of(ALIGNMENT)?;
     if end > segment.len() {
@@ -126,7 +130,7 @@ pub fn read(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
     }
     head.hasher.update(&segment[payload.clone()]);
     let intact = head.hasher.finalize() == head.crc;
-    let Head { watermark, chain, crc, .. } = head;
+    let FrameHeader { watermark, chain, crc, .. } = head;
     intact.then_some(Frame { payload, end, watermark, chain, crc })
 }
 
@@ -136,11 +140,11 @@ pub fn read(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
 /// # Panics
 ///
 /// Panics if `bad` is misaligned.
-pub fn durable_beyond(segment: &[u8], sequence: u64, bad: usize) -> Option<usize> {
+pub fn find_sync_evidence(segment: &[u8], sequence: u64, bad: usize) -> Option<usize> {
     assert!(bad.is_multiple_of(ALIGNMENT), "frame offset {bad} is misaligned");
     let later = (bad + ALIGNMENT..segment.len()).step_by(ALIGNMENT);
     later.into_iter().find(|&offset| {
-        read_head(segment, sequence, offset).is_some_and(|head| head.watermark > bad as u64)
+        read_header(segment, sequence, offset).is_some_and(|head| head.watermark > bad as u64)
     })
 }
 
@@ -153,10 +157,11 @@ pub fn durable_beyond(segment: &[u8], sequence: u64, bad: usize) -> Option<usize
 /// # Panics
 ///
 /// Panics if `bad` is misaligned.
-pub fn explained_by_tear(segment: &[u8], sequence: u64, bad: usize) -> bool {
+pub fn looks_torn(segment: &[u8], sequence: u64, bad: usize) -> bool {
     assert!(bad.is_multiple_of(ALIGNMENT), "frame offset {bad} is misaligned");
-    let length = read_head(segment, sequence, bad).map_or(0, |head| head.length);
-    let Some(end) = bad.checked_add(HEAD_BYTES).and_then(|start| start.checked_add(length)) else {
+    let length = read_header(segment, sequence, bad).map_or(0, |head| head.length);
+    let Some(end) = bad.checked_add(HEADER_BYTES).and_then(|start| start.checked_add(length))
+    else {
         return true;
     };
     if end.next_multiple_of(ALIGNMENT) > segment.len() {
@@ -174,8 +179,8 @@ pub fn explained_by_tear(segment: &[u8], sequence: u64, bad: usize) -> bool {
     false
 }
 
-fn read_head(segment: &[u8], sequence: u64, offset: usize) -> Option<Head> {
-    let head = segment.get(offset..)?.get(..HEAD_BYTES)?;
+fn read_header(segment: &[u8], sequence: u64, offset: usize) -> Option<FrameHeader> {
+    let head = segment.get(offset..)?.get(..HEADER_BYTES)?;
     let word =
         |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("slice is 4 bytes long"));
     if word(0) != MAGIC {
@@ -186,7 +191,7 @@ fn read_head(segment: &[u8], sequence: u64, offset: usize) -> Option<Head> {
     if hasher.clone().finalize() != word(20) {
         return None;
     }
-    Some(Head {
+    Some(FrameHeader {
         length: word(4) as usize,
         watermark: u64::from_le_bytes(head[8..16].try_into().expect("slice is 8 bytes long")),
         chain: word(16),
@@ -196,11 +201,11 @@ fn read_head(segment: &[u8], sequence: u64, offset: usize) -> Option<Head> {
 }
 
 fn hasher(sequence: u64, offset: u64) -> crc32fast::Hasher {
-    let mut place = [0; 16];
-    place[..8].copy_from_slice(&sequence.to_le_bytes());
-    place[8..].copy_from_slice(&offset.to_le_bytes());
+    let mut index = [0; 16];
+    index[..8].copy_from_slice(&sequence.to_le_bytes());
+    index[8..].copy_from_slice(&offset.to_le_bytes());
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&place);
+    hasher.update(&index);
     hasher
 }
 
@@ -217,14 +222,15 @@ mod tests {
             offsets.push(bytes.len());
             let mut frame = begin(payload.len());
             frame.extend_from_slice(payload);
-            chain = seal(&mut frame, Position { sequence: 1, offset, watermark: offset, chain });
+            chain =
+                seal(&mut frame, FramePosition { sequence: 1, offset, watermark: offset, chain });
             bytes.extend(frame);
         }
         (bytes, offsets)
     }
 
     #[test]
-    fn a_frame_is_valid_in_its_place_only() {
+    fn frame_is_only_valid_at_its_original_position() {
         let (bytes, offsets) = segment(&[b"first", b"second"]);
         let frame = read(&bytes, 1, offsets[1]).unwrap();
         assert_eq!(&bytes[frame.payload], b"second");
@@ -235,39 +241,39 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed_and_none_looks_torn() {
+    fn bit_flips_are_detected_and_do_not_look_torn() {
         let (bytes, _) = segment(&[b"payload!"]);
-        let length = HEAD_BYTES + 8;
+        let length = HEADER_BYTES + 8;
         for bit in 0..length * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             assert!(read(&damaged, 1, 0).is_none(), "bit {bit}");
-            assert!(!explained_by_tear(&damaged, 1, 0), "bit {bit}");
+            assert!(!looks_torn(&damaged, 1, 0), "bit {bit}");
         }
     }
 
     #[test]
-    fn lost_ends_and_lost_sectors_look_torn() {
+    fn truncation_and_zeroed_sectors_look_torn() {
         let (bytes, offsets) = segment(&[&[1; 600], &[2; 2000]]);
         let bad = offsets[1];
         for len in bad..bytes.len() {
             assert!(read(&bytes[..len], 1, bad).is_none());
-            assert!(explained_by_tear(&bytes[..len], 1, bad));
+            assert!(looks_torn(&bytes[..len], 1, bad));
         }
         for sector in bad / SECTOR_BYTES..=(bytes.len() - 1) / SECTOR_BYTES {
             let mut damaged = bytes.clone();
             let end = ((sector + 1) * SECTOR_BYTES).min(bytes.len());
             damaged[bad.max(sector * SECTOR_BYTES)..end].fill(0);
             assert!(read(&damaged, 1, bad).is_none());
-            assert!(explained_by_tear(&damaged, 1, bad));
+            assert!(looks_torn(&damaged, 1, bad));
         }
     }
 
     #[test]
-    fn a_later_frame_tells_what_was_durable() {
+    fn later_watermark_proves_earlier_frame_was_synced() {
         let (mut bytes, offsets) = segment(&[b"first", b"second", b"third"]);
         bytes[offsets[1]] ^= 1;
-        assert_eq!(durable_beyond(&bytes, 1, offsets[1]), Some(offsets[2]));
-        assert_eq!(durable_beyond(&bytes, 1, offsets[2]), None);
+        assert_eq!(find_sync_evidence(&bytes, 1, offsets[1]), Some(offsets[2]));
+        assert_eq!(find_sync_evidence(&bytes, 1, offsets[2]), None);
     }
 }

@@ -38,13 +38,13 @@ use std::{io, vec};
 use squall_system::{DiskError, DiskHandle, FilePath};
 
 /// A node's disk, which this module's functions use during [`Disk::enter`].
-pub struct Disk(Rc<Mounted>);
+pub struct Disk(Rc<Mount>);
 
 /// A disk together with the state that an operating system would keep in memory.
-struct Mounted {
+struct Mount {
     disk: DiskHandle,
     open: RefCell<OpenFiles>,
-    made: RefCell<BTreeSet<String>>,
+    created_dirs: RefCell<BTreeSet<String>>,
 }
 
 /// The table of open files. It tracks each handle's current path, so that handles follow renames.
@@ -59,7 +59,7 @@ struct OpenFiles {
 
 thread_local! {
     /// The disk of the node that is currently running.
-    static CURRENT: RefCell<Option<Rc<Mounted>>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<Rc<Mount>>> = const { RefCell::new(None) };
 }
 
 impl Disk {
@@ -67,27 +67,27 @@ impl Disk {
     #[must_use]
     pub fn new(disk: DiskHandle) -> Self {
         let (open, made) = (RefCell::default(), RefCell::default());
-        Disk(Rc::new(Mounted { disk, open, made }))
+        Disk(Rc::new(Mount { disk, open, created_dirs: made }))
     }
 
     /// Calls `run` with this disk as the current thread's file system.
     pub fn enter<R>(&self, run: impl FnOnce() -> R) -> R {
-        let _left = Entered(CURRENT.replace(Some(Rc::clone(&self.0))));
+        let _guard = EnterGuard(CURRENT.replace(Some(Rc::clone(&self.0))));
         run()
     }
 }
 
 /// Restores the previous disk on drop, including during a panic.
-struct Entered(Option<Rc<Mounted>>);
+struct EnterGuard(Option<Rc<Mount>>);
 
-impl Drop for Entered {
+impl Drop for EnterGuard {
     fn drop(&mut self) {
         CURRENT.set(self.0.take());
     }
 }
 
 /// Returns the current thread's disk, or an error outside [`Disk::enter`].
-fn current() -> io::Result<Rc<Mounted>> {
+fn current() -> io::Result<Rc<Mount>> {
     let current = CURRENT.with_borrow(Clone::clone);
     current.ok_or_else(|| {
         io::Error::other(
@@ -97,7 +97,7 @@ fn current() -> io::Result<Rc<Mounted>> {
 }
 
 /// Converts a disk error to the error that an operating system would return.
-fn failed(error: DiskError) -> io::Error {
+fn to_io_error(error: DiskError) -> io::Error {
     match error {
         DiskError::Io => io::Error::from_raw_os_error(5),
         DiskError::Full => io::Error::new(io::ErrorKind::StorageFull, error),
@@ -122,14 +122,14 @@ fn normalize(path: &Path) -> io::Result<String> {
     Ok(parts.join("/"))
 }
 
-impl Mounted {
+impl Mount {
     fn is_dir(&self, path: &str) -> io::Result<bool> {
-        let is_made = path.is_empty() || self.made.borrow().contains(path);
-        Ok(is_made || !self.disk.list(path).map_err(failed)?.is_empty())
+        let is_created = path.is_empty() || self.created_dirs.borrow().contains(path);
+        Ok(is_created || !self.disk.list(path).map_err(to_io_error)?.is_empty())
     }
 
     /// Updates the handles open at `from` after a rename, or after a removal if `to` is `None`.
-    fn moved(&self, from: &str, to: Option<&str>) {
+    fn update_open_paths(&self, from: &str, to: Option<&str>) {
         for path in self.open.borrow_mut().paths.values_mut() {
             if path.as_deref() == Some(from) {
                 *path = to.map(Into::into);
@@ -144,8 +144,8 @@ impl Mounted {
 ///
 /// See [`std::fs::read`].
 pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    let content = current()?.disk.read(&normalize(path.as_ref())?).map_err(failed)?;
-    content.ok_or_else(|| failed(DiskError::NotFound))
+    let content = current()?.disk.read(&normalize(path.as_ref())?).map_err(to_io_error)?;
+    content.ok_or_else(|| to_io_error(DiskError::NotFound))
 }
 
 /// Creates or overwrites a file with `content`. Does not sync it.
@@ -165,9 +165,9 @@ pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (from, to) = (normalize(from.as_ref())?, normalize(to.as_ref())?);
     let mounted = current()?;
-    mounted.disk.rename(&from, &to).map_err(failed)?;
-    mounted.moved(&to, None);
-    mounted.moved(&from, Some(&to));
+    mounted.disk.rename(&from, &to).map_err(to_io_error)?;
+    mounted.update_open_paths(&to, None);
+    mounted.update_open_paths(&from, Some(&to));
     Ok(())
 }
 
@@ -179,11 +179,11 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
 pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     let path = normalize(path.as_ref())?;
     let mounted = current()?;
-    if mounted.disk.len(&path).map_err(failed)?.is_none() {
-        return Err(failed(DiskError::NotFound));
+    if mounted.disk.len(&path).map_err(to_io_error)?.is_none() {
+        return Err(to_io_error(DiskError::NotFound));
     }
-    mounted.disk.remove(&path).map_err(failed)?;
-    mounted.moved(&path, None);
+    mounted.disk.remove(&path).map_err(to_io_error)?;
+    mounted.update_open_paths(&path, None);
     Ok(())
 }
 
@@ -195,7 +195,7 @@ pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
 pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     let path = normalize(path.as_ref())?;
     let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
-    current()?.made.borrow_mut().extend(ends.map(|end| path[..end].to_owned()));
+    current()?.created_dirs.borrow_mut().extend(ends.map(|end| path[..end].to_owned()));
     Ok(())
 }
 
@@ -207,7 +207,7 @@ pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
 pub fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
     let path = normalize(path.as_ref())?;
     let mounted = current()?;
-    Ok(mounted.disk.len(&path).map_err(failed)?.is_some() || mounted.is_dir(&path)?)
+    Ok(mounted.disk.len(&path).map_err(to_io_error)?.is_some() || mounted.is_dir(&path)?)
 }
 
 /// Returns the metadata of a file or directory.
@@ -218,10 +218,10 @@ pub fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
 pub fn metadata(path: impl AsRef<Path>) -> io::Result<Metadata> {
     let path = normalize(path.as_ref())?;
     let mounted = current()?;
-    match mounted.disk.len(&path).map_err(failed)? {
+    match mounted.disk.len(&path).map_err(to_io_error)? {
         Some(len) => Ok(Metadata { len, is_dir: false }),
         None if mounted.is_dir(&path)? => Ok(Metadata { len: 0, is_dir: true }),
-        None => Err(failed(DiskError::NotFound)),
+        None => Err(to_io_error(DiskError::NotFound)),
     }
 }
 
@@ -231,7 +231,7 @@ pub struct File {
     /// The key of this handle in [`OpenFiles`].
     id: u64,
     /// The cursor for sequential reads and writes.
-    at: AtomicU64,
+    cursor: AtomicU64,
     is_dir: bool,
     appends: bool,
 }
@@ -324,26 +324,26 @@ impl OpenOptions {
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let path = normalize(path.as_ref())?;
         let mounted = current()?;
-        let len = mounted.disk.len(&path).map_err(failed)?;
+        let len = mounted.disk.len(&path).map_err(to_io_error)?;
         let is_dir = len.is_none() && mounted.is_dir(&path)?;
         let is_written = self.write || self.append;
         match len {
             Some(_) if self.create_new => {
                 return Err(io::Error::new(io::ErrorKind::AlreadyExists, path));
             }
-            Some(1..) if self.truncate => mounted.disk.truncate(&path, 0).map_err(failed)?,
+            Some(1..) if self.truncate => mounted.disk.truncate(&path, 0).map_err(to_io_error)?,
             Some(_) => {}
             None if is_dir && !is_written => {}
             None if is_written && (self.create || self.create_new) => {
-                mounted.disk.append(&path, &[]).map_err(failed)?;
+                mounted.disk.append(&path, &[]).map_err(to_io_error)?;
             }
-            None => return Err(failed(DiskError::NotFound)),
+            None => return Err(to_io_error(DiskError::NotFound)),
         }
         let mut open = mounted.open.borrow_mut();
         open.next += 1;
         let id = open.next;
         open.paths.insert(id, Some(path.into()));
-        Ok(File { id, at: AtomicU64::new(0), is_dir, appends: self.append })
+        Ok(File { id, cursor: AtomicU64::new(0), is_dir, appends: self.append })
     }
 }
 
@@ -368,7 +368,7 @@ impl File {
 
     /// Makes the file's contents, or the directory's entries, durable.
     pub fn sync_all(&self) -> io::Result<()> {
-        self.with(|mounted, path| match self.is_dir {
+        self.with_path(|mounted, path| match self.is_dir {
             true => mounted.disk.sync_dir(path),
             false => mounted.disk.sync(path),
         })
@@ -381,7 +381,7 @@ impl File {
 
     /// Truncates the file to `len` bytes, or extends it with zeros.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
-        self.with(|mounted, path| match mounted.disk.len(path)? {
+        self.with_path(|mounted, path| match mounted.disk.len(path)? {
             Some(now) if now < len => mounted.disk.write_at(path, len - 1, &[0]),
             Some(now) if now == len => Ok(()),
             _ => mounted.disk.truncate(path, len),
@@ -391,7 +391,7 @@ impl File {
     /// Acquires an exclusive lock on the file, unless another handle holds it. The lock is released
     /// when the handle is dropped or the node exits.
     pub fn try_lock(&self) -> Result<(), TryLockError> {
-        let is_free = self.with(|mounted, path| {
+        let is_free = self.with_path(|mounted, path| {
             let open = &mut *mounted.open.borrow_mut();
             let mut others = open.locked.iter().filter(|id| **id != self.id);
             let is_free = !others.any(|id| open.paths[id].as_deref() == Some(path));
@@ -405,7 +405,7 @@ impl File {
 
     /// Releases this handle's lock, if it holds one.
     pub fn unlock(&self) -> io::Result<()> {
-        self.with(|mounted, _| {
+        self.with_path(|mounted, _| {
             mounted.open.borrow_mut().locked.remove(&self.id);
             Ok(())
         })
@@ -413,25 +413,25 @@ impl File {
 
     /// Returns the file's metadata.
     pub fn metadata(&self) -> io::Result<Metadata> {
-        let len = self.with(|mounted, path| mounted.disk.len(path))?;
+        let len = self.with_path(|mounted, path| mounted.disk.len(path))?;
         Ok(Metadata { len: len.unwrap_or(0), is_dir: self.is_dir })
     }
 
     /// Calls `run` with the file's current path, which may have changed since it was opened.
-    fn with<R>(
+    fn with_path<R>(
         &self,
-        run: impl FnOnce(&Rc<Mounted>, &str) -> Result<R, DiskError>,
+        run: impl FnOnce(&Rc<Mount>, &str) -> Result<R, DiskError>,
     ) -> io::Result<R> {
         let mounted = current()?;
         let path: Option<FilePath> = mounted.open.borrow().paths.get(&self.id).cloned().flatten();
-        let path = path.ok_or_else(|| failed(DiskError::NotFound))?;
-        run(&mounted, &path).map_err(failed)
+        let path = path.ok_or_else(|| to_io_error(DiskError::NotFound))?;
+        run(&mounted, &path).map_err(to_io_error)
     }
 
     fn read_next(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        let at = self.at.load(Ordering::Relaxed);
+        let at = self.cursor.load(Ordering::Relaxed);
         let read = self.read_at(buffer, at)?;
-        self.at.store(at + read as u64, Ordering::Relaxed);
+        self.cursor.store(at + read as u64, Ordering::Relaxed);
         Ok(read)
     }
 
@@ -442,9 +442,9 @@ impl File {
         if self.appends {
             self.seek_to(SeekFrom::End(0))?;
         }
-        let at = self.at.load(Ordering::Relaxed);
+        let at = self.cursor.load(Ordering::Relaxed);
         self.write_at(data, at)?;
-        self.at.store(at + data.len() as u64, Ordering::Relaxed);
+        self.cursor.store(at + data.len() as u64, Ordering::Relaxed);
         Ok(data.len())
     }
 
@@ -452,11 +452,11 @@ impl File {
         let (from, by) = match to {
             SeekFrom::Start(at) => (at, 0),
             SeekFrom::End(by) => (self.metadata()?.len(), by),
-            SeekFrom::Current(by) => (self.at.load(Ordering::Relaxed), by),
+            SeekFrom::Current(by) => (self.cursor.load(Ordering::Relaxed), by),
         };
         let at = from.checked_add_signed(by);
         let at = at.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
-        self.at.store(at, Ordering::Relaxed);
+        self.cursor.store(at, Ordering::Relaxed);
         Ok(at)
     }
 }
@@ -473,13 +473,13 @@ impl Drop for File {
 
 impl FileExt for File {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let read = self.with(|mounted, path| mounted.disk.read_at(path, offset, buffer))?;
-        read.ok_or_else(|| failed(DiskError::NotFound))
+        let read = self.with_path(|mounted, path| mounted.disk.read_at(path, offset, buffer))?;
+        read.ok_or_else(|| to_io_error(DiskError::NotFound))
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<usize> {
         if !data.is_empty() {
-            self.with(|mounted, path| mounted.disk.write_at(path, offset, data))?;
+            self.with_path(|mounted, path| mounted.disk.write_at(path, offset, data))?;
         }
         Ok(data.len())
     }
@@ -598,9 +598,9 @@ pub fn read_dir(path: impl AsRef<Path>) -> io::Result<ReadDir> {
     let path = path.as_ref();
     let (mounted, dir) = (current()?, normalize(path)?);
     if !mounted.is_dir(&dir)? {
-        return Err(failed(DiskError::NotFound));
+        return Err(to_io_error(DiskError::NotFound));
     }
-    let files = mounted.disk.list(&dir).map_err(failed)?;
+    let files = mounted.disk.list(&dir).map_err(to_io_error)?;
     let names = files.iter().filter_map(|file| Path::new(&**file).file_name());
     let entries: Vec<DirEntry> = names.map(|name| DirEntry(path.join(name))).collect();
     Ok(ReadDir(entries.into_iter()))

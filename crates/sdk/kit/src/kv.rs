@@ -3,24 +3,24 @@
 //! The store's digest is the sum of the hashes of its pairs. It can therefore be updated
 //! incrementally, and doesn't depend on the order of operations.
 
-use squall_system::{Calls, Digest, Key, Op, Output, Value};
+use squall_system::{CallSupport, Digest, Key, Op, Output, Value};
 
-use crate::pages::{Pages, Pairs};
+use crate::cow_map::{CowIter, CowMap};
 use crate::state_machine::{Records, StateMachine};
 
 /// An in-memory key-value store that supports every [`Op`].
 #[derive(Default)]
-pub struct Kv {
-    pairs: Pages,
+pub struct KvStore {
+    pairs: CowMap,
     /// The wrapping sum of [`pair_digest`] over `pairs`.
     digest: u64,
     /// The total size of all keys and values, in bytes.
     bytes: u64,
 }
 
-impl StateMachine for Kv {
-    fn calls() -> Calls {
-        Calls::All
+impl StateMachine for KvStore {
+    fn calls() -> CallSupport {
+        CallSupport::All
     }
 
     fn get(&self, key: &Key) -> Option<Value> {
@@ -28,12 +28,12 @@ impl StateMachine for Kv {
     }
 
     fn apply(&mut self, op: &Op) -> Output {
-        let held = self.pairs.get(op.key());
-        let (after, output) = op.apply(held);
-        let is_kept = after.as_ref() == held;
-        assert!(is_kept || !op.is_read(), "a read modified key {:?}", op.key());
+        let current = self.pairs.get(op.key());
+        let (after, output) = op.apply(current);
+        let is_unchanged = after.as_ref() == current;
+        assert!(is_unchanged || !op.is_read(), "a read modified key {:?}", op.key());
         match after {
-            _ if is_kept => {}
+            _ if is_unchanged => {}
             Some(value) => self.set(op.key(), value),
             None => self.remove(op.key()),
         }
@@ -58,10 +58,10 @@ impl StateMachine for Kv {
     }
 }
 
-impl Kv {
+impl KvStore {
     /// Iterates over a point-in-time copy of the pairs whose keys are at or after `from`.
-    pub(crate) fn pairs(&self, from: &[u8]) -> Pairs {
-        self.pairs.from(from)
+    pub(crate) fn pairs(&self, from: &[u8]) -> CowIter {
+        self.pairs.iter_from(from)
     }
 
     fn set(&mut self, key: &[u8], value: Value) {
@@ -81,9 +81,9 @@ impl Kv {
             self.digest = self.digest.wrapping_sub(pair_digest(key, &old));
             self.bytes -= (key.len() + old.len()) as u64;
         }
-        let is_right = self.pairs.len() > 0 || (self.digest, self.bytes) == (0, 0);
+        let is_consistent = self.pairs.len() > 0 || (self.digest, self.bytes) == (0, 0);
         assert!(
-            is_right,
+            is_consistent,
             "the store is empty but has size {} and digest {:x}",
             self.bytes, self.digest
         );
@@ -104,8 +104,8 @@ mod tests {
     }
 
     #[test]
-    fn operations_answer_and_change_what_they_say() {
-        let mut kv = Kv::default();
+    fn operations_return_expected_outputs() {
+        let mut kv = KvStore::default();
         let put = |key, value| Op::Put { key: b(key), value: b(value) };
         assert_eq!(kv.apply(&put("a", "1")), Output::Done);
         assert_eq!(kv.apply(&Op::Get { key: b("a") }), Output::Value(Some(b("1"))));
@@ -123,9 +123,9 @@ mod tests {
     }
 
     #[test]
-    fn equal_stores_have_equal_digests_by_whatever_road() {
+    fn digest_is_independent_of_operation_order() {
         let op = |key, value| Op::Put { key: b(key), value: b(value) };
-        let [mut one, mut two] = [Kv::default(), Kv::default()];
+        let [mut one, mut two] = [KvStore::default(), KvStore::default()];
         for (key, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
             one.apply(&op(key, value));
         }

@@ -26,12 +26,11 @@
 
 pub mod codec;
 pub mod command;
+mod cow_map;
 pub mod frame;
 pub mod fs;
-pub mod journal;
 pub mod kv;
 pub mod machine;
-mod pages;
 pub mod releases;
 pub mod replica;
 pub mod runtime;
@@ -39,6 +38,7 @@ pub mod session;
 mod state;
 pub mod state_machine;
 pub mod stream;
+pub mod wal;
 
-pub use journal::{Entry, Journal, Recovered, Snapshot};
-pub use replica::{Members, RaftState, Replica};
+pub use replica::{ClusterConfig, RaftState, Replica};
+pub use wal::{DurableState, Snapshot, Wal, WalEntry};

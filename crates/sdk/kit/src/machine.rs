@@ -2,41 +2,45 @@
 
 use squall_system::{Digest, Key, ReadPath, Refusal, Reply, Response, Value};
 
-use crate::command::{Action, Command};
+use crate::command::{Command, CommandAction};
 use crate::session::{Admission, Sessions};
-use crate::state::State;
-use crate::state_machine::Factory;
+use crate::state::StateRouter;
+use crate::state_machine::StateMachineFactory;
 use crate::stream::{StateReader, StateWriter};
 
 /// The replicated state of a node: the state machine and the client session table.
-pub struct Machine {
-    state: State,
+pub struct ReplicatedState {
+    state: StateRouter,
     sessions: Sessions,
-    sessions_max: u64,
+    max_sessions: u64,
 }
 
-impl Machine {
+impl ReplicatedState {
     /// Creates an empty key-value store that retains at most `max_sessions` sessions.
-    pub fn new(sessions_max: u64) -> Self {
-        Machine::with(None, sessions_max)
+    pub fn new(max_sessions: u64) -> Self {
+        ReplicatedState::with_state_machine(None, max_sessions)
     }
 
     /// Creates an empty state that uses the `custom` state machine, or the key-value store if
     /// `custom` is `None`.
-    pub fn with(custom: Option<Factory>, sessions_max: u64) -> Self {
-        Machine::of(State::new(custom), Sessions::new(sessions_max), sessions_max)
+    pub fn with_state_machine(custom: Option<StateMachineFactory>, max_sessions: u64) -> Self {
+        ReplicatedState::from_parts(
+            StateRouter::new(custom),
+            Sessions::new(max_sessions),
+            max_sessions,
+        )
     }
 
     /// Applies the command at log index `index` and returns the reply for the client. A retry
     /// within a session returns the original result without executing again.
     pub fn apply(&mut self, index: u64, command: &Command) -> Reply {
         let op = match &command.action {
-            Action::OpenSession => {
+            CommandAction::OpenSession => {
                 self.sessions.open(index);
                 let response = Response::Session(index);
                 return Reply::Ok { response, index, path: ReadPath::Log };
             }
-            Action::Op(op) => op,
+            CommandAction::Op(op) => op,
         };
         let Some(request) = command.session else {
             let response = Response::Output(self.state.apply(op));
@@ -45,10 +49,10 @@ impl Machine {
         match self.sessions.admit(index, request) {
             Admission::Fresh => {
                 let output = self.state.apply(op);
-                self.sessions.remember(index, request, output.clone());
+                self.sessions.record_result(index, request, output.clone());
                 Reply::Ok { response: Response::Output(output), index, path: ReadPath::Log }
             }
-            Admission::Remembered { index: first, answer } => {
+            Admission::Duplicate { index: first, answer } => {
                 assert!(
                     first <= index,
                     "{request:?} is retried at index {index}, but first took effect at the \
@@ -88,7 +92,7 @@ impl Machine {
     /// `conf_index` is the index of the entry that introduced the current cluster configuration. It
     /// is stored here because the snapshot metadata of Raft libraries doesn't include it.
     pub fn encode(&self, conf_index: u64) -> Vec<u8> {
-        let out = self.writer(conf_index).next(usize::MAX);
+        let out = self.writer(conf_index).next_chunk(usize::MAX);
         if cfg!(debug_assertions) {
             self.assert_readable(&out, conf_index);
         }
@@ -103,12 +107,13 @@ impl Machine {
 
     /// Returns an incremental reader for snapshots of the same type of state machine.
     pub fn reader(&self) -> StateReader {
-        StateReader::new(self.state.empty(), self.sessions_max)
+        StateReader::new(self.state.empty(), self.max_sessions)
     }
 
     /// Asserts that restoring `data` reproduces the current state.
     fn assert_readable(&self, data: &[u8], conf_index: u64) {
-        let mut copy = Machine::of(self.state.empty(), Sessions::new(0), self.sessions_max);
+        let mut copy =
+            ReplicatedState::from_parts(self.state.empty(), Sessions::new(0), self.max_sessions);
         let read = copy.restore(data);
         assert_eq!(read, Some(conf_index), "snapshot data cannot be restored");
         assert_eq!(
@@ -141,22 +146,22 @@ impl Machine {
     fn restore_parts(&mut self, parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Option<u64> {
         let mut reader = self.reader();
         for part in parts {
-            part.as_ref().chunks(1 << 20).for_each(|piece| reader.push(piece));
+            part.as_ref().chunks(1 << 20).for_each(|chunk| reader.push(chunk));
         }
         let (conf_index, machine) = reader.finish()?;
         *self = machine;
         Some(conf_index)
     }
 
-    pub(crate) fn of(state: State, sessions: Sessions, sessions_max: u64) -> Self {
-        Machine { state, sessions, sessions_max }
+    pub(crate) fn from_parts(state: StateRouter, sessions: Sessions, max_sessions: u64) -> Self {
+        ReplicatedState { state, sessions, max_sessions }
     }
 }
 
 /// The maximum size of a key, in bytes.
-pub const KEY_BYTES_MAX: usize = 4 << 10;
+pub const MAX_KEY_BYTES: usize = 4 << 10;
 /// The maximum combined size of an operation's values, in bytes.
-pub const VALUE_BYTES_MAX: usize = 1 << 20;
+pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
 /// Checks an operation against the size limits.
 ///
@@ -165,7 +170,7 @@ pub const VALUE_BYTES_MAX: usize = 1 << 20;
 /// Returns [`Refusal::TooLarge`] if the key exceeds [`MAX_KEY_BYTES`] or the values exceed
 /// [`MAX_VALUE_BYTES`].
 pub fn check_size(op: &squall_system::Op) -> Result<(), Refusal> {
-    let fits = op.key().len() <= KEY_BYTES_MAX && crate::command::value_len(op) <= VALUE_BYTES_MAX;
+    let fits = op.key().len() <= MAX_KEY_BYTES && crate::command::value_len(op) <= MAX_VALUE_BYTES;
     if fits { Ok(()) } else { Err(Refusal::TooLarge) }
 }
 
@@ -175,20 +180,20 @@ mod tests {
     use crate::command::ProposalId;
     use squall_system::{Op, Output, SessionSeq};
 
-    fn command(session: Option<SessionSeq>, action: Action) -> Command {
+    fn command(session: Option<SessionSeq>, action: CommandAction) -> Command {
         Command { id: ProposalId { origin: 1, nonce: 0, counter: 1 }, session, action }
     }
 
     #[test]
-    fn a_snapshot_holds_sessions_and_store() {
+    fn snapshot_includes_sessions_and_store() {
         let append = |seq| {
             let op = Op::Append { key: "k".into(), value: "x".into() };
-            command(Some(SessionSeq { session: 1, seq }), Action::Op(op))
+            command(Some(SessionSeq { session: 1, seq }), CommandAction::Op(op))
         };
-        let mut machine = Machine::new(4);
-        machine.apply(1, &command(None, Action::OpenSession));
+        let mut machine = ReplicatedState::new(4);
+        machine.apply(1, &command(None, CommandAction::OpenSession));
         machine.apply(2, &append(1));
-        let mut copy = Machine::new(4);
+        let mut copy = ReplicatedState::new(4);
         assert_eq!(copy.restore_owned(machine.encode(9)), Some(9));
         assert_eq!(copy.digest(), machine.digest());
         let answer = Reply::Ok {

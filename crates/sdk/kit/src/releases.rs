@@ -12,8 +12,8 @@
 use std::rc::Rc;
 
 use squall_system::{
-    Boot, Capabilities, Contract, Effects, EntryMark, Halt, Input, LinkContract, MessageKind,
-    Nanos, Setup, Summary, System, Table, View,
+    Boot, Capabilities, ConfigOverrides, Contract, Effects, EntryFingerprint, Halt, Input,
+    LinkContract, MemoryUsage, MessageKind, MessageSummary, Nanos, NodeStatus, System,
 };
 
 /// The configuration of a [`MixedVersion`] node.
@@ -28,7 +28,7 @@ pub struct ReleaseConfig<O, N> {
 }
 
 /// A node that runs either the old release `O` or the new release `N` of a system.
-pub enum Releases<O: System, N: System> {
+pub enum MixedVersion<O: System, N: System> {
     /// A node of the old release, with its effect queue.
     Old(O, Effects<O::Message>),
     /// A node of the new release, with its effect queue.
@@ -48,14 +48,14 @@ pub enum ReleaseMessage<O, N> {
 
 use ReleaseMessage as Message;
 
-fn bytes<S: System>(message: &S::Message) -> Rc<[u8]> {
+fn encode_message<S: System>(message: &S::Message) -> Rc<[u8]> {
     let mut out = Vec::new();
     S::encode(message, &mut out);
     out.into()
 }
 
 /// Returns the contract that both releases satisfy.
-fn common(old: Contract, new: Contract) -> Contract {
+fn common_contract(old: Contract, new: Contract) -> Contract {
     let (a, b) = (old.capabilities, new.capabilities);
     assert!(
         a.calls == b.calls && old.restart == new.restart,
@@ -72,31 +72,38 @@ fn common(old: Contract, new: Contract) -> Contract {
         learners: a.learners && b.learners,
         transfer: a.transfer && b.transfer,
         lease_reads: a.lease_reads && b.lease_reads,
-        answers: a.answers && b.answers,
-        undisturbed: a.undisturbed && b.undisturbed,
+        always_replies: a.always_replies && b.always_replies,
+        tolerates_partial_partitions: a.tolerates_partial_partitions
+            && b.tolerates_partial_partitions,
     };
     let link = LinkContract {
         loss: old.link.loss && new.link.loss,
         duplicates: old.link.duplicates && new.link.duplicates,
         reordering: old.link.reordering && new.link.reordering,
-        bytes_max: old.link.bytes_max.min(new.link.bytes_max),
+        max_message_bytes: old.link.max_message_bytes.min(new.link.max_message_bytes),
     };
-    let voters_min = old.voters_min.max(new.voters_min);
-    Contract { link, capabilities, voters_min, setup: &[Setup::RELEASE], ..new }
+    let voters_min = old.min_voters.max(new.min_voters);
+    Contract {
+        link,
+        capabilities,
+        min_voters: voters_min,
+        overrides: &[ConfigOverrides::RELEASE],
+        ..new
+    }
 }
 
 /// Evaluates an expression on the wrapped node, whichever release it runs.
 macro_rules! either {
     ($node:expr, $one:pat => $act:expr) => {
         match $node {
-            Releases::Old($one, _) => $act,
-            Releases::New($one, _) => $act,
+            MixedVersion::Old($one, _) => $act,
+            MixedVersion::New($one, _) => $act,
         }
     };
 }
 
 /// Converts an input to another message type. Returns `None` if `read` cannot convert the message.
-fn input<M, T>(input: Input<M>, read: impl FnOnce(M) -> Option<T>) -> Option<Input<T>> {
+fn map_input<M, T>(input: Input<M>, read: impl FnOnce(M) -> Option<T>) -> Option<Input<T>> {
     Some(match input {
         Input::Message { from, message } => Input::Message { from, message: read(message)? },
         Input::Timer(timer) => Input::Timer(timer),
@@ -109,18 +116,18 @@ fn input<M, T>(input: Input<M>, read: impl FnOnce(M) -> Option<T>) -> Option<Inp
     })
 }
 
-impl<O: System, N: System> System for Releases<O, N> {
+impl<O: System, N: System> System for MixedVersion<O, N> {
     type Config = ReleaseConfig<O::Config, N::Config>;
     type Message = Message<O::Message, N::Message>;
 
     fn contract(config: &Self::Config) -> Contract {
-        common(O::contract(&config.old), N::contract(&config.new))
+        common_contract(O::contract(&config.old), N::contract(&config.new))
     }
 
-    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
         ReleaseConfig {
-            old: O::configured(&config.old, setup),
-            new: N::configured(&config.new, setup),
+            old: O::apply_overrides(&config.old, setup),
+            new: N::apply_overrides(&config.new, setup),
             is_new: setup.release().map_or(config.is_new, |release| release > 1),
         }
     }
@@ -131,43 +138,43 @@ impl<O: System, N: System> System for Releases<O, N> {
         effects: &Effects<Self::Message>,
     ) -> Result<Self, Halt> {
         if config.is_new {
-            let inner = effects.inner();
+            let inner = effects.nested();
             let node = N::boot(&config.new, boot, &inner);
-            effects.take_from(&inner, Message::New);
-            return Ok(Releases::New(node?, inner));
+            effects.drain_nested(&inner, Message::New);
+            return Ok(MixedVersion::New(node?, inner));
         }
-        let inner = effects.inner();
+        let inner = effects.nested();
         let node = O::boot(&config.old, boot, &inner);
-        effects.take_from(&inner, Message::Old);
-        Ok(Releases::Old(node?, inner))
+        effects.drain_nested(&inner, Message::Old);
+        Ok(MixedVersion::Old(node?, inner))
     }
 
     fn handle(
         &mut self,
         now: Nanos,
-        given: Input<Self::Message>,
+        incoming: Input<Self::Message>,
         effects: &Effects<Self::Message>,
     ) {
         match self {
-            Releases::Old(node, inner) => {
+            MixedVersion::Old(node, inner) => {
                 let read = |message| match message {
                     Message::Old(message) => Some(message),
-                    Message::New(message) => O::decode(&bytes::<N>(&message)).ok(),
+                    Message::New(message) => O::decode(&encode_message::<N>(&message)).ok(),
                     Message::Bytes(bytes) => O::decode(&bytes).ok(),
                 };
-                effects.lend_to(inner);
-                if let Some(input) = input(given, read) {
+                effects.prepare_nested(inner);
+                if let Some(input) = map_input(incoming, read) {
                     node.handle(now, input, inner);
                 }
             }
-            Releases::New(node, inner) => {
+            MixedVersion::New(node, inner) => {
                 let read = |message| match message {
                     Message::New(message) => Some(message),
-                    Message::Old(message) => N::decode(&bytes::<O>(&message)).ok(),
+                    Message::Old(message) => N::decode(&encode_message::<O>(&message)).ok(),
                     Message::Bytes(bytes) => N::decode(&bytes).ok(),
                 };
-                effects.lend_to(inner);
-                if let Some(input) = input(given, read) {
+                effects.prepare_nested(inner);
+                if let Some(input) = map_input(incoming, read) {
                     node.handle(now, input, inner);
                 }
             }
@@ -176,37 +183,37 @@ impl<O: System, N: System> System for Releases<O, N> {
 
     fn flush(&mut self, now: Nanos, effects: &Effects<Self::Message>) {
         match self {
-            Releases::Old(node, inner) => {
+            MixedVersion::Old(node, inner) => {
                 node.flush(now, inner);
-                effects.take_from(inner, Message::Old);
+                effects.drain_nested(inner, Message::Old);
             }
-            Releases::New(node, inner) => {
+            MixedVersion::New(node, inner) => {
                 node.flush(now, inner);
-                effects.take_from(inner, Message::New);
+                effects.drain_nested(inner, Message::New);
             }
         }
     }
 
-    fn view(&self) -> View {
-        either!(self, node => node.view())
+    fn status(&self) -> NodeStatus {
+        either!(self, node => node.status())
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         either!(self, node => node.entry(index))
     }
 
-    fn tables(&self) -> Vec<Table> {
-        either!(self, node => node.tables())
+    fn memory_usage(&self) -> Vec<MemoryUsage> {
+        either!(self, node => node.memory_usage())
     }
 
-    fn summary(message: &Self::Message) -> Summary {
+    fn summary(message: &Self::Message) -> MessageSummary {
         match message {
             Message::Old(message) => O::summary(message),
             Message::New(message) => N::summary(message),
             Message::Bytes(bytes) => match (N::decode(bytes), O::decode(bytes)) {
                 (Ok(message), _) => N::summary(&message),
                 (_, Ok(message)) => O::summary(&message),
-                _ => Summary::new(MessageKind::Other, 0),
+                _ => MessageSummary::new(MessageKind::Other, 0),
             },
         }
     }

@@ -25,20 +25,21 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use squall_system::{
-    Boot, Calls, Capabilities, ConfChange, Contract, Effects, EntryKind, EntryMark, Halt,
-    HaltReason, Key, LinkContract, Nanos, NodeId, NodeSet, Note, Output, ReadPath, Refusal, Reply,
-    Request, RequestId, Response, RestartContract, Role, Start, Timer, View,
+    Boot, CallSupport, Capabilities, ConfChange, Contract, Effects, EntryFingerprint, EntryKind,
+    Halt, HaltReason, Key, LinkContract, Nanos, NodeId, NodeSet, NodeStatus, Output, RaftEvent,
+    ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role, StartMode,
+    Timer,
 };
 
-use crate::command::{Command, Proposals};
-use crate::journal::{Entry, Journal, Recovered, Snapshot};
-use crate::machine::Machine;
+use crate::command::{Command, CommandFactory};
+use crate::machine::ReplicatedState;
+use crate::wal::{DurableState, Snapshot, Wal, WalEntry};
 
-const SESSIONS_MAX: u64 = 1_000;
+const MAX_SESSIONS: u64 = 1_000;
 
 const TRANSFER: Timer = Timer("transfer");
 
-const TRANSFER_NANOS: Nanos = 1_000_000_000;
+const TRANSFER_TIMEOUT: Nanos = 1_000_000_000;
 
 /// The role, term, vote and leader that a Raft library reports for its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,20 +58,20 @@ pub struct RaftState {
 /// documentation](self) for usage.
 pub struct Replica {
     id: NodeId,
-    proposals: Proposals,
-    journal: Journal,
+    proposals: CommandFactory,
+    wal: Wal,
     snapshot: Snapshot,
     /// The entries that follow the snapshot.
-    log: Vec<Entry>,
-    machine: Machine,
+    log: Vec<WalEntry>,
+    machine: ReplicatedState,
     raft_state: RaftState,
     /// The index of the last applied entry.
     applied: u64,
     /// The highest index known to be committed.
     commit: u64,
     /// A commit index to write in the next [`Replica::save`].
-    kept_commit: Option<u64>,
-    cluster: Cluster,
+    unsaved_commit: Option<u64>,
+    admin: AdminState,
     /// Pending proposals by log index, each with the term in which it was proposed.
     waiting: BTreeMap<u64, (u64, RequestId)>,
     /// Reads that are waiting for the library to provide a read index.
@@ -86,9 +87,9 @@ impl Replica {
         delete: true,
         cas: true,
         append: true,
-        calls: Calls::All,
+        calls: CallSupport::All,
         sessions: true,
-        answers: true,
+        always_replies: true,
         ..Capabilities::NONE
     };
 
@@ -98,7 +99,7 @@ impl Replica {
         link: LinkContract::DATAGRAMS,
         restart: RestartContract::Durable,
         capabilities: Self::CAPABILITIES,
-        ..Contract::LEAST
+        ..Contract::MINIMAL
     };
 
     /// Recovers a replica from disk. Also returns the persistent state for initializing the
@@ -111,42 +112,43 @@ impl Replica {
     pub fn open<M>(
         boot: &mut Boot,
         effects: &Effects<M>,
-    ) -> Result<(Replica, Option<Recovered>), Halt> {
-        let (journal, recovered) = Journal::open(effects)?;
-        if recovered.is_none() && boot.has_lived {
+    ) -> Result<(Replica, Option<DurableState>), Halt> {
+        let (journal, recovered) = Wal::open(effects)?;
+        if recovered.is_none() && boot.has_prior_state {
             let detail = "the disk is empty, and this node has made promises".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
-        let Recovered { term, vote, snapshot, log, .. } = recovered.clone().unwrap_or_default();
-        let (mut machine, mut cluster) = (Machine::new(SESSIONS_MAX), Cluster::default());
+        let DurableState { term, vote, snapshot, log, .. } = recovered.clone().unwrap_or_default();
+        let (mut machine, mut cluster) =
+            (ReplicatedState::new(MAX_SESSIONS), AdminState::default());
         if snapshot.index > 0 {
-            cluster.in_snapshot = restore(&mut machine, &snapshot)?;
-        } else if let Start::Found { voters, learners } = boot.start {
-            cluster.members = Members { voters, learners, ..Members::default() };
+            cluster.snapshot_conf_index = restore(&mut machine, &snapshot)?;
+        } else if let StartMode::Bootstrap { voters, learners } = boot.start {
+            cluster.members = ClusterConfig { voters, learners, ..ClusterConfig::default() };
         }
         let replica = Replica {
             id: boot.id,
-            proposals: Proposals::new(boot.id, boot.random.next_u64()),
-            journal,
+            proposals: CommandFactory::new(boot.id, boot.random.next_u64()),
+            wal: journal,
             applied: snapshot.index,
             commit: snapshot.index,
             snapshot,
             log,
             machine,
             raft_state: RaftState { term, vote, ..RaftState::default() },
-            kept_commit: None,
-            cluster,
+            unsaved_commit: None,
+            admin: cluster,
             waiting: BTreeMap::new(),
             reads: BTreeMap::new(),
             confirmed: BTreeMap::new(),
         };
-        replica.note_start(effects);
+        replica.report_recovery(effects);
         Ok((replica, recovered))
     }
 
-    fn note_start<M>(&self, effects: &Effects<M>) {
+    fn report_recovery<M>(&self, effects: &Effects<M>) {
         let RaftState { term, vote, .. } = self.raft_state;
-        effects.note(Note::Recovered {
+        effects.emit(RaftEvent::Recovered {
             term,
             vote,
             commit: self.commit,
@@ -156,9 +158,9 @@ impl Replica {
             snapshot_digest: if self.commit > 0 { self.machine.digest() } else { 0 },
         });
         for (index, entry) in (self.snapshot.index + 1..).zip(&self.log) {
-            effects.note(appended(index, entry));
+            effects.emit(appended(index, entry));
         }
-        self.note_members(effects);
+        self.report_membership(effects);
     }
 
     /// Returns the last index of the log.
@@ -180,7 +182,7 @@ impl Replica {
         if last >= self.last_index() {
             return;
         }
-        effects.note(Note::Truncate { from: last + 1 });
+        effects.emit(RaftEvent::Truncate { from: last + 1 });
         self.log.truncate((last - self.snapshot.index) as usize);
         let gone = self.waiting.split_off(&(last + 1));
         for (_, request) in gone.into_values() {
@@ -197,47 +199,47 @@ impl Replica {
         &mut self,
         now: RaftState,
         kept: u64,
-        entries: Vec<Entry>,
+        entries: Vec<WalEntry>,
         effects: &Effects<M>,
     ) {
         let before = std::mem::replace(&mut self.raft_state, now);
         if (now.term, now.vote) != (before.term, before.vote) {
-            self.journal.vote(now.term, now.vote, effects);
+            self.wal.write_vote(now.term, now.vote, effects);
             if now.vote != 0 {
-                effects.note(Note::Vote { term: now.term, candidate: now.vote });
+                effects.emit(RaftEvent::Vote { term: now.term, candidate: now.vote });
             }
         }
         let of_role = |raft_state: RaftState| (raft_state.role, raft_state.term, raft_state.leader);
-        let mut role = Some(Note::Role { role: now.role, term: now.term, leader: now.leader })
+        let mut role = Some(RaftEvent::Role { role: now.role, term: now.term, leader: now.leader })
             .filter(|_| of_role(now) != of_role(before));
         // Report a step-down before truncating, because a leader must never truncate its log.
         // Report a new leader after appending the entries from earlier terms.
         if now.role != Role::Leader {
-            role.take().into_iter().for_each(|note| effects.note(note));
+            role.take().into_iter().for_each(|note| effects.emit(note));
         }
         self.truncate(kept, effects);
         if !entries.is_empty() {
-            self.journal.entries(kept + 1, &entries, effects);
+            self.wal.write_entries(kept + 1, &entries, effects);
         }
         for (index, entry) in (kept + 1..).zip(&entries) {
             if entry.term == now.term {
-                role.take().into_iter().for_each(|note| effects.note(note));
+                role.take().into_iter().for_each(|note| effects.emit(note));
             }
-            effects.note(appended(index, entry));
+            effects.emit(appended(index, entry));
         }
-        role.into_iter().for_each(|note| effects.note(note));
+        role.into_iter().for_each(|note| effects.emit(note));
         self.log.extend(entries);
-        if let Some(index) = self.kept_commit.take() {
-            self.journal.commit(index, effects);
+        if let Some(index) = self.unsaved_commit.take() {
+            self.wal.write_commit(index, effects);
         }
-        if self.journal.sync(effects) {
+        if self.wal.sync(effects) {
             let RaftState { term, vote, .. } = now;
             // Report commit index 0, because `open` doesn't recover one beyond the snapshot.
             let last_index = self.last_index();
-            effects.note(Note::Persisted { term, vote, commit: 0, last_index });
+            effects.emit(RaftEvent::Persisted { term, vote, commit: 0, last_index });
         }
         if of_role(now) != of_role(before) {
-            self.settle_changes(now, effects);
+            self.resolve_admin_requests(now, effects);
             // Check both roles: a node can be elected, accept requests and step down between two
             // saves.
             if before.role == Role::Leader || now.role != Role::Leader {
@@ -248,16 +250,16 @@ impl Replica {
 
     /// Persists the commit index, for libraries that expect it in [`DurableState::commit`] after a
     /// restart. The next [`Replica::save`] writes it, after the entries that it covers.
-    pub fn keep_commit(&mut self, index: u64) {
-        self.kept_commit = Some(index);
+    pub fn persist_commit(&mut self, index: u64) {
+        self.unsaved_commit = Some(index);
     }
 
     /// Advances the commit index without applying entries, for libraries that deliver committed
     /// entries later.
-    pub fn learn_commit<M>(&mut self, index: u64, effects: &Effects<M>) {
+    pub fn advance_commit<M>(&mut self, index: u64, effects: &Effects<M>) {
         if index > self.commit {
             self.commit = index;
-            effects.note(Note::Commit { index });
+            effects.emit(RaftEvent::Commit { index });
         }
     }
 
@@ -270,16 +272,16 @@ impl Replica {
     /// Returns the term and digest of the entry at `index`, for
     /// [`System::entry`](squall_system::System::entry).
     #[must_use]
-    pub fn entry(&self, index: u64) -> Option<EntryMark> {
-        self.get(index).map(Entry::mark)
+    pub fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        self.get(index).map(WalEntry::fingerprint)
     }
 
     /// Returns the node's state, for [`System::status`](squall_system::System::status).
     #[must_use]
-    pub fn view(&self) -> View {
+    pub fn status(&self) -> NodeStatus {
         let RaftState { role, term, vote, leader } = self.raft_state;
-        let Members { voters, outgoing, learners } = self.members();
-        View {
+        let ClusterConfig { voters, outgoing, learners } = self.membership();
+        NodeStatus {
             role,
             term,
             vote,
@@ -295,49 +297,49 @@ impl Replica {
         }
     }
 
-    fn get(&self, index: u64) -> Option<&Entry> {
+    fn get(&self, index: u64) -> Option<&WalEntry> {
         self.log.get(usize::try_from(index.checked_sub(self.snapshot.index + 1)?).ok()?)
     }
 
     /// Returns the configuration that the library is currently using.
     #[must_use]
-    pub fn members(&self) -> Members {
-        self.cluster.members
+    pub fn membership(&self) -> ClusterConfig {
+        self.admin.members
     }
 
     /// Returns the index of the last configuration entry at or before `last`, or 0 if there is
     /// none.
     #[must_use]
-    pub fn change_before(&self, last: u64) -> u64 {
+    pub fn last_conf_index(&self, last: u64) -> u64 {
         let log = &self.log[..(last - self.snapshot.index) as usize];
-        let place = log.iter().rposition(|entry| entry.kind == EntryKind::Conf);
-        place.map_or(self.cluster.in_snapshot, |place| self.snapshot.index + 1 + place as u64)
+        let index = log.iter().rposition(|entry| entry.kind == EntryKind::Conf);
+        index.map_or(self.admin.snapshot_conf_index, |index| self.snapshot.index + 1 + index as u64)
     }
 
     /// Records that the library switched to the configuration introduced by the entry at `index`.
-    pub fn enter<M>(&mut self, index: u64, members: Members, effects: &Effects<M>) {
-        if (index, members) != (self.cluster.index, self.cluster.members) {
-            (self.cluster.index, self.cluster.members) = (index, members);
-            self.note_members(effects);
-            self.answer_change(effects);
+    pub fn set_membership<M>(&mut self, index: u64, members: ClusterConfig, effects: &Effects<M>) {
+        if (index, members) != (self.admin.index, self.admin.members) {
+            (self.admin.index, self.admin.members) = (index, members);
+            self.report_membership(effects);
+            self.reply_to_change(effects);
         }
     }
 
-    fn note_members<M>(&self, effects: &Effects<M>) {
-        let Members { voters, outgoing, learners } = self.cluster.members;
+    fn report_membership<M>(&self, effects: &Effects<M>) {
+        let ClusterConfig { voters, outgoing, learners } = self.admin.members;
         if !voters.is_empty() {
-            effects.note(Note::Conf { index: self.cluster.index, voters, outgoing, learners });
+            effects.emit(RaftEvent::Conf { index: self.admin.index, voters, outgoing, learners });
         }
     }
 
     /// Records that the membership change for `request` committed at `index`. The reply is sent
     /// once the final, non-joint configuration is applied.
-    fn changed(&mut self, index: u64, request: RequestId) {
-        self.cluster.change = Some((index, request));
+    fn on_change_committed(&mut self, index: u64, request: RequestId) {
+        self.admin.change = Some((index, request));
     }
 
-    fn answer_change<M>(&mut self, effects: &Effects<M>) {
-        let Cluster { members, index, change, .. } = &mut self.cluster;
+    fn reply_to_change<M>(&mut self, effects: &Effects<M>) {
+        let AdminState { members, index, change, .. } = &mut self.admin;
         let is_done = |(at, _): &mut (u64, RequestId)| {
             members.outgoing.is_empty() && (*at..=self.applied).contains(index)
         };
@@ -348,20 +350,20 @@ impl Replica {
 
     /// Records the start of a leadership transfer. Replies to `request` when a leader of a later
     /// term is known, or after a timeout of one second.
-    pub fn transfer<M>(&mut self, to: NodeId, request: RequestId, effects: &Effects<M>) {
+    pub fn start_transfer<M>(&mut self, to: NodeId, request: RequestId, effects: &Effects<M>) {
         if to == self.id {
             return effects.reply(request, done(0));
         }
-        if self.cluster.transfer.is_some() {
+        if self.admin.transfer.is_some() {
             return effects.reply(request, Reply::Failed(Refusal::ChangePending));
         }
-        effects.note(Note::Transfer { to });
-        effects.set_timer(TRANSFER, TRANSFER_NANOS, false);
-        self.cluster.transfer = Some((to, self.raft_state.term, request));
+        effects.emit(RaftEvent::Transfer { to });
+        effects.set_timer(TRANSFER, TRANSFER_TIMEOUT, false);
+        self.admin.transfer = Some((to, self.raft_state.term, request));
     }
 
     /// Handles `timer` if it belongs to the replica. Returns false if the adapter must handle it.
-    pub fn takes_timer<M>(&mut self, timer: Timer, effects: &Effects<M>) -> bool {
+    pub fn handle_timer<M>(&mut self, timer: Timer, effects: &Effects<M>) -> bool {
         if timer == TRANSFER {
             self.end_transfer(false, effects);
         }
@@ -369,11 +371,11 @@ impl Replica {
     }
 
     /// Resolves the pending administrative requests after a change of role, term or leader.
-    fn settle_changes<M>(&mut self, now: RaftState, effects: &Effects<M>) {
-        if let Some((_, request)) = self.cluster.change.take() {
+    fn resolve_admin_requests<M>(&mut self, now: RaftState, effects: &Effects<M>) {
+        if let Some((_, request)) = self.admin.change.take() {
             effects.reply(request, Reply::Unknown("the node no longer leads"));
         }
-        if let Some((to, term, _)) = self.cluster.transfer
+        if let Some((to, term, _)) = self.admin.transfer
             && now.term > term
             && now.leader != 0
         {
@@ -382,8 +384,8 @@ impl Replica {
     }
 
     fn end_transfer<M>(&mut self, moved: bool, effects: &Effects<M>) {
-        let Some((to, _, request)) = self.cluster.transfer.take() else { return };
-        effects.note(Note::TransferEnded { to, moved });
+        let Some((to, _, request)) = self.admin.transfer.take() else { return };
+        effects.emit(RaftEvent::TransferEnded { to, moved });
         let failed = Reply::Failed(Refusal::TransferFailed);
         effects.reply(request, if moved { done(0) } else { failed });
     }
@@ -400,12 +402,12 @@ impl Replica {
 
     /// Registers `request` as proposed at `index` in the current term. The reply is sent when that
     /// entry is applied.
-    pub fn answer_at(&mut self, index: u64, request: RequestId) {
+    pub fn track_proposal(&mut self, index: u64, request: RequestId) {
         self.waiting.insert(index, (self.raft_state.term, request));
     }
 
     /// Fails the request registered at `index`, because the library rejected the proposal.
-    pub fn refuse<M>(&mut self, index: u64, refusal: Refusal, effects: &Effects<M>) {
+    pub fn reject_proposal<M>(&mut self, index: u64, refusal: Refusal, effects: &Effects<M>) {
         if let Some((_, request)) = self.waiting.remove(&index) {
             effects.reply(request, Reply::Failed(refusal));
         }
@@ -426,7 +428,7 @@ impl Replica {
         if index <= self.applied {
             return;
         }
-        self.learn_commit(index, effects);
+        self.advance_commit(index, effects);
         let first = std::mem::replace(&mut self.applied, index) + 1;
         for index in first..=index {
             let Some(entry) = self.get(index).cloned() else {
@@ -435,42 +437,48 @@ impl Replica {
             };
             let command = Command::decode(&entry.data).filter(|_| entry.kind == EntryKind::Command);
             let reply = command.map(|command| self.machine.apply(index, &command));
-            effects.note(Note::Apply { index, term: entry.term, digest: self.machine.digest() });
+            effects.emit(RaftEvent::Apply {
+                index,
+                term: entry.term,
+                digest: self.machine.digest(),
+            });
             match (self.waiting.remove(&index), reply) {
                 (Some((term, request)), Some(reply)) if term == entry.term => {
                     effects.reply(request, reply);
                 }
-                (Some((term, request)), None) if term == entry.term => self.changed(index, request),
+                (Some((term, request)), None) if term == entry.term => {
+                    self.on_change_committed(index, request)
+                }
                 (Some((_, request)), _) => {
                     effects.reply(request, Reply::Unknown("another entry took its place"));
                 }
                 _ => {}
             }
         }
-        self.answer_change(effects);
-        self.answer_reads(effects);
+        self.reply_to_change(effects);
+        self.serve_reads(effects);
     }
 
     /// Registers a read of `key`. Call [`Replica::confirm_read`] when the library provides its read
     /// index.
-    pub fn read(&mut self, request: RequestId, key: Key) {
+    pub fn start_read(&mut self, request: RequestId, key: Key) {
         self.reads.insert(request, key);
     }
 
     /// Sets the read index of a registered read. The reply is sent as soon as that index is
     /// applied.
-    pub fn read_at<M>(&mut self, index: u64, request: RequestId, effects: &Effects<M>) {
+    pub fn confirm_read<M>(&mut self, index: u64, request: RequestId, effects: &Effects<M>) {
         if let Some(key) = self.reads.remove(&request) {
             self.confirmed.insert((index, request), key);
-            self.answer_reads(effects);
+            self.serve_reads(effects);
         }
     }
 
-    fn answer_reads<M>(&mut self, effects: &Effects<M>) {
+    fn serve_reads<M>(&mut self, effects: &Effects<M>) {
         let later = self.confirmed.split_off(&(self.applied + 1, 0));
         for ((_, request), key) in std::mem::replace(&mut self.confirmed, later) {
             let (index, path) = (self.applied, ReadPath::ReadIndex);
-            effects.note(Note::Read { request, path, index });
+            effects.emit(RaftEvent::Read { request, path, index });
             let response = Response::Output(Output::Value(self.machine.get(&key)));
             effects.reply(request, Reply::Ok { response, index, path });
         }
@@ -478,8 +486,8 @@ impl Replica {
 
     /// Serializes the current state machine as snapshot data.
     #[must_use]
-    pub fn state(&self) -> Bytes {
-        self.machine.encode(self.change_before(self.applied)).into()
+    pub fn snapshot_data(&self) -> Bytes {
+        self.machine.encode(self.last_conf_index(self.applied)).into()
     }
 
     /// Takes a snapshot at the applied index and discards the entries that it covers. The snapshot
@@ -488,13 +496,13 @@ impl Replica {
     pub fn take_snapshot<M>(&mut self, context: Bytes, effects: &Effects<M>) -> Snapshot {
         let index = self.applied;
         let term = self.entry(index).map_or(self.snapshot.term, |mark| mark.term);
-        let data = self.state();
-        self.cluster.in_snapshot = self.change_before(self.applied);
+        let data = self.snapshot_data();
+        self.admin.snapshot_conf_index = self.last_conf_index(self.applied);
         self.log.drain(..(index - self.snapshot.index) as usize);
         self.snapshot = Snapshot { index, term, context, data };
-        self.begin_journal(effects);
-        effects.note(Note::SnapshotTaken { index, term, digest: self.machine.digest() });
-        effects.note(Note::Compact { first_index: index + 1 });
+        self.rewrite_wal(effects);
+        effects.emit(RaftEvent::SnapshotTaken { index, term, digest: self.machine.digest() });
+        effects.emit(RaftEvent::Compact { first_index: index + 1 });
         self.snapshot.clone()
     }
 
@@ -502,47 +510,52 @@ impl Replica {
     /// before any effect pushed afterwards.
     ///
     /// If the log already contains the snapshot's last entry, this only commits up to that entry.
-    pub fn install<M>(&mut self, snapshot: Snapshot, log: Vec<Entry>, effects: &Effects<M>) {
+    pub fn install_snapshot<M>(
+        &mut self,
+        snapshot: Snapshot,
+        log: Vec<WalEntry>,
+        effects: &Effects<M>,
+    ) {
         let Snapshot { index, term, .. } = snapshot;
         if self.entry(index).is_some_and(|mark| mark.term == term) {
             // The log already has every entry that the snapshot covers (Raft figure 13, rule 6).
             return self.commit(index, effects);
         }
         match restore(&mut self.machine, &snapshot) {
-            Ok(members_index) => self.cluster.in_snapshot = members_index,
+            Ok(members_index) => self.admin.snapshot_conf_index = members_index,
             Err(halt) => return effects.halt(halt),
         }
         (self.snapshot, self.log) = (snapshot, log);
         (self.applied, self.commit) = (index, index);
-        effects.note(Note::SnapshotInstalled { index, term, digest: self.machine.digest() });
+        effects.emit(RaftEvent::SnapshotInstalled { index, term, digest: self.machine.digest() });
         for (index, entry) in (index + 1..).zip(&self.log) {
-            effects.note(appended(index, entry));
+            effects.emit(appended(index, entry));
         }
-        self.begin_journal(effects);
+        self.rewrite_wal(effects);
         for (_, request) in std::mem::take(&mut self.waiting).into_values() {
             effects.reply(request, Reply::Unknown("a snapshot replaced the entry"));
         }
-        self.answer_reads(effects);
+        self.serve_reads(effects);
     }
 
-    fn begin_journal<M>(&mut self, effects: &Effects<M>) {
+    fn rewrite_wal<M>(&mut self, effects: &Effects<M>) {
         let RaftState { term, vote, .. } = self.raft_state;
         let (snapshot, log) = (self.snapshot.clone(), self.log.clone());
-        let now = Recovered { term, vote, commit: 0, snapshot, log };
-        self.journal = Journal::begin(&now, effects);
+        let now = DurableState { term, vote, commit: 0, snapshot, log };
+        self.wal = Wal::rewrite(&now, effects);
         let last_index = self.last_index();
-        effects.note(Note::Persisted { term, vote, commit: 0, last_index });
+        effects.emit(RaftEvent::Persisted { term, vote, commit: 0, last_index });
     }
 }
 
-fn appended(index: u64, entry: &Entry) -> Note {
-    let EntryMark { term, digest } = entry.mark();
-    Note::Append { index, term, kind: entry.kind, digest }
+fn appended(index: u64, entry: &WalEntry) -> RaftEvent {
+    let EntryFingerprint { term, digest } = entry.fingerprint();
+    RaftEvent::Append { index, term, kind: entry.kind, digest }
 }
 
 /// A cluster configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Members {
+pub struct ClusterConfig {
     /// The voting members.
     pub voters: NodeSet,
     /// The previous voters during joint consensus; empty otherwise.
@@ -551,14 +564,14 @@ pub struct Members {
     pub learners: NodeSet,
 }
 
-impl Members {
+impl ClusterConfig {
     /// Returns the configuration that results from applying `changes`.
     ///
     /// # Errors
     ///
     /// Returns [`Refusal::InvalidChange`] if any change has no effect, or if no voters would
     /// remain.
-    pub fn after(mut self, changes: &[ConfChange]) -> Result<Members, Refusal> {
+    pub fn with_changes(mut self, changes: &[ConfChange]) -> Result<ClusterConfig, Refusal> {
         for change in changes {
             let before = self;
             self.voters.remove(change.node());
@@ -578,12 +591,12 @@ impl Members {
 
 /// The current configuration and the pending administrative requests.
 #[derive(Debug, Default)]
-struct Cluster {
-    members: Members,
+struct AdminState {
+    members: ClusterConfig,
     /// The index of the entry that introduced `members`, or 0 for the initial configuration.
     index: u64,
     /// The index of the entry that introduced the snapshot's configuration.
-    in_snapshot: u64,
+    snapshot_conf_index: u64,
     /// The index and request of a membership change that is committed but not yet acknowledged.
     change: Option<(u64, RequestId)>,
     /// The target, starting term and request of a pending leadership transfer.
@@ -595,7 +608,7 @@ fn done(index: u64) -> Reply {
 }
 
 /// Restores `machine` from a snapshot, and returns the index of the snapshot's configuration entry.
-fn restore(machine: &mut Machine, snapshot: &Snapshot) -> Result<u64, Halt> {
+fn restore(machine: &mut ReplicatedState, snapshot: &Snapshot) -> Result<u64, Halt> {
     let detail = format!("the state of the snapshot at {} cannot be read", snapshot.index);
     machine.restore(&snapshot.data).ok_or(Halt { reason: HaltReason::Corrupt, detail })
 }
@@ -605,16 +618,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_must_change_something_and_leave_a_voter() {
+    fn no_op_changes_and_removing_all_voters_are_rejected() {
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
-        let now = Members { voters: set(&[1, 2]), learners: set(&[3]), ..Members::default() };
-        let next = now.after(&[ConfChange::AddVoter(3), ConfChange::AddLearner(1)]);
-        let expected = Members { voters: set(&[2, 3]), learners: set(&[1]), ..now };
+        let now =
+            ClusterConfig { voters: set(&[1, 2]), learners: set(&[3]), ..ClusterConfig::default() };
+        let next = now.with_changes(&[ConfChange::AddVoter(3), ConfChange::AddLearner(1)]);
+        let expected = ClusterConfig { voters: set(&[2, 3]), learners: set(&[1]), ..now };
         assert_eq!(next, Ok(expected));
         for change in [ConfChange::AddVoter(1), ConfChange::AddLearner(3), ConfChange::Remove(4)] {
-            assert_eq!(now.after(&[change]), Err(Refusal::InvalidChange), "{change:?}");
+            assert_eq!(now.with_changes(&[change]), Err(Refusal::InvalidChange), "{change:?}");
         }
         let all = [ConfChange::Remove(1), ConfChange::Remove(2)];
-        assert_eq!(now.after(&all), Err(Refusal::InvalidChange));
+        assert_eq!(now.with_changes(&all), Err(Refusal::InvalidChange));
     }
 }

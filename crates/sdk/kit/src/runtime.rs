@@ -94,7 +94,7 @@ impl Runtime {
 
     /// Runs something that uses the functions of this module, such as the first [`spawn`].
     pub fn enter<R>(&self, run: impl FnOnce() -> R) -> R {
-        let _left = Entered(CURRENT.replace(Some(Rc::clone(&self.0))));
+        let _guard = EnterGuard(CURRENT.replace(Some(Rc::clone(&self.0))));
         run()
     }
 
@@ -132,9 +132,9 @@ impl Drop for Runtime {
 }
 
 /// Gives the place back to the node that ran before, also after a panic.
-struct Entered(Option<Rc<Core>>);
+struct EnterGuard(Option<Rc<Core>>);
 
-impl Drop for Entered {
+impl Drop for EnterGuard {
     fn drop(&mut self) {
         CURRENT.set(self.0.take());
     }

@@ -23,13 +23,13 @@ pub struct Sessions {
 
 struct Session {
     /// The index of the last entry that used this session.
-    used: u64,
+    last_used: u64,
     /// The sequence number of the last executed request, or 0 for none.
     seq: u64,
     /// The log index at which that request was executed.
     index: u64,
     /// The result of that request.
-    answer: Output,
+    output: Output,
 }
 
 /// The session table's decision on whether to execute a request.
@@ -37,7 +37,7 @@ pub enum Admission {
     /// The request is new. Execute it, then pass the result to [`Sessions::record_result`].
     Fresh,
     /// The request is a retry of one that was already executed.
-    Remembered {
+    Duplicate {
         /// The log index at which the request was first executed.
         index: u64,
         /// The result of the first execution.
@@ -58,14 +58,14 @@ impl Sessions {
     pub fn open(&mut self, index: u64) {
         let before = self.table.len() as u64;
         if self.table.len() as u64 >= self.max {
-            let oldest = self.table.iter().min_by_key(|(_, session)| session.used);
-            let name = *oldest.expect("a full table is not empty").0;
-            let expired = self.table.remove(&name).expect("the session was just found");
-            self.digest = self.digest.wrapping_sub(session_digest(name, &expired));
+            let oldest = self.table.iter().min_by_key(|(_, session)| session.last_used);
+            let id = *oldest.expect("a full table is not empty").0;
+            let expired = self.table.remove(&id).expect("the session was just found");
+            self.digest = self.digest.wrapping_sub(session_digest(id, &expired));
         }
-        let is_right = !self.table.is_empty() || self.digest == 0;
-        assert!(is_right, "the session table is empty but has digest {:x}", self.digest);
-        self.insert(index, Session { used: index, seq: 0, index: 0, answer: Output::Done });
+        let is_consistent = !self.table.is_empty() || self.digest == 0;
+        assert!(is_consistent, "the session table is empty but has digest {:x}", self.digest);
+        self.insert(index, Session { last_used: index, seq: 0, index: 0, output: Output::Done });
         // A snapshot from a node with a higher limit may already have exceeded ours.
         let (open, max) = (self.table.len() as u64, self.max.max(before));
         assert!(open <= max, "{open} open sessions exceed the limit of {max}");
@@ -74,22 +74,22 @@ impl Sessions {
     /// Decides whether to execute the request at log index `index`. Marks the session as used
     /// unless the request is refused.
     pub fn admit(&mut self, index: u64, request: SessionSeq) -> Admission {
-        let name = request.session;
-        let Some(session) = self.table.get_mut(&name) else {
+        let id = request.session;
+        let Some(session) = self.table.get_mut(&id) else {
             return Admission::Refused(Refusal::SessionExpired);
         };
         if request.seq < session.seq || request.seq == 0 {
             return Admission::Refused(Refusal::Superseded);
         }
-        let (old, used) = (session_digest(name, session), session.used);
+        let (old, used) = (session_digest(id, session), session.last_used);
         assert!(
             used <= index,
-            "session {name} is used at index {index} after being used at index {used}"
+            "session {id} is used at index {index} after being used at index {used}"
         );
-        session.used = index;
-        self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(name, session));
+        session.last_used = index;
+        self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(id, session));
         if request.seq == session.seq {
-            return Admission::Remembered { index: session.index, answer: session.answer.clone() };
+            return Admission::Duplicate { index: session.index, answer: session.output.clone() };
         }
         Admission::Fresh
     }
@@ -99,18 +99,18 @@ impl Sessions {
     /// # Panics
     ///
     /// Panics if the request was not admitted as fresh.
-    pub fn remember(&mut self, index: u64, request: SessionSeq, answer: Output) {
-        let name = request.session;
-        let session = self.table.get_mut(&name).expect("the request was admitted");
+    pub fn record_result(&mut self, index: u64, request: SessionSeq, answer: Output) {
+        let id = request.session;
+        let session = self.table.get_mut(&id).expect("the request was admitted");
         let (seq, last) = (request.seq, session.seq);
-        assert!(seq > last, "session {name} executed request {seq} after request {last}");
-        let (old, used) = (session_digest(name, session), session.used);
+        assert!(seq > last, "session {id} executed request {seq} after request {last}");
+        let (old, used) = (session_digest(id, session), session.last_used);
         assert!(
             used <= index,
-            "session {name} records a result at index {index} after being used at index {used}"
+            "session {id} records a result at index {index} after being used at index {used}"
         );
-        *session = Session { used: index, seq: request.seq, index, answer };
-        self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(name, session));
+        *session = Session { last_used: index, seq: request.seq, index, output: answer };
+        self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(id, session));
     }
 
     /// Returns a digest of the table.
@@ -121,9 +121,9 @@ impl Sessions {
     /// Appends the encoded table to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, self.table.len() as u64);
-        for (name, session) in &self.table {
-            put(out, &[*name, session.used, session.seq, session.index]);
-            encode_answer(&session.answer, out);
+        for (id, session) in &self.table {
+            put(out, &[*id, session.last_used, session.seq, session.index]);
+            encode_output(&session.output, out);
         }
     }
 
@@ -131,24 +131,24 @@ impl Sessions {
     pub fn decode(max: u64, reader: &mut Reader) -> Option<Sessions> {
         let mut sessions = Sessions::new(max);
         for _ in 0..reader.u64()? {
-            let [name, used, seq, index] = reader.take::<[u64; 4]>()?;
-            let answer = decode_answer(reader)?;
-            sessions.insert(name, Session { used, seq, index, answer });
+            let [id, used, seq, index] = reader.take::<[u64; 4]>()?;
+            let answer = decode_output(reader)?;
+            sessions.insert(id, Session { last_used: used, seq, index, output: answer });
         }
         Some(sessions)
     }
 
-    fn insert(&mut self, name: u64, session: Session) {
-        self.digest = self.digest.wrapping_add(session_digest(name, &session));
-        let before = self.table.insert(name, session);
-        assert!(before.is_none(), "session {name} already exists");
+    fn insert(&mut self, id: u64, session: Session) {
+        self.digest = self.digest.wrapping_add(session_digest(id, &session));
+        let before = self.table.insert(id, session);
+        assert!(before.is_none(), "session {id} already exists");
     }
 }
 
-fn session_digest(name: u64, session: &Session) -> u64 {
+fn session_digest(id: u64, session: &Session) -> u64 {
     let digest =
-        Digest::new().u64(name).u64(session.used).u64(session.seq).u64(session.index).u64(1);
-    match &session.answer {
+        Digest::new().u64(id).u64(session.last_used).u64(session.seq).u64(session.index).u64(1);
+    match &session.output {
         Output::Done => digest.u64(0),
         Output::Swapped(swapped) => digest.u64(1 + u64::from(*swapped)),
         Output::Value(None) => digest.u64(3),
@@ -157,7 +157,7 @@ fn session_digest(name: u64, session: &Session) -> u64 {
     .finish()
 }
 
-fn encode_answer(answer: &Output, out: &mut Vec<u8>) {
+fn encode_output(answer: &Output, out: &mut Vec<u8>) {
     match answer {
         Output::Done => out.push(0),
         Output::Swapped(swapped) => out.push(1 + u8::from(*swapped)),
@@ -169,7 +169,7 @@ fn encode_answer(answer: &Output, out: &mut Vec<u8>) {
     }
 }
 
-fn decode_answer(reader: &mut Reader) -> Option<Output> {
+fn decode_output(reader: &mut Reader) -> Option<Output> {
     Some(match reader.u8()? {
         0 => Output::Done,
         1 => Output::Swapped(false),
@@ -189,17 +189,17 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_is_answered_from_memory_and_an_older_request_is_refused() {
+    fn retry_returns_cached_result_and_older_request_is_refused() {
         let mut sessions = Sessions::new(8);
         sessions.open(5);
         assert!(matches!(sessions.admit(6, request(5, 1)), Admission::Fresh));
-        sessions.remember(6, request(5, 1), Output::Swapped(true));
-        let Admission::Remembered { index: 6, answer } = sessions.admit(7, request(5, 1)) else {
+        sessions.record_result(6, request(5, 1), Output::Swapped(true));
+        let Admission::Duplicate { index: 6, answer } = sessions.admit(7, request(5, 1)) else {
             panic!("expected the retry to be recognized as a duplicate");
         };
         assert_eq!(answer, Output::Swapped(true));
         assert!(matches!(sessions.admit(8, request(5, 3)), Admission::Fresh));
-        sessions.remember(8, request(5, 3), Output::Done);
+        sessions.record_result(8, request(5, 3), Output::Done);
         let refused = sessions.admit(9, request(5, 1));
         assert!(matches!(refused, Admission::Refused(Refusal::Superseded)));
         let refused = sessions.admit(9, request(4, 1));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_session_unused_for_longest_is_expired() {
+    fn least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::new(2);
         sessions.open(1);
         sessions.open(2);
@@ -219,15 +219,15 @@ mod tests {
     }
 
     #[test]
-    fn the_table_comes_back_with_its_digest() {
+    fn table_round_trips_with_same_digest() {
         let mut sessions = Sessions::new(8);
         for (index, answer) in [Output::Done, Output::Value(None), Output::Value(Some("v".into()))]
             .into_iter()
             .enumerate()
         {
-            let name = 1 + 2 * index as u64;
-            sessions.open(name);
-            sessions.remember(name + 1, request(name, 1), answer);
+            let id = 1 + 2 * index as u64;
+            sessions.open(id);
+            sessions.record_result(id + 1, request(id, 1), answer);
         }
         let mut out = Vec::new();
         sessions.encode(&mut out);

@@ -8,8 +8,8 @@
 
 use squall_system::{Digest, Key, Op, Output, Value};
 
-use crate::kv::Kv;
-use crate::state_machine::{Factory, Records, StateMachine};
+use crate::kv::KvStore;
+use crate::state_machine::{Records, StateMachine, StateMachineFactory};
 
 /// The first byte of keys that are reserved for the host.
 const HOST: u8 = 0;
@@ -17,20 +17,20 @@ const HOST: u8 = 0;
 const CUSTOM: u8 = 1;
 
 /// The built-in store and an optional custom state machine. Its methods mirror [`StateMachine`].
-pub(crate) struct State {
-    pub(crate) store: Kv,
+pub(crate) struct StateRouter {
+    pub(crate) store: KvStore,
     custom: Option<Box<dyn StateMachine>>,
-    factory: Option<Factory>,
+    factory: Option<StateMachineFactory>,
 }
 
-impl State {
-    pub(crate) fn new(factory: Option<Factory>) -> Self {
-        State { store: Kv::default(), custom: factory.map(|make| make()), factory }
+impl StateRouter {
+    pub(crate) fn new(factory: Option<StateMachineFactory>) -> Self {
+        StateRouter { store: KvStore::default(), custom: factory.map(|make| make()), factory }
     }
 
     /// Creates an empty state with the same type of state machine.
     pub(crate) fn empty(&self) -> Self {
-        State::new(self.factory)
+        StateRouter::new(self.factory)
     }
 
     pub(crate) fn apply(&mut self, op: &Op) -> Output {
@@ -66,7 +66,7 @@ impl State {
         let records = custom.write_snapshot();
         let mark =
             |(name, content): (Key, Value)| ([&[CUSTOM], &name[..]].concat().into(), content);
-        Records::new(pairs.left() + records.left(), pairs.chain(records.map(mark)))
+        Records::new(pairs.remaining() + records.remaining(), pairs.chain(records.map(mark)))
     }
 
     pub(crate) fn read_record(&mut self, name: &[u8], content: &[u8]) -> bool {
@@ -83,8 +83,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_of_the_host_stay_apart_also_in_a_snapshot() {
-        let mut state = State::new(Some(|| Box::new(Kv::default())));
+    fn host_keys_stay_separate_across_snapshots() {
+        let mut state = StateRouter::new(Some(|| Box::new(KvStore::default())));
         for key in ["\0host", "client"] {
             state.apply(&Op::Put { key: key.into(), value: "v".into() });
         }

@@ -6,7 +6,7 @@
 //!
 //! The node handles files, checksums, sessions and membership; a state machine doesn't have to.
 
-use squall_system::{Calls, Key, Op, Output, Value};
+use squall_system::{CallSupport, Key, Op, Output, Value};
 
 /// A deterministic state machine driven by committed operations. [`KvStore`](crate::kv::KvStore) is
 /// the default implementation.
@@ -22,7 +22,7 @@ use squall_system::{Calls, Key, Op, Output, Value};
 pub trait StateMachine: Send + Sync + 'static {
     /// Returns the models that this state machine supports. With [`CallSupport::Only`], clients
     /// only call and read that model's objects.
-    fn calls() -> Calls
+    fn calls() -> CallSupport
     where
         Self: Sized;
 
@@ -54,21 +54,21 @@ pub trait StateMachine: Send + Sync + 'static {
 }
 
 /// A function that creates a state machine in its initial state.
-pub type Factory = fn() -> Box<dyn StateMachine>;
+pub type StateMachineFactory = fn() -> Box<dyn StateMachine>;
 
 /// A lazy iterator over the records of a snapshot. Each record is a name and its contents.
 pub struct Records {
-    left: u64,
+    remaining: u64,
     source: Box<dyn Source>,
 }
 
 /// A boxed iterator that can be cloned, so that each follower can read a snapshot at its own pace.
 trait Source: Iterator<Item = (Key, Value)> + Send + Sync {
-    fn copy(&self) -> Box<dyn Source>;
+    fn clone_box(&self) -> Box<dyn Source>;
 }
 
 impl<I: Iterator<Item = (Key, Value)> + Clone + Send + Sync + 'static> Source for I {
-    fn copy(&self) -> Box<dyn Source> {
+    fn clone_box(&self) -> Box<dyn Source> {
         Box::new(self.clone())
     }
 }
@@ -80,19 +80,19 @@ impl Records {
         count: u64,
         source: impl Iterator<Item = (Key, Value)> + Clone + Send + Sync + 'static,
     ) -> Self {
-        Records { left: count, source: Box::new(source) }
+        Records { remaining: count, source: Box::new(source) }
     }
 
     /// Returns the number of records not yet read.
     #[must_use]
-    pub fn left(&self) -> u64 {
-        self.left
+    pub fn remaining(&self) -> u64 {
+        self.remaining
     }
 }
 
 impl Clone for Records {
     fn clone(&self) -> Self {
-        Records { left: self.left, source: self.source.copy() }
+        Records { remaining: self.remaining, source: self.source.clone_box() }
     }
 }
 
@@ -101,12 +101,12 @@ impl Iterator for Records {
 
     fn next(&mut self) -> Option<(Key, Value)> {
         let record = self.source.next();
-        let is_counted = record.is_some() == (self.left > 0);
+        let is_counted = record.is_some() == (self.remaining > 0);
         assert!(
             is_counted,
             "the snapshot's record count does not match the count passed to `Records::new`"
         );
-        self.left = self.left.saturating_sub(1);
+        self.remaining = self.remaining.saturating_sub(1);
         record
     }
 }

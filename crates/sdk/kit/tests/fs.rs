@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use squall_kit::fs::{self, Disk};
-use squall_sim::{Chance, DiskOptions, SharedDisk, Stream, StreamName};
+use squall_sim::{DiskOptions, KeyedRng, RngStream, SharedDisk, StreamKey};
 use squall_system::Effects;
 
 const NAMES: [&str; 3] = ["data/a", "data/b", "data/c"];
@@ -28,7 +28,7 @@ struct Pair {
 struct Both {
     root: PathBuf,
     open: Vec<Pair>,
-    rng: Stream,
+    rng: RngStream,
 }
 
 impl Both {
@@ -108,8 +108,8 @@ impl Both {
         if self.open.is_empty() {
             return Default::default();
         }
-        let place = self.rng.below(self.open.len() as u64) as usize;
-        let Pair { ours, theirs, .. } = &mut self.open[place];
+        let index = self.rng.below(self.open.len() as u64) as usize;
+        let Pair { ours, theirs, .. } = &mut self.open[index];
         let number = self.rng.below(40);
         match self.rng.below(8) {
             0 | 1 => {
@@ -137,21 +137,21 @@ impl Both {
             }
             6 => [outcome(ours.unlock()), outcome(theirs.unlock())],
             _ => {
-                let len = theirs.metadata().map(|about| about.len());
-                [outcome(ours.metadata().map(|about| about.len())), outcome(len)]
+                let len = theirs.metadata().map(|metadata| metadata.len());
+                [outcome(ours.metadata().map(|metadata| metadata.len())), outcome(len)]
             }
         }
     }
 }
 
 #[test]
-fn operations_end_as_in_the_standard_library() {
+fn random_operations_match_std_fs() {
     let root = std::env::temp_dir().join(format!("squall-kit-fs-{}", std::process::id()));
     for seed in 0..300 {
         std::fs::create_dir_all(root.join("data")).expect("directory can be created");
-        let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(seed));
+        let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(seed));
         let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
-        let rng = Chance::new(seed).stream(StreamName::Other(1));
+        let rng = KeyedRng::new(seed).stream(StreamKey::Other(1));
         let mut both = Both { root: root.clone(), open: Vec::new(), rng };
         Disk::new(effects.disk()).enter(|| {
             fs::create_dir_all("data").expect("directory can be created");
@@ -165,23 +165,23 @@ fn operations_end_as_in_the_standard_library() {
 }
 
 #[test]
-fn a_directory_is_there_after_it_was_made() {
+fn directory_exists_only_after_creation() {
     let root = std::env::temp_dir().join(format!("squall-kit-dir-{}", std::process::id()));
     std::fs::create_dir_all(&root).expect("directory can be created");
-    let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(1));
+    let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(1));
     let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
     Disk::new(effects.disk()).enter(|| {
-        for is_made in [false, true] {
-            if is_made {
+        for is_created in [false, true] {
+            if is_created {
                 fs::create_dir_all("a/b").expect("directories");
                 std::fs::create_dir_all(root.join("a/b")).expect("directories");
             }
             for path in ["a", "a/b", "b"] {
                 let ours = fs::read_dir(path).map(drop);
                 let theirs = std::fs::read_dir(root.join(path)).map(drop);
-                assert_eq!(outcome(ours), outcome(theirs), "{path}, {is_made}");
+                assert_eq!(outcome(ours), outcome(theirs), "{path}, {is_created}");
                 let theirs = std::fs::exists(root.join(path));
-                assert_eq!(outcome(fs::exists(path)), outcome(theirs), "{path}, {is_made}");
+                assert_eq!(outcome(fs::exists(path)), outcome(theirs), "{path}, {is_created}");
             }
         }
     });
@@ -189,8 +189,8 @@ fn a_directory_is_there_after_it_was_made() {
 }
 
 #[test]
-fn a_node_that_ended_changes_nothing() {
-    let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &Chance::new(1));
+fn operations_fail_outside_disk_enter() {
+    let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(1));
     let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
     let node = Disk::new(effects.disk());
     let mut file = node.enter(|| fs::File::create("data/a")).expect("file can be created");

@@ -31,12 +31,12 @@ pub struct Contract {
     pub capabilities: Capabilities,
     /// The minimum number of initial voters, at least 1. Scenarios that specify fewer are raised to
     /// this number.
-    pub voters_min: u64,
+    pub min_voters: u64,
     /// The path prefixes of the system's log and snapshot files.
-    pub files: FileNames,
+    pub files: FilePrefixes,
     /// The special overrides that the system accepts on restart, in addition to node settings:
     /// [`crate::ConfigOverrides::MEMBERS`] and [`crate::ConfigOverrides::RELEASE`].
-    pub setup: &'static [&'static str],
+    pub overrides: &'static [&'static str],
     /// The node settings that the system honors, and its system-specific options.
     pub settings: SettingsSupport,
     /// An upper estimate of the number of entries in one log segment. Compacted entries stay on disk
@@ -59,7 +59,7 @@ pub struct LinkContract {
     pub reordering: bool,
     /// The maximum message size in bytes, as reported in [`crate::MessageSummary::bytes`]. The
     /// transport drops larger messages; sending one is a bug in the system.
-    pub bytes_max: u32,
+    pub max_message_bytes: u32,
 }
 
 /// Whether a system's nodes can recover from a crash.
@@ -82,7 +82,7 @@ pub struct Capabilities {
     /// Whether [`crate::Op::Append`] is supported.
     pub append: bool,
     /// The models for which [`crate::Op::Call`] is supported.
-    pub calls: Calls,
+    pub calls: CallSupport,
     /// Whether client sessions are supported, so that a retried request takes effect only once. A
     /// system without sessions must not forward writes over links that can duplicate them.
     pub sessions: bool,
@@ -98,16 +98,16 @@ pub struct Capabilities {
     pub lease_reads: bool,
     /// Whether every request eventually gets a reply, possibly a refusal, provided that the node
     /// stays up and the cluster is healthy.
-    pub answers: bool,
+    pub always_replies: bool,
     /// Whether a fully connected quorum makes progress even when partially connected nodes try to
     /// disrupt it. This requires pre-vote and check-quorum (*thesis §9.6, §6.2*). If false,
     /// progress is not required while any link is partitioned.
-    pub undisturbed: bool,
+    pub tolerates_partial_partitions: bool,
 }
 
 /// The [`crate::Model`]s whose operations a system can execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Calls {
+pub enum CallSupport {
     /// No models. The system is only a key-value store.
     None,
     /// Every model, in addition to the key-value store.
@@ -120,7 +120,7 @@ pub enum Calls {
 /// The path prefixes that identify a system's log and snapshot files. The simulator uses them to
 /// classify disk effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FileNames {
+pub struct FilePrefixes {
     /// The prefix of write-ahead log files.
     pub log: &'static str,
     /// The prefix of snapshot files.
@@ -129,13 +129,13 @@ pub struct FileNames {
 
 impl Contract {
     /// The weakest contract: reliable links, no restarts, and only put and get.
-    pub const LEAST: Contract = Contract {
+    pub const MINIMAL: Contract = Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
         capabilities: Capabilities::NONE,
-        voters_min: 1,
-        files: FileNames::USUAL,
-        setup: &[],
+        min_voters: 1,
+        files: FilePrefixes::DEFAULT,
+        overrides: &[],
         settings: SettingsSupport::UNKNOWN,
         segment_entries_max: 2048,
     };
@@ -143,12 +143,20 @@ impl Contract {
 
 impl LinkContract {
     /// Links that may lose, duplicate and reorder messages, like UDP.
-    pub const DATAGRAMS: LinkContract =
-        LinkContract { loss: true, duplicates: true, reordering: true, bytes_max: u32::MAX };
+    pub const DATAGRAMS: LinkContract = LinkContract {
+        loss: true,
+        duplicates: true,
+        reordering: true,
+        max_message_bytes: u32::MAX,
+    };
 
     /// Links that deliver every message exactly once and in order.
-    pub const STREAMS: LinkContract =
-        LinkContract { loss: false, duplicates: false, reordering: false, bytes_max: u32::MAX };
+    pub const STREAMS: LinkContract = LinkContract {
+        loss: false,
+        duplicates: false,
+        reordering: false,
+        max_message_bytes: u32::MAX,
+    };
 }
 
 impl Capabilities {
@@ -157,31 +165,31 @@ impl Capabilities {
         delete: false,
         cas: false,
         append: false,
-        calls: Calls::None,
+        calls: CallSupport::None,
         sessions: false,
         membership: false,
         joint: false,
         learners: false,
         transfer: false,
         lease_reads: false,
-        answers: false,
-        undisturbed: false,
+        always_replies: false,
+        tolerates_partial_partitions: false,
     };
 
     /// Returns whether the system supports operations of the given kind.
     #[must_use]
-    pub fn has(&self, kind: crate::OpKind) -> bool {
+    pub fn supports(&self, kind: crate::OpKind) -> bool {
         match kind {
-            crate::OpKind::Get | crate::OpKind::Put => !matches!(self.calls, Calls::Only(_)),
+            crate::OpKind::Get | crate::OpKind::Put => !matches!(self.calls, CallSupport::Only(_)),
             crate::OpKind::Delete => self.delete,
             crate::OpKind::Cas => self.cas,
             crate::OpKind::Append => self.append,
-            crate::OpKind::Call => self.calls != Calls::None,
+            crate::OpKind::Call => self.calls != CallSupport::None,
         }
     }
 }
 
-impl FileNames {
+impl FilePrefixes {
     /// The prefixes `wal` and `snap`.
-    pub const USUAL: FileNames = FileNames { log: "wal", snapshot: "snap" };
+    pub const DEFAULT: FilePrefixes = FilePrefixes { log: "wal", snapshot: "snap" };
 }

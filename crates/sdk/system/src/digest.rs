@@ -92,15 +92,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_bytes_are_filled_up_with_zeros() {
+    fn trailing_bytes_are_zero_padded() {
         let start = Digest::new();
         assert_eq!(start.bytes(&[1, 2, 3]), start.u64(3).u64(0x03_0201));
-        let words = start.u64(10).u64(0x0807_0605_0403_0201).u64(0x0a09);
-        assert_eq!(start.bytes(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]), words);
+        let text = start.u64(10).u64(0x0807_0605_0403_0201).u64(0x0a09);
+        assert_eq!(start.bytes(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]), text);
     }
 
     #[test]
-    fn a_hash_depends_on_every_byte_their_order_and_their_count() {
+    fn hash_depends_on_content_order_and_length() {
         let hash = |bytes: &[u8]| Digest::new().bytes(bytes).finish();
         let inputs: [&[u8]; 8] =
             [b"", b"\0", b"\0\0", b"a", b"ab", b"ba", b"abcdefgh", b"abcdefgh\0"];
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn every_bit_of_a_pair_counts() {
+    fn every_bit_of_a_pair_affects_the_hash() {
         let start = Digest::new().pair(3, 5);
         for (a, b) in [(0, 0), (u64::MAX, 7), (1 << 40, MULTIPLIER)] {
             let base = start.pair(a, b).finish();
@@ -155,7 +155,7 @@ mod tests {
 
     /// Saved traces contain these hashes, so the function must never change.
     #[test]
-    fn the_hash_is_fixed() {
+    fn hash_is_stable_across_releases() {
         assert_eq!(Digest::new().bytes(b"squall").u64(7).finish(), FIXED);
     }
     const FIXED: u64 = 6_386_110_485_133_093_140;

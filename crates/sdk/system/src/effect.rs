@@ -10,7 +10,7 @@ use crate::files::{DiskError, FilePath};
 use crate::halt::Halt;
 use crate::id::{Nanos, NodeId, RequestId};
 use crate::input::Timer;
-use crate::note::Note;
+use crate::raft_event::RaftEvent;
 use crate::request::Reply;
 
 /// An action that a system asks its host to perform.
@@ -81,7 +81,7 @@ pub enum Effect<M> {
         effects: Vec<FileEffect>,
     },
     /// A file effect whose result was determined in advance. Pushed by [`crate::DiskHandle`].
-    Called(Box<Called>),
+    Resolved(Box<ResolvedEffect>),
     /// Sends a message to another node.
     Send {
         /// The recipient.
@@ -115,7 +115,7 @@ pub enum Effect<M> {
         timer: Timer,
     },
     /// Reports a Raft event to the checkers. Takes no simulated time and has no side effects.
-    Note(Note),
+    RaftEvent(RaftEvent),
     /// Shuts the node down. Later effects are discarded.
     Halt(Halt),
 }
@@ -128,18 +128,18 @@ pub type FileEffect = Effect<Infallible>;
 /// The host executes the effect when it reaches the front of the queue, with exactly that result.
 /// See [`crate::DiskHandle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Called {
+pub struct ResolvedEffect {
     /// The effect to execute.
     pub effect: FileEffect,
     /// The disk's identifier for the predetermined outcome, from [`crate::DiskOutcome`].
-    pub number: u64,
+    pub ticket: u64,
     /// The error with which the effect will fail, if any.
     pub error: Option<DiskError>,
     /// Whether the result was returned to the node.
     ///
     /// This is false for an ordinary pushed effect that had to be resolved because a synchronous
     /// operation followed it. Its failure is reported with [`crate::Input::DiskFailed`], as usual.
-    pub is_answered: bool,
+    pub is_result_returned: bool,
 }
 
 crate::named! {
@@ -168,7 +168,7 @@ crate::named! {
         /// Cancels a timer.
         CancelTimer = "cancel-timer",
         /// Reports a Raft event.
-        Note = "note",
+        RaftEvent = "note",
         /// Shuts the node down.
         Halt = "halt",
         /// Submits file effects for background execution.
@@ -201,10 +201,10 @@ impl<M> Effect<M> {
             Effect::Reply { .. } => EffectKind::Reply,
             Effect::SetTimer { .. } => EffectKind::SetTimer,
             Effect::CancelTimer { .. } => EffectKind::CancelTimer,
-            Effect::Note(_) => EffectKind::Note,
+            Effect::RaftEvent(_) => EffectKind::RaftEvent,
             Effect::Halt(_) => EffectKind::Halt,
             Effect::Submit { .. } => EffectKind::Submit,
-            Effect::Called(called) => called.effect.kind(),
+            Effect::Resolved(called) => called.effect.kind(),
         }
     }
 
@@ -226,7 +226,7 @@ impl<M> Effect<M> {
     pub fn is_sync(&self) -> bool {
         match self {
             Effect::Sync { .. } | Effect::SyncDir { .. } => true,
-            Effect::Called(called) => called.effect.is_sync(),
+            Effect::Resolved(called) => called.effect.is_sync(),
             _ => false,
         }
     }
@@ -247,7 +247,7 @@ impl<M> Effect<M> {
             | Effect::Remove { path }
             | Effect::Rename { to: path, .. }
             | Effect::SyncDir { dir: path } => path,
-            Effect::Called(called) => called.effect.path(),
+            Effect::Resolved(called) => called.effect.path(),
             other => panic!("`{}` is not a file effect", other.name()),
         }
     }
@@ -258,13 +258,13 @@ impl<M> Effect<M> {
     ///
     /// Panics if this is not a file effect.
     #[must_use]
-    pub fn into_file(self) -> FileEffect {
-        of_files(self)
+    pub fn into_file_effect(self) -> FileEffect {
+        convert_file_effect(self)
     }
 }
 
 /// Changes the message type of a file effect. Panics on any other effect.
-fn of_files<M, N>(effect: Effect<M>) -> Effect<N> {
+fn convert_file_effect<M, N>(effect: Effect<M>) -> Effect<N> {
     match effect {
         Effect::Append { path, data } => Effect::Append { path, data },
         Effect::Write { path, offset, data } => Effect::Write { path, offset, data },
@@ -273,7 +273,7 @@ fn of_files<M, N>(effect: Effect<M>) -> Effect<N> {
         Effect::Rename { from, to } => Effect::Rename { from, to },
         Effect::Remove { path } => Effect::Remove { path },
         Effect::SyncDir { dir } => Effect::SyncDir { dir },
-        Effect::Called(called) => Effect::Called(called),
+        Effect::Resolved(called) => Effect::Resolved(called),
         other => panic!("`{}` is not a file effect", other.name()),
     }
 }
@@ -281,7 +281,7 @@ fn of_files<M, N>(effect: Effect<M>) -> Effect<N> {
 impl FileEffect {
     /// Converts the file effect to an [`Effect`] with any message type.
     #[must_use]
-    pub fn of_any<M>(self) -> Effect<M> {
-        of_files(self)
+    pub fn into_effect<M>(self) -> Effect<M> {
+        convert_file_effect(self)
     }
 }

@@ -55,11 +55,11 @@ pub trait Files {
     ///
     /// The host later receives the effect as [`crate::Effect::Resolved`]. An implementation may
     /// instead execute the effect immediately and ignore it then.
-    fn call(&self, effect: &FileEffect) -> DiskAnswer;
+    fn resolve(&self, effect: &FileEffect) -> DiskOutcome;
 
     /// Discards all resolved effects that have not been executed. Called when the effect queue is
     /// empty or has been cleared.
-    fn settled(&self) {}
+    fn discard_resolved(&self) {}
 }
 
 impl fmt::Display for DiskError {
@@ -76,9 +76,9 @@ impl std::error::Error for DiskError {}
 
 /// The predetermined outcome of a file effect, returned by [`Files::resolve`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DiskAnswer {
+pub struct DiskOutcome {
     /// An identifier that the disk uses to look this outcome up when the effect is executed.
-    pub number: u64,
+    pub ticket: u64,
     /// The result that the effect will have.
     pub result: Result<(), DiskError>,
 }
@@ -154,7 +154,7 @@ pub struct DiskFailure {
 impl DiskFailure {
     /// Creates a failure for `effect`, with no discarded effects.
     #[must_use]
-    pub fn of<M>(effect: &Effect<M>, error: DiskError) -> Self {
+    pub fn new<M>(effect: &Effect<M>, error: DiskError) -> Self {
         DiskFailure { effect: effect.name(), path: effect.path().clone(), error, dropped: 0 }
     }
 }
@@ -172,6 +172,6 @@ impl Halt {
 
 /// Returns the parent directory of `path`, or an empty string for a top-level file.
 #[must_use]
-pub fn directory(path: &str) -> &str {
+pub fn parent_dir(path: &str) -> &str {
     path.rfind('/').map_or("", |slash| &path[..slash])
 }

@@ -31,7 +31,7 @@ impl NodeSet {
     ///
     /// Panics if `count` is greater than [`NodeSet::MAX`].
     #[must_use]
-    pub fn first(count: u64) -> Self {
+    pub fn first_n(count: u64) -> Self {
         (1..=count).collect()
     }
 
@@ -111,8 +111,8 @@ impl NodeSet {
     /// Always true if this set is empty, so that an unused half of a joint configuration never
     /// blocks a quorum (*thesis §4.3*).
     #[must_use]
-    pub fn has_majority_in(self, some: NodeSet) -> bool {
-        self.intersection(some).len() >= self.majority()
+    pub fn has_majority_in(self, nodes: NodeSet) -> bool {
+        self.intersection(nodes).len() >= self.majority()
     }
 
     /// Iterates over the nodes in ascending order.
@@ -158,15 +158,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_is_ordered_and_written_with_names() {
+    fn set_iterates_and_displays_in_ascending_order() {
         let set: NodeSet = [5, 1, 63].into_iter().collect();
         assert_eq!(set.iter().collect::<Vec<_>>(), [1, 5, 63]);
         assert_eq!(set.to_string(), "{n1 n5 n63}");
     }
 
     #[test]
-    fn majorities_are_of_the_whole_set() {
-        let voters = NodeSet::first(4);
+    fn majority_ignores_non_members() {
+        let voters = NodeSet::first_n(4);
         assert_eq!(voters.majority(), 3);
         assert!(!voters.has_majority_in([1, 2, 9].into_iter().collect()));
         assert!(voters.has_majority_in([1, 2, 4].into_iter().collect()));
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "not in 1..=63")]
-    fn node_zero_is_nobody() {
+    fn inserting_node_zero_panics() {
         let _ = [0].into_iter().collect::<NodeSet>();
     }
 }

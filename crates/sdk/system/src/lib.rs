@@ -79,46 +79,48 @@
 pub mod contract;
 pub mod digest;
 pub mod effect;
+pub mod effects;
 pub mod files;
 pub mod halt;
 pub mod id;
 pub mod input;
-pub mod journal;
+pub mod memory;
 pub mod model;
 pub mod names;
-pub mod note;
 pub mod op;
 pub mod options;
+pub mod raft_event;
 pub mod request;
 pub mod settings;
 pub mod setup;
+pub mod status;
 pub mod summary;
-pub mod table;
-pub mod view;
 
-pub use contract::{Calls, Capabilities, Contract, FileNames, LinkContract, RestartContract};
+pub use contract::{
+    CallSupport, Capabilities, Contract, FilePrefixes, LinkContract, RestartContract,
+};
 pub use digest::Digest;
-pub use effect::{Called, Effect, EffectKind, FileEffect};
-pub use files::{DiskAnswer, DiskError, DiskFailure, DiskFault, FilePath, Files};
+pub use effect::{Effect, EffectKind, FileEffect, ResolvedEffect};
+pub use effects::{DiskHandle, Effects};
+pub use files::{DiskError, DiskFailure, DiskFault, DiskOutcome, FilePath, Files};
 pub use halt::{Halt, HaltReason};
 pub use id::{ClientId, Nanos, NodeId, NodeSet, RequestId};
 pub use input::{Input, Timer};
-pub use journal::{DiskHandle, Effects};
-pub use model::{Call, Model};
+pub use memory::{MemoryLimit, MemoryUsage};
+pub use model::{Model, ModelCall};
 pub use names::Named;
-pub use note::{EntryKind, Note, ReadPath, Role};
-pub use op::{Answer, Change, Key, Op, OpKind, Output, Value};
+pub use op::{Key, Op, OpKind, Output, OutputKind, Value, ValueChange};
+pub use raft_event::{EntryKind, RaftEvent, ReadPath, Role};
 pub use request::{
-    Admin, ConfChange, ReadMode, Refusal, Reply, Request, Response, SessionSeq, Transition,
+    AdminRequest, ConfChange, ReadMode, Refusal, Reply, Request, Response, SessionSeq, Transition,
 };
 pub use settings::{
     NodeSettings, OptionSpec, OptionValues, PortableSettings, SettingsSupport, Support,
     SystemOptions,
 };
-pub use setup::Setup;
-pub use summary::{MessageKind, Summary};
-pub use table::{Table, TableBound};
-pub use view::{EntryMark, View};
+pub use setup::ConfigOverrides;
+pub use status::{EntryFingerprint, NodeStatus};
+pub use summary::{MessageKind, MessageSummary};
 
 use std::rc::Rc;
 
@@ -151,7 +153,7 @@ pub trait System: Sized {
     ///
     /// The default implementation ignores the overrides.
     #[must_use]
-    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
         let _ = setup;
         config.clone()
     }
@@ -183,23 +185,23 @@ pub trait System: Sized {
     }
 
     /// Returns the node's current Raft state. Called frequently, so it must be cheap.
-    fn view(&self) -> View;
+    fn status(&self) -> NodeStatus;
 
     /// Returns the term and digest of the log entry at `index`, or `None` if the node doesn't have
     /// the entry or cannot look it up.
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         let _ = index;
         None
     }
 
     /// Returns the size and limit of each of the node's in-memory collections, so that the
     /// simulator can detect unbounded growth. May take time proportional to their size.
-    fn tables(&self) -> Vec<Table> {
+    fn memory_usage(&self) -> Vec<MemoryUsage> {
         Vec::new()
     }
 
     /// Summarizes `message` for the trace. Called for every message.
-    fn summary(message: &Self::Message) -> Summary;
+    fn summary(message: &Self::Message) -> MessageSummary;
 
     /// Appends the serialized form of `message` to `out`. Don't add a checksum; the transport is
     /// responsible for integrity.
@@ -232,19 +234,19 @@ pub struct Boot {
     /// The node's local clock at startup, in nanoseconds.
     pub now: Nanos,
     /// How to initialize the node if its data directory is empty. Ignored otherwise.
-    pub start: Start,
+    pub start: StartMode,
     /// True if this node sent messages or replies in an earlier incarnation. If its data directory
     /// is empty anyway, it has lost its vote and log and must refuse to start.
-    pub has_lived: bool,
+    pub has_prior_state: bool,
     /// The node's random number generator. Each incarnation gets an independent stream.
     pub random: Box<dyn Random>,
 }
 
 /// How a node with an empty data directory initializes itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
+pub enum StartMode {
     /// Bootstraps a new cluster as one of its initial members.
-    Found {
+    Bootstrap {
         /// The initial voters.
         voters: NodeSet,
         /// The initial learners (non-voting members).

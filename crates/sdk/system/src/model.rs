@@ -29,14 +29,14 @@ pub trait Model: Sync + RefUnwindSafe {
     fn name(&self) -> &'static str;
 
     /// Returns a one-line description of the object.
-    fn about(&self) -> &'static str;
+    fn description(&self) -> &'static str;
 
     /// Returns the object's operations, excluding the implicit [`READ`].
     fn calls(&self) -> &'static [CallKind];
 
     /// Applies an operation to a state, and returns the new state and the result. The result is
     /// ignored for operations that don't return a value.
-    fn step(&self, held: &str, call: &str, argument: &str) -> (String, String);
+    fn step(&self, state: &str, call: &str, argument: &str) -> (String, String);
 
     /// Returns whether the observed result `answer` is equivalent to the `expected` one. The
     /// default compares the strings for equality.
@@ -46,7 +46,7 @@ pub trait Model: Sync + RefUnwindSafe {
 
     /// Generates a random operation with its argument, such as `enqueue 3.17`. The pair of `client`
     /// and `number` is unique within a run, so it can be used to build unique values.
-    fn draw(&self, random: &mut dyn Random, client: u64, number: u64) -> String;
+    fn generate(&self, random: &mut dyn Random, client: u64, number: u64) -> String;
 }
 
 /// One of the operations that a [`Model`] defines.
@@ -55,32 +55,32 @@ pub struct CallKind {
     /// The operation's name, which must not contain spaces.
     pub name: &'static str,
     /// Whether the operation returns a value, as opposed to a plain acknowledgment.
-    pub answers: bool,
+    pub returns_value: bool,
 }
 
 impl CallKind {
     /// Declares an operation that returns a value.
     #[must_use]
-    pub const fn asks(name: &'static str) -> Self {
-        CallKind { name, answers: true }
+    pub const fn with_result(name: &'static str) -> Self {
+        CallKind { name, returns_value: true }
     }
 
     /// Declares an operation that returns only an acknowledgment.
     #[must_use]
-    pub const fn does(name: &'static str) -> Self {
-        CallKind { name, answers: false }
+    pub const fn without_result(name: &'static str) -> Self {
+        CallKind { name, returns_value: false }
     }
 }
 
 /// The implicit operation of every model. It returns the whole state without changing it.
-pub const READ: CallKind = CallKind::asks("read");
+pub const READ: CallKind = CallKind::with_result("read");
 
-const STOCK: [&dyn Model; 5] =
+const BUILT_IN: [&dyn Model; 5] =
     [&queue::Queue, &set::Set, &counter::Counter, &lock::Lock, &registers::Registers];
 
 /// Returns the built-in models. Custom models belong to the system under test that declares them.
 pub fn all() -> impl Iterator<Item = &'static dyn Model> {
-    STOCK.into_iter()
+    BUILT_IN.into_iter()
 }
 
 /// Returns the built-in model with the given name.
@@ -121,7 +121,7 @@ impl Eq for ModelBinding {}
 
 /// A parsed [`crate::Op::Call`]: a model, one of its operations, and an argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Call<'a> {
+pub struct ModelCall<'a> {
     /// The model that defines the operation.
     pub model: &'static dyn Model,
     /// The operation being called.
@@ -130,40 +130,41 @@ pub struct Call<'a> {
     pub argument: &'a str,
 }
 
-impl<'a> Call<'a> {
+impl<'a> ModelCall<'a> {
     /// Parses a call to a built-in model. Returns `None` if there is no such model or call.
     #[must_use]
-    pub fn parse(call: &'a [u8]) -> Option<Call<'a>> {
-        all().find_map(|model| Call::parse_for(model, call))
+    pub fn parse(call: &'a [u8]) -> Option<ModelCall<'a>> {
+        all().find_map(|model| ModelCall::parse_for(model, call))
     }
 
     /// Parses a call to `model`. Returns `None` if the text is not one of that model's calls.
     #[must_use]
-    pub fn parse_for(model: &'static dyn Model, call: &'a [u8]) -> Option<Call<'a>> {
+    pub fn parse_for(model: &'static dyn Model, call: &'a [u8]) -> Option<ModelCall<'a>> {
         let text = call.strip_prefix(model.name().as_bytes())?.strip_prefix(b".")?;
         let text = std::str::from_utf8(text).ok()?;
         let (name, argument) = text.split_once(' ').unwrap_or((text, ""));
         let kind = model.calls().iter().chain([&READ]).find(|kind| kind.name == name)?;
-        Some(Call { model, kind: *kind, argument })
+        Some(ModelCall { model, kind: *kind, argument })
     }
 
     /// Prefixes `call` with the model's name, turning `enqueue 7` into `queue.enqueue 7`.
     #[must_use]
-    pub fn text(model: &dyn Model, call: &str) -> Value {
+    pub fn encode(model: &dyn Model, call: &str) -> Value {
         format!("{}.{call}", model.name()).into()
     }
 
     /// Applies the call to a state, and returns the new state and the result. `None` represents the
     /// empty string.
     #[must_use]
-    pub fn step(&self, held: Option<&Value>) -> (Option<Value>, Option<Value>) {
+    pub fn step(&self, state: Option<&Value>) -> (Option<Value>, Option<Value>) {
         if self.kind == READ {
-            return (held.cloned(), held.cloned());
+            return (state.cloned(), state.cloned());
         }
-        let held = held.map_or(String::new(), |held| String::from_utf8_lossy(held).into_owned());
-        let (after, answer) = self.model.step(&held, self.kind.name, self.argument);
-        let some = |text: String| (!text.is_empty()).then(|| Value::from(text));
-        (some(after), some(answer))
+        let state =
+            state.map_or(String::new(), |state| String::from_utf8_lossy(state).into_owned());
+        let (after, answer) = self.model.step(&state, self.kind.name, self.argument);
+        let non_empty = |text: String| (!text.is_empty()).then(|| Value::from(text));
+        (non_empty(after), non_empty(answer))
     }
 
     /// Returns whether the observed result `answer` is equivalent to the `expected` one.
@@ -177,8 +178,8 @@ impl<'a> Call<'a> {
 }
 
 /// Splits a space-separated list into its items.
-fn items(held: &str) -> Vec<&str> {
-    held.split(' ').filter(|item| !item.is_empty()).collect()
+fn items(state: &str) -> Vec<&str> {
+    state.split(' ').filter(|item| !item.is_empty()).collect()
 }
 
 #[cfg(test)]
@@ -195,23 +196,23 @@ mod tests {
     }
 
     fn run(calls: &[&str]) -> Vec<String> {
-        let mut held = None;
+        let mut state = None;
         let text = |value: Option<Value>| {
             value.map_or("-".to_owned(), |value| String::from_utf8_lossy(&value).into_owned())
         };
         let mut answers: Vec<String> = Vec::new();
         for call in calls {
-            let call = Call::parse(call.as_bytes()).expect("call is valid");
-            let (after, answer) = call.step(held.as_ref());
-            held = after;
-            answers.push(text(answer.filter(|_| call.kind.answers)));
+            let call = ModelCall::parse(call.as_bytes()).expect("call is valid");
+            let (after, answer) = call.step(state.as_ref());
+            state = after;
+            answers.push(text(answer.filter(|_| call.kind.returns_value)));
         }
-        answers.push(text(held));
+        answers.push(text(state));
         answers
     }
 
     #[test]
-    fn objects_do_what_their_names_say() {
+    fn built_in_models_return_expected_results() {
         let queue = ["queue.enqueue 1", "queue.enqueue 2", "queue.dequeue", "queue.read"];
         assert_eq!(run(&queue), ["-", "-", "1", "2", "2"]);
         assert_eq!(run(&["queue.dequeue"]), ["-", "-"]);
@@ -228,25 +229,25 @@ mod tests {
     }
 
     #[test]
-    fn every_call_is_drawn_and_is_one_of_the_model() {
+    fn generate_produces_every_call_and_only_valid_calls() {
         for model in all() {
             let mut random = Fixed(1);
-            let mut drawn = std::collections::BTreeSet::new();
+            let mut generated = std::collections::BTreeSet::new();
             for number in 0..200 {
-                let text = Call::text(model, &model.draw(&mut random, 3, number));
-                let call = Call::parse(&text).unwrap_or_else(|| panic!("{text:?}"));
-                drawn.insert(call.kind.name);
+                let text = ModelCall::encode(model, &model.generate(&mut random, 3, number));
+                let call = ModelCall::parse(&text).unwrap_or_else(|| panic!("{text:?}"));
+                generated.insert(call.kind.name);
             }
-            let missing = model.calls().iter().find(|kind| !drawn.contains(kind.name));
+            let missing = model.calls().iter().find(|kind| !generated.contains(kind.name));
             assert_eq!(missing, None, "{model:?}");
         }
     }
 
     #[test]
-    fn what_is_no_call_is_none() {
-        for wrong in ["queue.enque 1", "enqueue 1", "stack.push 1", "queue", "", "queue. 1"] {
-            assert_eq!(Call::parse(wrong.as_bytes()), None, "{wrong}");
+    fn parse_rejects_invalid_calls() {
+        for invalid in ["queue.enque 1", "enqueue 1", "stack.push 1", "queue", "", "queue. 1"] {
+            assert_eq!(ModelCall::parse(invalid.as_bytes()), None, "{invalid}");
         }
-        assert_eq!(Call::parse(b"queue.enqueue \xff"), None);
+        assert_eq!(ModelCall::parse(b"queue.enqueue \xff"), None);
     }
 }

@@ -5,9 +5,9 @@ mod kind;
 
 use bytes::Bytes;
 
-use crate::model::{Call, Model, ModelBinding, READ};
+use crate::model::{Model, ModelBinding, ModelCall, READ};
 
-pub use change::Change;
+pub use change::ValueChange;
 pub use kind::OpKind;
 
 /// A key in the key-value store.
@@ -77,7 +77,7 @@ pub enum Output {
 
 /// The variant of [`Output`] that an operation produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum OutputKind {
     /// The operation produces [`Output::Value`].
     Value,
     /// The operation produces [`Output::Swapped`].
@@ -118,19 +118,19 @@ impl Op {
     /// Returns [`ValueChange::Keep`] for an [`Op::Call`], whose effect depends on the current
     /// state; use [`Op::apply`] for those.
     #[must_use]
-    pub fn change(&self) -> Change<'_> {
+    pub fn change(&self) -> ValueChange<'_> {
         match self {
-            Op::Get { .. } | Op::Call { .. } => Change::Keep,
-            Op::Put { value, .. } | Op::Cas { value, .. } => Change::Set(Some(value)),
-            Op::Delete { .. } => Change::Set(None),
-            Op::Append { value, .. } => Change::Append(value),
+            Op::Get { .. } | Op::Call { .. } => ValueChange::Keep,
+            Op::Put { value, .. } | Op::Cas { value, .. } => ValueChange::Set(Some(value)),
+            Op::Delete { .. } => ValueChange::Set(None),
+            Op::Append { value, .. } => ValueChange::Append(value),
         }
     }
 
     /// Returns the operation's precondition: `None` if it has none, `Some(None)` if the key must be
     /// absent, or the value that the key must have.
     #[must_use]
-    pub fn expect(&self) -> Option<Option<&Value>> {
+    pub fn expected(&self) -> Option<Option<&Value>> {
         match self {
             Op::Cas { expect, .. } => Some(expect.as_ref()),
             _ => None,
@@ -143,20 +143,20 @@ impl Op {
     pub fn value(&self) -> Option<&Value> {
         match (self, self.change()) {
             (Op::Call { call, .. }, _) => Some(call),
-            (_, Change::Keep) => None,
-            (_, Change::Set(value)) => value,
-            (_, Change::Append(value)) => Some(value),
+            (_, ValueChange::Keep) => None,
+            (_, ValueChange::Set(value)) => value,
+            (_, ValueChange::Append(value)) => Some(value),
         }
     }
 
     /// Parses an [`Op::Call`]. Returns `None` for other operations and for unknown calls.
     #[must_use]
-    pub fn call(&self) -> Option<Call<'_>> {
+    pub fn call(&self) -> Option<ModelCall<'_>> {
         match self {
             Op::Call { call, model: ModelBinding(Some(model)), .. } => {
-                Call::parse_for(*model, call)
+                ModelCall::parse_for(*model, call)
             }
-            Op::Call { call, .. } => Call::parse(call),
+            Op::Call { call, .. } => ModelCall::parse(call),
             _ => None,
         }
     }
@@ -165,7 +165,7 @@ impl Op {
     /// such as `enqueue 7`.
     #[must_use]
     pub fn new_call(key: Key, model: &'static dyn Model, call: &str) -> Op {
-        Op::Call { key, call: Call::text(model, call), model: ModelBinding(Some(model)) }
+        Op::Call { key, call: ModelCall::encode(model, call), model: ModelBinding(Some(model)) }
     }
 
     /// Attaches `model` to this operation if the operation is one of its calls.
@@ -174,7 +174,7 @@ impl Op {
     /// interpret it. Calls to built-in models need no binding.
     pub fn bind_model(&mut self, model: &'static dyn Model) {
         if let Op::Call { call, model: binding, .. } = self
-            && Call::parse_for(model, call).is_some()
+            && ModelCall::parse_for(model, call).is_some()
         {
             *binding = ModelBinding(Some(model));
         }
@@ -182,30 +182,35 @@ impl Op {
 
     /// Returns the variant of [`Output`] that the operation produces.
     #[must_use]
-    pub fn answer(&self) -> Answer {
-        match (self.change(), self.expect()) {
-            (Change::Keep, _) if self.call().is_some_and(|call| !call.kind.answers) => Answer::Done,
-            (Change::Keep, _) => Answer::Value,
-            (_, Some(_)) => Answer::Swapped,
-            (_, None) => Answer::Done,
+    pub fn output_kind(&self) -> OutputKind {
+        match (self.change(), self.expected()) {
+            (ValueChange::Keep, _) if self.call().is_some_and(|call| !call.kind.returns_value) => {
+                OutputKind::Done
+            }
+            (ValueChange::Keep, _) => OutputKind::Value,
+            (_, Some(_)) => OutputKind::Swapped,
+            (_, None) => OutputKind::Done,
         }
     }
 
     /// Applies the operation to a key's current value, and returns the new value and the output.
     /// `None` represents an absent key. An unknown call leaves the value unchanged.
     #[must_use]
-    pub fn apply(&self, held: Option<&Value>) -> (Option<Value>, Output) {
+    pub fn apply(&self, state: Option<&Value>) -> (Option<Value>, Output) {
         if let Some(call) = self.call() {
-            let (after, answer) = call.step(held);
-            return (after, if call.kind.answers { Output::Value(answer) } else { Output::Done });
+            let (after, answer) = call.step(state);
+            return (
+                after,
+                if call.kind.returns_value { Output::Value(answer) } else { Output::Done },
+            );
         }
-        let happens = self.expect().is_none_or(|expect| expect == held);
-        let output = match self.answer() {
-            Answer::Value => Output::Value(held.cloned()),
-            Answer::Swapped => Output::Swapped(happens),
-            Answer::Done => Output::Done,
+        let precondition_holds = self.expected().is_none_or(|expect| expect == state);
+        let output = match self.output_kind() {
+            OutputKind::Value => Output::Value(state.cloned()),
+            OutputKind::Swapped => Output::Swapped(precondition_holds),
+            OutputKind::Done => Output::Done,
         };
-        (if happens { self.change().apply(held) } else { held.cloned() }, output)
+        (if precondition_holds { self.change().apply(state) } else { state.cloned() }, output)
     }
 
     /// Returns whether the operation is read-only.
@@ -213,7 +218,7 @@ impl Op {
     pub fn is_read(&self) -> bool {
         match self {
             Op::Call { .. } => self.call().is_some_and(|call| call.kind == READ),
-            _ => matches!(self.change(), Change::Keep),
+            _ => matches!(self.change(), ValueChange::Keep),
         }
     }
 
@@ -239,20 +244,20 @@ impl Op {
     /// Formats the operation for display, for example `cas x 6 -> 7` or `x enqueue 7`. Keys and
     /// values are formatted with `show`.
     #[must_use]
-    pub fn words(&self, show: impl Fn(&[u8]) -> String) -> String {
+    pub fn describe(&self, show: impl Fn(&[u8]) -> String) -> String {
         if let Some(call) = self.call() {
-            let words = format!("{} {} {}", show(self.key()), call.kind.name, call.argument);
-            return words.trim_end().to_owned();
+            let text = format!("{} {} {}", show(self.key()), call.kind.name, call.argument);
+            return text.trim_end().to_owned();
         }
-        let mut words = format!("{} {}", self.name(), show(self.key()));
-        if let Some(expect) = self.expect() {
+        let mut text = format!("{} {}", self.name(), show(self.key()));
+        if let Some(expect) = self.expected() {
             let expect = expect.map_or("absent".to_owned(), |expect| show(expect));
-            words += &format!(" {expect} ->");
+            text += &format!(" {expect} ->");
         }
         if let Some(value) = self.value() {
-            words += &format!(" {}", show(value));
+            text += &format!(" {}", show(value));
         }
-        words
+        text
     }
 }
 
@@ -266,9 +271,10 @@ mod tests {
             let op = kind.op("k".into(), Some("a".into()), "b".into());
             assert_eq!((op.kind(), OpKind::named(op.name())), (kind, Some(kind)));
             assert_eq!(op.value().is_some(), kind.takes_value(), "{kind:?}");
-            assert_eq!(op.expect().is_some(), kind.takes_expect(), "{kind:?}");
+            assert_eq!(op.expected().is_some(), kind.takes_expected(), "{kind:?}");
             let is_same = |other: &OpKind| {
-                (other.method(), other.takes_expect()) == (kind.method(), kind.takes_expect())
+                (other.http_method(), other.takes_expected())
+                    == (kind.http_method(), kind.takes_expected())
             };
             assert_eq!(
                 OpKind::ALL.into_iter().filter(is_same).count(),
@@ -279,11 +285,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_expected_decides() {
+    fn cas_swaps_only_if_expected_value_matches() {
         let (six, seven) = (Value::from("6"), Value::from("7"));
         let cas = Op::Cas { key: "x".into(), expect: Some(six.clone()), value: seven.clone() };
         assert_eq!(cas.apply(Some(&six)), (Some(seven), Output::Swapped(true)));
         assert_eq!(cas.apply(None), (None, Output::Swapped(false)));
-        assert_eq!(cas.words(|bytes| bytes.escape_ascii().to_string()), "cas x 6 -> 7");
+        assert_eq!(cas.describe(|bytes| bytes.escape_ascii().to_string()), "cas x 6 -> 7");
     }
 }

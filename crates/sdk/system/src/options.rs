@@ -9,7 +9,7 @@ pub mod delay;
 mod setting;
 
 pub use delay::Delay;
-pub use setting::{Setting, Type, Value};
+pub use setting::{OptionType, OptionValue, RustType};
 
 /// A probability in parts per million.
 pub type Ppm = u32;
@@ -29,15 +29,15 @@ pub const INT_MAX: u64 = i64::MAX.unsigned_abs();
 
 /// The unit and valid range of an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum OptionKind {
     /// A boolean.
     Flag,
     /// An integer between an inclusive minimum and maximum.
     Int(u64, u64),
     /// An optional limit: an integer between an inclusive minimum and maximum, or no limit.
-    Bound(u64, u64),
+    Limit(u64, u64),
     /// A probability, stored as [`Ppm`].
-    Chance,
+    Probability,
     /// A duration with the given minimum.
     Duration(Nanos),
     /// A probability distribution of durations.
@@ -47,16 +47,16 @@ pub enum Kind {
 /// The metadata and accessors for one field of the options struct `S`. `T` is the type of the
 /// value, and `K` describes its valid range.
 #[derive(Debug)]
-pub struct Field<S: 'static, T: 'static = Value, K = Kind> {
+pub struct OptionField<S: 'static, T: 'static = OptionValue, K = OptionKind> {
     /// The field's key in configuration files, such as `reorder-hold`.
     pub key: &'static str,
     /// The field's documentation, taken from its doc comment.
-    pub about: &'static str,
+    pub description: &'static str,
     /// The field's unit and valid range.
     pub kind: K,
     /// Whether serialization omits the field when it has its default value. Set this on newly added
     /// options so that existing files stay byte-for-byte identical.
-    pub if_changed: bool,
+    pub omit_if_default: bool,
     /// Reads the field.
     pub get: fn(&S) -> T,
     /// Writes the field.
@@ -66,9 +66,9 @@ pub struct Field<S: 'static, T: 'static = Value, K = Kind> {
 /// A struct declared with [`options!`].
 pub trait Options: Clone + Default + 'static {
     /// The struct's documentation, taken from its doc comment.
-    const ABOUT: &'static str;
+    const DESCRIPTION: &'static str;
     /// The configurable fields. Excludes the fields of the macro's `and` block.
-    const FIELDS: &'static [Field<Self>];
+    const FIELDS: &'static [OptionField<Self>];
 }
 
 /// Declares an options struct and implements `Default` and [`Options`] for it.
@@ -118,14 +118,14 @@ macro_rules! options {
         }
 
         impl $crate::options::Options for $name {
-            const ABOUT: &'static str = concat!($($about),+).trim_ascii();
-            const FIELDS: &'static [$crate::options::Field<Self>] = &[$($crate::options::Field {
+            const DESCRIPTION: &'static str = concat!($($about),+).trim_ascii();
+            const FIELDS: &'static [$crate::options::OptionField<Self>] = &[$($crate::options::OptionField {
                 key: $crate::key!($field),
-                about: concat!($($doc),+).trim_ascii(),
-                kind: $kind.of::<$type>(),
-                if_changed: !stringify!($($changed)?).is_empty(),
-                get: |options| $crate::options::Setting::value(options.$field),
-                set: |options, value| options.$field = $crate::options::Setting::of(value),
+                description: concat!($($doc),+).trim_ascii(),
+                kind: $kind.checked_for::<$type>(),
+                omit_if_default: !stringify!($($changed)?).is_empty(),
+                get: |options| $crate::options::OptionType::into_value(options.$field),
+                set: |options, value| options.$field = $crate::options::OptionType::from_value(value),
             }),+];
         }
     };

@@ -5,8 +5,8 @@
 //! taken effect, or may do so later.
 
 use crate::id::{NodeId, NodeSet};
-use crate::note::ReadPath;
 use crate::op::{Op, Output};
+use crate::raft_event::ReadPath;
 
 /// A client request to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Request {
     /// harmless.
     OpenSession,
     /// Changes the cluster's membership or leader.
-    Admin(Admin),
+    Admin(AdminRequest),
 }
 
 /// Identifies a request within a client session. Retries of a request use the same value.
@@ -54,7 +54,7 @@ crate::named! {
 
 /// An administrative request. It may be sent to any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Admin {
+pub enum AdminRequest {
     /// Changes the cluster's membership (*Raft §6, thesis §4*).
     Reconfigure {
         /// The changes to apply atomically.
@@ -173,13 +173,13 @@ impl Refusal {
     }
 }
 
-impl Admin {
+impl AdminRequest {
     /// Returns the nodes that the request refers to.
     #[must_use]
     pub fn nodes(&self) -> NodeSet {
         match self {
-            Admin::Transfer { to } => [*to].into_iter().collect(),
-            Admin::Reconfigure { changes, .. } => changes.iter().map(|c| c.node()).collect(),
+            AdminRequest::Transfer { to } => [*to].into_iter().collect(),
+            AdminRequest::Reconfigure { changes, .. } => changes.iter().map(|c| c.node()).collect(),
         }
     }
 }

@@ -42,7 +42,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::options::{INT_MAX, Kind, MILLI, Options, Value};
+use crate::options::{INT_MAX, MILLI, OptionKind, OptionValue, Options};
 use crate::{Nanos, ReadMode};
 
 crate::options! {
@@ -51,23 +51,23 @@ crate::options! {
     /// unsupported.
     pub struct PortableSettings {
         /// Length of a tick, the unit of `election-ticks` and `heartbeat-ticks`.
-        pub tick: Nanos = 10 * MILLI, Kind::Duration(10_000);
+        pub tick: Nanos = 10 * MILLI, OptionKind::Duration(10_000);
         /// Minimum election timeout, in ticks. The actual timeout is randomized between this value
         /// and twice this value. Must be greater than `heartbeat-ticks`, and equal on all nodes if
         /// reads use leases.
-        pub election_ticks: u32 = 15, Kind::Int(1, 100_000);
+        pub election_ticks: u32 = 15, OptionKind::Int(1, 100_000);
         /// Interval between a leader's heartbeats, in ticks.
-        pub heartbeat_ticks: u32 = 5, Kind::Int(1, 100_000);
+        pub heartbeat_ticks: u32 = 5, OptionKind::Int(1, 100_000);
         /// Whether a candidate runs a pre-vote round before it increments its term (*thesis §9.6*).
-        pub pre_vote: bool = true, Kind::Flag;
+        pub pre_vote: bool = true, OptionKind::Flag;
         /// Whether a leader steps down when it loses contact with a quorum, and followers of a live
         /// leader reject vote requests (*thesis §6.2, §4.2.3*).
-        pub check_quorum: bool = true, Kind::Flag;
+        pub check_quorum: bool = true, OptionKind::Flag;
         /// Number of applied entries between snapshots. 0 disables snapshots.
-        pub snapshot_every: u64 = 500, Kind::Int(0, INT_MAX);
+        pub snapshot_every: u64 = 500, OptionKind::Int(0, INT_MAX);
         /// Number of entries retained after log compaction, so that a slow follower can catch up
         /// without a snapshot.
-        pub catch_up_entries: u64 = 50, Kind::Int(0, INT_MAX);
+        pub catch_up_entries: u64 = 50, OptionKind::Int(0, INT_MAX);
     }
 }
 
@@ -110,10 +110,10 @@ impl NodeSettings {
 }
 
 /// Overwrites each field of `options` for which `lookup` returns a valid value.
-pub(crate) fn assign<T: Options>(options: &mut T, lookup: impl Fn(&str) -> Option<Value>) {
+pub(crate) fn assign<T: Options>(options: &mut T, lookup: impl Fn(&str) -> Option<OptionValue>) {
     for field in T::FIELDS {
         match lookup(field.key).filter(|value| field.kind.admits(*value)) {
-            Some(Value::Duration(nanos)) => (field.set)(options, Value::Int(nanos)),
+            Some(OptionValue::Duration(nanos)) => (field.set)(options, OptionValue::Int(nanos)),
             Some(value) => (field.set)(options, value),
             None => {}
         }
@@ -122,22 +122,22 @@ pub(crate) fn assign<T: Options>(options: &mut T, lookup: impl Fn(&str) -> Optio
 
 /// Values of system-specific options, by key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OptionValues(BTreeMap<String, Value>);
+pub struct OptionValues(BTreeMap<String, OptionValue>);
 
 impl OptionValues {
     /// Returns the value of an option, or `None` if it is not set.
     #[must_use]
-    pub fn get(&self, key: &str) -> Option<Value> {
+    pub fn get(&self, key: &str) -> Option<OptionValue> {
         self.0.get(key).copied()
     }
 
     /// Sets an option, replacing any previous value.
-    pub fn set(&mut self, key: &str, value: Value) {
+    pub fn set(&mut self, key: &str, value: OptionValue) {
         self.0.insert(key.to_owned(), value);
     }
 
     /// Iterates over the options in alphabetical order.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, Value)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, OptionValue)> {
         self.0.iter().map(|(key, value)| (key.as_str(), *value))
     }
 }
@@ -150,9 +150,9 @@ pub struct OptionSpec {
     /// A description for the schema and the key reference.
     pub about: &'static str,
     /// The type and range: [`Kind::Flag`], [`Kind::Int`] or [`Kind::Duration`].
-    pub kind: Kind,
+    pub kind: OptionKind,
     /// The value that is used if the scenario does not set the option.
-    pub default: Value,
+    pub default: OptionValue,
     /// Whether nodes may have different values, so that a `restart` fault can change the option.
     pub per_node: bool,
 }
@@ -165,11 +165,16 @@ impl OptionSpec {
     /// Panics if `kind` is not a flag, an integer or a duration, or if `default` is out of range.
     /// In a constant, this is a compile error.
     #[must_use]
-    pub const fn new(key: &'static str, about: &'static str, kind: Kind, default: u64) -> Self {
+    pub const fn new(
+        key: &'static str,
+        about: &'static str,
+        kind: OptionKind,
+        default: u64,
+    ) -> Self {
         let default = match kind {
-            Kind::Flag => Value::Flag(default != 0),
-            Kind::Int(..) => Value::Int(default),
-            Kind::Duration(_) => Value::Duration(default),
+            OptionKind::Flag => OptionValue::Flag(default != 0),
+            OptionKind::Int(..) => OptionValue::Int(default),
+            OptionKind::Duration(_) => OptionValue::Duration(default),
             _ => panic!("a system-specific option must be a flag, an integer or a duration"),
         };
         assert!(kind.admits(default), "the default of an option is out of range");
@@ -226,7 +231,7 @@ macro_rules! system_options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support<T> {
     /// The system uses the scenario's value. It also applies changes made by `restart` faults, in
-    /// [`System::configured`](crate::System::configured).
+    /// [`System::apply_overrides`](crate::System::configured).
     Honored,
     /// The system uses this value, regardless of the scenario.
     Fixed(T),
@@ -314,16 +319,16 @@ impl SettingsSupport {
     /// The fixed value of `election-ticks` and `heartbeat-ticks` is a [`Value::Duration`]. `tick`
     /// counts as honored if either of those two is.
     #[must_use]
-    pub fn of(&self, key: &str) -> Support<Value> {
+    pub fn of(&self, key: &str) -> Support<OptionValue> {
         let timings = [self.election_timeout, self.heartbeat_interval];
         match key {
             "tick" if timings.contains(&Support::Honored) => Support::Honored,
-            "election-ticks" => self.election_timeout.map(Value::Duration),
-            "heartbeat-ticks" => self.heartbeat_interval.map(Value::Duration),
-            "pre-vote" => self.pre_vote.map(Value::Flag),
-            "check-quorum" => self.check_quorum.map(Value::Flag),
-            "snapshot-every" => self.snapshot_every.map(Value::Int),
-            "catch-up-entries" => self.catch_up_entries.map(Value::Int),
+            "election-ticks" => self.election_timeout.map(OptionValue::Duration),
+            "heartbeat-ticks" => self.heartbeat_interval.map(OptionValue::Duration),
+            "pre-vote" => self.pre_vote.map(OptionValue::Flag),
+            "check-quorum" => self.check_quorum.map(OptionValue::Flag),
+            "snapshot-every" => self.snapshot_every.map(OptionValue::Int),
+            "catch-up-entries" => self.catch_up_entries.map(OptionValue::Int),
             _ if self.option(key).is_some() => Support::Honored,
             _ => Support::Unknown,
         }
@@ -331,7 +336,7 @@ impl SettingsSupport {
 
     /// Returns true if a `restart` fault can set `key` to `value` on one node.
     #[must_use]
-    pub fn can_change(&self, key: &str, value: Value) -> bool {
+    pub fn can_change(&self, key: &str, value: OptionValue) -> bool {
         match self.option(key) {
             Some(option) => option.per_node && option.kind.admits(value),
             None => self.of(key) == Support::Honored,
@@ -363,14 +368,14 @@ impl SettingsSupport {
 }
 
 /// Returns the settings in the form in which [`SettingsSupport::of`] reports fixed values.
-fn comparable(settings: &PortableSettings) -> [(&'static str, Value); 6] {
+fn comparable(settings: &PortableSettings) -> [(&'static str, OptionValue); 6] {
     [
-        ("election-ticks", Value::Duration(settings.election_timeout())),
-        ("heartbeat-ticks", Value::Duration(settings.heartbeat_interval())),
-        ("pre-vote", Value::Flag(settings.pre_vote)),
-        ("check-quorum", Value::Flag(settings.check_quorum)),
-        ("snapshot-every", Value::Int(settings.snapshot_every)),
-        ("catch-up-entries", Value::Int(settings.catch_up_entries)),
+        ("election-ticks", OptionValue::Duration(settings.election_timeout())),
+        ("heartbeat-ticks", OptionValue::Duration(settings.heartbeat_interval())),
+        ("pre-vote", OptionValue::Flag(settings.pre_vote)),
+        ("check-quorum", OptionValue::Flag(settings.check_quorum)),
+        ("snapshot-every", OptionValue::Int(settings.snapshot_every)),
+        ("catch-up-entries", OptionValue::Int(settings.catch_up_entries)),
     ]
 }
 
@@ -378,15 +383,15 @@ fn comparable(settings: &PortableSettings) -> [(&'static str, Value); 6] {
 #[allow(unreachable_pub, reason = "`system_options!` declares a public struct")]
 mod tests {
     use super::*;
-    use crate::Setup;
+    use crate::ConfigOverrides;
 
     system_options! {
         /// Options for tests.
         pub struct Tuning {
             /// An integer.
-            pub batch_size: u32 = 64, Kind::Int(1, 100), per node;
+            pub batch_size: u32 = 64, OptionKind::Int(1, 100), per node;
             /// A duration.
-            pub linger: Nanos = MILLI, Kind::Duration(1);
+            pub linger: Nanos = MILLI, OptionKind::Duration(1);
         }
     }
 
@@ -404,9 +409,9 @@ mod tests {
     #[test]
     fn invalid_and_undeclared_options_are_ignored_and_reported() {
         let mut settings = NodeSettings::default();
-        settings.options.set("batch-size", Value::Int(u64::MAX));
-        settings.options.set("linger", Value::Duration(7));
-        settings.options.set("other", Value::Flag(true));
+        settings.options.set("batch-size", OptionValue::Int(u64::MAX));
+        settings.options.set("linger", OptionValue::Duration(7));
+        settings.options.set("other", OptionValue::Flag(true));
         assert_eq!(settings.options::<Tuning>(), Tuning { batch_size: 64, linger: 7 });
         assert_eq!(TUNED.unsupported(&settings), ["node.batch-size", "node.other"]);
     }
@@ -430,11 +435,11 @@ mod tests {
 
     #[test]
     fn restart_changes_only_per_node_options() {
-        assert!(TUNED.can_change("batch-size", Value::Int(2)));
-        assert!(!TUNED.can_change("batch-size", Value::Int(0)));
-        assert!(!TUNED.can_change("linger", Value::Duration(2)));
+        assert!(TUNED.can_change("batch-size", OptionValue::Int(2)));
+        assert!(!TUNED.can_change("batch-size", OptionValue::Int(0)));
+        assert!(!TUNED.can_change("linger", OptionValue::Duration(2)));
         let mut tuning = Tuning::default();
-        Setup(vec![("batch-size".into(), Value::Int(2))]).apply(&mut tuning);
+        ConfigOverrides(vec![("batch-size".into(), OptionValue::Int(2))]).apply(&mut tuning);
         assert_eq!(tuning.batch_size, 2);
     }
 }

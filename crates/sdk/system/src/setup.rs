@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::options::{Options, Value};
+use crate::options::{OptionValue, Options};
 
 /// Settings to override when a node restarts, keyed by their names in the scenario's `[node]`
 /// table. All other settings keep their values.
@@ -10,9 +10,9 @@ use crate::options::{Options, Value};
 /// A cluster is reconfigured one node at a time, so only settings that may differ between nodes can
 /// be overridden.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Setup(pub Vec<(Cow<'static, str>, Value)>);
+pub struct ConfigOverrides(pub Vec<(Cow<'static, str>, OptionValue)>);
 
-impl Setup {
+impl ConfigOverrides {
     /// The special key that forces a new membership, as in disaster recovery. The value is the
     /// bitmask of a [`crate::NodeSet`], and applies to a single start.
     pub const MEMBERS: &'static str = "members";
@@ -23,21 +23,21 @@ impl Setup {
     /// Returns the release to start, or `None` to keep the current one.
     #[must_use]
     pub fn release(&self) -> Option<u64> {
-        match self.get(Setup::RELEASE) {
-            Some(Value::Int(release)) => Some(release),
+        match self.get(ConfigOverrides::RELEASE) {
+            Some(OptionValue::Int(release)) => Some(release),
             _ => None,
         }
     }
 
     /// Returns the override for `key`, if there is one.
     #[must_use]
-    pub fn get(&self, key: &str) -> Option<Value> {
+    pub fn get(&self, key: &str) -> Option<OptionValue> {
         self.0.iter().find(|(known, _)| known == key).map(|(_, value)| *value)
     }
 
     /// Overwrites the fields of `options` that this setup changes.
     ///
-    /// Call this from [`System::configured`](crate::System::configured), for the
+    /// Call this from [`System::apply_overrides`](crate::System::configured), for the
     /// [`PortableSettings`](crate::PortableSettings) and for the system's own options.
     pub fn apply<T: Options>(&self, options: &mut T) {
         crate::settings::assign(options, |key| self.get(key));

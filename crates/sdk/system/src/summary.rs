@@ -39,7 +39,7 @@ crate::named! {
 
 /// The fields of a Raft message that are recorded in traces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Summary {
+pub struct MessageSummary {
     /// The kind of message.
     pub kind: MessageKind,
     /// Whether the message is a response that rejects the request.
@@ -59,12 +59,12 @@ pub struct Summary {
     pub commit: u64,
 }
 
-impl Summary {
+impl MessageSummary {
     /// Creates a summary with the given kind and term, a nominal size of 64 bytes, and all other
     /// fields zero.
     #[must_use]
     pub const fn new(kind: MessageKind, term: u64) -> Self {
-        Summary {
+        MessageSummary {
             kind,
             reject: false,
             entries: 0,

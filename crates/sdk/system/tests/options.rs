@@ -1,16 +1,16 @@
 //! Tests for the `options!` macro.
 
 use squall_system::options;
-use squall_system::options::{Kind, Nanos, Options, Value};
+use squall_system::options::{Nanos, OptionKind, OptionValue, Options};
 
 options! {
     /// A thing
     /// with options.
     pub struct Thing {
         /// How long it takes.
-        pub takes_long: Nanos = 5, Kind::Duration(1);
+        pub takes_long: Nanos = 5, OptionKind::Duration(1);
         /// The number of things.
-        pub count: u32 = 7, Kind::Int(0, 10), if changed;
+        pub count: u32 = 7, OptionKind::Int(0, 10), if changed;
     } and {
         /// A field that cannot be set from a file.
         pub hidden: char = 'x';
@@ -18,13 +18,13 @@ options! {
 }
 
 #[test]
-fn a_declaration_is_a_struct_and_a_table() {
-    assert_eq!(Thing::ABOUT, "A thing with options.");
+fn options_macro_generates_struct_and_field_table() {
+    assert_eq!(Thing::DESCRIPTION, "A thing with options.");
     let [takes, count] = Thing::FIELDS else { panic!("expected two configurable fields") };
-    assert_eq!((takes.key, takes.about), ("takes-long", "How long it takes."));
-    assert_eq!((takes.if_changed, count.if_changed), (false, true));
+    assert_eq!((takes.key, takes.description), ("takes-long", "How long it takes."));
+    assert_eq!((takes.omit_if_default, count.omit_if_default), (false, true));
     let mut thing = Thing::default();
-    assert_eq!((count.get)(&thing), Value::Int(7));
-    (count.set)(&mut thing, Value::Int(9));
+    assert_eq!((count.get)(&thing), OptionValue::Int(7));
+    (count.set)(&mut thing, OptionValue::Int(9));
     assert_eq!(thing, Thing { takes_long: 5, count: 9, hidden: 'x' });
 }

@@ -4,32 +4,34 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use squall_kit::Snapshot;
-use squall_kit::command::{Command, Proposals};
-use squall_kit::machine::Machine;
-use squall_system::{Boot, Effects, Note, Refusal, Reply, Request, RequestId, Role, View};
+use squall_kit::command::{Command, CommandFactory};
+use squall_kit::machine::ReplicatedState;
+use squall_system::{
+    Boot, Effects, NodeStatus, RaftEvent, Refusal, Reply, Request, RequestId, Role,
+};
 
 /// The maximum number of client sessions in the state machine.
 const SESSIONS_MAX: u64 = 1_000;
 
 /// Applies committed commands, reports them to the checkers, and replies to the clients waiting for
 /// them.
-pub(crate) struct Applied {
-    proposals: Proposals,
+pub(crate) struct AppliedState {
+    proposals: CommandFactory,
     /// Pending requests, keyed by their encoded command. Each command includes a unique proposal
     /// ID.
     waiting: BTreeMap<Bytes, RequestId>,
-    machine: Machine,
+    machine: ReplicatedState,
     index: u64,
     role: Role,
     term: u64,
 }
 
-impl Applied {
+impl AppliedState {
     pub(crate) fn new(boot: &mut Boot) -> Self {
-        Applied {
-            proposals: Proposals::new(boot.id, boot.random.next_u64()),
+        AppliedState {
+            proposals: CommandFactory::new(boot.id, boot.random.next_u64()),
             waiting: BTreeMap::new(),
-            machine: Machine::new(SESSIONS_MAX),
+            machine: ReplicatedState::new(SESSIONS_MAX),
             index: 0,
             role: Role::Follower,
             term: 0,
@@ -39,9 +41,9 @@ impl Applied {
     /// Restores the state from `snapshot` after a restart, and reports the recovery. An index of 0
     /// means that there is no snapshot.
     pub(crate) fn recover<M>(boot: &mut Boot, snapshot: &Snapshot, effects: &Effects<M>) -> Self {
-        let (mut applied, index) = (Applied::new(boot), snapshot.index);
+        let (mut applied, index) = (AppliedState::new(boot), snapshot.index);
         let snapshot_digest = if index > 0 { applied.restore(snapshot) } else { 0 };
-        effects.note(Note::Recovered {
+        effects.emit(RaftEvent::Recovered {
             term: 0,
             vote: 0,
             commit: index,
@@ -57,7 +59,7 @@ impl Applied {
     pub(crate) fn install<M>(&mut self, snapshot: &Snapshot, effects: &Effects<M>) {
         if snapshot.index > self.index {
             let digest = self.restore(snapshot);
-            effects.note(Note::SnapshotInstalled { index: self.index, term: 0, digest });
+            effects.emit(RaftEvent::SnapshotInstalled { index: self.index, term: 0, digest });
         }
     }
 
@@ -76,7 +78,7 @@ impl Applied {
     /// Records the node's role, and reports it if the role or a leader's term has changed.
     pub(crate) fn set_role<M>(&mut self, role: Role, term: u64, effects: &Effects<M>) {
         if role != self.role || role == Role::Leader && term != self.term {
-            effects.note(Note::Role { role, term, leader: 0 });
+            effects.emit(RaftEvent::Role { role, term, leader: 0 });
         }
         (self.role, self.term) = (role, term);
     }
@@ -95,7 +97,7 @@ impl Applied {
         self.index += 1;
         let index = self.index;
         let reply = Command::decode(data).map(|command| self.machine.apply(index, &command));
-        effects.note(Note::Apply { index, term: 0, digest: self.machine.digest() });
+        effects.emit(RaftEvent::Apply { index, term: 0, digest: self.machine.digest() });
         if let (Some(request), Some(reply)) = (self.waiting.remove(data), reply) {
             effects.reply(request, reply);
         }
@@ -112,10 +114,19 @@ impl Applied {
         self.index as usize
     }
 
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> NodeStatus {
         let digest = self.machine.digest();
-        let Applied { role, term, index, .. } = *self;
+        let AppliedState { role, term, index, .. } = *self;
         let [commit, applied, last_index] = [index; 3];
-        View { role, term, commit, applied, first_index: 1, last_index, digest, ..View::default() }
+        NodeStatus {
+            role,
+            term,
+            commit,
+            applied,
+            first_index: 1,
+            last_index,
+            digest,
+            ..NodeStatus::default()
+        }
     }
 }

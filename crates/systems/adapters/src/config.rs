@@ -2,7 +2,8 @@
 
 use squall_system::options::MILLI;
 use squall_system::{
-    Nanos, NodeSettings, PortableSettings, Random, ReadMode, SettingsSupport, Setup, Support,
+    ConfigOverrides, Nanos, NodeSettings, PortableSettings, Random, ReadMode, SettingsSupport,
+    Support,
 };
 
 /// The declaration for a minimal Raft library whose timers and snapshots the adapter drives. It has
@@ -29,7 +30,7 @@ impl<V: Copy> AdapterConfig<V> {
     }
 
     /// Returns the configuration after a restart with `setup`.
-    pub(crate) fn with(mut self, setup: &Setup) -> Self {
+    pub(crate) fn with(mut self, setup: &ConfigOverrides) -> Self {
         setup.apply(&mut self.settings);
         self
     }

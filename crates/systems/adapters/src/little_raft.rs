@@ -26,12 +26,12 @@ use little_raft::state_machine::{
     Snapshot, StateMachine, StateMachineTransition, TransitionAbandonedReason, TransitionState,
 };
 use squall_system::{
-    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, Nanos, NodeSet,
-    PortableSettings, Random, Refusal, Reply, Role, SettingsSupport, Setup, Start, Summary,
-    Support, System, Timer, View,
+    Boot, ConfigOverrides, Contract, Effects, Halt, Input, LinkContract, MessageKind,
+    MessageSummary, Nanos, NodeSet, NodeStatus, PortableSettings, Random, Refusal, Reply, Role,
+    SettingsSupport, StartMode, Support, System, Timer,
 };
 
-use crate::applied::Applied;
+use crate::applied::AppliedState;
 use crate::config::{AdapterConfig, BASIC_RAFT, random_election_timeout};
 
 const TIMEOUT: Timer = Timer("timeout");
@@ -64,7 +64,7 @@ pub(crate) struct Node {
     signals: [crossbeam_channel::Sender<()>; 2],
     heard: [crossbeam_channel::Receiver<()>; 2],
     random: Box<dyn Random>,
-    applied: Applied,
+    applied: AppliedState,
 }
 
 impl System for Node {
@@ -82,11 +82,11 @@ impl System for Node {
             link,
             settings,
             capabilities: squall_kit::Replica::CAPABILITIES,
-            ..Contract::LEAST
+            ..Contract::MINIMAL
         }
     }
 
-    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
         config.with(setup)
     }
 
@@ -95,7 +95,7 @@ impl System for Node {
         mut boot: Boot,
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
-        let Start::Found { voters, .. } = boot.start else {
+        let StartMode::Bootstrap { voters, .. } = boot.start else {
             return Err(Halt::library(&"the library does not support adding nodes"));
         };
         let peers = voters.iter().filter(|peer| *peer != boot.id).map(|peer| peer as usize);
@@ -112,7 +112,7 @@ impl System for Node {
             Duration::MAX,
             (Duration::ZERO, Duration::ZERO),
         );
-        let applied = Applied::new(&mut boot);
+        let applied = AppliedState::new(&mut boot);
         let mut node = Node {
             id: boot.id,
             voters,
@@ -130,9 +130,9 @@ impl System for Node {
     }
 
     fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
-        let leads = self.view().role == Role::Leader;
+        let leads = self.status().role == Role::Leader;
         // Incoming messages and requests must not postpone a leader's heartbeat.
-        let goes_on = leads && !matches!(input, Input::Timer(_));
+        let keeps_timer = leads && !matches!(input, Input::Timer(_));
         match input {
             Input::Timer(_) => self.turn(leads.then_some(1), effects),
             Input::Message { message, .. } => {
@@ -153,16 +153,16 @@ impl System for Node {
             Input::Stop => return effects.halt(Halt::stopped()),
             _ => return,
         }
-        if !goes_on || self.view().role != Role::Leader {
+        if !keeps_timer || self.status().role != Role::Leader {
             self.set_timeout(effects);
         }
     }
 
-    fn view(&self) -> View {
-        View { voters: self.voters, ..self.applied.view() }
+    fn status(&self) -> NodeStatus {
+        NodeStatus { voters: self.voters, ..self.applied.view() }
     }
 
-    fn summary(message: &Packet) -> Summary {
+    fn summary(message: &Packet) -> MessageSummary {
         let (kind, term, reject) = match *message {
             Message::AppendEntryRequest { term, .. } => (MessageKind::Append, term, false),
             Message::AppendEntryResponse { term, success, .. } => {
@@ -175,7 +175,7 @@ impl System for Node {
             Message::InstallSnapshotRequest { term, .. } => (MessageKind::Snapshot, term, false),
             Message::InstallSnapshotResponse { term, .. } => (MessageKind::Other, term, false),
         };
-        Summary { reject, ..Summary::new(kind, term as u64) }
+        MessageSummary { reject, ..MessageSummary::new(kind, term as u64) }
     }
 }
 
@@ -189,7 +189,7 @@ impl Node {
         lock(&self.network).turns.set(1);
         let [messages, proposals] = self.heard.clone();
         self.raft.start(messages, proposals);
-        let (mut network, mut term) = (lock(&self.network), self.view().term);
+        let (mut network, mut term) = (lock(&self.network), self.status().term);
         for (to, message) in std::mem::take(&mut network.outbox) {
             term = Self::summary(&message).term;
             effects.send(to as u64, message);
@@ -218,7 +218,7 @@ impl Node {
     }
 
     fn set_timeout(&mut self, effects: &Effects<Packet>) {
-        let is_leader = self.view().role == Role::Leader;
+        let is_leader = self.status().role == Role::Leader;
         let after = match is_leader {
             true => self.settings.heartbeat_interval(),
             false => random_election_timeout(&self.settings, &mut *self.random),

@@ -20,13 +20,13 @@ use std::process::ExitCode;
 
 use config::AdapterConfig;
 use openraft::Workarounds;
-use raft_rs::{Care, Habits};
+use raft_rs::{DriverMode, Workaround};
 use squall::Sut;
 use squall_system::System;
 
 fn main() -> ExitCode {
     let mut all = systems();
-    all.extend(careless());
+    all.extend(known_failing());
     squall::main(all)
 }
 
@@ -36,15 +36,15 @@ fn systems() -> Vec<Sut> {
         adapter::<noraft::old::node::Node, _>("noraft-0.4", "0.4.0", ()),
         adapter::<openraft::Node, _>("openraft-0.9", "0.9.25", Workarounds::None),
         adapter::<openraft::Node, _>("openraft-0.9-purge", "0.9.25", Workarounds::Purge),
-        adapter::<openraft::Node, _>("openraft-0.9-answers", "0.9.25", Workarounds::Answers),
+        adapter::<openraft::Node, _>("openraft-0.9-answers", "0.9.25", Workarounds::Timeouts),
         adapter::<openraft::Node, _>("openraft-0.9-reads", "0.9.25", Workarounds::Reads),
-        adapter::<openraft::Node, _>("openraft-0.9-streams", "0.9.25", Workarounds::Streams),
+        adapter::<openraft::Node, _>("openraft-0.9-streams", "0.9.25", Workarounds::StaleAppends),
         adapter::<openraft::Node, _>("openraft-0.9-all", "0.9.25", Workarounds::All),
         adapter::<raft_io::Node, _>("raft-io-1.0", "1.0.0", ()),
-        raft("raft-0.7", Habits::Careful),
-        raft("raft-0.7-unusual", Habits::Unusual),
-        raft("raft-0.7-async", Habits::Async),
-        raft("raft-0.7-groups", Habits::Groups),
+        raft("raft-0.7", DriverMode::AllWorkarounds),
+        raft("raft-0.7-unusual", DriverMode::RandomOptions),
+        raft("raft-0.7-async", DriverMode::Async),
+        raft("raft-0.7-groups", DriverMode::GroupCommit),
         adapter::<omnipaxos::Node, _>("omnipaxos-0.2", "0.2.4", false),
         adapter::<omnipaxos::Node, _>("omnipaxos-0.2-snapshots", "0.2.4", true),
         adapter::<noraft::new::node::Node, _>("noraft-0.7", "0.7.1", ()),
@@ -55,20 +55,21 @@ fn systems() -> Vec<Sut> {
 
 /// Returns the configurations that are known to fail: raft-rs without some or all workarounds, and
 /// libraries with buggy options enabled.
-fn careless() -> Vec<Sut> {
-    let without = |(care, name)| raft(&format!("raft-0.7-no-{name}"), Habits::Without(care));
+fn known_failing() -> Vec<Sut> {
+    let without =
+        |(workaround, name)| raft(&format!("raft-0.7-no-{name}"), DriverMode::Without(workaround));
     let mut systems = vec![
-        raft("raft-0.7-plain", Habits::Plain),
-        raft("raft-0.7-leases", Habits::Leases),
-        raft("raft-0.7-batches", Habits::Batches),
+        raft("raft-0.7-plain", DriverMode::AsDocumented),
+        raft("raft-0.7-leases", DriverMode::Leases),
+        raft("raft-0.7-batches", DriverMode::BatchAppend),
         adapter::<little_raft::Node, _>("little-raft-0.2-snapshots", "0.2.0", true),
     ];
-    systems.extend(Care::ALL.map(without));
+    systems.extend(Workaround::ALL.map(without));
     systems
 }
 
-fn raft(name: &str, habits: Habits) -> Sut {
-    adapter::<raft_rs::Node, _>(name, "0.7.0", habits)
+fn raft(name: &str, mode: DriverMode) -> Sut {
+    adapter::<raft_rs::Node, _>(name, "0.7.0", mode)
 }
 
 /// Registers one variant of an adapter, configured with each scenario's node settings.

@@ -13,8 +13,8 @@ pub(crate) mod old {
 
     use ::noraft_old::{self as library, Log, Message, Node, NodeGeneration, NodeId, Term};
 
-    fn restart(id: NodeId, life: u64, term: Term, vote: Option<NodeId>, log: Log) -> Node {
-        Node::restart(id, NodeGeneration::new(life), term, vote, log)
+    fn restart(id: NodeId, incarnation: u64, term: Term, vote: Option<NodeId>, log: Log) -> Node {
+        Node::restart(id, NodeGeneration::new(incarnation), term, vote, log)
     }
 
     fn step(node: &mut Node, message: &Message) -> Result<(), std::convert::Infallible> {

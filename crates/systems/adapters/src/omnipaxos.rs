@@ -16,17 +16,17 @@ use omnipaxos::messages::Message;
 use omnipaxos::util::LogEntry;
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use squall_kit::codec::Reader;
-use squall_kit::{Entry, Journal, Members, Recovered, Replica, Snapshot};
+use squall_kit::{DurableState, Replica, Snapshot, Wal, WalEntry};
 use squall_system::{
-    Admin, Boot, Capabilities, Contract, Effects, EntryKind, Halt, HaltReason, Input, LinkContract,
-    MessageKind, Nanos, NodeId, NodeSet, Note, PortableSettings, ReadPath, Refusal, Reply, Request,
-    RequestId, Response, Role, SettingsSupport, Setup, Start, Summary, Support, System, Timer,
-    View,
+    AdminRequest, Boot, Capabilities, ConfigOverrides, Contract, Effects, EntryKind, Halt,
+    HaltReason, Input, LinkContract, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
+    NodeStatus, PortableSettings, RaftEvent, ReadPath, Refusal, Reply, Request, RequestId,
+    Response, Role, SettingsSupport, StartMode, Support, System, Timer,
 };
 
-use crate::applied::Applied;
+use crate::applied::AppliedState;
 use crate::config::{AdapterConfig, BASIC_RAFT, is_snapshot_due};
-use storage::{HAS_SNAPSHOTS, Held, Proposal};
+use storage::{HAS_SNAPSHOTS, Proposal, SharedStorage};
 
 const TICK: Timer = Timer("tick");
 
@@ -46,11 +46,11 @@ pub(crate) struct Node {
     settings: PortableSettings,
     origin: Snapshot,
     /// The current instance, or `None` if this node isn't a member of it.
-    paxos: Option<OmniPaxos<Proposal, Held>>,
-    held: Held,
-    journal: Journal,
+    paxos: Option<OmniPaxos<Proposal, SharedStorage>>,
+    storage: SharedStorage,
+    journal: Wal,
     records: u64,
-    applied: Applied,
+    applied: AppliedState,
     /// The target voters and the request ID of a pending membership change.
     change: Option<(NodeSet, RequestId)>,
 }
@@ -73,11 +73,11 @@ impl System for Node {
         let link = LinkContract { loss: true, ..LinkContract::STREAMS };
         // A follower forwards proposals without reporting whether they succeed.
         let capabilities =
-            Capabilities { answers: false, membership: true, ..Replica::CAPABILITIES };
-        Contract { link, capabilities, settings, voters_min: 2, ..Replica::CONTRACT }
+            Capabilities { always_replies: false, membership: true, ..Replica::CAPABILITIES };
+        Contract { link, capabilities, settings, min_voters: 2, ..Replica::CONTRACT }
     }
 
-    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
         config.with(setup)
     }
 
@@ -88,29 +88,29 @@ impl System for Node {
     ) -> Result<Self, Halt> {
         HAS_SNAPSHOTS.set(config.variant);
         let settings = config.settings;
-        let (journal, past) = Journal::open(effects)?;
-        if past.is_none() && boot.has_lived {
+        let (journal, durable) = Wal::open(effects)?;
+        if durable.is_none() && boot.has_prior_state {
             let detail = "the disk is empty, but this node has run before".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
-        let Recovered { snapshot: mut origin, log, .. } = past.unwrap_or_default();
-        if let (0, Start::Found { voters, .. }) = (origin.term, boot.start) {
+        let DurableState { snapshot: mut origin, log, .. } = durable.unwrap_or_default();
+        if let (0, StartMode::Bootstrap { voters, .. }) = (origin.term, boot.start) {
             (origin.term, origin.context) = (1, voters.iter().map(|id| id as u8).collect());
         }
-        let (held, records) = (Held::default(), origin.index + log.len() as u64);
+        let (held, records) = (SharedStorage::default(), origin.index + log.len() as u64);
         for record in log {
             held.0
                 .borrow_mut()
                 .replay(Reader::new(record.data))
                 .expect("the record was encoded by this adapter");
         }
-        let (id, applied) = (boot.id, Applied::recover(&mut boot, &origin, effects));
+        let (id, applied) = (boot.id, AppliedState::recover(&mut boot, &origin, effects));
         let mut node = Node {
             id,
             settings,
             origin,
             paxos: None,
-            held,
+            storage: held,
             journal,
             records,
             applied,
@@ -119,7 +119,7 @@ impl System for Node {
         // Each tick is one round of the election, so it must be longer than a round trip.
         effects.set_timer(TICK, settings.election_timeout(), true);
         node.start(effects);
-        node.act(effects);
+        node.process_actions(effects);
         Ok(node)
     }
 
@@ -149,27 +149,30 @@ impl System for Node {
             (Input::Stop, _) => return effects.halt(Halt::stopped()),
             _ => {}
         }
-        self.act(effects);
+        self.process_actions(effects);
     }
 
-    fn view(&self) -> View {
-        View { voters: self.voters(), ..self.applied.view() }
+    fn status(&self) -> NodeStatus {
+        NodeStatus { voters: self.voters(), ..self.applied.view() }
     }
 
-    fn summary(_: &Packet) -> Summary {
-        Summary::new(MessageKind::Other, 0)
+    fn summary(_: &Packet) -> MessageSummary {
+        MessageSummary::new(MessageKind::Other, 0)
     }
 }
 
 impl Node {
     fn propose(&mut self, id: RequestId, request: Request) -> Result<(), Refusal> {
-        let members = Members { voters: self.voters(), ..Members::default() };
+        let members = squall_kit::ClusterConfig {
+            voters: self.voters(),
+            ..squall_kit::ClusterConfig::default()
+        };
         let paxos = self.paxos.as_mut().ok_or(Refusal::NotLeader { hint: 0 })?;
-        let Request::Admin(Admin::Reconfigure { changes, .. }) = request else {
+        let Request::Admin(AdminRequest::Reconfigure { changes, .. }) = request else {
             let command = self.applied.command(id, request)?;
             return paxos.append(Proposal(command.into())).map_err(|_| Refusal::Dropped);
         };
-        let voters = members.after(&changes)?.voters;
+        let voters = members.with_changes(&changes)?.voters;
         let next = cluster(self.origin.term as u32 + 1, voters.iter().collect());
         next.validate().map_err(|_| Refusal::Unsupported)?;
         paxos.reconfigure(next, None).map_err(|_| Refusal::ChangePending)?;
@@ -178,12 +181,12 @@ impl Node {
     }
 
     /// Persists the library's changes, sends its messages, and applies newly decided entries.
-    fn act(&mut self, effects: &Effects<Packet>) {
+    fn process_actions(&mut self, effects: &Effects<Packet>) {
         let Some(paxos) = &mut self.paxos else { return };
-        if let Some(data) = self.held.0.borrow_mut().record() {
+        if let Some(data) = self.storage.0.borrow_mut().record() {
             self.records += 1;
-            let record = Entry { term: 0, kind: EntryKind::Command, data };
-            self.journal.entries(self.records, &[record], effects);
+            let record = WalEntry { term: 0, kind: EntryKind::Command, data };
+            self.journal.write_entries(self.records, &[record], effects);
             self.journal.sync(effects);
         }
         let mut messages = Vec::new();
@@ -237,11 +240,12 @@ impl Node {
         if origin.term == self.origin.term {
             return;
         }
-        let now = Recovered { snapshot: origin.clone(), ..Recovered::default() };
-        self.journal = Journal::begin(&now, effects);
-        self.applied.set_role(Role::Follower, self.view().term, effects);
+        let now = DurableState { snapshot: origin.clone(), ..DurableState::default() };
+        self.journal = Wal::rewrite(&now, effects);
+        self.applied.set_role(Role::Follower, self.status().term, effects);
         self.applied.install(&origin, effects);
-        (self.records, self.origin, self.held) = (origin.index, origin, Held::default());
+        (self.records, self.origin, self.storage) =
+            (origin.index, origin, SharedStorage::default());
         self.start(effects);
         if let Some((_, id)) = self.change.take().filter(|(voters, _)| *voters == self.voters()) {
             let (response, index) = (Response::Changed, self.origin.index);
@@ -253,7 +257,7 @@ impl Node {
     fn start(&mut self, effects: &Effects<Packet>) {
         let (index, voters, none) = (self.origin.index, self.voters(), NodeSet::EMPTY);
         if !voters.is_empty() {
-            effects.note(Note::Conf { index, voters, outgoing: none, learners: none });
+            effects.emit(RaftEvent::Conf { index, voters, outgoing: none, learners: none });
         }
         self.paxos = voters.contains(self.id).then(|| {
             let server = ServerConfig {
@@ -263,7 +267,7 @@ impl Node {
             };
             let cluster = cluster(self.origin.term as u32, voters.iter().collect());
             cluster
-                .build_for_server(server, self.held.clone())
+                .build_for_server(server, self.storage.clone())
                 .expect("the configuration has at least two members")
         });
     }

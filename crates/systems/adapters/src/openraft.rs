@@ -21,12 +21,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::{Config, SnapshotPolicy};
-use squall_kit::runtime::program::{Host, Node as Life, Program};
+use squall_kit::runtime::program::{AsyncSystem, Host, Node as Life};
 use squall_kit::runtime::spawn;
 use squall_system::options::MILLI;
 use squall_system::{
-    Capabilities, Contract, Halt, HaltReason, Input, LinkContract, NodeId, PortableSettings, Reply,
-    SettingsSupport, Setup, Start, Summary, Support,
+    Capabilities, ConfigOverrides, Contract, Halt, HaltReason, Input, LinkContract, MessageSummary,
+    NodeId, PortableSettings, Reply, SettingsSupport, StartMode, Support,
 };
 
 use crate::config::AdapterConfig;
@@ -61,17 +61,17 @@ pub(crate) enum Workarounds {
     /// Delay purging the log until the snapshot that replaces it has been installed.
     Purge,
     /// Time out requests that the library never completes, and report their outcome as unknown.
-    Answers,
+    Timeouts,
     /// Make a restarted leader apply its whole recovered log before it serves reads.
     Reads,
     /// Don't send entries under a vote that has been superseded.
-    Streams,
+    StaleAppends,
     /// Treat `ForwardToLeader` from a former leader as an unknown outcome, because the write may
     /// still commit.
     All,
 }
 
-impl Program for Openraft {
+impl AsyncSystem for Openraft {
     type Config = AdapterConfig<Workarounds>;
     type Message = Message;
 
@@ -96,15 +96,15 @@ impl Program for Openraft {
         Contract { link, capabilities, settings, ..squall_kit::Replica::CONTRACT }
     }
 
-    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+    fn configured(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
         config.with(setup)
     }
 
     async fn run(config: Self::Config, host: Host<Message>) -> Halt {
-        live(config, host).await.unwrap_or_else(|halt| halt)
+        run_node(config, host).await.unwrap_or_else(|halt| halt)
     }
 
-    fn summary(message: &Message) -> Summary {
+    fn summary(message: &Message) -> MessageSummary {
         message.summary
     }
 }
@@ -125,7 +125,7 @@ fn config(settings: &PortableSettings) -> Config {
     }
 }
 
-async fn live(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> Result<Halt, Halt> {
+async fn run_node(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> Result<Halt, Halt> {
     let store = Store::open(&host, adapter.variant)?;
     let recovered = store.state().last_log_id();
     let network = Network::new(store.clone());
@@ -137,13 +137,13 @@ async fn live(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> Resul
     // dropped fsync.
     let raft =
         raft.map_err(|fatal| Halt { reason: HaltReason::Inconsistent, ..Halt::library(&fatal) })?;
-    if let Start::Found { voters, .. } = host.start() {
+    if let StartMode::Bootstrap { voters, .. } = host.start() {
         let raft = raft.clone();
         // On a node that is already initialized, this fails harmlessly, which is the documented way
         // to check.
         spawn(async move { drop(raft.initialize(voters.iter().collect::<BTreeSet<_>>()).await) });
     }
-    spawn(watch(raft.clone(), store.clone()));
+    spawn(watch_metrics(raft.clone(), store.clone()));
     spawn(requests::leave_joint(raft.clone(), store.clone()));
     let mut inputs = host.inputs();
     while let Some(input) = inputs.next().await {
@@ -165,14 +165,14 @@ async fn live(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> Resul
 
 /// Watches the library's metrics for the events that never reach storage: a removed leader stepping
 /// down, and a fatal error.
-async fn watch(raft: Raft, store: Store) {
+async fn watch_metrics(raft: Raft, store: Store) {
     let mut metrics = raft.server_metrics();
     while metrics.changed().await.is_ok() {
         let now = metrics.borrow();
         let is_own = now.vote.leader_id.node_id == now.id && now.vote == store.state().vote();
         if is_own && now.state.is_learner() {
-            store.state().given_up = Some(now.vote);
-            store.note_role();
+            store.state().abandoned_vote = Some(now.vote);
+            store.report_role();
         }
     }
     if let Err(fatal) = &raft.metrics().borrow().running_state {

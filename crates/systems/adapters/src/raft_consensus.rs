@@ -22,11 +22,11 @@ use raft_consensus::persistent_log::Error;
 use raft_consensus::state::ConsensusState;
 use raft_consensus::state_machine::ChannelStateMachine;
 use raft_consensus::{ClientId, Consensus, ConsensusHandler, Log, LogIndex, ServerId, Term};
-use squall_kit::{Entry, RaftState, Recovered, Replica};
+use squall_kit::{DurableState, RaftState, Replica, WalEntry};
 use squall_system::{
-    Boot, Contract, Effects, EntryKind, EntryMark, Halt, Input, LinkContract, MessageKind, Nanos,
-    PortableSettings, Random, Refusal, Reply, Role, SettingsSupport, Setup, Summary, Support,
-    System, Timer, View,
+    Boot, ConfigOverrides, Contract, Effects, EntryFingerprint, EntryKind, Halt, Input,
+    LinkContract, MessageKind, MessageSummary, Nanos, NodeStatus, PortableSettings, Random,
+    Refusal, Reply, Role, SettingsSupport, Support, System, Timer,
 };
 
 use crate::config::{AdapterConfig, BASIC_RAFT, random_election_timeout};
@@ -35,8 +35,8 @@ const TICK: Timer = Timer("tick");
 
 /// A `raft-consensus` node and its adapter state.
 pub(crate) struct Node {
-    raft: Consensus<Held, ChannelStateMachine>,
-    held: Held,
+    raft: Consensus<SharedStorage, ChannelStateMachine>,
+    storage: SharedStorage,
     /// Receives the commands that the library applies. Only their number is used, because the
     /// replica holds the state.
     applied: mpsc::Receiver<Vec<u8>>,
@@ -61,7 +61,7 @@ impl System for Node {
         Contract { link: LinkContract::STREAMS, settings, ..Replica::CONTRACT }
     }
 
-    fn configured(config: &AdapterConfig, setup: &Setup) -> AdapterConfig {
+    fn apply_overrides(config: &AdapterConfig, setup: &ConfigOverrides) -> AdapterConfig {
         config.with(setup)
     }
 
@@ -70,48 +70,55 @@ impl System for Node {
         mut boot: Boot,
         effects: &Effects<PeerMessage>,
     ) -> Result<Self, Halt> {
-        let (replica, past) = Replica::open(&mut boot, effects)?;
-        let past = past.unwrap_or_default();
-        let held = Held(Rc::new(RefCell::new((past.log.len(), past))));
+        let (replica, durable) = Replica::open(&mut boot, effects)?;
+        let durable = durable.unwrap_or_default();
+        let held = SharedStorage(Rc::new(RefCell::new((durable.log.len(), durable))));
         let (machine, applied) = ChannelStateMachine::new();
-        let peers = replica.members().voters.iter().filter(|peer| *peer != boot.id);
+        let peers = replica.membership().voters.iter().filter(|peer| *peer != boot.id);
         let peers = peers.map(ServerId).collect();
         let raft = Consensus::new(ServerId(boot.id), peers, held.clone(), machine);
         let raft = raft.map_err(|error| Halt::library(&error))?;
         let (deadlines, settings) = (BTreeMap::new(), config.settings);
-        let mut node =
-            Node { raft, held, applied, deadlines, replica, settings, random: boot.random };
+        let mut node = Node {
+            raft,
+            storage: held,
+            applied,
+            deadlines,
+            replica,
+            settings,
+            random: boot.random,
+        };
         effects.set_timer(TICK, settings.tick, true);
-        let mut asked = Asked::default();
-        node.raft.init(&mut asked);
-        node.act(boot.now, asked, effects);
+        let mut actions = Actions::default();
+        node.raft.init(&mut actions);
+        node.process_actions(boot.now, actions, effects);
         Ok(node)
     }
 
     fn handle(&mut self, now: Nanos, input: Input<PeerMessage>, effects: &Effects<PeerMessage>) {
-        let mut asked = Asked::default();
+        let mut actions = Actions::default();
         match input {
             Input::Timer(_) => {
                 let is_over = |(_, at): &(&u64, &mut Nanos)| **at <= now;
                 let over = self.deadlines.iter_mut().find(is_over).map(|(name, _)| *name);
                 let Some(name) = over else { return };
                 self.deadlines.remove(&name);
-                let _ = self.raft.apply_timeout(&mut asked, timeout(name));
+                let _ = self.raft.apply_timeout(&mut actions, timeout(name));
             }
             Input::Message { from, message } => {
-                let _ = self.raft.apply_peer_message(&mut asked, ServerId(from), message);
+                let _ = self.raft.apply_peer_message(&mut actions, ServerId(from), message);
             }
             Input::Link { peer, up: true } => {
-                let _ = self.raft.peer_connected(&mut asked, ServerId(peer));
+                let _ = self.raft.peer_connected(&mut actions, ServerId(peer));
             }
             Input::Request { id, request } => match self.replica.command(request) {
                 Ok(command) => {
-                    let index = self.held.0.borrow().1.log.len() as u64 + 1;
+                    let index = self.storage.0.borrow().1.log.len() as u64 + 1;
                     let proposal = ClientRequest::Proposal(command.to_vec());
                     let client = ClientId::default();
-                    let _ = self.raft.apply_client_message(&mut asked, client, proposal);
-                    match asked.leader {
-                        None => self.replica.answer_at(index, id),
+                    let _ = self.raft.apply_client_message(&mut actions, client, proposal);
+                    match actions.leader {
+                        None => self.replica.track_proposal(index, id),
                         Some(hint) => {
                             effects.reply(id, Reply::Failed(Refusal::NotLeader { hint }));
                         }
@@ -123,33 +130,33 @@ impl System for Node {
             Input::Stop => return effects.halt(Halt::stopped()),
             Input::Delivery { .. } | Input::Link { .. } | Input::Completed { .. } => {}
         }
-        self.act(now, asked, effects);
+        self.process_actions(now, actions, effects);
     }
 
-    fn view(&self) -> View {
-        self.replica.view()
+    fn status(&self) -> NodeStatus {
+        self.replica.status()
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         self.replica.entry(index)
     }
 
-    fn summary(message: &PeerMessage) -> Summary {
+    fn summary(message: &PeerMessage) -> MessageSummary {
         use PeerMessage::{
             AppendEntriesRequest, AppendEntriesResponse, RequestVoteRequest, RequestVoteResponse,
         };
         match message {
-            AppendEntriesRequest(append) => Summary {
+            AppendEntriesRequest(append) => MessageSummary {
                 entries: append.entries.len() as u32,
                 index: append.prev_log_index.0,
                 log_term: append.prev_log_term.0,
                 commit: append.leader_commit.0,
-                ..Summary::new(MessageKind::Append, append.term.0)
+                ..MessageSummary::new(MessageKind::Append, append.term.0)
             },
-            AppendEntriesResponse(_) => Summary::new(MessageKind::AppendResponse, 0),
-            RequestVoteRequest(vote) => Summary::new(MessageKind::Vote, vote.term.0),
+            AppendEntriesResponse(_) => MessageSummary::new(MessageKind::AppendResponse, 0),
+            RequestVoteRequest(vote) => MessageSummary::new(MessageKind::Vote, vote.term.0),
             RequestVoteResponse(vote) => {
-                Summary::new(MessageKind::VoteResponse, vote.voter_term().0)
+                MessageSummary::new(MessageKind::VoteResponse, vote.voter_term().0)
             }
         }
     }
@@ -157,8 +164,8 @@ impl System for Node {
 
 impl Node {
     /// Performs the actions from one library call: persists state first, then sends messages.
-    fn act(&mut self, now: Nanos, asked: Asked, effects: &Effects<PeerMessage>) {
-        for (timeout, is_set) in asked.timeouts {
+    fn process_actions(&mut self, now: Nanos, actions: Actions, effects: &Effects<PeerMessage>) {
+        for (timeout, is_set) in actions.timeouts {
             let (name, after) = match timeout {
                 ConsensusTimeout::Election => {
                     (0, random_election_timeout(&self.settings, &mut *self.random))
@@ -175,20 +182,20 @@ impl Node {
             ConsensusState::Candidate => Role::Candidate,
             ConsensusState::Follower => Role::Follower,
         };
-        let (kept, held) = &mut *self.held.0.borrow_mut();
+        let (kept, held) = &mut *self.storage.0.borrow_mut();
         // The library often rewrites entries that the log already has, so skip those.
         let is_same = |kept: &usize| {
-            let entry = held.log.get(*kept).map(Entry::mark);
+            let entry = held.log.get(*kept).map(WalEntry::fingerprint);
             entry.is_some() && self.replica.entry(*kept as u64 + 1) == entry
         };
         *kept = (*kept..).find(|kept| !is_same(kept)).expect("the log is finite");
         let raft_state = RaftState { role, term: held.term, vote: held.vote, leader: 0 };
         self.replica.save(raft_state, *kept as u64, held.log[*kept..].to_vec(), effects);
         *kept = held.log.len();
-        for (to, message) in asked.messages {
+        for (to, message) in actions.messages {
             effects.send(to, message);
         }
-        let applied = self.replica.view().applied + self.applied.try_iter().count() as u64;
+        let applied = self.replica.status().applied + self.applied.try_iter().count() as u64;
         self.replica.commit(applied, effects);
     }
 }
@@ -199,14 +206,14 @@ fn timeout(name: u64) -> ConsensusTimeout {
 
 /// The actions that the library requested during one call.
 #[derive(Debug, Default)]
-struct Asked {
+struct Actions {
     messages: Vec<(u64, PeerMessage)>,
     timeouts: Vec<(ConsensusTimeout, bool)>,
     /// Set if the library redirected a client: the leader's ID, or 0 if it is unknown.
     leader: Option<u64>,
 }
 
-impl ConsensusHandler for Asked {
+impl ConsensusHandler for Actions {
     fn send_peer_message(&mut self, to: ServerId, message: PeerMessage) {
         self.messages.push((to.0, message));
     }
@@ -233,9 +240,9 @@ impl ConsensusHandler for Asked {
 /// The term, vote and log, shared with the library, together with the length of the log prefix that
 /// is unchanged since the last save.
 #[derive(Clone, Debug)]
-struct Held(Rc<RefCell<(usize, Recovered)>>);
+struct SharedStorage(Rc<RefCell<(usize, DurableState)>>);
 
-impl Log for Held {
+impl Log for SharedStorage {
     type Error = Error;
 
     fn current_term(&self) -> Result<Term, Error> {
@@ -282,13 +289,13 @@ impl Log for Held {
         from: LogIndex,
         entries: I,
     ) -> Result<(), Error> {
-        let (kept, Recovered { log, .. }) = &mut *self.0.borrow_mut();
+        let (kept, DurableState { log, .. }) = &mut *self.0.borrow_mut();
         *kept = (*kept).min(from.0 as usize - 1);
         log.truncate(from.0 as usize - 1);
         for (term, mut content) in entries {
             let mut data = Vec::new();
             content.read_to_end(&mut data)?;
-            log.push(Entry { term: term.0, kind: EntryKind::Command, data: data.into() });
+            log.push(WalEntry { term: term.0, kind: EntryKind::Command, data: data.into() });
         }
         Ok(())
     }

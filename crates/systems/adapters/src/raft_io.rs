@@ -13,11 +13,11 @@ use bytes::Bytes;
 use raft_io::{
     Action, Error, Event, HardState, LogEntry, Message, RaftConfig, RaftLog, RaftNode, Snapshot,
 };
-use squall_kit::{Entry, Members, RaftState, Recovered, Replica};
+use squall_kit::{ClusterConfig, DurableState, RaftState, Replica, WalEntry};
 use squall_system::{
-    Admin, Boot, Capabilities, ConfChange, Contract, Effects, EntryKind, EntryMark, Halt, Input,
-    MessageKind, Nanos, ReadMode, Refusal, Reply, Request, RequestId, Role, SettingsSupport, Setup,
-    Summary, Support, System, Timer, View,
+    AdminRequest, Boot, Capabilities, ConfChange, ConfigOverrides, Contract, Effects,
+    EntryFingerprint, EntryKind, Halt, Input, MessageKind, MessageSummary, Nanos, NodeStatus,
+    ReadMode, Refusal, Reply, Request, RequestId, Role, SettingsSupport, Support, System, Timer,
 };
 
 use crate::config::{AdapterConfig, BASIC_RAFT};
@@ -46,7 +46,7 @@ impl System for Node {
         Contract { capabilities, settings, ..Replica::CONTRACT }
     }
 
-    fn configured(config: &AdapterConfig, setup: &Setup) -> AdapterConfig {
+    fn apply_overrides(config: &AdapterConfig, setup: &ConfigOverrides) -> AdapterConfig {
         config.with(setup)
     }
 
@@ -55,19 +55,20 @@ impl System for Node {
         mut boot: Boot,
         effects: &Effects<Message>,
     ) -> Result<Self, Halt> {
-        let (mut replica, past) = Replica::open(&mut boot, effects)?;
-        let Members { voters, learners, .. } = replica.members();
+        let (mut replica, durable) = Replica::open(&mut boot, effects)?;
+        let ClusterConfig { voters, learners, .. } = replica.membership();
         // The library's snapshot format lists the learners after a `u64::MAX` separator.
         let mark = (!learners.is_empty()).then_some(u64::MAX);
-        let founders: Vec<u64> = voters.iter().chain(mark).chain(learners.iter()).collect();
-        if past.is_none() && !founders.is_empty() {
-            let (index, term, context, data) = (1, 1, bytes(&founders), replica.state());
-            let founding = squall_kit::Snapshot { index, term, context, data };
-            replica.install(founding, Vec::new(), effects);
+        let initial_members: Vec<u64> = voters.iter().chain(mark).chain(learners.iter()).collect();
+        if durable.is_none() && !initial_members.is_empty() {
+            let (index, term, context, data) =
+                (1, 1, bytes(&initial_members), replica.snapshot_data());
+            let bootstrap = squall_kit::Snapshot { index, term, context, data };
+            replica.install_snapshot(bootstrap, Vec::new(), effects);
         }
-        let past = past.unwrap_or_default();
-        let past = Recovered { snapshot: replica.snapshot().clone(), ..past };
-        let log = log(past).map_err(|error| Halt::library(&error))?;
+        let durable = durable.unwrap_or_default();
+        let durable = DurableState { snapshot: replica.snapshot().clone(), ..durable };
+        let log = log(durable).map_err(|error| Halt::library(&error))?;
         let settings = config.settings;
         let config = RaftConfig::new(boot.id, [squall_system::NodeSet::MAX])
             .with_seed(boot.random.next_u64())
@@ -82,7 +83,7 @@ impl System for Node {
 
     fn handle(&mut self, _: Nanos, input: Input<Message>, effects: &Effects<Message>) {
         match input {
-            Input::Timer(timer) if self.replica.takes_timer(timer, effects) => {}
+            Input::Timer(timer) if self.replica.handle_timer(timer, effects) => {}
             Input::Timer(_) => self.step(Event::Tick, effects),
             Input::Message { message, .. } => self.step(Event::Message(message), effects),
             Input::Request { id, .. } if !self.raft.is_leader() => {
@@ -92,13 +93,13 @@ impl System for Node {
             Input::Request { id, request: Request::Op { op, read: ReadMode::ReadIndex, .. } }
                 if op.is_read() =>
             {
-                self.replica.read(id, op.key().clone());
+                self.replica.start_read(id, op.key().clone());
                 self.step(Event::Read { id }, effects);
             }
             Input::Request { id, request: Request::Admin(admin) } => self.admin(id, admin, effects),
             Input::Request { id, request } => match self.replica.command(request) {
                 Ok(command) => {
-                    self.replica.answer_at(self.raft.log().last_index() + 1, id);
+                    self.replica.track_proposal(self.raft.log().last_index() + 1, id);
                     self.step(Event::Propose(command.to_vec()), effects);
                 }
                 Err(refusal) => effects.reply(id, Reply::Failed(refusal)),
@@ -109,15 +110,15 @@ impl System for Node {
         }
     }
 
-    fn view(&self) -> View {
-        self.replica.view()
+    fn status(&self) -> NodeStatus {
+        self.replica.status()
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         self.replica.entry(index)
     }
 
-    fn summary(message: &Message) -> Summary {
+    fn summary(message: &Message) -> MessageSummary {
         let kind = match message {
             Message::PreVote(_) => MessageKind::PreVote,
             Message::PreVoteReply(_) => MessageKind::PreVoteResponse,
@@ -128,42 +129,42 @@ impl System for Node {
             _ => MessageKind::Other,
         };
         let Message::AppendEntries(append) = message else {
-            return Summary::new(kind, message.term());
+            return MessageSummary::new(kind, message.term());
         };
-        Summary {
+        MessageSummary {
             entries: append.entries.len() as u32,
             index: append.prev_log_index,
             log_term: append.prev_log_term,
             commit: append.leader_commit,
-            ..Summary::new(kind, append.term)
+            ..MessageSummary::new(kind, append.term)
         }
     }
 }
 
 impl Node {
-    fn admin(&mut self, id: RequestId, admin: Admin, effects: &Effects<Message>) {
+    fn admin(&mut self, id: RequestId, admin: AdminRequest, effects: &Effects<Message>) {
         let changes = match admin {
-            Admin::Transfer { to } => {
-                self.replica.transfer(to, id, effects);
+            AdminRequest::Transfer { to } => {
+                self.replica.start_transfer(to, id, effects);
                 return self.step(Event::TransferLeadership(to), effects);
             }
-            Admin::Reconfigure { changes, .. } => changes,
+            AdminRequest::Reconfigure { changes, .. } => changes,
         };
-        let learners = self.replica.members().learners;
+        let learners = self.replica.membership().learners;
         let event = match changes[..] {
             [ConfChange::AddVoter(id)] if learners.contains(id) => Event::PromoteLearner(id),
             [ConfChange::AddVoter(id)] => Event::AddServer(id),
-            [ConfChange::AddLearner(id)] if !self.replica.members().voters.contains(id) => {
+            [ConfChange::AddLearner(id)] if !self.replica.membership().voters.contains(id) => {
                 Event::AddLearner(id)
             }
             [ConfChange::Remove(id)] => Event::RemoveServer(id),
             _ => return effects.reply(id, Reply::Failed(Refusal::Unsupported)),
         };
-        if let Err(refusal) = self.replica.members().after(&changes) {
+        if let Err(refusal) = self.replica.membership().with_changes(&changes) {
             return effects.reply(id, Reply::Failed(refusal));
         }
         let last = self.raft.log().last_index();
-        self.replica.answer_at(last + 1, id);
+        self.replica.track_proposal(last + 1, id);
         self.step(event, effects);
     }
 
@@ -173,7 +174,7 @@ impl Node {
             // Another membership change or a leadership transfer is in progress.
             Err(Error::ConfigInProgress | Error::NotLeader { .. }) => {
                 let index = self.raft.log().last_index() + 1;
-                return self.replica.refuse(index, Refusal::ChangePending, effects);
+                return self.replica.reject_proposal(index, Refusal::ChangePending, effects);
             }
             Err(error) => return effects.halt(Halt::library(&error)),
         };
@@ -183,7 +184,11 @@ impl Node {
             let context = bytes(&snapshot.config);
             let Snapshot { index, term, data, .. } = snapshot;
             let (data, log) = (data.into(), self.entries(index));
-            self.replica.install(squall_kit::Snapshot { index, term, context, data }, log, effects);
+            self.replica.install_snapshot(
+                squall_kit::Snapshot { index, term, context, data },
+                log,
+                effects,
+            );
         }
         self.save(effects);
         self.enter(effects);
@@ -191,14 +196,14 @@ impl Node {
         for action in actions {
             match action {
                 Action::Send { to, message } => effects.send(to, message),
-                Action::ReadReady { id, index } => self.replica.read_at(index, id, effects),
+                Action::ReadReady { id, index } => self.replica.confirm_read(index, id, effects),
                 Action::Snapshot { .. } => wants_snapshot = true,
                 _ => {}
             }
         }
         self.replica.commit(self.raft.commit_index(), effects);
         if wants_snapshot {
-            let (index, data) = (self.raft.commit_index(), self.replica.state().into());
+            let (index, data) = (self.raft.commit_index(), self.replica.snapshot_data().into());
             self.step(Event::Snapshot { index, data }, effects);
             let held = self.raft.log().snapshot().expect("a snapshot was just taken");
             self.replica.take_snapshot(bytes(&held.config), effects);
@@ -210,16 +215,16 @@ impl Node {
     fn enter(&mut self, effects: &Effects<Message>) {
         let [voters, learners] =
             [self.raft.members(), self.raft.learners()].map(|ids| ids.iter().copied().collect());
-        let members = Members { voters, learners, ..Members::default() };
+        let members = ClusterConfig { voters, learners, ..ClusterConfig::default() };
         if self.raft.log().snapshot_index() > 0 {
-            let index = self.replica.change_before(self.replica.last_index());
-            self.replica.enter(index, members, effects);
+            let index = self.replica.last_conf_index(self.replica.last_index());
+            self.replica.set_membership(index, members, effects);
         }
     }
 
     /// Converts the library's entries after index `after`. A new leader's first entry may repeat
     /// the current configuration, and is then reported as a no-op.
-    fn entries(&self, after: u64) -> Vec<Entry> {
+    fn entries(&self, after: u64) -> Vec<WalEntry> {
         let log = self.raft.log();
         let base = log.snapshot_index();
         let mut members = bytes(&log.snapshot().map(|held| held.config).unwrap_or_default());
@@ -233,7 +238,7 @@ impl Node {
             if kind == EntryKind::Conf {
                 members = data.clone();
             }
-            Entry { term, kind, data }
+            WalEntry { term, kind, data }
         };
         let entries = log.entries(base + 1, log.last_index()).into_iter().map(stored);
         entries.skip((after - base) as usize).collect()
@@ -263,26 +268,26 @@ impl Node {
 }
 
 /// Rebuilds the library's log from the recovered state.
-fn log(past: Recovered) -> raft_io::Result<raft_io::MemoryLog> {
+fn log(durable: DurableState) -> raft_io::Result<raft_io::MemoryLog> {
     let mut log = raft_io::MemoryLog::new();
-    let squall_kit::Snapshot { index: base, term, context, data } = past.snapshot;
+    let squall_kit::Snapshot { index: base, term, context, data } = durable.snapshot;
     if base > 0 {
         let word =
             |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("a node ID is eight bytes"));
         let config = context.chunks(8).map(word).collect();
         log.apply_snapshot(&Snapshot::with_config(base, term, config, data.into()))?;
     }
-    let entry = |(index, entry): (u64, Entry)| {
+    let entry = |(index, entry): (u64, WalEntry)| {
         let kind = match entry.kind {
             EntryKind::Command => raft_io::EntryKind::Normal,
             _ => raft_io::EntryKind::Config,
         };
         LogEntry { term: entry.term, index, kind, command: entry.data.into() }
     };
-    let entries: Vec<LogEntry> = (base + 1..).zip(past.log).map(entry).collect();
+    let entries: Vec<LogEntry> = (base + 1..).zip(durable.log).map(entry).collect();
     log.append(&entries)?;
-    let voted_for = Some(past.vote).filter(|vote| *vote != 0);
-    log.set_hard_state(HardState { term: past.term, voted_for })?;
+    let voted_for = Some(durable.vote).filter(|vote| *vote != 0);
+    log.set_hard_state(HardState { term: durable.term, voted_for })?;
     Ok(log)
 }
 

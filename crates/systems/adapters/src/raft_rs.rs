@@ -9,7 +9,7 @@
 //! The library picks election timeouts with the thread's RNG, so the adapter replaces them with
 //! seeded ones. `MemStorage` creates snapshots without data, which the adapter fills in.
 
-mod habits;
+mod mode;
 mod ready;
 mod stored;
 
@@ -21,15 +21,16 @@ use raft::eraftpb::{
 use raft::storage::{MemStorage, Storage as _};
 use raft::{RawNode, SnapshotStatus, StateRole};
 use slog::{Discard, Logger, o};
-use squall_kit::{Members, RaftState, Replica};
+use squall_kit::{ClusterConfig, RaftState, Replica};
 use squall_system::{
-    Admin, Boot, Capabilities, ConfChange, Contract, Effect, Effects, EntryMark, Halt, HaltReason,
-    Input, MessageKind, Nanos, Note, Op, PortableSettings, Random, ReadMode, ReadPath, Refusal,
-    Reply, Request, RequestId, Role, SettingsSupport, Setup, Summary, Support, System, Timer, View,
+    AdminRequest, Boot, Capabilities, ConfChange, ConfigOverrides, Contract, Effect, Effects,
+    EntryFingerprint, Halt, HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeStatus, Op,
+    PortableSettings, RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId,
+    Role, SettingsSupport, Support, System, Timer,
 };
 
 use crate::config::AdapterConfig;
-pub(crate) use habits::{Care, Habits};
+pub(crate) use mode::{DriverMode, Workaround};
 
 const TICK: Timer = Timer("tick");
 /// Number of election timeouts after which a removed node exits. Until then, it helps the other nodes
@@ -38,7 +39,7 @@ const LEAVING_ELECTION_TIMEOUTS: u32 = 10;
 
 /// A raft-rs node and its adapter state.
 pub(crate) struct Node {
-    habits: Habits,
+    mode: DriverMode,
     settings: PortableSettings,
     raft: RawNode<MemStorage>,
     replica: Replica,
@@ -46,22 +47,25 @@ pub(crate) struct Node {
     /// The election timeout that the adapter set most recently.
     timeout: usize,
     /// The number of ticks since this node was removed.
-    leaving: u32,
+    ticks_since_removal: u32,
     /// The `Ready` numbers not yet reported as persisted, each with the messages that are waiting
     /// for it.
-    saving: VecDeque<(u64, Vec<Message>)>,
+    unpersisted: VecDeque<(u64, Vec<Message>)>,
 }
 
 impl System for Node {
-    type Config = AdapterConfig<Habits>;
+    type Config = AdapterConfig<DriverMode>;
     type Message = Message;
 
     fn contract(config: &Self::Config) -> Contract {
-        let habits = config.variant;
-        let effective = habits.effective(config.settings);
-        let quorum =
-            if habits.has(Care::Quorum) { Support::Honored } else { Support::Fixed(false) };
-        let uses_leases = habits == Habits::Leases;
+        let mode = config.variant;
+        let effective = mode.effective(config.settings);
+        let quorum = if mode.has(Workaround::PreVoteCheckQuorum) {
+            Support::Honored
+        } else {
+            Support::Fixed(false)
+        };
+        let uses_leases = mode == DriverMode::Leases;
         let settings = SettingsSupport {
             pre_vote: quorum,
             check_quorum: if uses_leases { Support::Fixed(true) } else { quorum },
@@ -78,13 +82,13 @@ impl System for Node {
             learners: true,
             transfer: true,
             lease_reads: uses_leases,
-            undisturbed: effective.pre_vote && effective.check_quorum,
+            tolerates_partial_partitions: effective.pre_vote && effective.check_quorum,
             ..Replica::CAPABILITIES
         };
         Contract { capabilities, settings, ..Replica::CONTRACT }
     }
 
-    fn configured(config: &Self::Config, setup: &Setup) -> Self::Config {
+    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
         config.with(setup)
     }
 
@@ -93,34 +97,42 @@ impl System for Node {
         mut boot: Boot,
         effects: &Effects<Message>,
     ) -> Result<Self, Halt> {
-        let (habits, settings) = (config.variant, config.variant.effective(config.settings));
-        let (mut replica, past) = Replica::open(&mut boot, effects)?;
-        let Members { voters, learners, .. } = replica.members();
-        if past.is_none() && !voters.is_empty() {
+        let (mode, settings) = (config.variant, config.variant.effective(config.settings));
+        let (mut replica, durable) = Replica::open(&mut boot, effects)?;
+        let ClusterConfig { voters, learners, .. } = replica.membership();
+        if durable.is_none() && !voters.is_empty() {
             let [voters, learners] = [voters, learners].map(|ids| ids.iter().collect::<Vec<_>>());
             let context = stored::context(&ConfState::from((voters, learners)));
-            let founding =
-                squall_kit::Snapshot { index: 1, term: 1, context, data: replica.state() };
-            replica.install(founding, Vec::new(), effects);
+            let bootstrap =
+                squall_kit::Snapshot { index: 1, term: 1, context, data: replica.snapshot_data() };
+            replica.install_snapshot(bootstrap, Vec::new(), effects);
         }
         let applied = replica.snapshot().index;
-        let storage = stored::storage(replica.snapshot(), &past.unwrap_or_default());
-        let config = habits.config(&settings, boot.id, applied, &mut *boot.random);
+        let storage = stored::storage(replica.snapshot(), &durable.unwrap_or_default());
+        let config = mode.config(&settings, boot.id, applied, &mut *boot.random);
         let raft = RawNode::new(&config, storage, &Logger::root(Discard, o!()));
         let raft = raft.map_err(|error| Halt::library(&error))?;
         effects.set_timer(TICK, settings.tick, true);
         let (random, saving) = (boot.random, VecDeque::new());
-        let mut node =
-            Node { habits, settings, raft, replica, random, timeout: 0, leaving: 0, saving };
-        node.enter_snapshot(effects);
+        let mut node = Node {
+            mode,
+            settings,
+            raft,
+            replica,
+            random,
+            timeout: 0,
+            ticks_since_removal: 0,
+            unpersisted: saving,
+        };
+        node.report_snapshot_membership(effects);
         node.learn_commit(effects);
         Ok(node)
     }
 
     fn handle(&mut self, _: Nanos, input: Input<Message>, effects: &Effects<Message>) {
-        let has_reports = self.habits.has(Care::Reports);
+        let has_reports = self.mode.has(Workaround::ReportDelivery);
         match input {
-            Input::Timer(timer) if self.replica.takes_timer(timer, effects) => {}
+            Input::Timer(timer) if self.replica.handle_timer(timer, effects) => {}
             Input::Timer(ready::SAVED) => self.saved(effects),
             Input::Timer(_) => self.tick(effects),
             // A message that the library rejects has no effect, so the error can be ignored.
@@ -142,21 +154,21 @@ impl System for Node {
     }
 
     fn flush(&mut self, _: Nanos, effects: &Effects<Message>) {
-        self.proceed(effects);
-        if self.habits == Habits::Leases {
-            effects.rewrite(0, |all| all.into_iter().map(by_lease).collect());
+        self.process_ready(effects);
+        if self.mode == DriverMode::Leases {
+            effects.rewrite(0, |all| all.into_iter().map(relabel_as_lease).collect());
         }
     }
 
-    fn view(&self) -> View {
-        self.replica.view()
+    fn status(&self) -> NodeStatus {
+        self.replica.status()
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         self.replica.entry(index)
     }
 
-    fn summary(message: &Message) -> Summary {
+    fn summary(message: &Message) -> MessageSummary {
         let kind = match message.get_msg_type() {
             MessageType::MsgAppend => MessageKind::Append,
             MessageType::MsgAppendResponse => MessageKind::AppendResponse,
@@ -168,27 +180,29 @@ impl System for Node {
             MessageType::MsgHeartbeatResponse => MessageKind::HeartbeatResponse,
             _ => MessageKind::Other,
         };
-        Summary {
+        MessageSummary {
             reject: message.reject,
             entries: message.entries.len() as u32,
             index: message.index,
             log_term: message.log_term,
             commit: message.commit,
-            ..Summary::new(kind, message.term)
+            ..MessageSummary::new(kind, message.term)
         }
     }
 }
 
 impl Node {
     fn tick(&mut self, effects: &Effects<Message>) {
-        self.leaving = if self.is_removed() { self.leaving + 1 } else { 0 };
+        self.ticks_since_removal = if self.is_removed() { self.ticks_since_removal + 1 } else { 0 };
         let leaving_ticks = LEAVING_ELECTION_TIMEOUTS * self.settings.election_ticks;
-        if self.leaving > leaving_ticks && self.habits.has(Care::Leave) {
+        if self.ticks_since_removal > leaving_ticks
+            && self.mode.has(Workaround::StepDownWhenRemoved)
+        {
             let detail = "removed from the cluster".to_owned();
             return effects.halt(Halt { reason: HaltReason::Removed, detail });
         }
         let raft = &mut self.raft.raft;
-        if self.habits == Habits::Groups {
+        if self.mode == DriverMode::GroupCommit {
             let groups: Vec<_> = raft.prs().iter().map(|(id, _)| (*id, 1 + id % 3)).collect();
             raft.enable_group_commit(true);
             raft.assign_commit_groups(&groups);
@@ -211,7 +225,7 @@ impl Node {
         if self.is_removed() {
             return Err(Refusal::Stopping);
         }
-        if !self.leads() {
+        if !self.is_leader() {
             let raft = &self.raft.raft;
             // A learner that doesn't know it was removed would remember its last leader forever.
             let is_heard = raft.election_elapsed <= raft.election_timeout();
@@ -219,32 +233,34 @@ impl Node {
             return Err(Refusal::NotLeader { hint });
         }
         match request {
-            Request::Admin(Admin::Transfer { to }) => {
-                self.replica.transfer(to, id, effects);
+            Request::Admin(AdminRequest::Transfer { to }) => {
+                self.replica.start_transfer(to, id, effects);
                 self.raft.transfer_leader(to);
                 return Ok(());
             }
             Request::Op { op: Op::Get { key }, read, .. } if read != ReadMode::Log => {
-                if self.habits.has(Care::ReadTerm) && !self.raft.raft.commit_to_current_term() {
+                if self.mode.has(Workaround::RejectEarlyReads)
+                    && !self.raft.raft.commit_to_current_term()
+                {
                     return Err(Refusal::Dropped);
                 }
-                self.replica.read(id, key);
+                self.replica.start_read(id, key);
                 self.raft.read_index(id.to_le_bytes().to_vec());
                 return Ok(());
             }
-            Request::Admin(Admin::Reconfigure { changes, .. }) => self.change(&changes)?,
+            Request::Admin(AdminRequest::Reconfigure { changes, .. }) => self.change(&changes)?,
             request => {
                 let command = self.replica.command(request)?.to_vec();
                 self.raft.propose(Vec::new(), command).map_err(|_| Refusal::Dropped)?;
             }
         }
-        self.replica.answer_at(self.raft.raft.raft_log.last_index(), id);
+        self.replica.track_proposal(self.raft.raft.raft_log.last_index(), id);
         Ok(())
     }
 
     fn change(&mut self, changes: &[ConfChange]) -> Result<(), Refusal> {
-        self.replica.members().after(changes)?;
-        if self.habits.has(Care::OneChange) && self.raft.raft.has_pending_conf() {
+        self.replica.membership().with_changes(changes)?;
+        if self.mode.has(Workaround::OneChangeAtATime) && self.raft.raft.has_pending_conf() {
             return Err(Refusal::ChangePending);
         }
         let change = |change: &ConfChange| {
@@ -262,7 +278,7 @@ impl Node {
 
     /// Returns whether this node is absent from its current configuration.
     fn is_removed(&self) -> bool {
-        let Members { voters, outgoing, learners } = self.replica.members();
+        let ClusterConfig { voters, outgoing, learners } = self.replica.membership();
         !voters.is_empty() && !voters.union(outgoing).union(learners).contains(self.raft.raft.id)
     }
 
@@ -284,8 +300,8 @@ impl Node {
 
 /// Relabels a ReadIndex read as a lease read, because the replica can't tell how the library
 /// confirmed it.
-fn by_lease(mut effect: Effect<Message>) -> Effect<Message> {
-    if let Effect::Note(Note::Read { path, .. })
+fn relabel_as_lease(mut effect: Effect<Message>) -> Effect<Message> {
+    if let Effect::RaftEvent(RaftEvent::Read { path, .. })
     | Effect::Reply { reply: Reply::Ok { path, .. }, .. } = &mut effect
         && *path == ReadPath::ReadIndex
     {

@@ -3,14 +3,14 @@
 
 use bytes::{Buf, Bytes};
 use raft::eraftpb::MessageType;
-use squall_node::semantics::{Acknowledge, Apply, ReadWait};
+use squall_node::semantics::{AckMode, ApplyMode, ReadWait};
 use squall_node::{RaftNode, Semantics};
 
-use crate::Plant;
-use crate::planted::Input;
+use crate::InjectionPoint;
+use crate::filter::Input;
 use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "ack-before-apply",
         about: "writes are acknowledged on commit, and reads are served without waiting for \
@@ -20,10 +20,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["read-freshness", "linearizable"],
         scenario: "steady",
         max_seeds: 10,
-        injection: Plant::Options(|options| {
+        injection: InjectionPoint::Options(|options| {
             options.semantics = Semantics {
-                acknowledge: Acknowledge::Committed,
-                apply: Apply::WithTick,
+                acknowledge: AckMode::Committed,
+                apply: ApplyMode::NextTick,
                 read: ReadWait::Nothing,
                 ..options.semantics
             };
@@ -38,7 +38,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["read-freshness", "linearizable"],
         scenario: "follower-reads",
         max_seeds: 30,
-        injection: Plant::Options(|options| options.semantics.read = ReadWait::Nothing),
+        injection: InjectionPoint::Options(|options| options.semantics.read = ReadWait::Nothing),
     },
     InjectedBug {
         id: "empty-entry-skipped",
@@ -49,7 +49,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["liveness", "config-safety"],
         scenario: "membership-storm",
         max_seeds: 20,
-        injection: Plant::Options(|options| options.semantics.pass_empty = true),
+        injection: InjectionPoint::Options(|options| options.semantics.skip_empty = true),
     },
     InjectedBug {
         id: "session-not-in-snapshot",
@@ -59,18 +59,18 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",
         max_seeds: 10,
-        injection: Plant::Input(forget_sessions),
+        injection: InjectionPoint::Input(strip_snapshot_sessions),
     },
 ];
 
 /// Strips the client sessions from incoming snapshots. A snapshot consists of a configuration
 /// index, a count-prefixed list of key-value pairs, and a count-prefixed list of sessions.
-fn forget_sessions(_: &RaftNode, input: &mut Input) {
+fn strip_snapshot_sessions(_: &RaftNode, input: &mut Input) {
     if let Input::Message { message, .. } = input
         && message.get_msg_type() == MessageType::MsgSnapshot
     {
         let data = message.get_snapshot().data.clone();
-        if let Some(rest) = after_store(data.clone()) {
+        if let Some(rest) = skip_key_values(data.clone()) {
             let mut state = data[..data.len() - rest.len()].to_vec();
             state.push(0);
             message.mut_snapshot().data = state.into();
@@ -79,17 +79,17 @@ fn forget_sessions(_: &RaftNode, input: &mut Input) {
 }
 
 /// Skips the configuration index and the key-value pairs, and returns the rest of the snapshot.
-fn after_store(mut state: Bytes) -> Option<Bytes> {
-    number(&mut state)?;
-    for _ in 0..2 * number(&mut state)? {
-        let len = usize::try_from(number(&mut state)?).ok()?;
+fn skip_key_values(mut state: Bytes) -> Option<Bytes> {
+    read_varint(&mut state)?;
+    for _ in 0..2 * read_varint(&mut state)? {
+        let len = usize::try_from(read_varint(&mut state)?).ok()?;
         (len <= state.len()).then(|| state.advance(len))?;
     }
     Some(state)
 }
 
 /// Reads a LEB128 varint from the front of `bytes`.
-fn number(bytes: &mut Bytes) -> Option<u64> {
+fn read_varint(bytes: &mut Bytes) -> Option<u64> {
     let mut value = 0;
     for shift in (0..64).step_by(7) {
         let byte = bytes.try_get_u8().ok()?;

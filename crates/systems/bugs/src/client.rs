@@ -2,13 +2,13 @@
 
 use squall_system::{Request, Role, System};
 
-use crate::Plant;
-use crate::planted::Input;
+use crate::InjectionPoint;
+use crate::filter::Input;
 use squall::InjectedBug;
 use squall_node::RaftNode;
-use squall_node::semantics::Acknowledge;
+use squall_node::semantics::AckMode;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "ack-on-propose",
         about: "a write is acknowledged as soon as it is proposed, although it may never commit",
@@ -17,7 +17,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "linearizable"],
         scenario: "crashes",
         max_seeds: 5,
-        injection: Plant::Options(|options| options.semantics.acknowledge = Acknowledge::Proposed),
+        injection: InjectionPoint::Options(|options| {
+            options.semantics.acknowledge = AckMode::Proposed
+        }),
     },
     InjectedBug {
         id: "retry-without-session",
@@ -27,7 +29,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["linearizable", "exactly-once"],
         scenario: "chaos",
         max_seeds: 20,
-        injection: Plant::Input(forget_session),
+        injection: InjectionPoint::Input(strip_session),
     },
     InjectedBug {
         id: "forwarded-without-session",
@@ -38,9 +40,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["linearizable", "exactly-once"],
         scenario: "chaos",
         max_seeds: 20,
-        injection: Plant::Input(|node, input| {
-            if node.view().role != Role::Leader {
-                forget_session(node, input);
+        injection: InjectionPoint::Input(|node, input| {
+            if node.status().role != Role::Leader {
+                strip_session(node, input);
             }
         }),
     },
@@ -52,12 +54,12 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["liveness"],
         scenario: "overload",
         max_seeds: 5,
-        injection: Plant::Options(|options| options.semantics.unbounded_proposals = true),
+        injection: InjectionPoint::Options(|options| options.semantics.unbounded_proposals = true),
     },
 ];
 
 /// Removes the session from a client request.
-fn forget_session(_: &RaftNode, input: &mut Input) {
+fn strip_session(_: &RaftNode, input: &mut Input) {
     if let Input::Request { request: Request::Op { session, .. }, .. } = input {
         *session = None;
     }

@@ -4,23 +4,23 @@
 use raft::eraftpb::MessageType;
 use squall_system::{Boot, Nanos, NodeId, Random, System};
 
-use crate::Plant;
-use crate::planted::{Effect, Effects, Filter, Input};
+use crate::InjectionPoint;
+use crate::filter::{Effect, Effects, Filter, Input};
 use squall::InjectedBug;
 use squall_node::RaftNode;
 use squall_scenario::RecoveryBounds;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "same-random-timeouts",
         about: "all nodes use the same random seed, so nodes that start together pick the same \
              election timeouts and split the vote",
         origin: "canonical/raft #197; etcd #15784",
         trigger: "a majority of the nodes start at the same time",
-        expected: &[RecoveryBounds::BROKEN],
+        expected: &[RecoveryBounds::FAILURE_SIGNATURE],
         scenario: "power-cuts",
         max_seeds: 40,
-        injection: Plant::Boot(seed_alike),
+        injection: InjectionPoint::Boot(use_fixed_seed),
     },
     InjectedBug {
         id: "probe-entry-by-entry",
@@ -28,10 +28,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
              only one entry per round trip",
         origin: "etcd #2002, fixed in #2021",
         trigger: "the quorum depends on a follower that is many entries behind",
-        expected: &[RecoveryBounds::BROKEN],
+        expected: &[RecoveryBounds::FAILURE_SIGNATURE],
         scenario: "power-cuts",
         max_seeds: 40,
-        injection: Plant::Effects(|_, effects| hide_hints(effects)),
+        injection: InjectionPoint::Effects(|_, effects| hide_hints(effects)),
     },
     InjectedBug {
         id: "reconnect-backoff",
@@ -39,29 +39,29 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
              peer comes back",
         origin: "CockroachDB #10643; hashicorp/raft #494",
         trigger: "a node that the quorum depends on returns after a long outage",
-        expected: &[RecoveryBounds::BROKEN],
+        expected: &[RecoveryBounds::FAILURE_SIGNATURE],
         scenario: "power-cuts",
         max_seeds: 40,
-        injection: Plant::Filter(|| Box::<BacksOff>::default()),
+        injection: InjectionPoint::Filter(|| Box::<ReconnectBackoff>::default()),
     },
 ];
 
 /// Replaces the node's RNG with one that produces the same sequence on every node.
-fn seed_alike(boot: Boot) -> Boot {
-    Boot { random: Box::new(Unseeded { own: Some(boot.random), state: 1 }), ..boot }
+fn use_fixed_seed(boot: Boot) -> Boot {
+    Boot { random: Box::new(FixedSeedRng { real: Some(boot.random), state: 1 }), ..boot }
 }
 
 /// An RNG with a fixed seed.
-struct Unseeded {
+struct FixedSeedRng {
     /// The real RNG, which supplies only the first number. The node uses that number as a nonce for
     /// its incarnation, so it must stay unique.
-    own: Option<Box<dyn Random>>,
+    real: Option<Box<dyn Random>>,
     state: u64,
 }
 
-impl Random for Unseeded {
+impl Random for FixedSeedRng {
     fn next_u64(&mut self) -> u64 {
-        if let Some(mut own) = self.own.take() {
+        if let Some(mut own) = self.real.take() {
             return own.next_u64();
         }
         // Knuth's MMIX linear congruential generator, whose high bits are good enough for timeouts.
@@ -87,16 +87,16 @@ fn hide_hints(effects: &mut [Effect]) {
 }
 
 /// A connection is considered broken after this long without a message from the peer.
-const SILENCE: Nanos = 100_000_000;
+const PEER_TIMEOUT: Nanos = 100_000_000;
 /// The backoff after the first failure. It doubles with each further failure.
-const WAIT: Nanos = 300_000_000;
+const INITIAL_BACKOFF: Nanos = 300_000_000;
 /// The maximum number of times that the backoff doubles.
-const DOUBLINGS: u32 = 3;
+const MAX_DOUBLINGS: u32 = 3;
 
 /// Drops requests to an unresponsive peer during an exponential backoff. Responses are unaffected,
 /// because they use the peer's own connection.
 #[derive(Default)]
-struct BacksOff {
+struct ReconnectBackoff {
     now: Nanos,
     peers: Vec<Connection>,
 }
@@ -105,50 +105,50 @@ struct BacksOff {
 #[derive(Clone, Default)]
 struct Connection {
     /// The time of the first message sent since the peer was last heard from.
-    unanswered: Option<Nanos>,
+    silent_since: Option<Nanos>,
     /// The number of consecutive failures.
     failures: u32,
     /// The time at which the current backoff ends.
-    closed: Nanos,
+    backoff_until: Nanos,
 }
 
-impl BacksOff {
+impl ReconnectBackoff {
     fn peer(&mut self, id: NodeId) -> &mut Connection {
-        let place = id as usize;
-        if self.peers.len() <= place {
-            self.peers.resize(place + 1, Connection::default());
+        let index = id as usize;
+        if self.peers.len() <= index {
+            self.peers.resize(index + 1, Connection::default());
         }
-        &mut self.peers[place]
+        &mut self.peers[index]
     }
 }
 
 impl Connection {
     /// Returns whether a request may be sent now, and starts a backoff if the peer has been silent
     /// for too long.
-    fn sends(&mut self, now: Nanos) -> bool {
-        if now < self.closed {
+    fn may_send(&mut self, now: Nanos) -> bool {
+        if now < self.backoff_until {
             return false;
         }
-        let since = *self.unanswered.get_or_insert(now);
-        if now < since + SILENCE {
+        let since = *self.silent_since.get_or_insert(now);
+        if now < since + PEER_TIMEOUT {
             return true;
         }
-        self.closed = now + (WAIT << self.failures);
-        self.failures = (self.failures + 1).min(DOUBLINGS);
-        self.unanswered = None;
+        self.backoff_until = now + (INITIAL_BACKOFF << self.failures);
+        self.failures = (self.failures + 1).min(MAX_DOUBLINGS);
+        self.silent_since = None;
         false
     }
 
     /// Resets the state when a message arrives, unless a backoff is in progress. That exception is
     /// the bug.
-    fn hears(&mut self, now: Nanos) {
-        if now >= self.closed {
+    fn on_message(&mut self, now: Nanos) {
+        if now >= self.backoff_until {
             *self = Connection::default();
         }
     }
 }
 
-fn is_answer(kind: MessageType) -> bool {
+fn is_response(kind: MessageType) -> bool {
     matches!(
         kind,
         MessageType::MsgAppendResponse
@@ -159,11 +159,11 @@ fn is_answer(kind: MessageType) -> bool {
     )
 }
 
-impl Filter for BacksOff {
+impl Filter for ReconnectBackoff {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
         self.now = now;
         if let Input::Message { from, .. } = &input {
-            self.peer(*from).hears(now);
+            self.peer(*from).on_message(now);
         }
         node.handle(now, input, effects);
     }
@@ -172,7 +172,7 @@ impl Filter for BacksOff {
         let now = self.now;
         effects.retain(|effect| match effect {
             Effect::Send { to, message, .. } => {
-                is_answer(message.get_msg_type()) || self.peer(*to).sends(now)
+                is_response(message.get_msg_type()) || self.peer(*to).may_send(now)
             }
             _ => true,
         });

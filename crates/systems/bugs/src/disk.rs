@@ -1,15 +1,15 @@
 //! Bugs in handling disk errors and in making files durable (*Protocol-Aware Recovery, FAST '18;
 //! PostgreSQL's "fsyncgate", 2018*).
 
-use squall_system::{Boot, EffectKind, Halt, HaltReason, Nanos, Note, System};
+use squall_system::{Boot, EffectKind, Halt, HaltReason, Nanos, RaftEvent, System};
 
-use crate::Plant;
-use crate::order::move_first;
-use crate::planted::{Effect, Effects, Filter, Input};
+use crate::InjectionPoint;
+use crate::filter::{Effect, Effects, Filter, Input};
+use crate::order::move_before_disk;
 use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "persist-error-ignored",
         about: "a failed write or fsync is ignored, and the node continues as if it had succeeded",
@@ -18,7 +18,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
         scenario: "disk-storm",
         max_seeds: 20,
-        injection: Plant::Filter(|| Box::new(IgnoresFailure::of(Ignored::Any))),
+        injection: InjectionPoint::Filter(|| Box::new(IgnoresFailure::new(IgnoredFailures::Any))),
     },
     InjectedBug {
         id: "fsync-retry",
@@ -29,7 +29,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
         scenario: "disk-storm",
         max_seeds: 50,
-        injection: Plant::Filter(|| Box::new(IgnoresFailure::of(Ignored::Sync))),
+        injection: InjectionPoint::Filter(|| Box::new(IgnoresFailure::new(IgnoredFailures::Sync))),
     },
     InjectedBug {
         id: "torn-tail-fatal",
@@ -39,7 +39,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["sut/halt", "liveness"],
         scenario: "crashes",
         max_seeds: 5,
-        injection: Plant::Filter(|| Box::new(NoTornTail)),
+        injection: InjectionPoint::Filter(|| Box::new(RejectsTornTail)),
     },
     InjectedBug {
         id: "release-before-sync",
@@ -49,8 +49,8 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 100,
-        injection: Plant::Effects(|_, effects| {
-            move_first(effects, |effect| matches!(effect, Effect::Remove { .. }));
+        injection: InjectionPoint::Effects(|_, effects| {
+            move_before_disk(effects, |effect| matches!(effect, Effect::Remove { .. }));
         }),
     },
     InjectedBug {
@@ -61,7 +61,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "vote-kept", "log-kept", "sut"],
         scenario: "crashes",
         max_seeds: 20,
-        injection: Plant::Effects(|_, effects| {
+        injection: InjectionPoint::Effects(|_, effects| {
             effects.retain(|effect| !matches!(effect, Effect::SyncDir { dir } if &**dir == "wal"));
         }),
     },
@@ -72,7 +72,7 @@ const SYNCS: [EffectKind; 2] = [EffectKind::Sync, EffectKind::SyncDir];
 
 /// The disk failures that are hidden from the node.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Ignored {
+enum IgnoredFailures {
     /// Every failure. The failed effect is skipped.
     Any,
     /// Only fsync failures. The failed fsync is retried.
@@ -81,14 +81,14 @@ enum Ignored {
 
 /// Hides a disk failure from the node, and resubmits the effects that were dropped because of it.
 struct IgnoresFailure {
-    ignored: Ignored,
+    ignored: IgnoredFailures,
     /// The effects of the previous step.
-    turn: Vec<Effect>,
+    last_effects: Vec<Effect>,
 }
 
 impl IgnoresFailure {
-    fn of(ignored: Ignored) -> Self {
-        IgnoresFailure { ignored, turn: Vec::new() }
+    fn new(ignored: IgnoredFailures) -> Self {
+        IgnoresFailure { ignored, last_effects: Vec::new() }
     }
 }
 
@@ -97,30 +97,32 @@ impl Filter for IgnoresFailure {
         let Input::DiskFailed(failure) = &input else {
             return node.handle(now, input, effects);
         };
-        let rest = self.turn.len() - failure.dropped;
+        let rest = self.last_effects.len() - failure.dropped;
         let from = match self.ignored {
-            Ignored::Any => rest,
-            Ignored::Sync if SYNCS.iter().any(|kind| failure.effect == kind.name()) => rest - 1,
-            Ignored::Sync => return node.handle(now, input, effects),
+            IgnoredFailures::Any => rest,
+            IgnoredFailures::Sync if SYNCS.iter().any(|kind| failure.effect == kind.name()) => {
+                rest - 1
+            }
+            IgnoredFailures::Sync => return node.handle(now, input, effects),
         };
-        self.turn.drain(from..).for_each(|effect| effects.push(effect));
+        self.last_effects.drain(from..).for_each(|effect| effects.push(effect));
     }
 
     fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
-        self.turn.clone_from(effects);
+        self.last_effects.clone_from(effects);
     }
 }
 
 /// Refuses to start if recovery had to truncate a torn record.
-struct NoTornTail;
+struct RejectsTornTail;
 
-impl Filter for NoTornTail {
+impl Filter for RejectsTornTail {
     fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
         let node = RaftNode::boot(config, boot, effects)?;
         let mut torn = None;
         effects.rewrite(0, |list| {
             torn = list.iter().find_map(|effect| match effect {
-                Effect::Note(Note::TailCut { bytes }) => Some(*bytes),
+                Effect::RaftEvent(RaftEvent::TailCut { bytes }) => Some(*bytes),
                 _ => None,
             });
             list

@@ -5,12 +5,12 @@ use squall_node::semantics::LeaseScope;
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, Halt, Nanos, ReadMode, Role, System};
 
-use crate::Plant;
-use crate::planted::{Effects, Filter, Input};
-use crate::reads::read_by;
+use crate::InjectionPoint;
+use crate::filter::{Effects, Filter, Input};
+use crate::reads::force_read_mode;
 use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "lease-read-drift",
         about: "the leader serves lease reads although clock drift is unbounded",
@@ -19,7 +19,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["linearizable", "read-freshness", "lease"],
         scenario: "clock-storm",
         max_seeds: 200,
-        injection: Plant::Filter(|| Box::new(LeaseReads)),
+        injection: InjectionPoint::Filter(|| Box::new(LeaseReads)),
     },
     InjectedBug {
         id: "vote-within-lease",
@@ -31,7 +31,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["lease", "read-freshness", "linearizable"],
         scenario: "lease-storm",
         max_seeds: 600,
-        injection: Plant::Input(forget_promise),
+        injection: InjectionPoint::Input(bypass_lease),
     },
     InjectedBug {
         id: "lease-over-transfer",
@@ -41,7 +41,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["lease", "read-freshness", "linearizable"],
         scenario: "lease-storm",
         max_seeds: 100,
-        injection: Plant::Options(|options| options.semantics.lease = LeaseScope::Term),
+        injection: InjectionPoint::Options(|options| options.semantics.lease = LeaseScope::Term),
     },
 ];
 
@@ -54,19 +54,20 @@ impl Filter for LeaseReads {
     }
 
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
-        if node.view().role == Role::Leader {
-            read_by(ReadMode::Lease, &mut input);
+        if node.status().role == Role::Leader {
+            force_read_mode(ReadMode::Lease, &mut input);
         }
         node.handle(now, input, effects);
     }
 }
 
 /// Lets a vote request bypass the lease whenever the node doesn't know of a leader.
-fn forget_promise(node: &RaftNode, input: &mut Input) {
+fn bypass_lease(node: &RaftNode, input: &mut Input) {
     if let Input::Message { message, .. } = input {
         let kind = message.get_msg_type();
-        let asks = matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
-        if asks && node.view().leader == raft::INVALID_ID {
+        let is_vote_request =
+            matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
+        if is_vote_request && node.status().leader == raft::INVALID_ID {
             // Disguise the request as part of a leadership transfer, which is exempt from the
             // lease.
             message.context = raft::CAMPAIGN_TRANSFER.into();

@@ -19,10 +19,10 @@ mod apply;
 mod client;
 mod delays;
 mod disk;
+mod filter;
 mod leases;
-mod members;
+mod membership;
 mod order;
-mod planted;
 mod reads;
 mod recovery;
 mod snapshots;
@@ -33,15 +33,15 @@ use squall::{InjectedBug, Sut};
 use squall_node::{Config, RaftNode};
 use squall_scenario::{Plan, Scenario};
 use squall_system::Boot;
-use squall_testbed::Report;
+use squall_testbed::RunReport;
 use squall_trace::Event;
 
-pub use planted::{Effect, Effects, Filter, Input};
-use planted::{Planted, PlantedConfig};
+use filter::{BuggyConfig, BuggyNode};
+pub use filter::{Effect, Effects, Filter, Input};
 
 /// A way of injecting a bug into the reference node.
 #[derive(Clone, Copy, Debug)]
-pub enum Plant {
+pub enum InjectionPoint {
     /// Modifies the node's configuration.
     Options(fn(&mut squall_node::Config)),
     /// Modifies the scenario, for bugs that live outside the node, such as in its transport.
@@ -62,8 +62,8 @@ pub enum Plant {
 #[must_use]
 pub fn reference_node() -> Sut {
     Sut::new::<RaftNode>("raft-rs", "0.7.0", node_config)
-        .with_injected_bugs::<Planted, _>(all().copied(), |plant, scenario| {
-            inject(*plant, scenario)
+        .with_injected_bugs::<BuggyNode, _>(all().copied(), |injection, scenario| {
+            inject(*injection, scenario)
         })
         .with_built_in_expectations()
 }
@@ -73,36 +73,36 @@ fn node_config(scenario: &Scenario) -> Config {
 }
 
 /// Returns the configuration of a node with the bug, and applies the bug's changes to the scenario.
-fn inject(plant: Plant, scenario: &mut Scenario) -> PlantedConfig {
-    let config = PlantedConfig { node: node_config(scenario), plant };
-    if let Plant::Scenario(change) = plant {
+fn inject(injection: InjectionPoint, scenario: &mut Scenario) -> BuggyConfig {
+    let config = BuggyConfig { node: node_config(scenario), injection };
+    if let InjectionPoint::Scenario(change) = injection {
         change(scenario);
     }
     config
 }
 
 /// Returns all injectable bugs, grouped by area.
-pub fn all() -> impl Iterator<Item = &'static InjectedBug<Plant>> {
+pub fn all() -> impl Iterator<Item = &'static InjectedBug<InjectionPoint>> {
     let families = [
-        order::FLAWS,
-        disk::FLAWS,
-        reads::FLAWS,
-        snapshots::FLAWS,
-        leases::FLAWS,
-        members::FLAWS,
-        client::FLAWS,
-        apply::FLAWS,
-        recovery::FLAWS,
-        transport::FLAWS,
-        values::FLAWS,
-        delays::FLAWS,
+        order::BUGS,
+        disk::BUGS,
+        reads::BUGS,
+        snapshots::BUGS,
+        leases::BUGS,
+        membership::BUGS,
+        client::BUGS,
+        apply::BUGS,
+        recovery::BUGS,
+        transport::BUGS,
+        values::BUGS,
+        delays::BUGS,
     ];
     families.into_iter().flatten()
 }
 
 /// Looks up a bug by its id.
 #[must_use]
-pub fn named(id: &str) -> Option<&'static InjectedBug<Plant>> {
+pub fn named(id: &str) -> Option<&'static InjectedBug<InjectionPoint>> {
     all().find(|bug| bug.id == id)
 }
 
@@ -113,7 +113,7 @@ pub fn named(id: &str) -> Option<&'static InjectedBug<Plant>> {
 /// # Panics
 ///
 /// Panics if the scenario names an unknown bug.
-pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
+pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
     let Some(id) = &plan.scenario.flaw else {
         return squall_testbed::run_system::<RaftNode>(
             plan,
@@ -126,8 +126,12 @@ pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
 }
 
 /// Runs a plan on the reference node with an ad hoc bug.
-pub fn run_with(plant: Plant, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
+pub fn run_with(
+    injection: InjectionPoint,
+    plan: &Plan,
+    observer: &mut dyn FnMut(&Event),
+) -> RunReport {
     let mut plan = plan.clone();
-    let config = inject(plant, &mut plan.scenario);
-    squall_testbed::run_system::<Planted>(&plan, &config, observer)
+    let config = inject(injection, &mut plan.scenario);
+    squall_testbed::run_system::<BuggyNode>(&plan, &config, observer)
 }

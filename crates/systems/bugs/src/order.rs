@@ -2,10 +2,10 @@
 //! "updated on stable storage before responding to RPCs" (*Raft, figure 2*).
 
 use raft::eraftpb::MessageType;
-use squall_system::{Boot, Halt, MessageKind, Nanos, NodeId, Note, System};
+use squall_system::{Boot, Halt, MessageKind, Nanos, NodeId, RaftEvent, System};
 
-use crate::Plant;
-use crate::planted::{Effect, Effects, Filter, Input};
+use crate::InjectionPoint;
+use crate::filter::{Effect, Effects, Filter, Input};
 use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 
@@ -13,7 +13,7 @@ use squall_node::{Config, RaftNode};
 const VOTES: &[MessageKind] = &[MessageKind::Vote, MessageKind::VoteResponse];
 const APPENDS: &[MessageKind] = &[MessageKind::AppendResponse];
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "send-before-persist",
         about: "messages are sent before the state that they depend on is durable",
@@ -22,7 +22,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["commit-quorum", "durability", "vote-kept", "log-kept", "election-safety"],
         scenario: "crashes",
         max_seeds: 5,
-        injection: Plant::Effects(|_, effects| send_first(&MessageKind::ALL, effects)),
+        injection: InjectionPoint::Effects(|_, effects| {
+            send_before_disk(&MessageKind::ALL, effects)
+        }),
     },
     InjectedBug {
         id: "send-before-persist-votes",
@@ -32,7 +34,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["vote-kept", "election-safety", "leader-completeness"],
         scenario: "crashes",
         max_seeds: 100,
-        injection: Plant::Effects(|_, effects| send_first(VOTES, effects)),
+        injection: InjectionPoint::Effects(|_, effects| send_before_disk(VOTES, effects)),
     },
     InjectedBug {
         id: "send-before-persist-appends",
@@ -42,7 +44,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["commit-quorum", "durability", "log-kept", "leader-completeness"],
         scenario: "crashes",
         max_seeds: 5,
-        injection: Plant::Effects(|_, effects| send_first(APPENDS, effects)),
+        injection: InjectionPoint::Effects(|_, effects| send_before_disk(APPENDS, effects)),
     },
     InjectedBug {
         id: "send-before-completion",
@@ -53,7 +55,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["commit-quorum", "durability", "vote-kept", "log-kept", "election-safety"],
         scenario: "crashes",
         max_seeds: 5,
-        injection: Plant::Filter(|| Box::<EarlyCompletion>::default()),
+        injection: InjectionPoint::Filter(|| Box::<EarlyCompletion>::default()),
     },
     InjectedBug {
         id: "no-fsync",
@@ -63,7 +65,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
         scenario: "crashes",
         max_seeds: 5,
-        injection: Plant::Effects(|_, effects| effects.retain(|effect| !is_sync(effect))),
+        injection: InjectionPoint::Effects(|_, effects| effects.retain(|effect| !is_sync(effect))),
     },
     InjectedBug {
         id: "vote-not-persisted",
@@ -73,7 +75,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["vote-kept", "term-monotonic", "election-safety", "sut"],
         scenario: "crashes",
         max_seeds: 50,
-        injection: Plant::Filter(|| Box::<OwnVote>::default()),
+        injection: InjectionPoint::Filter(|| Box::<SkipsOwnVoteSync>::default()),
     },
     InjectedBug {
         id: "entries-not-synced",
@@ -83,7 +85,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "log-kept", "leader-completeness", "sut"],
         scenario: "crashes",
         max_seeds: 5,
-        injection: Plant::Filter(|| Box::<HardStateOnly>::default()),
+        injection: InjectionPoint::Filter(|| Box::<SyncsHardStateOnly>::default()),
     },
     InjectedBug {
         id: "apply-before-commit",
@@ -93,7 +95,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["commit-quorum", "state-machine-safety", "leader-completeness", "linearizable"],
         scenario: "partitions",
         max_seeds: 5,
-        injection: Plant::Input(|_, input| commit_at_once(input)),
+        injection: InjectionPoint::Input(|_, input| commit_on_append(input)),
     },
     InjectedBug {
         id: "single-voter-early-ack",
@@ -103,7 +105,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "linearizable", "admin-answers"],
         scenario: "single-node",
         max_seeds: 50,
-        injection: Plant::Filter(|| Box::<EarlyAnswers>::default()),
+        injection: InjectionPoint::Filter(|| Box::<RepliesEarly>::default()),
     },
     InjectedBug {
         id: "blocked-ready-loop",
@@ -113,12 +115,12 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["liveness"],
         scenario: "steady",
         max_seeds: 5,
-        injection: Plant::Filter(|| Box::<AwaitsRequest>::default()),
+        injection: InjectionPoint::Filter(|| Box::<AwaitsRequest>::default()),
     },
 ];
 
 /// Moves the effects that match `is_early` ahead of the first disk effect.
-pub(crate) fn move_first(effects: &mut Vec<Effect>, is_early: impl Fn(&Effect) -> bool) {
+pub(crate) fn move_before_disk(effects: &mut Vec<Effect>, is_early: impl Fn(&Effect) -> bool) {
     if let Some(first) = effects.iter().position(Effect::is_disk) {
         let (early, late): (Vec<_>, Vec<_>) = effects.drain(first..).partition(is_early);
         effects.extend(early);
@@ -127,8 +129,8 @@ pub(crate) fn move_first(effects: &mut Vec<Effect>, is_early: impl Fn(&Effect) -
 }
 
 /// Moves messages of the given kinds ahead of all disk effects.
-fn send_first(kinds: &[MessageKind], effects: &mut Vec<Effect>) {
-    move_first(effects, |effect| match effect {
+fn send_before_disk(kinds: &[MessageKind], effects: &mut Vec<Effect>) {
+    move_before_disk(effects, |effect| match effect {
         Effect::Send { message, .. } => kinds.contains(&RaftNode::summary(message).kind),
         _ => false,
     });
@@ -139,7 +141,7 @@ fn is_sync(effect: &Effect) -> bool {
 }
 
 /// Raises the commit index of an incoming append to cover all of its entries.
-fn commit_at_once(input: &mut Input) {
+fn commit_on_append(input: &mut Input) {
     if let Input::Message { message, .. } = input
         && message.get_msg_type() == MessageType::MsgAppend
         && let Some(last) = message.entries.last().map(|entry| entry.index)
@@ -149,7 +151,7 @@ fn commit_at_once(input: &mut Input) {
 }
 
 /// Removes the fsyncs of WAL files.
-fn without_log_syncs(effects: &mut Vec<Effect>) {
+fn remove_wal_syncs(effects: &mut Vec<Effect>) {
     effects.retain(|effect| match effect {
         Effect::Sync { path } => !path.starts_with("wal/"),
         _ => true,
@@ -193,11 +195,11 @@ fn last_submission(effects: &Effects) -> Option<u64> {
 
 /// Skips the WAL fsync in any step in which the node votes for itself.
 #[derive(Default)]
-struct OwnVote {
+struct SkipsOwnVoteSync {
     id: NodeId,
 }
 
-impl Filter for OwnVote {
+impl Filter for SkipsOwnVoteSync {
     fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
         self.id = boot.id;
         RaftNode::boot(config, boot, effects)
@@ -205,47 +207,47 @@ impl Filter for OwnVote {
 
     fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
         let is_own_vote = |effect: &Effect| match effect {
-            Effect::Note(Note::Vote { candidate, .. }) => *candidate == self.id,
+            Effect::RaftEvent(RaftEvent::Vote { candidate, .. }) => *candidate == self.id,
             _ => false,
         };
         if effects.iter().any(is_own_vote) {
-            without_log_syncs(effects);
+            remove_wal_syncs(effects);
         }
     }
 }
 
 /// Skips the WAL fsync in any step that changes neither the term nor the vote.
 #[derive(Default)]
-struct HardStateOnly {
+struct SyncsHardStateOnly {
     synced: Option<(u64, NodeId)>,
 }
 
-impl Filter for HardStateOnly {
+impl Filter for SyncsHardStateOnly {
     fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
-        let view = node.view();
+        let view = node.status();
         let state = (view.term, view.vote);
         if self.synced.replace(state) == Some(state) {
-            without_log_syncs(effects);
+            remove_wal_syncs(effects);
         }
     }
 }
 
 /// Moves client replies ahead of disk writes when the node is the only voter.
 #[derive(Default)]
-struct EarlyAnswers {
+struct RepliesEarly {
     id: NodeId,
 }
 
-impl Filter for EarlyAnswers {
+impl Filter for RepliesEarly {
     fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
         self.id = boot.id;
         RaftNode::boot(config, boot, effects)
     }
 
     fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
-        let view = node.view();
+        let view = node.status();
         if view.voters.len() == 1 && view.voters.contains(self.id) && view.outgoing.is_empty() {
-            move_first(effects, |effect| matches!(effect, Effect::Reply { .. }));
+            move_before_disk(effects, |effect| matches!(effect, Effect::Reply { .. }));
         }
     }
 }

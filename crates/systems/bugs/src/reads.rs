@@ -4,14 +4,14 @@ use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
 use squall_node::{Config, RaftNode};
 use squall_system::{
-    Boot, Halt, Nanos, Op, ReadMode, Refusal, Reply, Request, RequestId, Role, System, Table,
+    Boot, Halt, MemoryUsage, Nanos, Op, ReadMode, Refusal, Reply, Request, RequestId, Role, System,
 };
 
-use crate::Plant;
-use crate::planted::{Effect, Effects, Filter, Input};
+use crate::InjectionPoint;
+use crate::filter::{Effect, Effects, Filter, Input};
 use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "read-local",
         about: "every node serves reads from its own state, without a quorum check",
@@ -20,7 +20,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["linearizable", "read-freshness"],
         scenario: "partitions",
         max_seeds: 20,
-        injection: Plant::Input(|_, input| read_by(ReadMode::Local, input)),
+        injection: InjectionPoint::Input(|_, input| force_read_mode(ReadMode::Local, input)),
     },
     InjectedBug {
         id: "read-local-leader",
@@ -30,9 +30,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["linearizable", "read-freshness"],
         scenario: "partitions",
         max_seeds: 50,
-        injection: Plant::Input(|node, input| {
-            if node.view().role == Role::Leader {
-                read_by(ReadMode::Local, input);
+        injection: InjectionPoint::Input(|node, input| {
+            if node.status().role == Role::Leader {
+                force_read_mode(ReadMode::Local, input);
             }
         }),
     },
@@ -46,7 +46,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "read-storm",
         max_seeds: 200,
-        injection: Plant::Filter(|| Box::new(Numbered::default())),
+        injection: InjectionPoint::Filter(|| Box::new(ReusesReadIds::default())),
     },
     InjectedBug {
         id: "read-never-retried",
@@ -56,7 +56,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["liveness/no-answer"],
         scenario: "read-storm",
         max_seeds: 20,
-        injection: Plant::Filter(|| Box::new(AskedOnce)),
+        injection: InjectionPoint::Filter(|| Box::new(NeverRetriesReads)),
     },
     InjectedBug {
         id: "learner-confirms-reads",
@@ -66,7 +66,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "membership-storm",
         max_seeds: 100,
-        injection: Plant::Filter(|| Box::new(CountsLearners)),
+        injection: InjectionPoint::Filter(|| Box::new(CountsLearners)),
     },
     InjectedBug {
         id: "half-confirms-reads",
@@ -76,7 +76,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "membership-storm",
         max_seeds: 200,
-        injection: Plant::Filter(|| Box::new(CountsHalf)),
+        injection: InjectionPoint::Filter(|| Box::new(IgnoresOutgoingVoters)),
     },
     InjectedBug {
         id: "answered-requests-kept",
@@ -86,13 +86,13 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["liveness/backlog"],
         scenario: "steady",
         max_seeds: 5,
-        injection: Plant::Filter(|| Box::<KeepsRequests>::default()),
+        injection: InjectionPoint::Filter(|| Box::<KeepsRequests>::default()),
     },
 ];
 
 /// Returns the message if `input` is a heartbeat response that confirms leadership for a pending
 /// read.
-fn confirms_a_read(input: &Input) -> Option<&Message> {
+fn read_confirmation(input: &Input) -> Option<&Message> {
     match input {
         Input::Message { message, .. } => Some(&**message).filter(|message| {
             message.get_msg_type() == MessageType::MsgHeartbeatResponse
@@ -107,11 +107,11 @@ struct CountsLearners;
 
 impl Filter for CountsLearners {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
-        let view = node.view();
-        let place = confirms_a_read(&input)
+        let view = node.status();
+        let index = read_confirmation(&input)
             .and_then(|message| view.learners.iter().position(|id| id == message.from));
         let voter =
-            place.and_then(|place| view.voters.iter().filter(|id| *id != view.leader).nth(place));
+            index.and_then(|index| view.voters.iter().filter(|id| *id != view.leader).nth(index));
         if let (Some(voter), Input::Message { message, .. }) = (voter, &mut input) {
             message.from = voter;
         }
@@ -120,13 +120,13 @@ impl Filter for CountsLearners {
 }
 
 /// Makes a new voter's read confirmation also count for every outgoing voter.
-struct CountsHalf;
+struct IgnoresOutgoingVoters;
 
-impl Filter for CountsHalf {
+impl Filter for IgnoresOutgoingVoters {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
-        let view = node.view();
+        let view = node.status();
         let old = view.outgoing.iter().filter(|id| *id != view.leader);
-        if let Some(message) = confirms_a_read(&input)
+        if let Some(message) = read_confirmation(&input)
             && view.voters.contains(message.from)
         {
             for from in old {
@@ -150,15 +150,16 @@ impl Filter for KeepsRequests {
         node.handle(now, input, effects);
     }
 
-    fn tables(&self, node: &RaftNode) -> Vec<Table> {
-        let mut tables = node.tables();
-        tables.push(Table::of_requests("request IDs retained for deduplication", self.0.len()));
+    fn tables(&self, node: &RaftNode) -> Vec<MemoryUsage> {
+        let mut tables = node.memory_usage();
+        tables
+            .push(MemoryUsage::per_request("request IDs retained for deduplication", self.0.len()));
         tables
     }
 }
 
 /// Forces a read request to use `mode`, regardless of what the client requested.
-pub(crate) fn read_by(mode: ReadMode, input: &mut Input) {
+pub(crate) fn force_read_mode(mode: ReadMode, input: &mut Input) {
     if let Input::Request { request: Request::Op { op: Op::Get { .. }, read, .. }, .. } = input {
         *read = mode;
     }
@@ -170,11 +171,11 @@ const PREFIX_BYTES: usize = 16;
 /// Strips the unique prefix from outgoing ReadIndex contexts, and adds the current one to incoming
 /// responses.
 #[derive(Default)]
-struct Numbered {
+struct ReusesReadIds {
     prefix: Bytes,
 }
 
-impl Filter for Numbered {
+impl Filter for ReusesReadIds {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
         if let Input::Message { message, .. } = &mut input
             && message.get_msg_type() == MessageType::MsgReadIndexResp
@@ -199,9 +200,9 @@ impl Filter for Numbered {
 }
 
 /// Disables ReadIndex retries and suppresses read timeouts.
-struct AskedOnce;
+struct NeverRetriesReads;
 
-impl Filter for AskedOnce {
+impl Filter for NeverRetriesReads {
     fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
         let config = Config { read_retry_ticks: u32::MAX, ..*config };
         RaftNode::boot(&config, boot, effects)

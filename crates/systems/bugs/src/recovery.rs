@@ -1,16 +1,16 @@
 //! Bugs in what a node persists and in how it recovers after a restart (*Raft §5.1 and §7;
 //! Protocol-Aware Recovery, FAST '18*).
 
-use squall_node::semantics::{Apply, CommitMemory, Label};
+use squall_node::semantics::{ApplyMode, CommitPersistence, SnapshotIndex};
 use squall_node::store::Store;
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, FilePath, Halt, HaltReason, System};
 
-use crate::Plant;
-use crate::planted::{Effect, Effects, Filter};
+use crate::InjectionPoint;
+use crate::filter::{Effect, Effects, Filter};
 use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "older-release-skips",
         about: "a node running the older version skips commands that only the newer version \
@@ -26,7 +26,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         ],
         scenario: "upgrades",
         max_seeds: 20,
-        injection: Plant::Options(|options| options.semantics.skip_newer = true),
+        injection: InjectionPoint::Options(|options| options.semantics.skip_newer = true),
     },
     InjectedBug {
         id: "snapshot-before-apply",
@@ -37,9 +37,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",
         max_seeds: 20,
-        injection: Plant::Options(|options| {
-            options.semantics.apply = Apply::WithTick;
-            options.semantics.label = Label::Committed;
+        injection: InjectionPoint::Options(|options| {
+            options.semantics.apply = ApplyMode::NextTick;
+            options.semantics.snapshot_index = SnapshotIndex::Committed;
         }),
     },
     InjectedBug {
@@ -51,7 +51,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "snapshots",
         max_seeds: 5,
-        injection: Plant::Options(|options| options.semantics.label = Label::Before),
+        injection: InjectionPoint::Options(|options| {
+            options.semantics.snapshot_index = SnapshotIndex::Before
+        }),
     },
     InjectedBug {
         id: "restore-after-replay",
@@ -62,7 +64,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
         scenario: "crashes",
         max_seeds: 10,
-        injection: Plant::Options(|options| options.semantics.restore_last = true),
+        injection: InjectionPoint::Options(|options| options.semantics.restore_last = true),
     },
     InjectedBug {
         id: "replay-ignores-snapshot",
@@ -72,7 +74,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["sut"],
         scenario: "snapshots",
         max_seeds: 10,
-        injection: Plant::Filter(|| Box::new(LogAlone)),
+        injection: InjectionPoint::Filter(|| Box::new(IgnoresSnapshots)),
     },
     InjectedBug {
         id: "big-entry-unreadable",
@@ -83,7 +85,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["sut"],
         scenario: "large-values",
         max_seeds: 10,
-        injection: Plant::Options(|options| options.record_bytes_max = 8 << 10),
+        injection: InjectionPoint::Options(|options| options.record_bytes_max = 8 << 10),
     },
     InjectedBug {
         id: "bitrot-as-torn-tail",
@@ -102,7 +104,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         ],
         scenario: "disk-storm",
         max_seeds: 50,
-        injection: Plant::Filter(|| Box::new(CutsDamage)),
+        injection: InjectionPoint::Filter(|| Box::new(TruncatesCorruption)),
     },
     InjectedBug {
         id: "commit-not-saved",
@@ -113,7 +115,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["election-safety", "leader-completeness", "commit-monotonic"],
         scenario: "grow-and-shrink",
         max_seeds: 100,
-        injection: Plant::Options(|options| options.semantics.commit = CommitMemory::Snapshot),
+        injection: InjectionPoint::Options(|options| {
+            options.semantics.commit = CommitPersistence::Snapshot
+        }),
     },
     InjectedBug {
         id: "applied-ahead-of-commit",
@@ -124,7 +128,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["sut", "commit-monotonic"],
         scenario: "snapshots",
         max_seeds: 10,
-        injection: Plant::Options(|options| options.semantics.commit = CommitMemory::WithEntries),
+        injection: InjectionPoint::Options(|options| {
+            options.semantics.commit = CommitPersistence::WithEntries
+        }),
     },
     InjectedBug {
         id: "doubtful-tail-trusted",
@@ -135,7 +141,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["log-kept", "durability", "vote-kept", "leader-completeness", "sut"],
         scenario: "disk-storm",
         max_seeds: 100,
-        injection: Plant::Filter(|| Box::new(TrustsTail)),
+        injection: InjectionPoint::Filter(|| Box::new(TrustsTail)),
     },
     InjectedBug {
         id: "blank-disk-accepted",
@@ -145,14 +151,14 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["vote-kept", "term-monotonic", "log-kept", "durability", "commit-monotonic"],
         scenario: "disk-storm",
         max_seeds: 30,
-        injection: Plant::Boot(|boot| Boot { has_lived: false, ..boot }),
+        injection: InjectionPoint::Boot(|boot| Boot { has_prior_state: false, ..boot }),
     },
 ];
 
 /// Hides the snapshot files from recovery.
-struct LogAlone;
+struct IgnoresSnapshots;
 
-impl Filter for LogAlone {
+impl Filter for IgnoresSnapshots {
     fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
         let hidden = effects.list("snap").unwrap_or_default();
         for path in &hidden {
@@ -165,16 +171,16 @@ impl Filter for LogAlone {
 }
 
 /// Truncates the log at each point of corruption until recovery succeeds.
-struct CutsDamage;
+struct TruncatesCorruption;
 
-impl Filter for CutsDamage {
+impl Filter for TruncatesCorruption {
     fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
         loop {
             let repaired = effects.len();
             let opened = Store::open(config, effects);
             effects.rewrite(repaired, |_| Vec::new());
             let Err(halt) = opened else { break };
-            if !cut(&halt, effects) {
+            if !truncate_at_corruption(&halt, effects) {
                 break;
             }
         }
@@ -184,8 +190,8 @@ impl Filter for CutsDamage {
 
 /// Truncates the log at the corruption reported in `halt`, and deletes all later segments. Returns
 /// `false` if there is nothing to truncate.
-fn cut(halt: &Halt, effects: &Effects) -> bool {
-    let Some((path, at)) = damage(halt) else { return false };
+fn truncate_at_corruption(halt: &Halt, effects: &Effects) -> bool {
+    let Some((path, at)) = corruption_location(halt) else { return false };
     let Ok(segments) = effects.list("wal") else { return false };
     let later: Vec<FilePath> = segments.into_iter().filter(|segment| **segment > *path).collect();
     let len = effects.read(&path).ok().flatten().map_or(0, |bytes| bytes.len() as u64);
@@ -200,12 +206,12 @@ fn cut(halt: &Halt, effects: &Effects) -> bool {
 }
 
 /// Parses the file and offset from a corruption message of the form `wal/1.wal at byte 512: ...`.
-fn damage(halt: &Halt) -> Option<(FilePath, u64)> {
+fn corruption_location(halt: &Halt) -> Option<(FilePath, u64)> {
     if halt.reason != HaltReason::Corrupt {
         return None;
     }
-    let (place, _) = halt.detail.split_once(": ")?;
-    let (path, byte) = place.split_once(" at byte ")?;
+    let (index, _) = halt.detail.split_once(": ")?;
+    let (path, byte) = index.split_once(" at byte ")?;
     Some((path.into(), byte.parse().ok()?))
 }
 

@@ -1,14 +1,14 @@
 //! Bugs in writing, sending and installing snapshots (*Raft §7*).
 
 use raft::eraftpb::{ConfState, MessageType};
-use squall_system::{Nanos, NodeSet, Note, System};
+use squall_system::{Nanos, NodeSet, RaftEvent, System};
 
-use crate::Plant;
-use crate::planted::{Effect, Effects, Filter, Input};
+use crate::InjectionPoint;
+use crate::filter::{Effect, Effects, Filter, Input};
 use squall::InjectedBug;
 use squall_node::RaftNode;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "wal-mark-before-snap-file",
         about: "the log refers to a snapshot before the snapshot file is durable",
@@ -17,7 +17,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 200,
-        injection: Plant::Options(|options| options.semantics.mark_before_snapshot = true),
+        injection: InjectionPoint::Options(|options| options.semantics.mark_before_snapshot = true),
     },
     InjectedBug {
         id: "hardstate-before-snapshot",
@@ -27,7 +27,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 200,
-        injection: Plant::Options(|options| options.semantics.hard_state_first = true),
+        injection: InjectionPoint::Options(|options| options.semantics.hard_state_first = true),
     },
     InjectedBug {
         id: "rename-before-sync",
@@ -37,7 +37,9 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 50,
-        injection: Plant::Effects(|_, effects| effects.retain(|effect| !is_snapshot_sync(effect))),
+        injection: InjectionPoint::Effects(|_, effects| {
+            effects.retain(|effect| !is_snapshot_sync(effect))
+        }),
     },
     InjectedBug {
         id: "stale-confstate",
@@ -47,7 +49,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["liveness", "election-safety", "config-safety", "snapshot-prefix"],
         scenario: "membership-storm",
         max_seeds: 50,
-        injection: Plant::Filter(|| Box::<OldMembers>::default()),
+        injection: InjectionPoint::Filter(|| Box::<SendsStaleConfig>::default()),
     },
     InjectedBug {
         id: "two-snapshots-race",
@@ -58,7 +60,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["durability", "log-kept", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 200,
-        injection: Plant::Filter(|| Box::new(RemovesOlder)),
+        injection: InjectionPoint::Filter(|| Box::new(RemovesOlder)),
     },
     InjectedBug {
         id: "snapshot-keeps-tail",
@@ -69,7 +71,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["commit-quorum", "log-matching", "durability", "liveness", "sut"],
         scenario: "long-tails",
         max_seeds: 50,
-        injection: Plant::Filter(|| Box::<KeepsTail>::default()),
+        injection: InjectionPoint::Filter(|| Box::<KeepsTail>::default()),
     },
     InjectedBug {
         id: "snapshot-above-frame",
@@ -81,12 +83,14 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["liveness"],
         scenario: "snapshot-storm",
         max_seeds: 100,
-        injection: Plant::Effects(|_, effects| effects.retain(|effect| !is_above_frame(effect))),
+        injection: InjectionPoint::Effects(|_, effects| {
+            effects.retain(|effect| !exceeds_frame_size(effect))
+        }),
     },
 ];
 
 /// Returns whether an effect sends a snapshot that exceeds the simulated frame size.
-fn is_above_frame(effect: &Effect) -> bool {
+fn exceeds_frame_size(effect: &Effect) -> bool {
     match effect {
         Effect::Send { message, .. } => message.get_snapshot().data.len() > 1_500,
         _ => false,
@@ -107,21 +111,23 @@ type Members = (NodeSet, NodeSet, NodeSet);
 
 /// Replaces the configuration in outgoing snapshots with the one from the last local snapshot.
 #[derive(Default)]
-struct OldMembers {
-    now: Members,
+struct SendsStaleConfig {
+    current: Members,
     /// The configuration at the last local snapshot, or at startup.
     taken: Option<Members>,
 }
 
-impl Filter for OldMembers {
+impl Filter for SendsStaleConfig {
     fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::Note(Note::Conf { voters, outgoing, learners, .. }) => {
-                    self.now = (*voters, *outgoing, *learners);
-                    self.taken.get_or_insert(self.now);
+                Effect::RaftEvent(RaftEvent::Conf { voters, outgoing, learners, .. }) => {
+                    self.current = (*voters, *outgoing, *learners);
+                    self.taken.get_or_insert(self.current);
                 }
-                Effect::Note(Note::SnapshotTaken { .. }) => self.taken = Some(self.now),
+                Effect::RaftEvent(RaftEvent::SnapshotTaken { .. }) => {
+                    self.taken = Some(self.current)
+                }
                 Effect::Send { message, .. }
                     if message.get_msg_type() == MessageType::MsgSnapshot =>
                 {
@@ -151,7 +157,7 @@ impl Filter for KeepsTail {
             && message.get_msg_type() == MessageType::MsgSnapshot
         {
             let (index, last) =
-                (message.get_snapshot().get_metadata().index, node.view().last_index);
+                (message.get_snapshot().get_metadata().index, node.status().last_index);
             self.longer = (index < last).then_some((index, last));
         }
         node.handle(now, input, effects);

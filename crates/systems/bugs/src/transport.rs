@@ -3,11 +3,11 @@
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, Halt, Nanos, System};
 
-use crate::Plant;
-use crate::planted::{Effects, Filter, Input};
+use crate::InjectionPoint;
+use crate::filter::{Effects, Filter, Input};
 use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "wrong-crc-accepted",
         about: "corrupt messages are accepted despite a checksum mismatch",
@@ -16,7 +16,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["log-matching", "state-machine-safety", "sut", "commit-quorum", "linearizable"],
         scenario: "network-storm",
         max_seeds: 5,
-        injection: Plant::Scenario(|scenario| scenario.net.checksum = false),
+        injection: InjectionPoint::Scenario(|scenario| scenario.net.checksum = false),
     },
     InjectedBug {
         id: "snapshot-loss-unreported",
@@ -26,7 +26,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["liveness"],
         scenario: "snapshot-storm",
         max_seeds: 100,
-        injection: Plant::Filter(|| Box::new(NoReports)),
+        injection: InjectionPoint::Filter(|| Box::new(NoReports)),
     },
 ];
 

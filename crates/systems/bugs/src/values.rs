@@ -2,11 +2,11 @@
 
 use squall_system::{Op, Request};
 
-use crate::Plant;
-use crate::planted::Input;
+use crate::InjectionPoint;
+use crate::filter::Input;
 use squall::InjectedBug;
 
-pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
+pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "empty-value-deletes",
         about: "writing an empty value deletes the key",
@@ -15,7 +15,7 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["linearizable"],
         scenario: "bounds",
         max_seeds: 5,
-        injection: Plant::Input(|_, input| {
+        injection: InjectionPoint::Input(|_, input| {
             if let Some(op) = operation(input)
                 && let Op::Put { key, value } = op
                 && value.is_empty()
@@ -32,10 +32,10 @@ pub(crate) static FLAWS: &[InjectedBug<Plant>] = &[
         expected: &["linearizable", "durability"],
         scenario: "bounds",
         max_seeds: 5,
-        injection: Plant::Input(|_, input| {
+        injection: InjectionPoint::Input(|_, input| {
             if let Some(op) = operation(input) {
                 let key = op.key().slice(..op.key().len() % 256);
-                let expect = op.expect().flatten().cloned();
+                let expect = op.expected().flatten().cloned();
                 *op = op.kind().op(key, expect, op.value().cloned().unwrap_or_default());
             }
         }),

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use squall::InjectedBug;
-use squall_bugs::Plant;
+use squall_bugs::InjectionPoint;
 use squall_scenario::Scenario;
 use squall_trace::{Histogram, Verdict};
 
@@ -29,14 +29,14 @@ fn signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
 
 /// Runs `swarm` and the bug's own scenario until the bug is detected. If the seed limit is reached
 /// first, returns a message that lists the other signatures seen.
-fn is_found(flaw: &InjectedBug<Plant>) -> Result<(), String> {
-    let stock = ["swarm", flaw.scenario]
-        .map(|name| Scenario { flaw: Some(flaw.id.to_owned()), ..scenario(name) });
+fn check_detected(bug: &InjectedBug<InjectionPoint>) -> Result<(), String> {
+    let scenarios = ["swarm", bug.scenario]
+        .map(|name| Scenario { flaw: Some(bug.id.to_owned()), ..scenario(name) });
     let mut others = Vec::new();
-    for seed in 0..flaw.max_seeds {
-        for scenario in &stock {
+    for seed in 0..bug.max_seeds {
+        for scenario in &scenarios {
             let found = signatures(scenario, seed);
-            if found.iter().any(|signature| flaw.expects(signature)) {
+            if found.iter().any(|signature| bug.expects(signature)) {
                 return Ok(());
             }
             others.extend(found);
@@ -46,92 +46,95 @@ fn is_found(flaw: &InjectedBug<Plant>) -> Result<(), String> {
     others.dedup();
     Err(format!(
         "{} was not detected within {} seeds; other signatures: {others:?}",
-        flaw.id, flaw.max_seeds
+        bug.id, bug.max_seeds
     ))
 }
 
 #[test]
-fn every_flaw_is_found_within_its_ceiling() {
-    let flaws = squall_bugs::all().filter(|flaw| !flaw.only_slows_recovery());
-    let missed: Vec<String> = flaws.filter_map(|flaw| is_found(flaw).err()).collect();
+fn every_bug_is_detected_within_its_seed_limit() {
+    let bugs = squall_bugs::all().filter(|bug| !bug.only_slows_recovery());
+    let missed: Vec<String> = bugs.filter_map(|bug| check_detected(bug).err()).collect();
     assert!(missed.is_empty(), "{missed:#?}");
 }
 
 /// Returns the first seed at which the accumulated recovery times exceed the scenario's bounds.
 /// Every run must pass.
-fn slow_after(scenario: &Scenario, seeds: u64) -> Option<u64> {
+fn first_seed_over_bounds(scenario: &Scenario, seeds: u64) -> Option<u64> {
     let mut all = Histogram::default();
     (0..seeds).find(|&seed| {
         let report = squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {});
         assert_eq!(report.verdict, Verdict::Pass, "{:?} seed {seed}", scenario.flaw);
-        all.join(&report.recoveries);
-        !squall_sweep::recovery::judge(scenario.recovery, &all).0.is_empty()
+        all.merge(&report.recoveries);
+        !squall_sweep::recovery::check_bounds(scenario.recovery, &all).0.is_empty()
     })
 }
 
 #[test]
-fn a_flaw_that_only_slows_breaks_the_bounds_of_recovery_and_nothing_else() {
-    for flaw in squall_bugs::all().filter(|flaw| flaw.only_slows_recovery()) {
-        let sound = scenario(flaw.scenario);
-        let flawed = Scenario { flaw: Some(flaw.id.to_owned()), ..sound.clone() };
-        let seeds = slow_after(&flawed, flaw.max_seeds);
-        assert!(seeds.is_some(), "{} was not detected within {} seeds", flaw.id, flaw.max_seeds);
+fn slow_recovery_bugs_exceed_only_the_recovery_bounds() {
+    for bug in squall_bugs::all().filter(|bug| bug.only_slows_recovery()) {
+        let without_bug = scenario(bug.scenario);
+        let with_bug = Scenario { flaw: Some(bug.id.to_owned()), ..without_bug.clone() };
+        let seeds = first_seed_over_bounds(&with_bug, bug.max_seeds);
+        assert!(seeds.is_some(), "{} was not detected within {} seeds", bug.id, bug.max_seeds);
         assert_eq!(
-            slow_after(&sound, seeds.unwrap() + 1),
+            first_seed_over_bounds(&without_bug, seeds.unwrap() + 1),
             None,
             "the bounds should hold without {}",
-            flaw.id
+            bug.id
         );
     }
 }
 
 #[test]
-fn a_filter_that_changes_nothing_leaves_the_run_as_it_is() {
+fn identity_filter_preserves_the_trace() {
     for name in ["swarm", "disk-storm", "membership-storm"] {
         let scenario = scenario(name);
         for seed in 0..5 {
             let plan = squall_testbed::plan(&scenario, seed);
             let bare = squall_bugs::run(&plan, &mut |_| {});
-            let wrapped = squall_bugs::run_with(Plant::Scenario(|_| {}), &plan, &mut |_| {});
+            let wrapped =
+                squall_bugs::run_with(InjectionPoint::Scenario(|_| {}), &plan, &mut |_| {});
             assert_eq!((bare.hash, bare.events), (wrapped.hash, wrapped.events), "{name} {seed}");
         }
     }
 }
 
 #[test]
-fn the_flaw_of_a_scenario_is_planted() {
-    let sound = scenario("crashes");
-    let flawed = Scenario { flaw: Some("no-fsync".to_owned()), ..sound.clone() };
-    assert_eq!(signatures(&sound, 1), Vec::<String>::new());
-    assert_ne!(signatures(&flawed, 1), Vec::<String>::new());
+fn scenario_key_injects_the_bug() {
+    let without_bug = scenario("crashes");
+    let with_bug = Scenario { flaw: Some("no-fsync".to_owned()), ..without_bug.clone() };
+    assert_eq!(signatures(&without_bug, 1), Vec::<String>::new());
+    assert_ne!(signatures(&with_bug, 1), Vec::<String>::new());
 }
 
 #[test]
-fn a_flaw_that_is_not_there_is_said_to_be_none() {
+fn unknown_bug_is_rejected_with_a_suggestion() {
     let error = squall_bugs::reference_node().injected_bug("no-fsink").unwrap_err().to_string();
     assert_eq!(error, "unknown bug `no-fsink`; did you mean `no-fsync`?");
 }
 
 #[test]
-fn an_answer_before_the_sync_is_found_without_a_single_crash() {
-    let flaw = Some("send-before-persist".to_owned());
-    let steady = Scenario { flaw, ..scenario("steady") };
+fn send_before_persist_is_detected_without_a_crash() {
+    let bug = Some("send-before-persist".to_owned());
+    let steady = Scenario { flaw: bug, ..scenario("steady") };
     let early = "commit-quorum/not-durable";
     assert!(signatures(&steady, 0).iter().any(|signature| signature == early));
 }
 
 #[test]
-fn frames_that_are_too_short_for_a_snapshot_take_its_pieces() {
+fn chunked_snapshots_fit_in_small_frames() {
     let mut storm = scenario("snapshot-storm");
     storm.flaw = Some("snapshot-above-frame".to_owned());
-    storm.system_options.set("snapshot-piece-bytes", squall_system::options::Value::Int(1_000));
+    storm
+        .system_options
+        .set("snapshot-piece-bytes", squall_system::options::OptionValue::Int(1_000));
     let mut sent = 0;
     for seed in 0..40 {
         let report = squall_bugs::run(&squall_testbed::plan(&storm, seed), &mut |event| {
             sent += u64::from(matches!(
                 event.kind,
-                squall_trace::Kind::Note {
-                    note: squall_system::Note::SnapshotInstalled { .. },
+                squall_trace::EventKind::Note {
+                    note: squall_system::RaftEvent::SnapshotInstalled { .. },
                     ..
                 }
             ));

@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 use squall_kit::codec::{Reader, put_u64};
-use squall_kit::machine::Machine;
+use squall_kit::machine::ReplicatedState;
 use squall_kit::stream::{StateReader, StateWriter};
 use squall_system::{FileEffect, NodeId};
 
-use crate::store::{Draft, Place};
+use crate::store::{LogPosition, TempSnapshot};
 
 /// The bit that marks the token of a long-running background submission.
 ///
@@ -28,30 +28,30 @@ use crate::store::{Draft, Place};
 pub const BACKGROUND: u64 = 1 << 63;
 
 /// The maximum number of unacknowledged chunks.
-const WINDOW_PIECES: usize = 4;
+const WINDOW_CHUNKS: usize = 4;
 
 /// A node's chunked snapshots in progress.
 #[derive(Default)]
-pub(crate) struct InPieces {
+pub(crate) struct ChunkedSnapshots {
     /// The local snapshot being written.
-    pub(crate) taking: Option<Taking>,
+    pub(crate) writer: Option<SnapshotWriter>,
     /// The state to send if the library emits a snapshot message in this turn.
     pub(crate) offered: Option<StateWriter>,
     /// Outgoing snapshots, by follower.
-    pub(crate) sending: BTreeMap<NodeId, Sending>,
+    pub(crate) senders: BTreeMap<NodeId, SnapshotSender>,
     /// The incoming snapshot.
-    pub(crate) receiving: Option<Receiving>,
+    pub(crate) receiver: Option<SnapshotReceiver>,
     /// A fully received snapshot that the library is about to install.
-    pub(crate) arrived: Option<Arrived>,
+    pub(crate) received: Option<ReceivedSnapshot>,
     /// The index up to which the log is being compacted incrementally.
-    pub(crate) first_kept: u64,
+    pub(crate) compact_to: u64,
     /// The counter for background submission tokens.
     pub(crate) last_submission: u64,
 }
 
 /// A local snapshot that is being written to disk in chunks.
-pub(crate) struct Taking {
-    pub(crate) draft: Draft,
+pub(crate) struct SnapshotWriter {
+    pub(crate) file: TempSnapshot,
     pub(crate) state: StateWriter,
     pub(crate) is_sealed: bool,
     /// The digest of the state being written.
@@ -62,7 +62,7 @@ pub(crate) struct Taking {
 
 /// The position of a chunk within a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PiecePlace {
+pub(crate) struct ChunkHeader {
     /// The byte offset of the chunk.
     pub(crate) offset: u64,
     pub(crate) is_last: bool,
@@ -70,14 +70,14 @@ pub(crate) struct PiecePlace {
 
 /// A recipient's progress report for a chunked snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum ChunkAck {
     /// The first `n` bytes are durable.
     Durable(u64),
     /// A later chunk arrived while the one at this offset is missing.
     Missing(u64),
 }
 
-impl PiecePlace {
+impl ChunkHeader {
     pub(crate) fn encode(self) -> Bytes {
         let mut out = vec![u8::from(self.is_last)];
         put_u64(&mut out, self.offset);
@@ -86,23 +86,23 @@ impl PiecePlace {
 
     pub(crate) fn decode(context: &Bytes) -> Option<Self> {
         let mut reader = Reader::new(context.clone());
-        Some(PiecePlace { is_last: reader.u8()? != 0, offset: reader.u64()? })
+        Some(ChunkHeader { is_last: reader.u8()? != 0, offset: reader.u64()? })
     }
 }
 
-impl Progress {
+impl ChunkAck {
     /// Builds the message that carries this report for the given snapshot.
-    pub(crate) fn message(self, about: Place) -> Message {
+    pub(crate) fn message(self, position: LogPosition) -> Message {
         let (kind, offset) = match self {
-            Progress::Durable(offset) => (0, offset),
-            Progress::Missing(offset) => (1, offset),
+            ChunkAck::Durable(offset) => (0, offset),
+            ChunkAck::Missing(offset) => (1, offset),
         };
         let mut context = vec![kind];
         put_u64(&mut context, offset);
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgSnapStatus);
         (message.index, message.log_term, message.context) =
-            (about.index, about.term, context.into());
+            (position.index, position.term, context.into());
         message
     }
 
@@ -110,32 +110,32 @@ impl Progress {
         let mut reader = Reader::new(context.clone());
         let (kind, offset) = (reader.u8()?, reader.u64()?);
         match kind {
-            0 => Some(Progress::Durable(offset)),
-            1 => Some(Progress::Missing(offset)),
+            0 => Some(ChunkAck::Durable(offset)),
+            1 => Some(ChunkAck::Missing(offset)),
             _ => None,
         }
     }
 }
 
 /// Sends a chunked snapshot to one follower, using a sliding window.
-pub(crate) struct Sending {
+pub(crate) struct SnapshotSender {
     /// The library's snapshot message without data, used as a template for each chunk.
     pub(crate) message: Message,
     /// Produces the chunks that follow the window.
-    rest: StateWriter,
+    writer: StateWriter,
     /// The number of bytes that the follower has acknowledged as durable.
     pub(crate) durable: u64,
     /// The unacknowledged chunks, starting at offset `durable`.
     window: VecDeque<Bytes>,
     /// The tick at which the follower last made progress.
-    pub(crate) moved: u64,
+    pub(crate) last_progress_tick: u64,
     /// The tick at which a chunk was last sent.
-    pub(crate) sent: u64,
+    pub(crate) last_send_tick: u64,
     /// The tick at which the whole window was last resent.
-    pub(crate) repeated: u64,
+    pub(crate) last_resend_tick: u64,
 }
 
-impl Sending {
+impl SnapshotSender {
     /// Prepares to send the state produced by `rest`, using the library's `message` as a template.
     pub(crate) fn new(message: Message, rest: StateWriter, now: u64) -> Self {
         assert!(
@@ -143,44 +143,52 @@ impl Sending {
             "a chunked snapshot's message must contain only metadata"
         );
         let window = VecDeque::new();
-        Sending { message, rest, durable: 0, window, moved: now, sent: now, repeated: 0 }
+        SnapshotSender {
+            message,
+            writer: rest,
+            durable: 0,
+            window,
+            last_progress_tick: now,
+            last_send_tick: now,
+            last_resend_tick: 0,
+        }
     }
 
-    pub(crate) fn about(&self) -> Place {
+    pub(crate) fn position(&self) -> LogPosition {
         let metadata = self.message.get_snapshot().get_metadata();
-        Place { index: metadata.index, term: metadata.term }
+        LogPosition { index: metadata.index, term: metadata.term }
     }
 
     /// Slides the window to offset `durable`. This can be past what we have sent, if an earlier
     /// leader sent part of the same snapshot.
-    pub(crate) fn advance(&mut self, durable: u64, piece_bytes: usize) {
+    pub(crate) fn advance(&mut self, durable: u64, chunk_bytes: usize) {
         assert!(
             durable > self.durable,
             "acknowledged offset went from {} to {durable}",
             self.durable
         );
         while self.durable < durable {
-            if self.window.is_empty() && !self.write_piece(piece_bytes) {
+            if self.window.is_empty() && !self.push_chunk(chunk_bytes) {
                 return;
             }
-            let piece = self.window.pop_front().expect("the window is not empty");
-            self.durable += piece.len() as u64;
+            let chunk = self.window.pop_front().expect("the window is not empty");
+            self.durable += chunk.len() as u64;
         }
     }
 
-    fn write_piece(&mut self, piece_bytes: usize) -> bool {
-        assert!(self.window.len() < WINDOW_PIECES, "the window is already full");
-        let is_written = !self.rest.has_ended();
+    fn push_chunk(&mut self, chunk_bytes: usize) -> bool {
+        assert!(self.window.len() < WINDOW_CHUNKS, "the window is already full");
+        let is_written = !self.writer.is_finished();
         if is_written {
-            self.window.push_back(self.rest.next(piece_bytes).into());
+            self.window.push_back(self.writer.next_chunk(chunk_bytes).into());
         }
         is_written
     }
 
     /// Fills the window and returns the messages for the new chunks.
-    pub(crate) fn fill_window(&mut self, piece_bytes: usize) -> Vec<Message> {
+    pub(crate) fn fill_window(&mut self, chunk_bytes: usize) -> Vec<Message> {
         let old = self.window.len();
-        while self.window.len() < WINDOW_PIECES && self.write_piece(piece_bytes) {}
+        while self.window.len() < WINDOW_CHUNKS && self.push_chunk(chunk_bytes) {}
         self.messages(old)
     }
 
@@ -188,15 +196,15 @@ impl Sending {
     pub(crate) fn messages(&self, from: usize) -> Vec<Message> {
         let mut offset = self.durable;
         let mut messages = Vec::new();
-        for (position, piece) in self.window.iter().enumerate() {
-            let is_last = position + 1 == self.window.len() && self.rest.has_ended();
+        for (position, chunk) in self.window.iter().enumerate() {
+            let is_last = position + 1 == self.window.len() && self.writer.is_finished();
             if position >= from {
                 let mut message = self.message.clone();
-                message.mut_snapshot().data = piece.clone();
-                message.context = PiecePlace { offset, is_last }.encode();
+                message.mut_snapshot().data = chunk.clone();
+                message.context = ChunkHeader { offset, is_last }.encode();
                 messages.push(message);
             }
-            offset += piece.len() as u64;
+            offset += chunk.len() as u64;
         }
         messages
     }
@@ -204,15 +212,15 @@ impl Sending {
 
 /// Receives a chunked snapshot, streaming each chunk into both a temporary file and a new state
 /// machine.
-pub(crate) struct Receiving {
+pub(crate) struct SnapshotReceiver {
     /// The snapshot's metadata, with no data.
     snapshot: Snapshot,
-    draft: Draft,
+    file: TempSnapshot,
     state: StateReader,
     /// The number of bytes received.
-    arrived: u64,
+    received: u64,
     /// Whether the last chunk has been received.
-    has_ended: bool,
+    has_last_chunk: bool,
     /// The writes in flight, each as its submission token and end offset.
     unsaved: VecDeque<(u64, u64)>,
     /// The number of bytes that are durable.
@@ -220,31 +228,31 @@ pub(crate) struct Receiving {
 }
 
 /// A fully received snapshot, waiting for the library to install it.
-pub(crate) struct Arrived {
-    pub(crate) draft: Draft,
+pub(crate) struct ReceivedSnapshot {
+    pub(crate) file: TempSnapshot,
     pub(crate) conf_index: u64,
-    pub(crate) machine: Machine,
+    pub(crate) machine: ReplicatedState,
 }
 
-impl Receiving {
+impl SnapshotReceiver {
     /// Starts receiving the snapshot described by `snapshot`, whose data must be empty.
     pub(crate) fn new(snapshot: Snapshot, state: StateReader) -> Self {
         assert!(snapshot.data.is_empty(), "the snapshot must contain only metadata");
         let metadata = snapshot.get_metadata();
-        let place = Place { index: metadata.index, term: metadata.term };
-        Receiving {
-            draft: Draft::new(place, metadata.get_conf_state(), "part"),
+        let header = LogPosition { index: metadata.index, term: metadata.term };
+        SnapshotReceiver {
+            file: TempSnapshot::new(header, metadata.get_conf_state(), "part"),
             state,
             snapshot,
-            arrived: 0,
-            has_ended: false,
+            received: 0,
+            has_last_chunk: false,
             unsaved: VecDeque::new(),
             durable: 0,
         }
     }
 
-    pub(crate) fn about(&self) -> Place {
-        self.draft.place()
+    pub(crate) fn position(&self) -> LogPosition {
+        self.file.position()
     }
 
     /// Accepts the next chunk and returns the effects that write it, to be submitted with `token`.
@@ -252,40 +260,40 @@ impl Receiving {
     /// # Errors
     ///
     /// If the chunk is a duplicate or out of order, returns the report to send to the leader.
-    pub(crate) fn take(
+    pub(crate) fn accept(
         &mut self,
-        place: PiecePlace,
+        header: ChunkHeader,
         data: Vec<u8>,
         token: u64,
-    ) -> Result<Vec<FileEffect>, Progress> {
-        if place.offset > self.arrived {
-            return Err(Progress::Missing(self.arrived));
+    ) -> Result<Vec<FileEffect>, ChunkAck> {
+        if header.offset > self.received {
+            return Err(ChunkAck::Missing(self.received));
         }
-        if place.offset < self.arrived || self.has_ended {
-            return Err(Progress::Durable(self.durable));
+        if header.offset < self.received || self.has_last_chunk {
+            return Err(ChunkAck::Durable(self.durable));
         }
-        self.arrived += data.len() as u64;
-        self.has_ended = place.is_last;
+        self.received += data.len() as u64;
+        self.has_last_chunk = header.is_last;
         self.state.push(&data);
-        let mut files = self.draft.append(data);
-        if place.is_last {
-            files.extend(self.draft.seal());
+        let mut files = self.file.append(data);
+        if header.is_last {
+            files.extend(self.file.seal());
         }
         let last = self.unsaved.back().map(|(last, _)| *last);
         assert!(last < Some(token), "submission token {token} is not greater than {last:?}");
-        self.unsaved.push_back((token, self.arrived));
+        self.unsaved.push_back((token, self.received));
         Ok(files)
     }
 
     /// Handles a completed submission. Returns the number of durable bytes, or `None` if the token
     /// belongs to something else.
-    pub(crate) fn saved(&mut self, token: u64) -> Option<u64> {
+    pub(crate) fn on_write_completed(&mut self, token: u64) -> Option<u64> {
         let (first, durable) = *self.unsaved.front()?;
         if first != token {
             return None;
         }
         self.unsaved.pop_front();
-        let open = self.durable..=self.arrived;
+        let open = self.durable..=self.received;
         assert!(open.contains(&durable), "durable offset {durable} is outside {open:?}");
         self.durable = durable;
         Some(durable)
@@ -293,23 +301,27 @@ impl Receiving {
 
     /// Returns whether every chunk has been received and is durable.
     pub(crate) fn is_complete(&self) -> bool {
-        self.has_ended && self.unsaved.is_empty()
+        self.has_last_chunk && self.unsaved.is_empty()
     }
 
     /// Returns the metadata for the library and the restored state, which is `None` if the data was
     /// invalid.
-    pub(crate) fn finish(self) -> (Snapshot, Option<Arrived>) {
-        assert!(self.has_ended, "installing a snapshot before its last chunk arrived");
-        assert_eq!(self.durable, self.arrived, "installing a snapshot before it is durable");
-        let Receiving { snapshot, draft, state, .. } = self;
-        let arrived = state.finish();
-        let arrived = arrived.map(|(conf_index, machine)| Arrived { draft, conf_index, machine });
-        (snapshot, arrived)
+    pub(crate) fn finish(self) -> (Snapshot, Option<ReceivedSnapshot>) {
+        assert!(self.has_last_chunk, "installing a snapshot before its last chunk arrived");
+        assert_eq!(self.durable, self.received, "installing a snapshot before it is durable");
+        let SnapshotReceiver { snapshot, file: temp_file, state, .. } = self;
+        let received = state.finish();
+        let received = received.map(|(conf_index, machine)| ReceivedSnapshot {
+            file: temp_file,
+            conf_index,
+            machine,
+        });
+        (snapshot, received)
     }
 
     /// Returns the effects that remove the temporary file.
     pub(crate) fn discard(self) -> Vec<FileEffect> {
-        self.draft.discard()
+        self.file.discard()
     }
 }
 
@@ -318,12 +330,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_about_pieces_comes_back() {
-        let place = PiecePlace { offset: 1 << 40, is_last: true };
-        assert_eq!(PiecePlace::decode(&place.encode()), Some(place));
-        for progress in [Progress::Durable(300), Progress::Missing(0)] {
-            let message = progress.message(Place { index: 7, term: 2 });
-            assert_eq!(Progress::decode(&message.context), Some(progress));
+    fn chunk_header_and_ack_round_trip() {
+        let header = ChunkHeader { offset: 1 << 40, is_last: true };
+        assert_eq!(ChunkHeader::decode(&header.encode()), Some(header));
+        for progress in [ChunkAck::Durable(300), ChunkAck::Missing(0)] {
+            let message = progress.message(LogPosition { index: 7, term: 2 });
+            assert_eq!(ChunkAck::decode(&message.context), Some(progress));
             assert_eq!((message.index, message.log_term), (7, 2));
         }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
-use squall_system::{ConfChange, NodeId, NodeSet, Note, Refusal, Transition};
+use squall_system::{ConfChange, NodeId, NodeSet, RaftEvent, Refusal, Transition};
 
 use crate::store::sorted;
 use squall_kit::codec::{Reader, put_u64};
@@ -39,7 +39,7 @@ impl Conf {
     }
 
     /// Creates the initial configuration of a new cluster.
-    pub(crate) fn founding(voters: NodeSet, learners: NodeSet) -> Self {
+    pub(crate) fn initial(voters: NodeSet, learners: NodeSet) -> Self {
         assert!(!voters.is_empty(), "the initial configuration has no voters");
         let both = voters.intersection(learners);
         assert!(both.is_empty(), "{both} are both initial voters and initial learners");
@@ -92,9 +92,9 @@ impl Conf {
         self.is_voter(id) || self.learners.contains(id)
     }
 
-    pub(crate) fn note(&self) -> Note {
+    pub(crate) fn event(&self) -> RaftEvent {
         let Conf { index, voters, outgoing, learners, .. } = *self;
-        Note::Conf { index, voters, outgoing, learners }
+        RaftEvent::Conf { index, voters, outgoing, learners }
     }
 
     /// Validates a membership change: each step must have an effect, no node may appear twice, and
@@ -120,8 +120,8 @@ impl Conf {
                 return Err(Refusal::InvalidChange);
             }
         }
-        let sensible = !changes.is_empty() && !voters.is_empty();
-        if sensible { Ok(()) } else { Err(Refusal::InvalidChange) }
+        let is_valid = !changes.is_empty() && !voters.is_empty();
+        if is_valid { Ok(()) } else { Err(Refusal::InvalidChange) }
     }
 }
 
@@ -195,8 +195,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_must_change_something_and_leave_a_voter() {
-        let conf = Conf::founding(NodeSet::first(2), [3].into_iter().collect());
+    fn check_rejects_no_op_changes_and_removing_all_voters() {
+        let conf = Conf::initial(NodeSet::first_n(2), [3].into_iter().collect());
         let good: [&[ConfChange]; 4] = [
             &[ConfChange::AddVoter(3)],
             &[ConfChange::AddLearner(2)],
@@ -221,10 +221,10 @@ mod tests {
     }
 
     #[test]
-    fn the_context_comes_back() {
+    fn change_context_round_trips() {
         let id = ProposalId { origin: 3, nonce: 99, counter: 4 };
         let learners = [63].into_iter().collect();
-        let context = ChangeContext { id, voters: NodeSet::first(5), learners };
+        let context = ChangeContext { id, voters: NodeSet::first_n(5), learners };
         assert_eq!(ChangeContext::decode(&context.encode().into()), Some(context));
         assert_eq!(context.steps().count(), 6);
     }

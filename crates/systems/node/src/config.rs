@@ -1,12 +1,12 @@
 //! The settings of the reference node.
 
-use squall_system::options::{INT_MAX, Kind, Value};
+use squall_system::options::{INT_MAX, OptionKind, OptionValue};
 use squall_system::{
-    Nanos, NodeSet, NodeSettings, PortableSettings, ReadMode, SettingsSupport, Setup,
+    ConfigOverrides, Nanos, NodeSet, NodeSettings, PortableSettings, ReadMode, SettingsSupport,
     SystemOptions as _, system_options,
 };
 
-use crate::semantics::{Acknowledge, Semantics};
+use crate::semantics::{AckMode, Semantics};
 
 /// The scenario profile that selects the semantics of [`Config::raftexample`].
 const RAFTEXAMPLE: &str = "raftexample";
@@ -19,24 +19,24 @@ system_options! {
     /// must match for safety are marked.
     pub struct Config {
         /// The size in bytes at which the write-ahead log starts a new segment.
-        pub segment_bytes: u64 = 64 << 10, Kind::Int(512, INT_MAX), per node;
+        pub segment_bytes: u64 = 64 << 10, OptionKind::Int(512, INT_MAX), per node;
         /// The total size in bytes of uncommitted entries above which the leader rejects proposals.
-        pub uncommitted_bytes_max: u64 = 1 << 20, Kind::Int(1, INT_MAX), per node;
+        pub uncommitted_bytes_max: u64 = 1 << 20, OptionKind::Int(1, INT_MAX), per node;
         /// The maximum number of client sessions. The least recently used session is evicted first.
         /// Must be the same on all nodes, because the session table is replicated.
-        pub sessions_max: u64 = 1_000, Kind::Int(1, INT_MAX);
+        pub sessions_max: u64 = 1_000, OptionKind::Int(1, INT_MAX);
         /// Whether followers forward proposals to the leader instead of redirecting the client.
         /// Leaders accept forwarded proposals regardless of this setting.
-        pub forward: bool = true, Kind::Flag, per node;
+        pub forward: bool = true, OptionKind::Flag, per node;
         /// Whether the node keeps handling inputs while its log is written and synced. Messages
         /// that acknowledge entries are held until those entries are durable.
-        pub async_persist: bool = false, Kind::Flag;
+        pub async_persist: bool = false, OptionKind::Flag;
         /// The chunk size for snapshots, in bytes. A larger state is written and sent in chunks in
         /// the background.
-        pub snapshot_piece_bytes: u64 = INT_MAX, Kind::Int(64, INT_MAX);
+        pub snapshot_piece_bytes: u64 = INT_MAX, OptionKind::Int(64, INT_MAX);
         /// The format in which the node writes commands and snapshots. Format 1 imitates an older
         /// release and doesn't support chunked snapshots. Every node reads both formats.
-        pub format: u64 = 2, Kind::Int(1, 2), per node;
+        pub format: u64 = 2, OptionKind::Int(1, 2), per node;
     } and {
         /// The interval between ticks of the Raft clock.
         pub tick: Nanos = PortableSettings::default().tick;
@@ -144,7 +144,7 @@ impl Config {
             check_quorum: false,
             leases: false,
             semantics: Semantics {
-                acknowledge: Acknowledge::Proposed,
+                acknowledge: AckMode::Proposed,
                 mark_before_snapshot: true,
                 hard_state_first: true,
                 ..Semantics::default()
@@ -155,12 +155,12 @@ impl Config {
 
     /// Returns this configuration with restart overrides applied.
     #[must_use]
-    pub fn with(&self, setup: &Setup) -> Config {
+    pub fn with(&self, setup: &ConfigOverrides) -> Config {
         let mut portable = self.portable();
         setup.apply(&mut portable);
         let mut config = self.with_portable(portable);
         setup.apply(&mut config);
-        if let Some(Value::Int(bits)) = setup.get(Setup::MEMBERS) {
+        if let Some(OptionValue::Int(bits)) = setup.get(ConfigOverrides::MEMBERS) {
             config.forced_members = NodeSet::from_bits(bits);
         }
         config

@@ -16,7 +16,7 @@ const MARK: [u8; 10] = [0xff; 10];
 
 /// Converts `data` from format 2 to `format`.
 pub(crate) fn write(format: u64, data: Vec<u8>) -> Vec<u8> {
-    assert!(of(&data) == 2, "format 2 data starts with the format 1 marker");
+    assert!(detect(&data) == 2, "format 2 data starts with the format 1 marker");
     match format {
         1 => [&MARK[..], &crc32fast::hash(&data).to_le_bytes(), &data].concat(),
         _ => data,
@@ -24,7 +24,7 @@ pub(crate) fn write(format: u64, data: Vec<u8>) -> Vec<u8> {
 }
 
 /// Returns the format of `data`.
-pub(crate) fn of(data: &[u8]) -> u64 {
+pub(crate) fn detect(data: &[u8]) -> u64 {
     if data.starts_with(&MARK) { 1 } else { 2 }
 }
 
@@ -45,10 +45,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_formats_are_read_and_differ() {
+    fn both_formats_round_trip() {
         let data = b"\xff\xff\x01state".to_vec();
         let [old, new] = [1, 2].map(|format| Bytes::from(write(format, data.clone())));
-        assert_eq!((of(&old), of(&new)), (1, 2));
+        assert_eq!((detect(&old), detect(&new)), (1, 2));
         assert_eq!((read(&old), read(&new)), (Some(new.clone()), Some(new.clone())));
         assert!(old != new && new == data);
         for end in MARK.len()..old.len() {

@@ -20,19 +20,19 @@
 use squall_system::Nanos;
 
 use crate::config::Config;
-use crate::reads::Attempt;
+use crate::reads::ReadAttempt;
 use crate::semantics::LeaseScope;
 
 /// A leader's read lease.
 pub(crate) struct Lease {
-    span: Nanos,
+    duration: Nanos,
     term: u64,
     start: Nanos,
     is_held: bool,
     /// The term in which the lease is disabled, or 0 for none.
-    barred_term: u64,
+    disabled_term: u64,
     /// Attempts up to and including this number predate the last membership change.
-    void_number: u64,
+    revoked_through: u64,
     scope: LeaseScope,
 }
 
@@ -42,13 +42,21 @@ impl Lease {
         let promise = config.tick * u64::from(config.election_ticks.saturating_sub(1));
         let span = if sound { promise / 5 * 4 } else { 0 };
         let scope = config.semantics.lease;
-        Lease { span, term: 0, start: 0, is_held: false, barred_term: 0, void_number: 0, scope }
+        Lease {
+            duration: span,
+            term: 0,
+            start: 0,
+            is_held: false,
+            disabled_term: 0,
+            revoked_through: 0,
+            scope,
+        }
     }
 
     /// Extends the lease after a quorum acknowledged `attempt`, provided that this node made the
     /// attempt as leader.
-    pub(crate) fn renew(&mut self, attempt: Attempt) {
-        if !attempt.leads || attempt.number <= self.void_number {
+    pub(crate) fn renew(&mut self, attempt: ReadAttempt) {
+        if !attempt.as_leader || attempt.number <= self.revoked_through {
             return;
         }
         if !self.is_held || attempt.term > self.term {
@@ -59,33 +67,33 @@ impl Lease {
     }
 
     /// Disables the lease for the rest of `term`, because a leadership transfer started.
-    pub(crate) fn bar(&mut self, term: u64) {
+    pub(crate) fn disable_for_term(&mut self, term: u64) {
         if self.scope == LeaseScope::Configuration {
-            let before = self.barred_term;
+            let before = self.disabled_term;
             assert!(
                 term >= before,
                 "leadership transfer in term {term} after one in term {before}"
             );
-            self.barred_term = term;
+            self.disabled_term = term;
         }
     }
 
     /// Revokes the lease after a membership change. `number` is the last attempt that began before
     /// it.
-    pub(crate) fn forget(&mut self, number: u64) {
+    pub(crate) fn revoke(&mut self, number: u64) {
         if self.scope == LeaseScope::Configuration {
-            let void = self.void_number;
+            let void = self.revoked_through;
             assert!(number >= void, "attempt number went back to {number} from {void}");
-            (self.is_held, self.void_number) = (false, number);
+            (self.is_held, self.revoked_through) = (false, number);
         }
     }
 
     /// Returns whether the leader of `term` holds the lease at time `now`.
-    pub(crate) fn holds(&self, now: Nanos, term: u64) -> bool {
+    pub(crate) fn is_valid(&self, now: Nanos, term: u64) -> bool {
         self.is_held
             && self.term == term
-            && self.barred_term != term
-            && now < self.start + self.span
+            && self.disabled_term != term
+            && now < self.start + self.duration
     }
 }
 
@@ -93,31 +101,31 @@ impl Lease {
 mod tests {
     use super::*;
 
-    fn attempt(number: u64, at: Nanos, term: u64) -> Attempt {
-        Attempt { number, at, term, leads: true }
+    fn attempt(number: u64, at: Nanos, term: u64) -> ReadAttempt {
+        ReadAttempt { number, at, term, as_leader: true }
     }
 
     #[test]
-    fn a_lease_counts_from_the_beginning_of_the_round_and_ends_early() {
+    fn lease_starts_with_the_round_and_expires_before_the_election_timeout() {
         let config = Config { tick: 10, election_ticks: 11, ..Config::default() };
         let mut lease = Lease::new(&config);
-        assert!(!lease.holds(0, 1));
+        assert!(!lease.is_valid(0, 1));
         lease.renew(attempt(1, 1_000, 1));
-        assert!(lease.holds(1_079, 1));
-        assert!(!lease.holds(1_080, 1));
-        assert!(!lease.holds(1_001, 2));
-        lease.bar(1);
-        assert!(!lease.holds(1_001, 1));
+        assert!(lease.is_valid(1_079, 1));
+        assert!(!lease.is_valid(1_080, 1));
+        assert!(!lease.is_valid(1_001, 2));
+        lease.disable_for_term(1);
+        assert!(!lease.is_valid(1_001, 1));
     }
 
     #[test]
-    fn a_change_of_the_configuration_voids_the_rounds_before_it() {
+    fn membership_change_invalidates_earlier_rounds() {
         let mut lease = Lease::new(&Config::default());
         lease.renew(attempt(1, 0, 1));
-        lease.forget(2);
+        lease.revoke(2);
         lease.renew(attempt(2, 0, 1));
-        assert!(!lease.holds(1, 1));
+        assert!(!lease.is_valid(1, 1));
         lease.renew(attempt(3, 0, 1));
-        assert!(lease.holds(1, 1));
+        assert!(lease.is_valid(1, 1));
     }
 }

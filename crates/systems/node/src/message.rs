@@ -2,7 +2,9 @@
 
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
-use squall_system::{Digest, EntryKind, EntryMark, MessageKind, NodeId, NodeSet, Note, Summary};
+use squall_system::{
+    Digest, EntryFingerprint, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent,
+};
 
 /// Returns whether a message from the network is safe to pass to the library. The library trusts
 /// local message types, and panics on some malformed messages.
@@ -72,19 +74,19 @@ fn kind(entry: &Entry) -> EntryKind {
 }
 
 /// Returns the term and digest of an entry.
-pub(crate) fn mark(entry: &Entry) -> EntryMark {
+pub(crate) fn fingerprint(entry: &Entry) -> EntryFingerprint {
     let digest = Digest::new().u64(kind(entry) as u64).bytes(&entry.data).bytes(&entry.context);
-    EntryMark { term: entry.term, digest: digest.finish() }
+    EntryFingerprint { term: entry.term, digest: digest.finish() }
 }
 
 /// Returns the event that reports appending `entry` to the log.
-pub(crate) fn appended(entry: &Entry) -> Note {
-    let EntryMark { term, digest } = mark(entry);
-    Note::Append { index: entry.index, term, kind: kind(entry), digest }
+pub(crate) fn appended(entry: &Entry) -> RaftEvent {
+    let EntryFingerprint { term, digest } = fingerprint(entry);
+    RaftEvent::Append { index: entry.index, term, kind: kind(entry), digest }
 }
 
 /// Summarizes a message for the trace. The size is an estimate.
-pub(crate) fn summary(message: &Message) -> Summary {
+pub(crate) fn summary(message: &Message) -> MessageSummary {
     let content: usize = message.entries.iter().map(|entry| entry.data.len() + 24).sum();
     let snapshot = message.snapshot.as_ref();
     let bytes = 40 + content + snapshot.map_or(0, |snapshot| snapshot.data.len());
@@ -92,7 +94,7 @@ pub(crate) fn summary(message: &Message) -> Summary {
         Some(metadata) => (metadata.index, metadata.term),
         None => (message.index, message.log_term),
     };
-    Summary {
+    MessageSummary {
         kind: message_kind(message.get_msg_type()),
         reject: message.reject,
         entries: message.entries.len() as u32,
@@ -138,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_would_make_the_library_panic_is_not_taken() {
+    fn malformed_and_local_messages_are_rejected() {
         let message = |kind, term| {
             let mut message = Message::default();
             message.set_msg_type(kind);
@@ -164,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wire_form_comes_back() {
+    fn message_round_trips() {
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgAppend);
         message.entries.push(Entry { data: "data".into(), ..Entry::default() });

@@ -11,10 +11,10 @@ use squall_system::{NodeId, RequestId};
 use squall_kit::command::ProposalId;
 
 /// The maximum number of pending proposals per node.
-const WAITING_MAX: usize = 4_096;
+const MAX_PENDING: usize = 4_096;
 
 /// A node's pending proposals, keyed by the counter in their ID.
-pub(crate) struct Proposals {
+pub(crate) struct PendingProposals {
     origin: NodeId,
     nonce: u64,
     counter: u64,
@@ -30,10 +30,10 @@ struct Waiting {
     deadline: u64,
 }
 
-impl Proposals {
+impl PendingProposals {
     pub(crate) fn new(origin: NodeId, nonce: u64) -> Self {
         let (waiting, appended) = (BTreeMap::new(), BTreeSet::new());
-        Proposals { origin, nonce, counter: 0, waiting, appended }
+        PendingProposals { origin, nonce, counter: 0, waiting, appended }
     }
 
     /// Allocates a new proposal ID.
@@ -47,12 +47,18 @@ impl Proposals {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.len() >= WAITING_MAX
+        self.len() >= MAX_PENDING
     }
 
     /// Registers a request that times out at tick `deadline`. `index` is the index of its entry, or
     /// 0 if the proposal was forwarded.
-    pub(crate) fn wait(&mut self, id: ProposalId, request: RequestId, index: u64, deadline: u64) {
+    pub(crate) fn register(
+        &mut self,
+        id: ProposalId,
+        request: RequestId,
+        index: u64,
+        deadline: u64,
+    ) {
         let own = (self.origin, self.nonce);
         assert!(
             (id.origin, id.nonce) == own,

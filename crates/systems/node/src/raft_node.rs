@@ -10,30 +10,31 @@ mod snapshots;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{Error, Raft, RawNode, SnapshotStatus, StateRole, Storage};
 use slog::{Discard, Logger, o};
-use squall_kit::command::{Action, Command, ProposalId};
-use squall_kit::machine::{Machine, check_size};
-use squall_kit::state_machine::Factory;
+use squall_kit::command::{Command, CommandAction, ProposalId};
+use squall_kit::machine::{ReplicatedState, check_size};
+use squall_kit::state_machine::StateMachineFactory;
 use squall_system::{
-    Admin, Boot, Calls, Capabilities, ConfChange, Contract, DiskFailure, Effect, EntryMark,
-    FileNames, Halt, HaltReason, Input, Key, LinkContract, Nanos, NodeId, NodeSet, Note, Op,
-    Output, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response,
-    RestartContract, Role, Setup, Start, Summary, System, Table, Timer, Transition, Value, View,
+    AdminRequest, Boot, CallSupport, Capabilities, ConfChange, ConfigOverrides, Contract,
+    DiskFailure, Effect, EntryFingerprint, FilePrefixes, Halt, HaltReason, Input, Key,
+    LinkContract, MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output,
+    RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response,
+    RestartContract, Role, StartMode, System, Timer, Transition, Value,
 };
 
-use crate::chunked::{BACKGROUND, InPieces};
+use crate::chunked::{BACKGROUND, ChunkedSnapshots};
 use crate::conf::{ChangeContext, Conf, conf_change};
 use crate::config::Config;
 use crate::lease::Lease;
-use crate::proposals::Proposals;
-use crate::reads::{AskedReads, PendingRead, Reads};
-use crate::semantics::Acknowledge;
-use crate::store::{Effects, Recovered, SnapshotFile, Store};
+use crate::proposals::PendingProposals;
+use crate::reads::{PendingRead, PendingReads, ReadIndexFilter};
+use crate::semantics::AckMode;
+use crate::store::{Effects, Recovery, SnapshotFile, Store};
 use crate::{format, message};
-use ready::{Reported, Unsaved};
-use snapshots::Deliveries;
+use ready::{PendingReadies, Reported};
+use snapshots::SnapshotDeliveries;
 
 /// The name of the memory usage report that is limited by [`Config::uncommitted_bytes_max`].
-const OPEN_BYTES: &str = "bytes of open proposals";
+const UNCOMMITTED_BYTES: &str = "bytes of open proposals";
 
 /// The node's only timer.
 const TICK: Timer = Timer("tick");
@@ -52,9 +53,9 @@ enum Lifecycle {
     /// learn of the commit.
     Leaving {
         /// The tick at which the node steps down.
-        yields: u64,
+        step_down_at: u64,
         /// The tick at which the node halts.
-        halts: u64,
+        halt_at: u64,
     },
     /// The node has halted.
     Halted,
@@ -71,7 +72,7 @@ pub struct RaftNode {
     id: NodeId,
     config: Config,
     raw: RawNode<Store>,
-    machine: Machine,
+    machine: ReplicatedState,
     conf: Conf,
     /// Whether this node has been in any configuration. A joining node first replays configurations
     /// that don't include it, which must not be mistaken for its removal.
@@ -84,24 +85,24 @@ pub struct RaftNode {
     /// The total size of the entries applied since the last snapshot.
     applied_bytes: u64,
     /// Committed entries that are waiting for the next tick to be applied.
-    waiting: Vec<Entry>,
+    deferred_entries: Vec<Entry>,
     reported: Reported,
-    proposals: Proposals,
-    reads: Reads,
-    asked_reads: AskedReads,
+    proposals: PendingProposals,
+    reads: PendingReads,
+    read_index_filter: ReadIndexFilter,
     lease: Lease,
     /// The tick at which the node last heard from a leader. Starting up counts as hearing from one.
     leader_heard: u64,
     transfer: Option<Transfer>,
     /// The request that is waiting for the current joint configuration to end.
-    joint: Option<RequestId>,
+    joint_request: Option<RequestId>,
     /// The tick at which that request times out. A removed node may never see the transition
     /// finish.
     joint_deadline: u64,
-    deliveries: Deliveries,
+    deliveries: SnapshotDeliveries,
     lifecycle: Lifecycle,
-    unsaved: Unsaved,
-    pieces: InPieces,
+    pending_readies: PendingReadies,
+    chunked: ChunkedSnapshots,
     /// The peers that the transport has reported as disconnected.
     unreachable: NodeSet,
 }
@@ -114,29 +115,29 @@ impl System for RaftNode {
         Contract {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
-            voters_min: 1,
-            files: FileNames::USUAL,
-            setup: &[Setup::MEMBERS],
+            min_voters: 1,
+            files: FilePrefixes::DEFAULT,
+            overrides: &[ConfigOverrides::MEMBERS],
             settings: Config::SUPPORT,
             segment_entries_max: config.segment_entries_max(),
             capabilities: Capabilities {
                 delete: true,
                 cas: true,
                 append: true,
-                calls: Calls::All,
+                calls: CallSupport::All,
                 sessions: true,
                 membership: true,
                 joint: true,
                 learners: true,
                 transfer: true,
                 lease_reads: config.leases,
-                answers: true,
-                undisturbed: config.pre_vote && config.check_quorum,
+                always_replies: true,
+                tolerates_partial_partitions: config.pre_vote && config.check_quorum,
             },
         }
     }
 
-    fn configured(config: &Config, setup: &Setup) -> Config {
+    fn apply_overrides(config: &Config, setup: &ConfigOverrides) -> Config {
         config.with(setup)
     }
 
@@ -150,20 +151,22 @@ impl System for RaftNode {
         match input {
             // Halt even if already halted: the failure discarded the queued effects, including any
             // halt.
-            Input::DiskFailed(failure) => self.lose_disk(&failure, effects),
+            Input::DiskFailed(failure) => self.on_disk_failure(&failure, effects),
             _ if self.lifecycle == Lifecycle::Halted => {}
-            Input::Completed { failure: Some(failure), .. } => self.lose_disk(&failure, effects),
-            Input::Completed { token, .. } if token & BACKGROUND != 0 => {
-                self.snapshot_saved(token, effects);
+            Input::Completed { failure: Some(failure), .. } => {
+                self.on_disk_failure(&failure, effects)
             }
-            Input::Completed { token, .. } => self.persisted(token, effects),
+            Input::Completed { token, .. } if token & BACKGROUND != 0 => {
+                self.on_background_completed(token, effects);
+            }
+            Input::Completed { token, .. } => self.on_persisted(token, effects),
             Input::Stop => {
                 self.refuse_all(effects);
                 self.halt(HaltReason::Stopped, "asked to stop".into(), effects);
             }
             Input::Timer(TICK) => self.tick(now, effects),
             Input::Timer(_) => {}
-            Input::Message { .. } if is_leaving && self.leads() => {}
+            Input::Message { .. } if is_leaving && self.is_leader() => {}
             Input::Message { message, .. } => self.step(message, effects),
             Input::Request { id, .. } if is_leaving => {
                 effects.reply(id, Reply::Failed(Refusal::Stopping));
@@ -191,9 +194,9 @@ impl System for RaftNode {
         }
     }
 
-    fn view(&self) -> View {
+    fn status(&self) -> NodeStatus {
         let raft = &self.raw.raft;
-        View {
+        NodeStatus {
             role: self.role(),
             term: raft.term,
             vote: raft.vote,
@@ -209,19 +212,23 @@ impl System for RaftNode {
         }
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
-        self.raw.store().entry(index).map(message::mark)
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        self.raw.store().entry(index).map(message::fingerprint)
     }
 
-    fn tables(&self) -> Vec<Table> {
+    fn memory_usage(&self) -> Vec<MemoryUsage> {
         vec![
-            Table::up_to(self.config.uncommitted_bytes_max, OPEN_BYTES, self.open_bytes()),
-            Table::of_requests("waiting reads", self.reads.len()),
-            Table::of_requests("waiting proposals", self.proposals.len()),
+            MemoryUsage::bounded(
+                self.config.uncommitted_bytes_max,
+                UNCOMMITTED_BYTES,
+                self.uncommitted_bytes(),
+            ),
+            MemoryUsage::per_request("waiting reads", self.reads.len()),
+            MemoryUsage::per_request("waiting proposals", self.proposals.len()),
         ]
     }
 
-    fn summary(message: &Box<Message>) -> Summary {
+    fn summary(message: &Box<Message>) -> MessageSummary {
         message::summary(message)
     }
 
@@ -237,8 +244,8 @@ impl System for RaftNode {
 impl RaftNode {
     /// Returns the total size of this leader's uncommitted proposals, excluding the oldest. The
     /// library accepts one proposal of any size when none are pending.
-    fn open_bytes(&self) -> u64 {
-        if !self.leads() {
+    fn uncommitted_bytes(&self) -> u64 {
+        if !self.is_leader() {
             return 0;
         }
         let (log, term) = (&self.raw.raft.raft_log, self.raw.raft.term);
@@ -268,18 +275,18 @@ impl RaftNode {
         self.raw.store().log_bytes()
     }
 
-    fn lose_disk(&mut self, failure: &DiskFailure, effects: &Effects) {
+    fn on_disk_failure(&mut self, failure: &DiskFailure, effects: &Effects) {
         self.lifecycle = Lifecycle::Halted;
         effects.halt(Halt::disk_failed(failure));
     }
 
     /// Filters an incoming message and passes it to the library.
     fn step(&mut self, message: Box<Message>, effects: &Effects) {
-        let Some(message) = self.take_piece_message(message, effects) else { return };
+        let Some(message) = self.intercept_chunk_message(message, effects) else { return };
         if !message::is_acceptable(&message, self.id) || self.is_repeated_read(&message) {
             return;
         }
-        if self.has_lost_entries(&message, effects) {
+        if self.halt_if_entries_lost(&message, effects) {
             return;
         }
         let (leader_heard, now) = (self.leader_heard, self.ticks);
@@ -321,29 +328,29 @@ impl RaftNode {
         self.election_timeout.before_tick(&mut self.raw.raft);
         self.raw.tick();
         self.observe(effects);
-        self.apply_waiting(effects);
-        if let Lifecycle::Leaving { yields, halts } = self.lifecycle {
-            self.leave(yields, halts, effects);
+        self.apply_deferred(effects);
+        if let Lifecycle::Leaving { step_down_at, halt_at } = self.lifecycle {
+            self.leave(step_down_at, halt_at, effects);
             return;
         }
         self.log_forced_members();
         self.retry_reads(now);
-        self.give_up_expired(effects);
-        self.keep_sending(effects);
+        self.expire_requests(effects);
+        self.tick_senders(effects);
         self.install_received(effects);
         while let Some(to) = self.deliveries.take_expired(self.ticks) {
             self.raw.report_snapshot(to, SnapshotStatus::Failure);
         }
     }
 
-    fn give_up_expired(&mut self, effects: &Effects) {
+    fn expire_requests(&mut self, effects: &Effects) {
         self.reads.take_expired(self.ticks, |request| {
             effects.reply(request, Reply::Failed(Refusal::ReadTimeout));
         });
         let late = |request| effects.reply(request, Reply::Unknown("not applied here in time"));
         self.proposals.take_expired(self.ticks, late);
         if self.ticks >= self.joint_deadline {
-            self.joint.take().into_iter().for_each(late);
+            self.joint_request.take().into_iter().for_each(late);
         }
     }
 
@@ -357,24 +364,24 @@ impl RaftNode {
             }
             Request::Op { op, session, .. } => check_size(&op).and_then(|()| {
                 let proposal = self.proposals.next_id();
-                let command = Command { id: proposal, session, action: Action::Op(op) };
+                let command = Command { id: proposal, session, action: CommandAction::Op(op) };
                 self.propose(id, &command, effects)
             }),
             Request::OpenSession => {
                 let proposal = self.proposals.next_id();
-                let action = Action::OpenSession;
+                let action = CommandAction::OpenSession;
                 self.propose(id, &Command { id: proposal, session: None, action }, effects)
             }
-            Request::Admin(Admin::Reconfigure { changes, transition }) => {
+            Request::Admin(AdminRequest::Reconfigure { changes, transition }) => {
                 self.reconfigure(id, &changes, transition, effects)
             }
-            Request::Admin(Admin::Transfer { to }) => self.transfer(id, to, effects),
+            Request::Admin(AdminRequest::Transfer { to }) => self.transfer(id, to, effects),
         };
         if let Err(refusal) = result {
             effects.reply(id, Reply::Failed(refusal));
         }
         self.observe(effects);
-        self.answer_reads(effects);
+        self.serve_reads(effects);
     }
 
     /// Proposes a command, either directly or by forwarding it to the leader.
@@ -384,8 +391,8 @@ impl RaftNode {
         command: &Command,
         effects: &Effects,
     ) -> Result<(), Refusal> {
-        let leads = self.leads();
-        if !leads && (!self.config.forward || self.raw.raft.leader_id == 0) {
+        let is_leader = self.is_leader();
+        if !is_leader && (!self.config.forward || self.raw.raft.leader_id == 0) {
             return Err(self.not_leader());
         }
         if self.proposals.is_full() {
@@ -399,31 +406,31 @@ impl RaftNode {
         );
         match self.raw.propose(Vec::new(), data) {
             Ok(()) => {}
-            Err(Error::ProposalDropped) => return Err(self.dropped(len)),
+            Err(Error::ProposalDropped) => return Err(self.drop_reason(len)),
             Err(_) => return Err(Refusal::Dropped),
         }
-        effects.note(Note::Proposed { request, forwarded: !leads });
+        effects.emit(RaftEvent::Proposed { request, forwarded: !is_leader });
         if self.acknowledges_now(&command.action) {
             effects.reply(request, ok(Response::Output(Output::Done), 0));
         } else {
-            let index = if leads { self.raw.raft.raft_log.last_index() } else { 0 };
+            let index = if is_leader { self.raw.raft.raft_log.last_index() } else { 0 };
             let commit = self.raw.raft.raft_log.committed;
             assert!(
-                !leads || index > commit,
+                !is_leader || index > commit,
                 "proposed at index {index}, which is not after the commit index {commit}"
             );
-            self.proposals.wait(command.id, request, index, self.proposal_deadline());
+            self.proposals.register(command.id, request, index, self.proposal_deadline());
         }
         Ok(())
     }
 
     /// Returns whether the configured semantics acknowledge this action as soon as it is proposed.
-    fn acknowledges_now(&self, action: &Action) -> bool {
-        self.config.semantics.acknowledge == Acknowledge::Proposed && action.needs_no_state()
+    fn acknowledges_now(&self, action: &CommandAction) -> bool {
+        self.config.semantics.acknowledge == AckMode::Proposed && action.is_blind_write()
     }
 
     /// Works out why the library dropped a proposal of `len` bytes.
-    fn dropped(&self, len: u64) -> Refusal {
+    fn drop_reason(&self, len: u64) -> Refusal {
         let raft = &self.raw.raft;
         let has_room = raft.uncommitted_size() as u64 + len <= self.config.uncommitted_bytes_max;
         if raft.state == StateRole::Leader && raft.lead_transferee.is_none() && !has_room {
@@ -433,7 +440,7 @@ impl RaftNode {
         }
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
@@ -454,26 +461,26 @@ impl RaftNode {
         let by_lease = mode == ReadMode::Lease
             && raft.state == StateRole::Leader
             && raft.commit_to_current_term()
-            && self.lease.holds(now, raft.term);
+            && self.lease.is_valid(now, raft.term);
         if mode == ReadMode::Local {
-            self.reads.confirm_at_once(read, 0, ReadPath::Local);
+            self.reads.confirm_immediately(read, 0, ReadPath::Local);
         } else if by_lease {
             let index = self.config.semantics.read.until(raft.raft_log.committed);
-            self.reads.confirm_at_once(read, index, ReadPath::Lease);
+            self.reads.confirm_immediately(read, index, ReadPath::Lease);
         } else {
             if mode == ReadMode::Lease && raft.state == StateRole::Leader {
-                effects.note(Note::LeaseRefused { request: read.request });
+                effects.emit(RaftEvent::LeaseRefused { request: read.request });
             }
             self.reads.push(read);
         }
     }
 
     /// Replies to the confirmed reads whose read index has been applied.
-    fn answer_reads(&mut self, effects: &Effects) {
+    fn serve_reads(&mut self, effects: &Effects) {
         let index = self.applied;
         while let Some((path, ready)) = self.reads.take_ready(index) {
             for PendingRead { request, key, .. } in ready {
-                effects.note(Note::Read { request, path, index });
+                effects.emit(RaftEvent::Read { request, path, index });
                 let response = Response::Output(Output::Value(self.machine.get(&key)));
                 effects.reply(request, Reply::Ok { response, index, path });
             }
@@ -484,7 +491,7 @@ impl RaftNode {
     fn begin_reads(&mut self, now: Nanos) {
         if self.reads.has_new() && self.can_confirm_reads() {
             let retry = self.ticks + self.read_retry_ticks();
-            let name = self.reads.begin(retry, now, self.raw.raft.term, self.leads());
+            let name = self.reads.begin(retry, now, self.raw.raft.term, self.is_leader());
             self.raw.read_index(name);
         }
     }
@@ -492,7 +499,7 @@ impl RaftNode {
     /// Returns whether a message is a duplicate or outdated read index request.
     fn is_repeated_read(&mut self, message: &Message) -> bool {
         message.get_msg_type() == MessageType::MsgReadIndex
-            && !self.asked_reads.is_new(self.raw.raft.term, &message.entries[0].data)
+            && !self.read_index_filter.is_new(self.raw.raft.term, &message.entries[0].data)
     }
 
     /// Returns whether the library would serve a read index request instead of silently dropping
@@ -515,7 +522,7 @@ impl RaftNode {
             return;
         }
         let next = self.ticks + self.read_retry_ticks();
-        let place = (now, self.raw.raft.term, self.leads());
+        let place = (now, self.raw.raft.term, self.is_leader());
         while let Some(name) = self.reads.retry(self.ticks, next, place) {
             self.raw.read_index(name);
         }
@@ -528,7 +535,7 @@ impl RaftNode {
         transition: Transition,
         effects: &Effects,
     ) -> Result<(), Refusal> {
-        if !self.leads() {
+        if !self.is_leader() {
             return Err(self.not_leader());
         }
         if self.change_is_pending() {
@@ -545,14 +552,14 @@ impl RaftNode {
         if self.raw.propose_conf_change(context.encode(), change).is_err() {
             return Err(Refusal::Dropped);
         }
-        effects.note(Note::Proposed { request, forwarded: false });
+        effects.emit(RaftEvent::Proposed { request, forwarded: false });
         let index = self.raw.raft.raft_log.last_index();
         let pending = self.raw.raft.pending_conf_index;
         assert!(
             pending == index,
             "proposed a membership change at {index}, but the pending one is at {pending}"
         );
-        self.proposals.wait(id, request, index, self.proposal_deadline());
+        self.proposals.register(id, request, index, self.proposal_deadline());
         Ok(())
     }
 
@@ -562,7 +569,10 @@ impl RaftNode {
         if self.config.semantics.overlapping_changes {
             raft.pending_conf_index = 0;
         }
-        raft.has_pending_conf() || self.conf.is_joint() || self.joint.is_some() || self.is_forcing()
+        raft.has_pending_conf()
+            || self.conf.is_joint()
+            || self.joint_request.is_some()
+            || self.is_forcing()
     }
 
     fn change_context(&self, id: ProposalId) -> ChangeContext {
@@ -578,7 +588,7 @@ impl RaftNode {
         to: NodeId,
         effects: &Effects,
     ) -> Result<(), Refusal> {
-        if !self.leads() {
+        if !self.is_leader() {
             return Err(self.not_leader());
         }
         if self.transfer.is_some() {
@@ -594,8 +604,8 @@ impl RaftNode {
         let term = self.raw.raft.term;
         let deadline = self.ticks + 2 * u64::from(self.config.election_ticks);
         self.transfer = Some(Transfer { request, to, term, deadline });
-        self.lease.bar(term);
-        effects.note(Note::Transfer { to });
+        self.lease.disable_for_term(term);
+        effects.emit(RaftEvent::Transfer { to });
         self.raw.transfer_leader(to);
         Ok(())
     }
@@ -606,21 +616,21 @@ impl RaftNode {
     pub fn successor(&self, candidates: squall_system::NodeSet) -> Option<NodeId> {
         let others = self.conf.voters.intersection(candidates).iter().filter(|&id| id != self.id);
         let matched = |id: &NodeId| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
-        others.max_by_key(matched).filter(|_| self.leads())
+        others.max_by_key(matched).filter(|_| self.is_leader())
     }
 
     /// Replies to the pending leadership transfer if it has succeeded, failed or timed out.
-    fn settle_transfer(&mut self, effects: &Effects) {
+    fn resolve_transfer(&mut self, effects: &Effects) {
         let Some(transfer) = self.transfer else { return };
         let raft = &self.raw.raft;
         let Some(moved) = transfer.outcome(raft.term, raft.leader_id, self.ticks) else { return };
         self.transfer = None;
         let (id, to) = (self.id, transfer.to);
         assert!(
-            !moved || !self.leads(),
+            !moved || !self.is_leader(),
             "n{id} is still the leader after transferring leadership to n{to}"
         );
-        effects.note(Note::TransferEnded { to: transfer.to, moved });
+        effects.emit(RaftEvent::TransferEnded { to: transfer.to, moved });
         let failed = Reply::Failed(Refusal::TransferFailed);
         effects.reply(transfer.request, if moved { ok(Response::Changed, 0) } else { failed });
     }
@@ -639,10 +649,10 @@ impl RaftNode {
             return;
         }
         self.refuse_all(effects);
-        if self.leads() || self.ticks == 0 {
-            let yields = self.ticks + u64::from(self.config.election_ticks);
-            let halts = self.ticks + 20 * u64::from(self.config.election_ticks);
-            self.lifecycle = Lifecycle::Leaving { yields, halts };
+        if self.is_leader() || self.ticks == 0 {
+            let step_down_at = self.ticks + u64::from(self.config.election_ticks);
+            let halt_at = self.ticks + 20 * u64::from(self.config.election_ticks);
+            self.lifecycle = Lifecycle::Leaving { step_down_at, halt_at };
         } else {
             let detail = format!("removed by entry {}", self.conf.index);
             self.halt(HaltReason::Removed, detail, effects);
@@ -650,16 +660,16 @@ impl RaftNode {
     }
 
     /// Advances the shutdown of a removed node by one tick.
-    fn leave(&mut self, yields: u64, halts: u64, effects: &Effects) {
+    fn leave(&mut self, step_down_at: u64, halt_at: u64, effects: &Effects) {
         assert!(
-            self.ticks <= halts,
-            "still running at tick {}, but should have halted at {halts}",
+            self.ticks <= halt_at,
+            "still running at tick {}, but should have halted at {halt_at}",
             self.ticks
         );
-        if self.ticks >= halts {
+        if self.ticks >= halt_at {
             let detail = format!("removed by entry {}", self.conf.index);
             self.halt(HaltReason::Removed, detail, effects);
-        } else if self.ticks >= yields && self.leads() {
+        } else if self.ticks >= step_down_at && self.is_leader() {
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, raft::INVALID_ID);
         }
@@ -671,7 +681,7 @@ impl RaftNode {
     /// A leader never sends a commit index beyond what the recipient has acknowledged (*Raft
     /// §5.3*). If the index is past the end of our log, acknowledged entries are gone, and the
     /// library would panic.
-    fn has_lost_entries(&mut self, message: &Message, effects: &Effects) -> bool {
+    fn halt_if_entries_lost(&mut self, message: &Message, effects: &Effects) -> bool {
         let last = self.raw.raft.raft_log.last_index();
         let is_lost = message.get_msg_type() == MessageType::MsgHeartbeat
             && message.term >= self.raw.raft.term
@@ -697,11 +707,11 @@ impl RaftNode {
     fn refuse_all(&mut self, effects: &Effects) {
         let unknown = |request| effects.reply(request, Reply::Unknown("the node stops"));
         self.proposals.take_all(unknown);
-        self.joint.take().into_iter().for_each(unknown);
+        self.joint_request.take().into_iter().for_each(unknown);
         let refused = |request| effects.reply(request, Reply::Failed(Refusal::Stopping));
         self.reads.take_expired(u64::MAX, refused);
         if let Some(transfer) = self.transfer.take() {
-            effects.note(Note::TransferEnded { to: transfer.to, moved: false });
+            effects.emit(RaftEvent::TransferEnded { to: transfer.to, moved: false });
             effects.reply(transfer.request, Reply::Failed(Refusal::TransferFailed));
         }
         assert!(!self.reads.has_new(), "a read is still pending after shutdown");
@@ -712,31 +722,31 @@ impl RaftNode {
 /// `replayWAL`, `loadSnapshot` and `startRaft` in etcd's raftexample.
 pub(crate) fn boot(
     config: &Config,
-    custom: Option<Factory>,
+    custom: Option<StateMachineFactory>,
     boot: Boot,
     effects: &Effects,
 ) -> Result<RaftNode, Halt> {
     let (mut store, mut recovered) = Store::open(config, effects)?;
-    if boot.has_lived && recovered.is_blank {
+    if boot.has_prior_state && recovered.is_blank {
         let detail = "the files of an earlier life are gone".to_owned();
         return Err(Halt { reason: HaltReason::Corrupt, detail });
     }
     assert!((1..=NodeSet::MAX).contains(&boot.id), "node ID {} is out of range", boot.id);
     assert!(recovered.is_new || !recovered.is_blank, "recovered state without a WAL");
-    if let (true, Start::Found { voters, learners }) = (recovered.is_new, boot.start) {
+    if let (true, StartMode::Bootstrap { voters, learners }) = (recovered.is_new, boot.start) {
         let members = voters.union(learners);
         assert!(
             members.contains(boot.id),
             "n{} is not one of the initial members {members}",
             boot.id
         );
-        store.found(Conf::founding(voters, learners).state);
+        store.bootstrap(Conf::initial(voters, learners).state);
     }
-    let mut machine = Machine::with(custom, config.sessions_max);
+    let mut machine = ReplicatedState::with_state_machine(custom, config.sessions_max);
     let kept = config.semantics.restore_last.then(|| recovered.snapshot.clone());
     let (conf_index, applied) = restore(&mut machine, &mut recovered.snapshot)?;
     let conf = Conf::new(conf_index, store.conf_state().clone());
-    note_recovered(&store, &recovered, &machine, applied, effects)?;
+    report_recovered(&store, &recovered, &machine, applied, effects)?;
 
     let reported = Reported {
         role: (squall_system::Role::Follower, u64::MAX, 0),
@@ -751,7 +761,7 @@ pub(crate) fn boot(
     let nonce = random.next_u64();
     let election_timeout = ElectionTimeout::new(random, config.election_ticks);
     if !conf.is_empty() {
-        effects.note(conf.note());
+        effects.emit(conf.event());
     }
     let mut node = RaftNode {
         id: boot.id,
@@ -765,20 +775,20 @@ pub(crate) fn boot(
         ticks: 0,
         applied,
         applied_bytes: 0,
-        waiting: Vec::new(),
+        deferred_entries: Vec::new(),
         reported,
-        proposals: Proposals::new(boot.id, nonce),
-        reads: Reads::new(boot.id, nonce),
-        asked_reads: AskedReads::default(),
+        proposals: PendingProposals::new(boot.id, nonce),
+        reads: PendingReads::new(boot.id, nonce),
+        read_index_filter: ReadIndexFilter::default(),
         lease: Lease::new(config),
         leader_heard: 0,
         transfer: None,
-        joint: None,
+        joint_request: None,
         joint_deadline: 0,
-        deliveries: Deliveries::default(),
+        deliveries: SnapshotDeliveries::default(),
         lifecycle: Lifecycle::Member,
-        unsaved: Unsaved::default(),
-        pieces: InPieces::default(),
+        pending_readies: PendingReadies::default(),
+        chunked: ChunkedSnapshots::default(),
         unreachable: NodeSet::EMPTY,
     };
     effects.set_timer(TICK, config.tick, true);
@@ -792,7 +802,10 @@ pub(crate) fn boot(
 
 /// Restores `machine` from the snapshot, if there is one, consuming its data. Returns the index of
 /// its configuration entry and the snapshot index.
-fn restore(machine: &mut Machine, snapshot: &mut Option<SnapshotFile>) -> Result<(u64, u64), Halt> {
+fn restore(
+    machine: &mut ReplicatedState,
+    snapshot: &mut Option<SnapshotFile>,
+) -> Result<(u64, u64), Halt> {
     let Some(snapshot) = snapshot else {
         return Ok((0, 0));
     };
@@ -808,15 +821,15 @@ fn restore(machine: &mut Machine, snapshot: &mut Option<SnapshotFile>) -> Result
 
 /// Reports the recovered state. Fails if the commit index is below the snapshot or past the end of
 /// the log.
-fn note_recovered(
+fn report_recovered(
     store: &Store,
-    recovered: &Recovered,
-    machine: &Machine,
+    recovered: &Recovery,
+    machine: &ReplicatedState,
     applied: u64,
     effects: &Effects,
 ) -> Result<(), Halt> {
-    if recovered.cut_bytes > 0 {
-        effects.note(Note::TailCut { bytes: recovered.cut_bytes });
+    if recovered.truncated_bytes > 0 {
+        effects.emit(RaftEvent::TailCut { bytes: recovered.truncated_bytes });
     }
     let [first_index, last_index] = [store.first_index(), store.last_index()];
     let hard_state = store.hard_state();
@@ -827,7 +840,7 @@ fn note_recovered(
         );
         return Err(Halt { reason: HaltReason::Inconsistent, detail });
     }
-    effects.note(Note::Recovered {
+    effects.emit(RaftEvent::Recovered {
         term: hard_state.term,
         vote: hard_state.vote,
         commit: hard_state.commit,
@@ -837,7 +850,7 @@ fn note_recovered(
         snapshot_digest: if recovered.snapshot.is_some() { machine.digest() } else { 0 },
     });
     for entry in (first_index..=last_index).filter_map(|index| store.entry(index)) {
-        effects.note(message::appended(entry));
+        effects.emit(message::appended(entry));
     }
     Ok(())
 }

@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, VecDeque};
 use squall_system::{Key, Nanos, NodeId, ReadPath, RequestId};
 
 /// The length of the context prefix that identifies an incarnation.
-const START_BYTES: usize = 16;
+const PREFIX_BYTES: usize = 16;
 
 /// Splits a read index context into its incarnation prefix and attempt number. Returns `None` if it
 /// has another format.
-fn name_parts(name: &[u8]) -> Option<(&[u8], u64)> {
-    let (start, number) = name.split_at_checked(START_BYTES)?;
+fn parse_context(context: &[u8]) -> Option<(&[u8], u64)> {
+    let (start, number) = context.split_at_checked(PREFIX_BYTES)?;
     Some((start, u64::from_le_bytes(number.try_into().ok()?)))
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct PendingRead {
 
 /// One attempt to get a read index for a round.
 #[derive(Clone, Copy)]
-pub(crate) struct Attempt {
+pub(crate) struct ReadAttempt {
     /// The attempt's sequence number within this incarnation.
     pub(crate) number: u64,
     /// The local time at which the attempt began.
@@ -40,12 +40,12 @@ pub(crate) struct Attempt {
     /// The term in which the attempt began.
     pub(crate) term: u64,
     /// Whether this node was the leader when the attempt began.
-    pub(crate) leads: bool,
+    pub(crate) as_leader: bool,
 }
 
 struct Round {
     reads: Vec<PendingRead>,
-    attempts: Vec<Attempt>,
+    attempts: Vec<ReadAttempt>,
     /// The tick at which to retry.
     retry: u64,
 }
@@ -57,20 +57,20 @@ struct ConfirmedReads {
 }
 
 /// A node's pending reads.
-pub(crate) struct Reads {
-    prefix: [u8; START_BYTES],
+pub(crate) struct PendingReads {
+    prefix: [u8; PREFIX_BYTES],
     last_number: u64,
     fresh: Vec<PendingRead>,
     rounds: VecDeque<Round>,
     confirmed: VecDeque<ConfirmedReads>,
 }
 
-impl Reads {
+impl PendingReads {
     pub(crate) fn new(id: NodeId, nonce: u64) -> Self {
-        let mut prefix = [0; START_BYTES];
+        let mut prefix = [0; PREFIX_BYTES];
         prefix[..8].copy_from_slice(&id.to_le_bytes());
         prefix[8..].copy_from_slice(&nonce.to_le_bytes());
-        Reads {
+        PendingReads {
             prefix,
             last_number: 0,
             fresh: Vec::new(),
@@ -108,13 +108,13 @@ impl Reads {
     }
 
     /// Starts a round with all fresh reads, and returns the context to pass to the library.
-    pub(crate) fn begin(&mut self, retry: u64, at: Nanos, term: u64, leads: bool) -> Vec<u8> {
+    pub(crate) fn begin(&mut self, retry: u64, at: Nanos, term: u64, is_leader: bool) -> Vec<u8> {
         let reads = std::mem::take(&mut self.fresh);
         assert!(!reads.is_empty(), "starting a round with no reads");
-        let attempt = self.attempt(at, term, leads);
+        let attempt = self.attempt(at, term, is_leader);
         self.rounds.push_back(Round { reads, attempts: vec![attempt], retry });
         self.assert_rounds();
-        self.name(attempt.number)
+        self.context(attempt.number)
     }
 
     /// Starts a new attempt for a round that is due for a retry at `tick`, and returns its context.
@@ -123,32 +123,33 @@ impl Reads {
         &mut self,
         tick: u64,
         next: u64,
-        (at, term, leads): (Nanos, u64, bool),
+        (at, term, is_leader): (Nanos, u64, bool),
     ) -> Option<Vec<u8>> {
         assert!(next > tick, "the next retry at tick {next} is not in the future");
         let position = self.rounds.iter().position(|round| round.retry <= tick)?;
-        let attempt = self.attempt(at, term, leads);
+        let attempt = self.attempt(at, term, is_leader);
         let round = &mut self.rounds[position];
         round.retry = next;
         round.attempts.push(attempt);
-        Some(self.name(attempt.number))
+        Some(self.context(attempt.number))
     }
 
     /// Confirms a round with the read index that the library returned for one of its attempts.
     /// Returns that attempt, or `None` if the context is unknown.
-    pub(crate) fn confirm(&mut self, name: &[u8], index: u64) -> Option<Attempt> {
-        let (_, number) = name_parts(name).filter(|(start, _)| *start == self.prefix)?;
-        let is_it = |attempt: &Attempt| attempt.number == number;
+    pub(crate) fn confirm(&mut self, context: &[u8], index: u64) -> Option<ReadAttempt> {
+        let (_, number) = parse_context(context).filter(|(start, _)| *start == self.prefix)?;
+        let is_it = |attempt: &ReadAttempt| attempt.number == number;
         let position = self.rounds.iter().position(|round| round.attempts.iter().any(is_it))?;
         let round = self.rounds.remove(position)?;
         let attempt = round.attempts.into_iter().find(is_it)?;
-        let path = if attempt.leads { ReadPath::ReadIndex } else { ReadPath::FollowerReadIndex };
+        let path =
+            if attempt.as_leader { ReadPath::ReadIndex } else { ReadPath::FollowerReadIndex };
         self.confirmed.push_back(ConfirmedReads { index, path, reads: round.reads });
         Some(attempt)
     }
 
     /// Confirms a read without a round. It is served as soon as `index` is applied.
-    pub(crate) fn confirm_at_once(&mut self, read: PendingRead, index: u64, path: ReadPath) {
+    pub(crate) fn confirm_immediately(&mut self, read: PendingRead, index: u64, path: ReadPath) {
         self.confirmed.push_back(ConfirmedReads { index, path, reads: vec![read] });
     }
 
@@ -188,17 +189,17 @@ impl Reads {
         assert!(self.rounds.iter().is_sorted_by_key(first), "rounds are out of order");
     }
 
-    fn attempt(&mut self, at: Nanos, term: u64, leads: bool) -> Attempt {
+    fn attempt(&mut self, at: Nanos, term: u64, is_leader: bool) -> ReadAttempt {
         self.last_number += 1;
-        Attempt { number: self.last_number, at, term, leads }
+        ReadAttempt { number: self.last_number, at, term, as_leader: is_leader }
     }
 
-    fn name(&self, number: u64) -> Vec<u8> {
-        let mut name = Vec::with_capacity(24);
-        name.extend_from_slice(&self.prefix);
-        name.extend_from_slice(&number.to_le_bytes());
+    fn context(&self, number: u64) -> Vec<u8> {
+        let mut context = Vec::with_capacity(24);
+        context.extend_from_slice(&self.prefix);
+        context.extend_from_slice(&number.to_le_bytes());
         assert!(number <= self.last_number, "attempt {number} has not begun");
-        name
+        context
     }
 }
 
@@ -213,20 +214,20 @@ impl Reads {
 /// To prevent this, the leader remembers the latest attempt number of each incarnation in the
 /// current term, and drops anything that isn't newer. The sender retries with a new number.
 #[derive(Default)]
-pub(crate) struct AskedReads {
+pub(crate) struct ReadIndexFilter {
     term: u64,
     newest: BTreeMap<Vec<u8>, u64>,
 }
 
-impl AskedReads {
+impl ReadIndexFilter {
     /// Records a request's context and returns whether it is newer than all earlier ones from its
     /// sender.
-    pub(crate) fn is_new(&mut self, term: u64, name: &[u8]) -> bool {
+    pub(crate) fn is_new(&mut self, term: u64, context: &[u8]) -> bool {
         if term != self.term {
-            *self = AskedReads { term, newest: BTreeMap::new() };
+            *self = ReadIndexFilter { term, newest: BTreeMap::new() };
         }
         // Other implementations may use a different context format.
-        let Some((start, number)) = name_parts(name) else { return true };
+        let Some((start, number)) = parse_context(context) else { return true };
         let newest = self.newest.entry(start.to_vec()).or_default();
         let is_new = number > *newest;
         *newest = number.max(*newest);
@@ -237,15 +238,15 @@ impl AskedReads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reads::{PendingRead, Reads};
+    use crate::reads::{PendingRead, PendingReads};
 
     fn read(request: RequestId) -> PendingRead {
         PendingRead { request, key: "k".into(), deadline: 30 }
     }
 
     #[test]
-    fn any_name_of_a_round_answers_all_its_reads_once() {
-        let mut reads = Reads::new(1, 42);
+    fn any_attempt_confirms_its_round_exactly_once() {
+        let mut reads = PendingReads::new(1, 42);
         reads.push(read(1));
         reads.push(read(2));
         let first = reads.begin(3, 0, 1, true);
@@ -253,7 +254,7 @@ mod tests {
         let second = reads.retry(3, 6, (5, 1, false)).unwrap();
         assert_ne!(first, second);
         assert!(reads.confirm(&first[..20], 7).is_none());
-        assert!(!reads.confirm(&second, 7).unwrap().leads);
+        assert!(!reads.confirm(&second, 7).unwrap().as_leader);
         assert!(reads.confirm(&first, 9).is_none());
         assert!(reads.take_ready(6).is_none());
         let (path, ready) = reads.take_ready(7).unwrap();
@@ -261,11 +262,11 @@ mod tests {
     }
 
     #[test]
-    fn names_of_another_start_are_not_taken() {
-        let mut reads = Reads::new(1, 42);
+    fn context_from_another_incarnation_is_ignored() {
+        let mut reads = PendingReads::new(1, 42);
         reads.push(read(1));
         reads.begin(3, 0, 1, true);
-        let mut other = Reads::new(1, 43);
+        let mut other = PendingReads::new(1, 43);
         other.push(read(1));
         assert!(reads.confirm(&other.begin(3, 0, 1, true), 7).is_none());
         let mut expired = Vec::new();
@@ -273,15 +274,15 @@ mod tests {
         assert_eq!(expired, [1]);
     }
 
-    fn name(reads: &mut Reads) -> Vec<u8> {
+    fn name(reads: &mut PendingReads) -> Vec<u8> {
         reads.push(PendingRead { request: 1, key: "k".into(), deadline: 30 });
         reads.begin(3, 0, 1, false)
     }
 
     #[test]
-    fn a_request_counts_once_in_a_term() {
+    fn duplicate_request_is_dropped_within_a_term() {
         let (mut asked, mut of_n2, mut of_n3) =
-            (AskedReads::default(), Reads::new(2, 7), Reads::new(3, 7));
+            (ReadIndexFilter::default(), PendingReads::new(2, 7), PendingReads::new(3, 7));
         let (first, second, other) = (name(&mut of_n2), name(&mut of_n2), name(&mut of_n3));
         assert!(asked.is_new(1, &first) && asked.is_new(1, &second) && asked.is_new(1, &other));
         assert!(!asked.is_new(1, &first) && !asked.is_new(1, &second));

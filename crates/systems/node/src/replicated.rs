@@ -5,7 +5,8 @@ use std::marker::PhantomData;
 use raft::eraftpb::Message;
 use squall_kit::state_machine::StateMachine;
 use squall_system::{
-    Boot, Calls, Contract, EntryMark, Halt, Input, Nanos, Setup, Summary, System, Table, View,
+    Boot, CallSupport, ConfigOverrides, Contract, EntryFingerprint, Halt, Input, MemoryUsage,
+    MessageSummary, Nanos, NodeStatus, System,
 };
 
 use crate::config::Config;
@@ -29,14 +30,14 @@ impl<M: StateMachine + Default> System for Replicated<M> {
         let mut contract = RaftNode::contract(config);
         let offers = &mut contract.capabilities;
         offers.calls = M::calls();
-        if let Calls::Only(_) = offers.calls {
+        if let CallSupport::Only(_) = offers.calls {
             (offers.delete, offers.cas, offers.append) = (false, false, false);
         }
         contract
     }
 
-    fn configured(config: &Config, setup: &Setup) -> Config {
-        RaftNode::configured(config, setup)
+    fn apply_overrides(config: &Config, setup: &ConfigOverrides) -> Config {
+        RaftNode::apply_overrides(config, setup)
     }
 
     fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
@@ -52,19 +53,19 @@ impl<M: StateMachine + Default> System for Replicated<M> {
         self.0.flush(now, effects);
     }
 
-    fn view(&self) -> View {
-        self.0.view()
+    fn status(&self) -> NodeStatus {
+        self.0.status()
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         self.0.entry(index)
     }
 
-    fn tables(&self) -> Vec<Table> {
-        self.0.tables()
+    fn memory_usage(&self) -> Vec<MemoryUsage> {
+        self.0.memory_usage()
     }
 
-    fn summary(message: &Box<Message>) -> Summary {
+    fn summary(message: &Box<Message>) -> MessageSummary {
         RaftNode::summary(message)
     }
 

@@ -9,17 +9,17 @@ use raft::eraftpb::HardState;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Semantics {
     /// When to acknowledge a write.
-    pub acknowledge: Acknowledge,
+    pub acknowledge: AckMode,
     /// When to apply committed entries.
-    pub apply: Apply,
+    pub apply: ApplyMode,
     /// Whether a confirmed read waits for its read index to be applied.
     pub read: ReadWait,
     /// Which events revoke a leader lease.
     pub lease: LeaseScope,
     /// Which index to record in a local snapshot.
-    pub label: Label,
+    pub snapshot_index: SnapshotIndex,
     /// How much of the commit index survives a restart.
-    pub commit: CommitMemory,
+    pub commit: CommitPersistence,
     /// Whether to record a snapshot in the write-ahead log before its file is durable.
     pub mark_before_snapshot: bool,
     /// Whether to save the hard state before the snapshot that its commit index refers to.
@@ -29,7 +29,7 @@ pub struct Semantics {
     pub restore_last: bool,
     /// Whether to skip all entries without data, as the library's `five_mem_node` example does.
     /// This includes the entry that leaves a joint configuration.
-    pub pass_empty: bool,
+    pub skip_empty: bool,
     /// Whether membership change entries omit the previous configuration, as in etcd.
     pub bare_changes: bool,
     /// Whether a membership change may be proposed while another is in progress (*Ongaro, "bug in
@@ -45,7 +45,7 @@ pub struct Semantics {
 
 /// The point at which a write is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Acknowledge {
+pub enum AckMode {
     /// After the node that received the request has applied it.
     #[default]
     Applied,
@@ -58,12 +58,12 @@ pub enum Acknowledge {
 
 /// The point at which committed entries are applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Apply {
+pub enum ApplyMode {
     /// In the turn in which the node learns of the commit.
     #[default]
-    AtOnce,
+    Immediately,
     /// On the next tick, imitating a separate apply thread that lags behind.
-    WithTick,
+    NextTick,
 }
 
 /// The condition that a confirmed read waits for (*thesis §6.4*).
@@ -88,7 +88,7 @@ pub enum LeaseScope {
 
 /// The index that is recorded in a local snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Label {
+pub enum SnapshotIndex {
     /// The applied index, which matches the state.
     #[default]
     Applied,
@@ -101,7 +101,7 @@ pub enum Label {
 
 /// How the commit index is persisted. Raft allows it to be volatile (*Raft figure 2*).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum CommitMemory {
+pub enum CommitPersistence {
     /// Every update is saved. Recovery uses the higher of the saved index and the snapshot index.
     #[default]
     Saved,
@@ -111,20 +111,25 @@ pub enum CommitMemory {
     Snapshot,
 }
 
-impl CommitMemory {
+impl CommitPersistence {
     /// Returns whether the hard state `state` should be written, given the previously saved one and
     /// whether entries accompany it.
-    pub(crate) fn keeps(self, before: &HardState, state: &HardState, with_entries: bool) -> bool {
+    pub(crate) fn should_save(
+        self,
+        before: &HardState,
+        state: &HardState,
+        with_entries: bool,
+    ) -> bool {
         let only_commit = (before.term, before.vote) == (state.term, state.vote) && !with_entries;
-        self != CommitMemory::WithEntries || !only_commit
+        self != CommitPersistence::WithEntries || !only_commit
     }
 
     /// Returns the commit index to start with, given the saved one and the snapshot index.
     pub(crate) fn recovered(self, saved: u64, snapshot: u64) -> u64 {
         match self {
-            CommitMemory::Saved => saved.max(snapshot),
-            CommitMemory::WithEntries => saved,
-            CommitMemory::Snapshot => snapshot,
+            CommitPersistence::Saved => saved.max(snapshot),
+            CommitPersistence::WithEntries => saved,
+            CommitPersistence::Snapshot => snapshot,
         }
     }
 }
@@ -139,14 +144,14 @@ impl ReadWait {
     }
 }
 
-impl Label {
+impl SnapshotIndex {
     /// Returns the index to record in a snapshot taken now.
-    pub(crate) fn of(self, applied: u64, committed: u64) -> u64 {
+    pub(crate) fn select(self, applied: u64, committed: u64) -> u64 {
         assert!(applied <= committed, "applied index {applied} is past commit index {committed}");
         match self {
-            Label::Applied => applied,
-            Label::Committed => committed,
-            Label::Before => applied.saturating_sub(1),
+            SnapshotIndex::Applied => applied,
+            SnapshotIndex::Committed => committed,
+            SnapshotIndex::Before => applied.saturating_sub(1),
         }
     }
 }
@@ -160,32 +165,32 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_alone_is_saved_or_not() {
+    fn commit_only_update_is_saved_according_to_mode() {
         let before = state(2, 1, 10);
         for (memory, alone) in [
-            (CommitMemory::Saved, true),
-            (CommitMemory::WithEntries, false),
-            (CommitMemory::Snapshot, true),
+            (CommitPersistence::Saved, true),
+            (CommitPersistence::WithEntries, false),
+            (CommitPersistence::Snapshot, true),
         ] {
-            assert_eq!(memory.keeps(&before, &state(2, 1, 11), false), alone, "{memory:?}");
-            assert!(memory.keeps(&before, &state(2, 1, 11), true), "{memory:?} with entries");
-            assert!(memory.keeps(&before, &state(2, 3, 10), false), "{memory:?} with a vote");
-            assert!(memory.keeps(&before, &state(3, 0, 10), false), "{memory:?} with a term");
+            assert_eq!(memory.should_save(&before, &state(2, 1, 11), false), alone, "{memory:?}");
+            assert!(memory.should_save(&before, &state(2, 1, 11), true), "{memory:?} with entries");
+            assert!(memory.should_save(&before, &state(2, 3, 10), false), "{memory:?} with a vote");
+            assert!(memory.should_save(&before, &state(3, 0, 10), false), "{memory:?} with a term");
         }
     }
 
     #[test]
-    fn a_start_believes_what_was_saved_a_snapshot_or_both() {
-        assert_eq!(CommitMemory::Saved.recovered(10, 7), 10);
-        assert_eq!(CommitMemory::Saved.recovered(5, 7), 7);
-        assert_eq!(CommitMemory::WithEntries.recovered(5, 7), 5);
-        assert_eq!(CommitMemory::Snapshot.recovered(10, 7), 7);
+    fn recovered_commit_index_depends_on_mode() {
+        assert_eq!(CommitPersistence::Saved.recovered(10, 7), 10);
+        assert_eq!(CommitPersistence::Saved.recovered(5, 7), 7);
+        assert_eq!(CommitPersistence::WithEntries.recovered(5, 7), 5);
+        assert_eq!(CommitPersistence::Snapshot.recovered(10, 7), 7);
     }
 
     #[test]
-    fn a_label_is_what_is_applied_or_is_not() {
-        assert_eq!(Label::Applied.of(5, 9), 5);
-        assert_eq!(Label::Committed.of(5, 9), 9);
-        assert_eq!(Label::Before.of(5, 9), 4);
+    fn snapshot_index_depends_on_mode() {
+        assert_eq!(SnapshotIndex::Applied.select(5, 9), 5);
+        assert_eq!(SnapshotIndex::Committed.select(5, 9), 9);
+        assert_eq!(SnapshotIndex::Before.select(5, 9), 4);
     }
 }

@@ -8,7 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use squall_node::Config;
-use squall_node::store::inspect::{DIRECTORIES, Inspector, PartContent, conf_words, read_snapshot};
+use squall_node::store::inspect::{
+    DIRECTORIES, PartContent, WalInspector, describe_conf, read_snapshot,
+};
 use squall_node::store::{Effects, Store};
 use squall_system::Files;
 
@@ -83,13 +85,13 @@ fn write_all(
             is_usable = false;
         }
     }
-    let mut inspector = Inspector::default();
+    let mut inspector = WalInspector::default();
     for path in list(disk, segments)? {
         let bytes = content(disk, &path)?;
         writeln!(out, "{path}, {} bytes", bytes.len())?;
         for found in inspector.segment(&path, &bytes).unwrap_or_default() {
             write!(out, "{:>10} {:>8}  ", found.offset, found.bytes)?;
-            match found.what {
+            match found.content {
                 PartContent::Record { items, follows } => {
                     let warning = if follows { "" } else { "OUT OF SEQUENCE: " };
                     let gap = format!("\n{:21}", "");
@@ -104,7 +106,7 @@ fn write_all(
         write!(out, "{path}, {} bytes: ", bytes.len())?;
         match read_snapshot(&path, bytes) {
             Ok(file) => {
-                let conf = conf_words(&file.conf_state);
+                let conf = describe_conf(&file.conf_state);
                 writeln!(out, "index {}, term {}, {conf}", file.index, file.term)?;
             }
             Err(reason) => writeln!(out, "{reason}")?,
@@ -129,7 +131,7 @@ fn verdict(disk: &Rc<Disk>, out: &mut impl Write) -> io::Result<bool> {
                 store.first_index(),
                 store.last_index(),
                 store.snapshot_index(),
-                recovered.cut_bytes
+                recovered.truncated_bytes
             )?;
             Ok(true)
         }

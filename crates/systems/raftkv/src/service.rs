@@ -2,21 +2,21 @@
 
 use squall_node::store::Effects;
 use squall_node::{Config, RaftNode, Replicated, StateMachine};
-use squall_system::{Boot, Calls, Halt, OpKind, System};
+use squall_system::{Boot, CallSupport, Halt, OpKind, System};
 
 /// A type-erased description of a state machine.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Service {
     /// The name of a custom state machine, or `None` for the key-value store.
     pub(crate) custom: Option<&'static str>,
-    pub(crate) calls: Calls,
+    pub(crate) calls: CallSupport,
     pub(crate) boot: fn(&Config, Boot, &Effects) -> Result<RaftNode, Halt>,
 }
 
 impl Service {
     /// The built-in key-value store.
     pub(crate) const STORE: Service =
-        Service { custom: None, calls: Calls::None, boot: RaftNode::boot };
+        Service { custom: None, calls: CallSupport::None, boot: RaftNode::boot };
 
     pub(crate) fn custom<M: StateMachine + Default>(name: &'static str) -> Service {
         Service {
@@ -31,9 +31,9 @@ impl Service {
     /// Returns whether the state machine supports operations of this kind.
     pub(crate) fn offers(&self, kind: OpKind) -> bool {
         match self.calls {
-            Calls::None => kind != OpKind::Call,
-            Calls::All => true,
-            Calls::Only(_) => matches!(kind, OpKind::Call | OpKind::Get),
+            CallSupport::None => kind != OpKind::Call,
+            CallSupport::All => true,
+            CallSupport::Only(_) => matches!(kind, OpKind::Call | OpKind::Get),
         }
     }
 
@@ -44,9 +44,9 @@ impl Service {
     ///
     /// Returns a message that lists the valid calls.
     pub(crate) fn check_call(&self, call: &[u8]) -> Result<(), String> {
-        let Calls::Only(name) = self.calls else { return Ok(()) };
+        let CallSupport::Only(name) = self.calls else { return Ok(()) };
         let Some(model) = squall_system::model::named(name) else { return Ok(()) };
-        if squall_system::model::Call::parse(call).is_some_and(|call| call.model == model) {
+        if squall_system::model::ModelCall::parse(call).is_some_and(|call| call.model == model) {
             return Ok(());
         }
         let calls = model.calls().iter().map(|call| format!("{name}.{}", call.name));

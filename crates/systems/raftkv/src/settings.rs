@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use squall_node::Config;
-use squall_system::{NodeId, NodeSet, Start};
+use squall_system::{NodeId, NodeSet, StartMode};
 
 use crate::access::Access;
 use crate::args::{Compat, ServeArgs};
@@ -26,7 +26,7 @@ pub(crate) struct Settings {
     /// The peer URLs from `--cluster`, starting with node 1.
     pub(crate) cluster: Vec<Url>,
     pub(crate) cluster_name: String,
-    pub(crate) start: Start,
+    pub(crate) start: StartMode,
     pub(crate) data_dir: PathBuf,
     /// The address on which the client API listens.
     pub(crate) client_address: SocketAddr,
@@ -87,9 +87,12 @@ impl Settings {
             Some(address) => (address.ip().to_string(), address.port()),
             None => (own.host.clone(), own.port),
         };
-        let voters = NodeSet::first(cluster.len() as u64);
-        let start =
-            if args.join { Start::Join } else { Start::Found { voters, learners: NodeSet::EMPTY } };
+        let voters = NodeSet::first_n(cluster.len() as u64);
+        let start = if args.join {
+            StartMode::Join
+        } else {
+            StartMode::Bootstrap { voters, learners: NodeSet::EMPTY }
+        };
         let name = args.cluster_name.as_deref().or(service.custom).unwrap_or("raftkv");
         let data_dir = args.data_dir.clone();
         let settings = Settings {
@@ -274,10 +277,10 @@ mod tests {
         assert_eq!(settings.own_url().port, 22379);
         assert_eq!(settings.client_url, "http://127.0.0.1:22380");
         assert_eq!(settings.data_dir, PathBuf::from("raftexample-2"));
-        let Start::Found { voters, .. } = settings.start else {
+        let StartMode::Bootstrap { voters, .. } = settings.start else {
             panic!("expected an initial member")
         };
-        assert_eq!(voters, NodeSet::first(3));
+        assert_eq!(voters, NodeSet::first_n(3));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use squall_system::{
-    Admin, DiskFailure, Key, NodeId, NodeSet, Reply, Request, System, Value, View,
+    AdminRequest, DiskFailure, Key, NodeId, NodeSet, NodeStatus, Reply, Request, System, Value,
 };
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
@@ -44,7 +44,7 @@ pub(crate) enum Event {
     /// A request for all key-value pairs from `from` onward.
     Pairs { from: Key, reply_to: oneshot::Sender<StoreScan> },
     /// An administrative request that a peer forwarded to this node as the leader.
-    ForwardedAdmin { from: NodeId, id: u64, admin: Admin },
+    ForwardedAdmin { from: NodeId, id: u64, admin: AdminRequest },
     /// The leader's reply to a request that this node forwarded.
     AdminReply { id: u64, reply: Reply },
     /// A peer no longer accepts this node as a member.
@@ -119,7 +119,7 @@ pub(crate) struct Shared {
     mailbox_capacity: Arc<Semaphore>,
     /// The remaining capacity for request bodies, in bytes.
     pub(crate) request_capacity: Semaphore,
-    view: Mutex<View>,
+    view: Mutex<NodeStatus>,
     comparison: Mutex<StateComparison>,
     /// The total size of all keys and values.
     pub(crate) state_bytes: AtomicU64,
@@ -201,11 +201,11 @@ impl Shared {
     }
 
     /// Returns the node's state as last published by the driver.
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> NodeStatus {
         *lock(&self.view)
     }
 
-    pub(crate) fn set_view(&self, view: View) {
+    pub(crate) fn set_view(&self, view: NodeStatus) {
         *lock(&self.view) = view;
     }
 

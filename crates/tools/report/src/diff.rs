@@ -9,37 +9,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use squall_history::OpId;
-use squall_system::{Nanos, NodeId, Note, Role};
-use squall_trace::{Event, Kind, text};
+use squall_system::{Nanos, NodeId, RaftEvent, Role};
+use squall_trace::{Event, EventKind, text};
 
 /// The differences between two runs. Arrays hold one value for each run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Difference<'a> {
+pub struct RunDiff<'a> {
     /// The number of events in the common prefix.
-    pub same: usize,
+    pub common_prefix_len: usize,
     /// The first event of each run after the common prefix, or `None` if that run has ended.
     pub first: [Option<&'a Event>; 2],
     /// The operations, elections and violations that differ, in time order. Each has a label and
     /// its outcome in each run, or `None` if it doesn't occur there.
-    pub then: Vec<(String, [Option<String>; 2])>,
+    pub outcomes: Vec<(String, [Option<String>; 2])>,
     /// The event kinds whose counts differ, with the count in each run.
     pub totals: Vec<(String, [u64; 2])>,
 }
 
-impl Difference<'_> {
+impl RunDiff<'_> {
     /// Returns `true` if the two runs have identical events.
     #[must_use]
-    pub fn is_none(&self) -> bool {
+    pub fn is_identical(&self) -> bool {
         self.first == [None, None]
     }
 }
 
 /// Compares the events of two runs.
 #[must_use]
-pub fn diff<'a>(a: &'a [Event], b: &'a [Event]) -> Difference<'a> {
+pub fn diff<'a>(a: &'a [Event], b: &'a [Event]) -> RunDiff<'a> {
     let same = a.iter().zip(b).take_while(|(a, b)| a == b).count();
-    let [ends_a, ends_b] = [ends(a), ends(b)];
-    let names: BTreeSet<&Name> = ends_a.keys().chain(ends_b.keys()).collect();
+    let [ends_a, ends_b] = [outcomes(a), outcomes(b)];
+    let names: BTreeSet<&OutcomeKey> = ends_a.keys().chain(ends_b.keys()).collect();
     let mut then: Vec<(Nanos, String, [Option<String>; 2])> = Vec::new();
     for name in names {
         let [a, b] = [ends_a.get(name), ends_b.get(name)];
@@ -52,52 +52,52 @@ pub fn diff<'a>(a: &'a [Event], b: &'a [Event]) -> Difference<'a> {
         }
     }
     then.sort_by_key(|(at, ..)| *at);
-    Difference {
-        same,
+    RunDiff {
+        common_prefix_len: same,
         first: [a.get(same), b.get(same)],
-        then: then.into_iter().map(|(_, name, ends)| (name, ends)).collect(),
+        outcomes: then.into_iter().map(|(_, name, ends)| (name, ends)).collect(),
         totals: totals(a, b),
     }
 }
 
 /// Identifies something that can be compared across runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Name {
+enum OutcomeKey {
     Operation(OpId),
     Leader(u64, NodeId),
     Violation(u64),
 }
 
-impl std::fmt::Display for Name {
+impl std::fmt::Display for OutcomeKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Name::Operation(id) => id.fmt(f),
-            Name::Leader(term, node) => write!(f, "n{node} in term {term}"),
-            Name::Violation(0) => f.write_str("violation"),
-            Name::Violation(number) => write!(f, "violation {}", number + 1),
+            OutcomeKey::Operation(id) => id.fmt(f),
+            OutcomeKey::Leader(term, node) => write!(f, "n{node} in term {term}"),
+            OutcomeKey::Violation(0) => f.write_str("violation"),
+            OutcomeKey::Violation(number) => write!(f, "violation {}", number + 1),
         }
     }
 }
 
 /// Returns the time and outcome of every operation, election and violation in a run.
-fn ends(events: &[Event]) -> BTreeMap<Name, (Nanos, String)> {
+fn outcomes(events: &[Event]) -> BTreeMap<OutcomeKey, (Nanos, String)> {
     let mut ends = BTreeMap::new();
     let mut violations = 0;
     for event in events {
         let name = match &event.kind {
-            Kind::Return { id, .. } => Name::Operation(*id),
-            Kind::Note { node, note: Note::Role { role: Role::Leader, term, .. } } => {
+            EventKind::Return { id, .. } => OutcomeKey::Operation(*id),
+            EventKind::Note { node, note: RaftEvent::Role { role: Role::Leader, term, .. } } => {
                 let end = "leads".to_owned();
-                ends.entry(Name::Leader(*term, *node)).or_insert((event.at, end));
+                ends.entry(OutcomeKey::Leader(*term, *node)).or_insert((event.at, end));
                 continue;
             }
-            Kind::Violation { .. } => {
+            EventKind::Violation { .. } => {
                 violations += 1;
-                Name::Violation(violations - 1)
+                OutcomeKey::Violation(violations - 1)
             }
             _ => continue,
         };
-        ends.insert(name, (event.at, text::what(&event.kind)));
+        ends.insert(name, (event.at, text::describe(&event.kind)));
     }
     ends
 }
@@ -105,7 +105,7 @@ fn ends(events: &[Event]) -> BTreeMap<Name, (Nanos, String)> {
 fn totals(a: &[Event], b: &[Event]) -> Vec<(String, [u64; 2])> {
     let count = |events: &[Event]| {
         let mut counts = BTreeMap::new();
-        events.iter().for_each(|event| squall_trace::count(&mut counts, event));
+        events.iter().for_each(|event| squall_trace::count_event(&mut counts, event));
         counts
     };
     let [a, b] = [count(a), count(b)];
@@ -118,14 +118,14 @@ fn totals(a: &[Event], b: &[Event]) -> Vec<(String, [u64; 2])> {
 
 /// Formats a diff as text, listing at most `lines_max` differing outcomes.
 #[must_use]
-pub fn render(found: &Difference<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -> String {
+pub fn render(found: &RunDiff<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -> String {
     let mut out = String::new();
-    let _ = write!(out, "    same  {} events", found.same);
-    if let Some(last) = found.same.checked_sub(1).and_then(|last| a.get(last)) {
+    let _ = write!(out, "    same  {} events", found.common_prefix_len);
+    if let Some(last) = found.common_prefix_len.checked_sub(1).and_then(|last| a.get(last)) {
         let _ = write!(out, ", up to {}", text::exact_time(last.at));
     }
     let _ = writeln!(out, "  (A has {}, B has {})", a.len(), b.len());
-    if found.is_none() {
+    if found.is_identical() {
         return out;
     }
     let line = |event: Option<&Event>| match event {
@@ -134,14 +134,15 @@ pub fn render(found: &Difference<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -
     };
     let [first, second] = found.first.map(line);
     let _ = writeln!(out, "   first  A  {first}\n          B  {second}");
-    let width = found.then.iter().take(lines_max).map(|(name, _)| name.len()).max().unwrap_or(0);
-    for (index, (name, ends)) in found.then.iter().take(lines_max).enumerate() {
+    let width =
+        found.outcomes.iter().take(lines_max).map(|(name, _)| name.len()).max().unwrap_or(0);
+    for (index, (name, ends)) in found.outcomes.iter().take(lines_max).enumerate() {
         let label = if index == 0 { "then" } else { "" };
         let [a, b] = ends.clone().map(|end| end.unwrap_or_else(|| "-".to_owned()));
         let _ =
             writeln!(out, "{label:>8}  {name:<width$}  A  {a}\n{:width$}            B  {b}", "");
     }
-    if let Some(more) = found.then.len().checked_sub(lines_max).filter(|more| *more > 0) {
+    if let Some(more) = found.outcomes.len().checked_sub(lines_max).filter(|more| *more > 0) {
         let _ = writeln!(out, "          and {more} more");
     }
     let totals = found.totals.iter().map(|(kind, [a, b])| format!("{kind} {a} / {b}"));
@@ -157,7 +158,7 @@ mod tests {
     use super::*;
     use squall_system::{Op, Output, ReadPath};
 
-    fn event(seq: u64, kind: Kind) -> Event {
+    fn event(seq: u64, kind: EventKind) -> Event {
         Event { seq, at: seq * 1_000_000, cause: Event::NO_CAUSE, kind }
     }
 
@@ -165,11 +166,11 @@ mod tests {
         let id = OpId { client: 1, number: 1 };
         let output = Output::Value(answer.map(Into::into));
         let outcome = squall_history::Outcome::Ok { output, path: ReadPath::Local, index: 3 };
-        let note = Note::Role { role: Role::Leader, term: 2, leader };
+        let note = RaftEvent::Role { role: Role::Leader, term: 2, leader };
         vec![
-            event(0, Kind::Invoke { id, op: Box::new(Op::Get { key: "x".into() }) }),
-            event(1, Kind::Note { node: leader, note }),
-            event(2, Kind::Return { id, outcome: Box::new(outcome), node: 1 }),
+            event(0, EventKind::Invoke { id, op: Box::new(Op::Get { key: "x".into() }) }),
+            event(1, EventKind::Note { node: leader, note }),
+            event(2, EventKind::Return { id, outcome: Box::new(outcome), node: 1 }),
         ]
     }
 
@@ -177,7 +178,10 @@ mod tests {
     fn equal_runs_have_no_difference() {
         let (a, b) = (run(None, 1), run(None, 1));
         let found = diff(&a, &b);
-        assert!(found.is_none() && found.then.is_empty() && found.totals.is_empty(), "{found:?}");
+        assert!(
+            found.is_identical() && found.outcomes.is_empty() && found.totals.is_empty(),
+            "{found:?}"
+        );
         assert_eq!(
             render(&found, [&a, &b], 9),
             "    same  3 events, up to 0.002s  (A has 3, B has 3)\n"
@@ -188,11 +192,11 @@ mod tests {
     fn diff_lists_differing_outcomes_of_both_runs() {
         let (a, b) = (run(Some("7"), 1), run(None, 3));
         let found = diff(&a, &b);
-        assert_eq!(found.same, 1);
+        assert_eq!(found.common_prefix_len, 1);
         assert_eq!(found.first.map(|event| event.map(|event| event.seq)), [Some(1), Some(1)]);
-        let names: Vec<&str> = found.then.iter().map(|(name, _)| name.as_str()).collect();
+        let names: Vec<&str> = found.outcomes.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["n1 in term 2", "n3 in term 2", "c1.1"]);
-        assert_eq!(found.then[0].1[1], None, "{found:?}");
+        assert_eq!(found.outcomes[0].1[1], None, "{found:?}");
         let text = render(&found, [&a, &b], 2);
         assert!(
             text.contains("and 1 more") && text.contains("then  n1 in term 2  A  leads"),

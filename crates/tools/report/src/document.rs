@@ -8,16 +8,16 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
-use squall_history::linearizability::{Explained, Limits, explain};
+use squall_history::linearizability::{ExplainedVerdict, SearchLimits, explain};
 use squall_history::{History, HistoryBuilder, OpId, Violation};
 use squall_system::{Nanos, NodeId};
-use squall_trace::{Event, Kind, NodeState, StateTable, hash_text, text, write_line};
+use squall_trace::{Event, EventKind, NodeState, StateTable, format_hash, text, write_line};
 
+use crate::curve;
 use crate::diff::{diff, render};
-use crate::elide::{EVENTS_MAX, elide};
-use crate::explored;
-use crate::subject::Subject;
-use crate::why::{Reason, Target, why};
+use crate::elide::{MAX_EVENTS, elide};
+use crate::input::ReportInput;
+use crate::why::{ExplainTarget, Reason, why};
 
 /// The maximum number of differing outcomes to list.
 const LINES_MAX: usize = 40;
@@ -31,8 +31,8 @@ const MAX_TERMS: usize = 8;
 
 /// Returns the document for a comparison: that of `a`, with the document of `b` nested under
 /// `other`.
-pub(crate) fn comparison(a: &Subject, b: &Subject, compared: Comparison) -> String {
-    let moment = moment(a);
+pub(crate) fn comparison(a: &ReportInput, b: &ReportInput, compared: Comparison) -> String {
+    let moment = failure_time(a);
     let mut about_both = about(a, moment);
     about_both["verdict"] = compared.verdict.into();
     about_both["signature"] = compared.signature.into();
@@ -44,20 +44,20 @@ pub(crate) fn comparison(a: &Subject, b: &Subject, compared: Comparison) -> Stri
 }
 
 /// Returns the document for a single run.
-pub(crate) fn document(subject: &Subject) -> String {
-    let moment = moment(subject);
-    format!("{{{}}}", run(subject, moment, about(subject, moment)))
+pub(crate) fn document(input: &ReportInput) -> String {
+    let moment = failure_time(input);
+    format!("{{{}}}", run(input, moment, about(input, moment)))
 }
 
 /// Returns the members of a run's document, without the enclosing braces.
-fn run(subject: &Subject, moment: Nanos, mut about: Value) -> String {
-    let last = subject.events.partition_point(|event| event.at <= moment).saturating_sub(1);
-    let elided = elide(&subject.events, last, EVENTS_MAX, &subject.commands.inspect);
+fn run(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
+    let last = input.events.partition_point(|event| event.at <= moment).saturating_sub(1);
+    let elided = elide(&input.events, last, MAX_EVENTS, &input.commands.inspect);
     let mut lines = String::new();
     let mut texts = String::new();
     let mut states = StateChanges::default();
     let mut count = 0;
-    for (event, keep) in subject.events.iter().zip(&elided.keep) {
+    for (event, keep) in input.events.iter().zip(&elided.keep) {
         if *keep {
             let comma = if count == 0 { "" } else { ",\n" };
             lines.push_str(comma);
@@ -75,13 +75,13 @@ fn run(subject: &Subject, moment: Nanos, mut about: Value) -> String {
 
 /// Returns the text form of an event without its timestamp.
 fn event_text(event: &Event) -> String {
-    format!("{:<3} {}", text::who(&event.kind), text::what(&event.kind))
+    format!("{:<3} {}", text::actor(&event.kind), text::describe(&event.kind))
 }
 
 /// Returns the metadata for the report's header and side panel.
-fn about(subject: &Subject, moment: Nanos) -> Value {
-    let header = subject.header.as_ref();
-    let first = subject.violations.first();
+fn about(input: &ReportInput, moment: Nanos) -> Value {
+    let header = input.header.as_ref();
+    let first = input.violations.first();
     let violation = first.map(|found| {
         json!({
             "kind": found.kind,
@@ -94,30 +94,30 @@ fn about(subject: &Subject, moment: Nanos) -> Value {
     });
     let build = header.map(|header| &header.build);
     json!({
-        "verdict": subject.verdict,
+        "verdict": input.verdict,
         "signature": first.map_or(String::new(), squall_history::Violation::signature),
-        "sentence": first.map_or(&subject.sentence, |found| &found.message),
-        "others": subject.violations.iter().skip(1).map(|found| found.signature()).collect::<Vec<_>>(),
-        "name": subject.name,
+        "sentence": first.map_or(&input.reason, |found| &found.message),
+        "others": input.violations.iter().skip(1).map(|found| found.signature()).collect::<Vec<_>>(),
+        "name": input.name,
         "seed": header.map(|header| header.seed.to_string()),
         "system": build.map(|build| format!("{} {}", build.system, build.system_version)),
-        "flaw": header.and_then(|header| header.flaw.clone()),
-        "hash": subject.hash.map(|hash| hash_text(hash)[..12].to_owned()),
+        "flaw": header.and_then(|header| header.injected_bug.clone()),
+        "hash": input.hash.map(|hash| format_hash(hash)[..12].to_owned()),
         "nodes": (1..=header.map_or(0, |header| header.nodes)).map(|id| format!("n{id}")).collect::<Vec<_>>(),
-        "clients": clients(&subject.events),
-        "timed": subject.is_timed,
-        "reproduce": subject.commands.reproduce,
-        "explored": subject.explored.as_ref().map(explored::document),
-        "why": explanation(subject),
+        "clients": clients(&input.events),
+        "timed": input.is_timed,
+        "reproduce": input.commands.reproduce,
+        "explored": input.curve.as_ref().map(curve::document),
+        "why": explanation(input),
         "violation": violation,
-        "proof": first.map(|found| proof(&subject.events, found)),
+        "proof": first.map(|found| counterexample(&input.events, found)),
         "plan": header.map(|header| serde_json::to_string_pretty(&header.scenario).unwrap_or_default()),
     })
 }
 
 /// Returns the explanation of the first violation, or null if there is none.
-fn explanation(subject: &Subject) -> Value {
-    let found = why(&subject.events, &Target::Violation(None)).ok();
+fn explanation(input: &ReportInput) -> Value {
+    let found = why(&input.events, &ExplainTarget::Violation(None)).ok();
     found
         .map_or(Value::Null, |why| json!({"sentence": why.sentence, "reasons": tree(&why.reasons)}))
 }
@@ -127,9 +127,9 @@ fn tree(reasons: &[Reason]) -> Value {
         json!({
             "seq": reason.seq,
             "at": reason.at,
-            "who": reason.who,
-            "what": reason.what,
-            "folded": reason.folded,
+            "who": reason.actor,
+            "what": reason.description,
+            "folded": reason.omitted,
             "because": tree(&reason.because),
         })
     };
@@ -138,18 +138,18 @@ fn tree(reasons: &[Reason]) -> Value {
 
 /// Returns the time at which the evidence for the first violation was complete, or the end of the
 /// run if there is no violation.
-fn moment(subject: &Subject) -> Nanos {
-    let end = subject.events.last().map_or(0, |event| event.at);
-    let Some(found) = subject.violations.first() else { return end };
-    let index = |seq| subject.events.binary_search_by_key(&seq, |event| event.seq).ok();
+fn failure_time(input: &ReportInput) -> Nanos {
+    let end = input.events.last().map_or(0, |event| event.at);
+    let Some(found) = input.violations.first() else { return end };
+    let index = |seq| input.events.binary_search_by_key(&seq, |event| event.seq).ok();
     let last = found.core.iter().max().and_then(|seq| index(*seq));
-    last.map_or(found.at, |index| subject.events[index].at.max(found.at))
+    last.map_or(found.at, |index| input.events[index].at.max(found.at))
 }
 
 /// Returns the names of the clients that invoked an operation, in numerical order.
 fn clients(events: &[Event]) -> Vec<String> {
     let ids = events.iter().filter_map(|event| match &event.kind {
-        Kind::Invoke { id, .. } => Some(id.client),
+        EventKind::Invoke { id, .. } => Some(id.client),
         _ => None,
     });
     let ids: std::collections::BTreeSet<u64> = ids.collect();
@@ -169,14 +169,14 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    pub(crate) fn of(a: &Subject, b: &Subject) -> Comparison {
+    pub(crate) fn of(a: &ReportInput, b: &ReportInput) -> Comparison {
         let found = diff(&a.events, &b.events);
-        let end = |subject: &Subject| match subject.violations.first() {
+        let end = |input: &ReportInput| match input.violations.first() {
             Some(violation) => violation.signature(),
-            None => subject.verdict.clone(),
+            None => input.verdict.clone(),
         };
         let first = |position: usize| match found.first[position] {
-            Some(event) => format!("{} {}", text::who(&event.kind), text::what(&event.kind)),
+            Some(event) => format!("{} {}", text::actor(&event.kind), text::describe(&event.kind)),
             None => "the run has ended".to_owned(),
         };
         let at = found.first.iter().flatten().map(|event| event.at).min();
@@ -184,7 +184,7 @@ impl Comparison {
             None => "The two runs have identical events.".to_owned(),
             Some(at) => format!(
                 "The runs are identical for {} events and diverge at {}. Run A: {}. Run B: {}.",
-                found.same,
+                found.common_prefix_len,
                 text::time(at),
                 first(0),
                 first(1)
@@ -192,7 +192,7 @@ impl Comparison {
         };
         let end_of_all = a.events.last().map_or(0, |event| event.at);
         Comparison {
-            verdict: if found.is_none() { "same" } else { "differ" },
+            verdict: if found.is_identical() { "same" } else { "differ" },
             signature: format!("A: {}  B: {}", end(a), end(b)),
             about: json!({
                 "at": at.unwrap_or(end_of_all),
@@ -207,22 +207,24 @@ impl Comparison {
 /// linearization of all of its responses but the last.
 ///
 /// Returns null for other violations, or if the search exceeds its budget.
-pub(crate) fn proof(events: &[Event], violation: &Violation) -> Value {
+pub(crate) fn counterexample(events: &[Event], violation: &Violation) -> Value {
     if violation.check != "linearizable" {
         return Value::Null;
     }
     let history = key_history(events, &violation.ops);
-    let Explained::No(proof) = explain(&history, Limits::new(SEARCH_BUDGET), &mut |_, _| true)
+    let ExplainedVerdict::No(proof) =
+        explain(&history, SearchLimits::new(SEARCH_BUDGET), &mut |_, _| true)
     else {
         return Value::Null;
     };
     let held = |held: &Option<Vec<u8>>| held.as_deref().map(squall_trace::text::bytes);
-    let order = proof.order.iter().map(|placed| json!([placed.id.to_string(), held(&placed.held)]));
+    let order =
+        proof.order.iter().map(|placed| json!([placed.id.to_string(), held(&placed.value)]));
     json!({
-        "part": proof.part.iter().map(OpId::to_string).collect::<Vec<_>>(),
-        "next": proof.next.to_string(),
+        "part": proof.operations.iter().map(OpId::to_string).collect::<Vec<_>>(),
+        "next": proof.failing_op.to_string(),
         "explained": proof.explained,
-        "answers": proof.answers,
+        "answers": proof.responses,
         "order": order.collect::<Vec<_>>(),
     })
 }
@@ -230,7 +232,7 @@ pub(crate) fn proof(events: &[Event], violation: &Violation) -> Value {
 /// Returns the history of the key that the first of `ops` accesses.
 fn key_history(events: &[Event], ops: &[OpId]) -> History {
     let mut builder = HistoryBuilder::new();
-    events.iter().for_each(|event| squall_trace::recorded::observe(&mut builder, event));
+    events.iter().for_each(|event| squall_trace::client_history::observe(&mut builder, event));
     let key = ops.first().and_then(|id| builder.find(*id)).map(|found| found.op.key().clone());
     let mut history = builder.finish();
     history.operations.retain(|operation| Some(operation.op.key()) == key.as_ref());
@@ -254,7 +256,7 @@ impl StateChanges {
     /// omitted from the report, the position of the last event before it.
     pub(crate) fn observe(&mut self, event: &Event, index: usize) {
         self.table.observe(event);
-        let Some(node) = event.kind.about().node else { return };
+        let Some(node) = event.kind.subject().node else { return };
         let Some(state) = self.table.node(node) else { return };
         let now = fields(state);
         let before = self.last.entry(node).or_default();

@@ -3,12 +3,12 @@
 //! Rare events, such as elections, faults and client operations, are kept for the whole run.
 //! Frequent ones, such as messages and disk writes, are kept only in a window around the violation.
 
-use squall_system::Note;
+use squall_system::RaftEvent;
 use squall_trace::text::time;
-use squall_trace::{Event, Kind};
+use squall_trace::{Event, EventKind};
 
 /// The maximum number of events that an HTML report contains.
-pub const EVENTS_MAX: usize = 200_000;
+pub const MAX_EVENTS: usize = 200_000;
 
 /// The selection of events for a report.
 pub(crate) struct Elided {
@@ -54,24 +54,24 @@ pub(crate) fn elide(events: &[Event], focus: usize, limit: usize, inspect: &str)
 }
 
 /// Returns `true` for routine events, which make up most of a long run.
-fn is_frequent(kind: &Kind) -> bool {
+fn is_frequent(kind: &EventKind) -> bool {
     match kind {
-        Kind::Note { note, .. } => !matches!(
+        EventKind::Note { note, .. } => !matches!(
             note,
-            Note::Role { .. }
-                | Note::Vote { .. }
-                | Note::Conf { .. }
-                | Note::SnapshotInstalled { .. }
+            RaftEvent::Role { .. }
+                | RaftEvent::Vote { .. }
+                | RaftEvent::Conf { .. }
+                | RaftEvent::SnapshotInstalled { .. }
         ),
-        Kind::Disk { error, .. } => error.is_none(),
-        Kind::Send { .. }
-        | Kind::Receive { .. }
-        | Kind::Drop { .. }
-        | Kind::Duplicate { .. }
-        | Kind::Corrupt { .. }
-        | Kind::Timer { .. }
-        | Kind::Attempt { .. }
-        | Kind::Request { .. } => true,
+        EventKind::Disk { error, .. } => error.is_none(),
+        EventKind::Send { .. }
+        | EventKind::Receive { .. }
+        | EventKind::Drop { .. }
+        | EventKind::Duplicate { .. }
+        | EventKind::Corrupt { .. }
+        | EventKind::Timer { .. }
+        | EventKind::Attempt { .. }
+        | EventKind::Request { .. } => true,
         _ => false,
     }
 }
@@ -84,8 +84,8 @@ mod tests {
     /// Returns a run in which every tenth event is rare.
     fn events(count: u64) -> Vec<Event> {
         let kind = |seq: u64| match seq % 10 {
-            0 => Kind::Phase { name: Phase::Storm },
-            _ => Kind::Timer { node: 1, timer: "tick".into() },
+            0 => EventKind::Phase { name: Phase::Faults },
+            _ => EventKind::Timer { node: 1, timer: "tick".into() },
         };
         (0..count)
             .map(|seq| Event { seq, at: seq, cause: Event::NO_CAUSE, kind: kind(seq) })

@@ -10,24 +10,29 @@ pub mod perfetto;
 pub mod shiviz;
 
 use squall_system::MessageKind;
-use squall_trace::{Event, Kind};
+use squall_trace::{Event, EventKind};
 
 /// Returns `true` for timers, heartbeats and disk operations, which would clutter a diagram.
 fn is_routine(event: &Event) -> bool {
     let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
-    matches!(event.kind, Kind::Timer { .. } | Kind::Disk { .. })
-        || event.kind.about().message_kind.is_some_and(|kind| beat.contains(&kind))
+    matches!(event.kind, EventKind::Timer { .. } | EventKind::Disk { .. })
+        || event.kind.subject().message_kind.is_some_and(|kind| beat.contains(&kind))
 }
 
 /// Returns the participant at which an event occurs: a node, a client, or `nemesis` for
 /// cluster-wide events.
-fn host(kind: &Kind) -> String {
-    let about = kind.about();
+fn host(kind: &EventKind) -> String {
+    let about = kind.subject();
     match (kind, about.message, about.node, about.op) {
-        (Kind::Violation { .. }, ..) => "nemesis".to_owned(),
-        (Kind::Receive { .. }, Some(message), ..) => format!("n{}", message.to),
+        (EventKind::Violation { .. }, ..) => "nemesis".to_owned(),
+        (EventKind::Receive { .. }, Some(message), ..) => format!("n{}", message.to),
         (_, Some(message), ..) => format!("n{}", message.from),
-        (Kind::Invoke { id, .. } | Kind::Attempt { id, .. } | Kind::Return { id, .. }, ..) => {
+        (
+            EventKind::Invoke { id, .. }
+            | EventKind::Attempt { id, .. }
+            | EventKind::Return { id, .. },
+            ..,
+        ) => {
             format!("c{}", id.client)
         }
         (_, _, Some(node), _) => format!("n{node}"),
@@ -42,8 +47,8 @@ mod tests {
 
     use serde_json::Value;
     use squall_history::{OpId, Outcome};
-    use squall_system::{MessageKind, Note, Op, Output, ReadPath, Role, Summary};
-    use squall_trace::{Event, Kind, MessageId};
+    use squall_system::{MessageKind, MessageSummary, Op, Output, RaftEvent, ReadPath, Role};
+    use squall_trace::{Event, EventKind, MessageId};
 
     use super::{mermaid, perfetto, shiviz};
 
@@ -53,10 +58,12 @@ mod tests {
         let id = OpId { client: 2, number: 1 };
         let message = |number| MessageId { from: 1, to: 2, number };
         let append = MessageKind::Append;
-        let leads =
-            |node| Kind::Note { node, note: Note::Role { role: Role::Leader, term: 1, leader: 1 } };
+        let leads = |node| EventKind::Note {
+            node,
+            note: RaftEvent::Role { role: Role::Leader, term: 1, leader: 1 },
+        };
         let outcome = Outcome::Ok { output: Output::Done, path: ReadPath::Log, index: 1 };
-        let summary = Summary {
+        let summary = MessageSummary {
             kind: append,
             reject: false,
             entries: 1,
@@ -70,21 +77,21 @@ mod tests {
         let kinds = [
             (leads(1), None),
             (
-                Kind::Invoke {
+                EventKind::Invoke {
                     id,
                     op: Box::new(Op::Put { key: "x;#".into(), value: "1\n".into() }),
                 },
                 None,
             ),
-            (Kind::Attempt { id, to: 1, attempt: 1 }, Some(1)),
-            (Kind::Request { node: 1, id }, Some(2)),
-            (Kind::Send { message: message(1), summary }, Some(3)),
-            (Kind::Send { message: message(2), summary }, Some(3)),
-            (Kind::Drop { message: message(2), kind: append, why, fault: 0 }, Some(5)),
-            (Kind::Receive { message: message(1), kind: append }, Some(4)),
-            (Kind::Return { id, outcome: Box::new(outcome), node: 1 }, Some(7)),
+            (EventKind::Attempt { id, to: 1, attempt: 1 }, Some(1)),
+            (EventKind::Request { node: 1, id }, Some(2)),
+            (EventKind::Send { message: message(1), summary }, Some(3)),
+            (EventKind::Send { message: message(2), summary }, Some(3)),
+            (EventKind::Drop { message: message(2), kind: append, why, fault: 0 }, Some(5)),
+            (EventKind::Receive { message: message(1), kind: append }, Some(4)),
+            (EventKind::Return { id, outcome: Box::new(outcome), node: 1 }, Some(7)),
         ];
-        let event = |(seq, (kind, cause)): (u64, (Kind, Option<u64>))| Event {
+        let event = |(seq, (kind, cause)): (u64, (EventKind, Option<u64>))| Event {
             seq,
             at: seq * 1_000_500,
             cause: cause.unwrap_or(Event::NO_CAUSE),

@@ -12,11 +12,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_system::{NodeId, Note, Role};
-use squall_trace::{Event, Kind, MessageId, Query, text};
+use squall_system::{NodeId, RaftEvent, Role};
+use squall_trace::{Event, EventKind, MessageId, Query, text};
 
 /// The default limit on the number of rows.
-pub const ROWS_MAX: usize = 60;
+pub const DEFAULT_MAX_ROWS: usize = 60;
 
 /// The width of a lane in small and in large clusters.
 const LANE_WIDTHS: [usize; 2] = [7, 5];
@@ -35,7 +35,7 @@ const MIN_TEXT_WIDTH: usize = 24;
 /// it.
 #[must_use]
 pub fn lanes(events: &[Event], query: Option<&Query>, rows_max: usize) -> String {
-    let core = core(events);
+    let core = evidence(events);
     let last = core.last().copied().unwrap_or(u64::MAX);
     let mut drawn = Lanes::new(events);
     let (mut rows, mut until) = (Vec::new(), 0);
@@ -62,34 +62,34 @@ pub fn lanes(events: &[Event], query: Option<&Query>, rows_max: usize) -> String
 }
 
 /// Returns the evidence of the violation whose evidence was complete first.
-fn core(events: &[Event]) -> Vec<u64> {
+fn evidence(events: &[Event]) -> Vec<u64> {
     let found = events.iter().filter_map(|event| match &event.kind {
-        Kind::Violation { found } if !found.core.is_empty() => Some(&found.core),
+        EventKind::Violation { found } if !found.core.is_empty() => Some(&found.core),
         _ => None,
     });
     found.min_by_key(|core| core.last().copied()).cloned().unwrap_or_default()
 }
 
 /// Returns `true` if an event is significant enough to be drawn by default.
-fn is_significant(kind: &Kind) -> bool {
+fn is_significant(kind: &EventKind) -> bool {
     match kind {
-        Kind::Note { note, .. } => matches!(
+        EventKind::Note { note, .. } => matches!(
             note,
-            Note::Role { .. }
-                | Note::Conf { .. }
-                | Note::SnapshotInstalled { .. }
-                | Note::TailCut { .. }
-                | Note::Transfer { .. }
+            RaftEvent::Role { .. }
+                | RaftEvent::Conf { .. }
+                | RaftEvent::SnapshotInstalled { .. }
+                | RaftEvent::TailCut { .. }
+                | RaftEvent::Transfer { .. }
         ),
-        Kind::Start { .. }
-        | Kind::Crash { .. }
-        | Kind::Halt { .. }
-        | Kind::Panic { .. }
-        | Kind::DiskFault { .. }
-        | Kind::FaultStart { .. }
-        | Kind::FaultEnd { .. }
-        | Kind::Phase { .. }
-        | Kind::Violation { .. } => true,
+        EventKind::Start { .. }
+        | EventKind::Crash { .. }
+        | EventKind::Halt { .. }
+        | EventKind::Panic { .. }
+        | EventKind::DiskFault { .. }
+        | EventKind::FaultStart { .. }
+        | EventKind::FaultEnd { .. }
+        | EventKind::Phase { .. }
+        | EventKind::Violation { .. } => true,
         _ => false,
     }
 }
@@ -106,10 +106,10 @@ impl Lanes {
         let mut lost = BTreeSet::new();
         for event in events {
             match &event.kind {
-                Kind::Start { node, .. } => {
+                EventKind::Start { node, .. } => {
                     states.insert(*node, String::new());
                 }
-                Kind::Drop { message, .. } => {
+                EventKind::Drop { message, .. } => {
                     lost.insert(*message);
                 }
                 _ => {}
@@ -120,11 +120,11 @@ impl Lanes {
 
     fn observe(&mut self, event: &Event) {
         let (node, state) = match &event.kind {
-            Kind::Start { node, .. } => (node, "|".to_owned()),
-            Kind::Crash { node, .. } | Kind::Halt { node, .. } | Kind::Panic { node, .. } => {
-                (node, "x".to_owned())
-            }
-            Kind::Note { node, note: Note::Role { role, term, .. } } => {
+            EventKind::Start { node, .. } => (node, "|".to_owned()),
+            EventKind::Crash { node, .. }
+            | EventKind::Halt { node, .. }
+            | EventKind::Panic { node, .. } => (node, "x".to_owned()),
+            EventKind::Note { node, note: RaftEvent::Role { role, term, .. } } => {
                 let state = match role {
                     Role::Leader => format!("L{term}"),
                     Role::Candidate | Role::PreCandidate => format!("?{term}"),
@@ -159,11 +159,11 @@ impl Lanes {
         let width = self.width();
         let lanes: String = self.states.values().map(|state| format!("{state:^width$}")).collect();
         let mut lanes: Vec<char> = lanes.chars().collect();
-        if let Kind::Send { message, .. } = &event.kind {
+        if let EventKind::Send { message, .. } = &event.kind {
             self.arrow(*message, &mut lanes);
         }
         let lanes: String = lanes.into_iter().collect();
-        let description = format!("{} {}", text::who(&event.kind), text::what(&event.kind));
+        let description = format!("{} {}", text::actor(&event.kind), text::describe(&event.kind));
         let mark = if is_evidence { '!' } else { ' ' };
         let row = format!("{:>9}{mark}{lanes} ", text::time(event.at));
         let room = ROW_WIDTH.saturating_sub(row.len()).max(MIN_TEXT_WIDTH);

@@ -13,17 +13,17 @@
 //! Everything here is computed from recorded events alone. The crate doesn't run simulations or
 //! open files.
 
+pub mod curve;
 pub mod diff;
 mod document;
 mod elide;
-pub mod explored;
 pub mod export;
+mod html;
+pub mod input;
 pub mod lanes;
-mod page;
-pub mod subject;
 pub mod why;
 
-pub use elide::EVENTS_MAX;
-pub use explored::Explored;
-pub use page::{write_comparison, write_page};
-pub use subject::{Commands, Subject};
+pub use curve::FailureCurve;
+pub use elide::MAX_EVENTS;
+pub use html::{write_comparison, write_report};
+pub use input::{ReportInput, SuggestedCommands};

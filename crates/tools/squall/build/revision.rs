@@ -18,7 +18,7 @@ const DIGITS: usize = 12;
 pub(crate) fn set(variable: &str, crates: &[&str]) {
     let root = package().join("../../..");
     let version = env::var("CARGO_PKG_VERSION").expect("cargo sets CARGO_PKG_VERSION");
-    let revision = packaged().or_else(|| of_repository(&root, crates));
+    let revision = packaged().or_else(|| from_git(&root, crates));
     let revision = revision.unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env={variable}={version}+{revision}");
 }
@@ -39,7 +39,7 @@ fn packaged() -> Option<String> {
     Some(if is_dirty { format!("{hash}-dirty") } else { hash })
 }
 
-fn of_repository(root: &Path, crates: &[&str]) -> Option<String> {
+fn from_git(root: &Path, crates: &[&str]) -> Option<String> {
     // If the source is vendored into another repository, that repository's revision is irrelevant.
     let top = PathBuf::from(git(root, &["rev-parse", "--show-toplevel"])?);
     if top.canonicalize().ok()? != root.canonicalize().ok()? {

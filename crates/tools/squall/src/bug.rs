@@ -48,7 +48,7 @@ impl<I> InjectedBug<I> {
     /// it is detected by the recovery time percentiles of a sweep.
     #[must_use]
     pub fn only_slows_recovery(&self) -> bool {
-        self.expected == [RecoveryBounds::BROKEN]
+        self.expected == [RecoveryBounds::FAILURE_SIGNATURE]
     }
 
     /// Returns true if a failure signature matches one of the [`expected`](Self::expected) entries.

@@ -6,8 +6,8 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use squall_report::Commands;
-use squall_scenario::{Expect, is_signature};
+use squall_report::SuggestedCommands;
+use squall_scenario::{Expect, signature_matches};
 use squall_trace::text::event_line;
 
 use crate::recording::{self, BUFFERED_EVENTS_MAX, REPORT_FILE, TRACE_FILE};
@@ -74,7 +74,7 @@ impl Simulation {
             if !report.passed() && !found.iter().any(|found| scenario.expect.allows(found)) {
                 return Err(self.failure_message(&report, &selection.command(seed)));
             }
-            missing.retain(|pattern| !found.iter().any(|found| is_signature(pattern, found)));
+            missing.retain(|pattern| !found.iter().any(|found| signature_matches(pattern, found)));
         }
         missing.first().map_or(Ok(()), |signature| {
             Err(format!(
@@ -125,7 +125,8 @@ impl Simulation {
         let mut lines = format!("  trace      {trace}\n");
         if report.event_count() <= BUFFERED_EVENTS_MAX {
             let path = directory.join(REPORT_FILE);
-            let commands = Commands { reproduce: reproduce.to_owned(), inspect: inspect.clone() };
+            let commands =
+                SuggestedCommands { reproduce: reproduce.to_owned(), inspect: inspect.clone() };
             report.write_html_with_commands(commands, File::create(&path)?)?;
             lines += &format!("  report     {}\n", shell_quote(&path.to_string_lossy()));
         }

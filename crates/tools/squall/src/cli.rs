@@ -13,12 +13,12 @@
 //! formats are stable; text meant for people may change in any release.
 
 mod args;
+mod benchmark;
 mod case;
-mod catalogue;
-mod certify;
 mod check;
 mod completions;
 mod corpus;
+mod crash_test;
 mod diff;
 mod dispatch;
 mod dry_run;
@@ -26,26 +26,26 @@ mod exit;
 mod explain;
 mod explore;
 mod find;
+mod format;
 mod fresh;
-mod gauntlet;
 mod hash;
 mod init;
 mod inspect;
 mod interrupt;
 mod keys;
+mod list;
 mod output;
-mod page;
 mod program;
 mod progress;
 mod record;
 mod replay;
+mod report;
 mod run;
 mod runs;
 mod settings;
 mod shrink;
 mod sweep;
 mod torture;
-mod words;
 
 use std::process::ExitCode;
 

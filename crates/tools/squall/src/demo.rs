@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use crate::system::{
-    Boot, Calls, Capabilities, Contract, Effects, Halt, Input, Key, MessageKind, Nanos, NodeId,
-    NodeSet, Note, Op, Output, ReadPath, Refusal, Reply, Request, Response, Role, Summary, System,
-    Value, View,
+    Boot, CallSupport, Capabilities, Contract, Effects, Halt, Input, Key, MessageKind,
+    MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal,
+    Reply, Request, Response, Role, System, Value,
 };
 use crate::{InjectedBug, Sut};
 
@@ -56,15 +56,15 @@ impl System for Node {
     type Message = ();
 
     fn contract(_: &Config) -> Contract {
-        let calls = Calls::All;
+        let calls = CallSupport::All;
         let capabilities =
             Capabilities { delete: true, cas: true, append: true, calls, ..Capabilities::NONE };
-        Contract { capabilities, ..Contract::LEAST }
+        Contract { capabilities, ..Contract::MINIMAL }
     }
 
     fn boot(config: &Config, boot: Boot, effects: &Effects<()>) -> Result<Self, Halt> {
         if boot.id == PRIMARY {
-            effects.note(Note::Role { role: Role::Leader, term: 1, leader: PRIMARY });
+            effects.emit(RaftEvent::Role { role: Role::Leader, term: 1, leader: PRIMARY });
         }
         Ok(Node { id: boot.id, config: *config, store: BTreeMap::new() })
     }
@@ -80,12 +80,18 @@ impl System for Node {
         effects.reply(id, reply);
     }
 
-    fn view(&self) -> View {
+    fn status(&self) -> NodeStatus {
         let role = if self.id == PRIMARY { Role::Leader } else { Role::Follower };
-        View { role, term: 1, leader: PRIMARY, voters: NodeSet::first(1), ..View::default() }
+        NodeStatus {
+            role,
+            term: 1,
+            leader: PRIMARY,
+            voters: NodeSet::first_n(1),
+            ..NodeStatus::default()
+        }
     }
 
-    fn summary(_: &()) -> Summary {
-        Summary::new(MessageKind::Other, 0)
+    fn summary(_: &()) -> MessageSummary {
+        MessageSummary::new(MessageKind::Other, 0)
     }
 }

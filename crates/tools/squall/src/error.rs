@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use squall_scenario::Problems;
+use squall_scenario::Diagnostics;
 
 /// An error that prevents a simulation from starting.
 ///
@@ -65,7 +65,7 @@ pub enum Error {
 }
 
 impl Error {
-    pub(crate) fn invalid_scenario(problems: Problems) -> Self {
+    pub(crate) fn invalid_scenario(problems: Diagnostics) -> Self {
         Error::InvalidScenario { diagnostics: problems.render(false).trim_end().to_owned() }
     }
 }

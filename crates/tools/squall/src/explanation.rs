@@ -1,8 +1,8 @@
 //! Produces the short explanation that accompanies a failure.
 
 use squall_history::Violation;
-use squall_report::why::{self, Target};
-use squall_testbed::Report;
+use squall_report::why::{self, ExplainTarget};
+use squall_testbed::RunReport;
 use squall_trace::{Event, Verdict, text};
 
 use crate::recording::BUFFERED_EVENTS_MAX;
@@ -16,8 +16,8 @@ const EVENTS_SHOWN: usize = 5;
 /// Finding the cause requires all events in memory. If the run is too long for that, it is repeated
 /// to collect only the events that the violation cites as proof.
 pub(crate) fn run_and_explain(
-    run: impl Fn(&mut dyn FnMut(&Event)) -> Report,
-) -> (Report, Vec<String>) {
+    run: impl Fn(&mut dyn FnMut(&Event)) -> RunReport,
+) -> (RunReport, Vec<String>) {
     let mut events = Vec::new();
     let report = run(&mut |event| {
         if event.seq < BUFFERED_EVENTS_MAX {
@@ -42,12 +42,12 @@ pub(crate) fn run_and_explain(
 
 /// Renders the cause of a violation, followed by the events that demonstrate it, newest first.
 fn cause(events: &[Event], violation: &Violation) -> Option<Vec<String>> {
-    let why = why::why(events, &Target::Violation(Some(violation.signature()))).ok()?;
+    let why = why::why(events, &ExplainTarget::Violation(Some(violation.signature()))).ok()?;
     let reasons = &why.reasons[..why.reasons.len().min(EVENTS_SHOWN)];
-    let width = reasons.iter().map(|reason| reason.who.len()).max().unwrap_or(0);
+    let width = reasons.iter().map(|reason| reason.actor.len()).max().unwrap_or(0);
     let rows = reasons.iter().map(|reason| {
         let time = reason.at.map_or("never".to_owned(), text::time);
-        format!("{time:>8}  {:<width$}  {}", reason.who, reason.what)
+        format!("{time:>8}  {:<width$}  {}", reason.actor, reason.description)
     });
     Some([why.sentence].into_iter().chain(rows).collect())
 }

@@ -204,15 +204,16 @@ pub use sut::Sut;
 /// The interface that a system under test implements. Start at [`System`](system::System).
 pub mod system {
     pub use squall_system::model::CallKind;
-    pub use squall_system::options::Kind as OptionKind;
+    pub use squall_system::options::OptionKind;
     pub use squall_system::{
-        Admin, Boot, Call, Calls, Capabilities, ConfChange, Contract, Digest, DiskError,
-        DiskFailure, DiskHandle, Effect, Effects, EntryKind, EntryMark, FileNames, FilePath, Files,
-        Halt, HaltReason, Input, Key, LinkContract, MessageKind, Model, Nanos, NodeId, NodeSet,
-        NodeSettings, Note, Op, OpKind, OptionSpec, Output, PortableSettings, Random, ReadMode,
-        ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role, SessionSeq,
-        SettingsSupport, Setup, Start, Summary, Support, System, SystemOptions, Table, TableBound,
-        Timer, Transition, Value, View, system_options,
+        AdminRequest, Boot, CallSupport, Capabilities, ConfChange, ConfigOverrides, Contract,
+        Digest, DiskError, DiskFailure, DiskHandle, Effect, Effects, EntryFingerprint, EntryKind,
+        FilePath, FilePrefixes, Files, Halt, HaltReason, Input, Key, LinkContract, MemoryLimit,
+        MemoryUsage, MessageKind, MessageSummary, Model, ModelCall, Nanos, NodeId, NodeSet,
+        NodeSettings, NodeStatus, Op, OpKind, OptionSpec, Output, PortableSettings, RaftEvent,
+        Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract,
+        Role, SessionSeq, SettingsSupport, StartMode, Support, System, SystemOptions, Timer,
+        Transition, Value, system_options,
     };
 }
 
@@ -220,7 +221,7 @@ pub mod system {
 pub mod trace {
     pub use squall_history::{History, OpId, Operation, Outcome};
     pub use squall_testbed::Counters;
-    pub use squall_trace::{CrashKind, DropReason, Event, Kind, Phase, Situation};
+    pub use squall_trace::{CoveragePoint, CrashKind, DropReason, Event, EventKind, Phase};
 }
 
 /// The version and source revision of this crate, such as `0.1.0+2f0c5e1a9d77`.

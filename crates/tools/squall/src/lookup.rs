@@ -44,7 +44,7 @@ impl ScenarioFile {
         let mut stems: Vec<String> = local().iter().map(|path| stem(path)).collect();
         stems.extend(stock::ALL.iter().map(|(stem, _)| (*stem).to_owned()));
         let stems: Vec<&str> = stems.iter().map(String::as_str).collect();
-        let hint = match squall_trace::nearest(name, &stems) {
+        let hint = match squall_trace::closest_match(name, &stems) {
             Some(near) => format!("; did you mean `{near}`?"),
             None => "; see `squall list scenarios`".to_owned(),
         };

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use squall_scenario::Plan;
-use squall_testbed::Report;
-use squall_trace::{Build, Event, Footer, Header, Verdict, Writer};
+use squall_testbed::RunReport;
+use squall_trace::{BuildInfo, Event, TraceFooter, TraceHeader, TraceWriter, Verdict};
 
 use crate::Sut;
 
@@ -24,12 +24,12 @@ pub(crate) const BUFFERED_EVENTS_MAX: u64 = 500_000;
 
 /// Returns the name of a saved run's directory: the first six digits of its hash.
 pub(crate) fn run_id(hash: u64) -> String {
-    squall_trace::hash_text(hash)[..6].to_owned()
+    squall_trace::format_hash(hash)[..6].to_owned()
 }
 
 /// Describes this build of Squall and the system under test.
-pub(crate) fn build(sut: &Sut) -> Build {
-    Build {
+pub(crate) fn build(sut: &Sut) -> BuildInfo {
+    BuildInfo {
         squall: crate::VERSION.to_owned(),
         system: sut.name().to_owned(),
         system_version: sut.version().to_owned(),
@@ -41,7 +41,7 @@ pub(crate) fn build(sut: &Sut) -> Build {
 }
 
 /// Returns the trace header for a plan.
-pub(crate) fn header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> Header {
+pub(crate) fn header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
     // A reader of the trace may not have this system, so record the effective cluster size.
     sut.with_minimum_voters(plan).header(overrides, build(sut))
 }
@@ -50,15 +50,15 @@ pub(crate) fn header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> 
 ///
 /// After a write error the run continues to its end, and the error is returned.
 pub(crate) fn write_trace<W: Write>(
-    header: &Header,
+    header: &TraceHeader,
     out: W,
-    run: impl FnOnce(&mut dyn FnMut(&Event)) -> Report,
-) -> io::Result<(Report, W)> {
-    let mut writer = Writer::new(out, header)?;
+    run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
+) -> io::Result<(RunReport, W)> {
+    let mut writer = TraceWriter::new(out, header)?;
     let mut counts = BTreeMap::new();
     let mut written = Ok(());
     let report = run(&mut |event| {
-        squall_trace::count(&mut counts, event);
+        squall_trace::count_event(&mut counts, event);
         if written.is_ok() {
             written = writer.event(event);
         }
@@ -69,7 +69,7 @@ pub(crate) fn write_trace<W: Write>(
         Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
         Verdict::Unknown(reason) => reason.clone(),
     };
-    let footer = Footer {
+    let footer = TraceFooter {
         events: report.events,
         hash: report.hash,
         verdict: report.verdict.name().to_owned(),

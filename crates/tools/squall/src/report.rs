@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use squall_report::{Commands, Subject};
+use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
-use squall_testbed::Report;
+use squall_testbed::RunReport;
 
-use crate::trace::{Counters, Event, History, Situation};
+use crate::trace::{Counters, CoveragePoint, Event, History};
 use crate::{Scenario, Sut, Verdict, Violation, explanation, recording};
 
 /// The result of running one seed of a [`Simulation`](crate::Simulation).
@@ -22,7 +22,7 @@ pub struct SimulationReport {
     sut: Sut,
     plan: Plan,
     overrides: Vec<(String, String)>,
-    report: Report,
+    report: RunReport,
     events: OnceLock<Vec<Event>>,
 }
 
@@ -75,13 +75,13 @@ impl SimulationReport {
     }
 
     /// Returns the coverage points that the run reached, each with its number of hits.
-    pub fn coverage(&self) -> impl Iterator<Item = (Situation, u32)> {
-        self.report.situations.iter().map(|reached| (reached.situation, reached.hits))
+    pub fn coverage(&self) -> impl Iterator<Item = (CoveragePoint, u32)> {
+        self.report.coverage.iter().map(|reached| (reached.point, reached.hits))
     }
 
     /// Returns true if the run reached a coverage point.
     #[must_use]
-    pub fn reached(&self, point: Situation) -> bool {
+    pub fn reached(&self, point: CoveragePoint) -> bool {
         self.coverage().any(|(reached, _)| reached == point)
     }
 
@@ -94,7 +94,7 @@ impl SimulationReport {
     /// Returns the settings and fault kinds that were skipped because the system does not support
     /// them, each with the reason.
     pub fn skipped(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.report.left_out.keys().map(|skipped| (&*skipped.what, skipped.why))
+        self.report.unsupported.keys().map(|skipped| (&*skipped.item, skipped.reason))
     }
 
     /// Returns counts of operations, elections, faults and other occurrences.
@@ -106,7 +106,7 @@ impl SimulationReport {
     /// Returns the simulated time at the end of the run.
     #[must_use]
     pub fn simulated_time(&self) -> Duration {
-        Duration::from_nanos(self.report.at)
+        Duration::from_nanos(self.report.end_time)
     }
 
     /// Returns a hash of all events. Identical runs have the same hash.
@@ -170,12 +170,12 @@ impl SimulationReport {
     ///
     /// Returns any error from writing to `out`.
     pub fn write_html(&self, out: impl Write) -> io::Result<()> {
-        self.write_html_with_commands(Commands::default(), out)
+        self.write_html_with_commands(SuggestedCommands::default(), out)
     }
 
     pub(crate) fn write_html_with_commands(
         &self,
-        commands: Commands,
+        commands: SuggestedCommands,
         mut out: impl Write,
     ) -> io::Result<()> {
         let mut trace = Vec::new();
@@ -183,7 +183,7 @@ impl SimulationReport {
         let recording = squall_trace::reader(&*trace)
             .and_then(|reader| reader.read_all())
             .map_err(|problem| io::Error::other(problem.to_string()))?;
-        squall_report::write_page(&Subject::of_trace(recording, commands), &mut out)
+        squall_report::write_report(&ReportInput::from_trace(recording, commands), &mut out)
     }
 }
 

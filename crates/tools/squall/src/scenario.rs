@@ -122,8 +122,8 @@ impl From<Scenario> for ScenarioSource {
         if scenario.name.is_empty() {
             "unnamed".clone_into(&mut scenario.name);
         }
-        if scenario.about.is_empty() {
-            "A scenario built in Rust.".clone_into(&mut scenario.about);
+        if scenario.description.is_empty() {
+            "A scenario built in Rust.".clone_into(&mut scenario.description);
         }
         let text = format!("{:#}", scenario.to_document());
         ScenarioSource(Source::Text { name: format!("{}.json", scenario.name), text })

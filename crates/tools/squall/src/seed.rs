@@ -22,7 +22,7 @@ impl fmt::Display for Seed {
 #[cfg(feature = "cli")]
 impl Seed {
     /// Creates a seed that was read from a case file.
-    pub(crate) fn of_case(value: u64) -> Self {
+    pub(crate) fn from_case(value: u64) -> Self {
         Seed { value, origin: " (from the case)" }
     }
 
@@ -42,15 +42,15 @@ pub(crate) fn parse(text: &str) -> Result<Seed, String> {
         return Ok(Seed { value: from_hash(&hash)?, origin: " (git HEAD)" });
     }
     if let Some(digits) = text.strip_prefix("0x") {
-        return u64::from_str_radix(digits, 16).map(given).map_err(|_| refusal(text));
+        return u64::from_str_radix(digits, 16).map(given).map_err(|_| invalid_seed(text));
     }
     if text.len() == 40 {
         return from_hash(text).map(|value| Seed { value, origin: " (git hash)" });
     }
-    text.parse().map(given).map_err(|_| refusal(text))
+    text.parse().map(given).map_err(|_| invalid_seed(text))
 }
 
-fn refusal(text: &str) -> String {
+fn invalid_seed(text: &str) -> String {
     format!(
         "invalid seed `{text}`: expected a number below 2^64 (decimal or 0x hex), a \
              40-digit git hash, or `git`"
@@ -60,9 +60,9 @@ fn refusal(text: &str) -> String {
 fn from_hash(hash: &str) -> Result<u64, String> {
     let hex = hash.len() == 40 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
     if !hex {
-        return Err(refusal(hash));
+        return Err(invalid_seed(hash));
     }
-    u64::from_str_radix(&hash[24..], 16).map_err(|_| refusal(hash))
+    u64::from_str_radix(&hash[24..], 16).map_err(|_| invalid_seed(hash))
 }
 
 fn head() -> Result<String, String> {
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_are_read_in_every_way_they_are_written() {
+    fn parses_every_seed_format() {
         assert_eq!(parse("8841").map(|seed| seed.value), Ok(8841));
         assert_eq!(parse("0x2289").map(|seed| seed.value), Ok(8841));
         assert_eq!(parse("18446744073709551615").map(|seed| seed.value), Ok(u64::MAX));
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_seed_is_refused() {
+    fn invalid_seeds_are_rejected() {
         for text in ["", "-1", "1.5", "0x", "0x1ffffffffffffffff", "seed", "18446744073709551616"] {
             assert!(parse(text).is_err_and(|message| message.contains("invalid seed")), "{text}");
         }

@@ -23,7 +23,7 @@ pub(crate) fn holds(bytes: &[u8]) -> bool {
 /// Drops the requirements that only apply to the reference node: coverage points and recovery
 /// bounds. If the scenario expects a failure, any signature is accepted and none is required.
 pub(crate) fn demand_less(scenario: &mut Scenario) {
-    scenario.require.clear();
+    scenario.required_coverage.clear();
     scenario.recovery = RecoveryBounds::default();
     if let Expect::Fail { signatures, within } = &mut scenario.expect {
         *signatures = squall_testbed::checks().map(|(check, _)| format!("{check}/*")).collect();
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_file_of_the_repository_is_in_the_program() {
+    fn every_scenario_file_is_embedded() {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scenarios");
         let entries = std::fs::read_dir(directory).expect("cannot read the scenarios directory");
         let mut seen = 0;

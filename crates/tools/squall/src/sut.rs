@@ -5,14 +5,14 @@ use std::fmt::{self, Debug};
 use std::sync::Arc;
 
 use squall_scenario::{ModelRef, Plan, Scenario};
-use squall_system::{Calls, Contract, Model, System, model};
-use squall_testbed::{LeftOut, Report};
+use squall_system::{CallSupport, Contract, Model, System, model};
+use squall_testbed::{RunReport, Unsupported};
 use squall_trace::Event;
 
 use crate::{Error, InjectedBug};
 
 type FromScenario<T> = Arc<dyn Fn(&Scenario) -> T + Send + Sync>;
-type Runner = Arc<dyn Fn(&Plan, &mut dyn FnMut(&Event)) -> Report + Send + Sync>;
+type Runner = Arc<dyn Fn(&Plan, &mut dyn FnMut(&Event)) -> RunReport + Send + Sync>;
 
 /// A system under test: a [`System`] implementation with its name, configuration, custom models
 /// and injected bugs.
@@ -179,7 +179,7 @@ impl Sut {
     pub fn injected_bug(&self, id: &str) -> Result<&InjectedBug, Error> {
         self.injected_bugs().find(|bug| bug.id == id).ok_or_else(|| {
             let ids: Vec<&str> = self.injected_bugs().map(|bug| bug.id).collect();
-            let help = match squall_trace::nearest(id, &ids) {
+            let help = match squall_trace::closest_match(id, &ids) {
                 Some(near) => format!("did you mean `{near}`?"),
                 None if ids.is_empty() => format!("{} declares no injected bugs", self.name),
                 None => "see `squall list bugs`".to_owned(),
@@ -223,7 +223,7 @@ impl Sut {
     /// Raises the number of voters to the system's minimum, as the simulator does. The returned
     /// plan produces the same run.
     pub(crate) fn with_minimum_voters<'a>(&self, plan: &'a Plan) -> Cow<'a, Plan> {
-        let voters_min = self.contract(&plan.scenario).voters_min;
+        let voters_min = self.contract(&plan.scenario).min_voters;
         let mut plan = Cow::Borrowed(plan);
         if plan.scenario.cluster.nodes < voters_min {
             plan.to_mut().scenario.cluster.nodes = voters_min;
@@ -244,7 +244,8 @@ impl Sut {
         let workload = &mut plan.scenario.workload;
         for &model in &self.models {
             let is_selected = workload.model.as_ref().is_some_and(|m| m.name() == model.name());
-            if calls == Calls::Only(model.name()) || is_selected && calls == Calls::All {
+            if calls == CallSupport::Only(model.name()) || is_selected && calls == CallSupport::All
+            {
                 workload.model = Some(model.into());
             }
             workload.script.iter_mut().for_each(|scripted| scripted.op.bind_model(model));
@@ -253,7 +254,7 @@ impl Sut {
     }
 
     /// Runs a plan whose scenario has passed [`Sut::validate`], and passes each event to `observer`.
-    pub(crate) fn run(&self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
+    pub(crate) fn run(&self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
         let runner = plan.scenario.flaw.as_ref().map_or(&self.runner, |id| {
             let found = self.bugs.iter().find(|(bug, _)| bug.id == id);
             &found.expect("the scenario was validated").1
@@ -261,8 +262,8 @@ impl Sut {
         let bound = self.bind_models(plan);
         let mut report = runner(&bound, observer);
         if bound.scenario.workload.model != plan.scenario.workload.model {
-            let why = "the system supports only its own model";
-            report.left_out.insert(LeftOut { what: "workload.model".into(), why }, 1);
+            let reason = "the system supports only its own model";
+            report.unsupported.insert(Unsupported { item: "workload.model".into(), reason }, 1);
         }
         report
     }

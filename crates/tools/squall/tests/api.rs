@@ -32,12 +32,12 @@ impl Model for Adder {
         "adder"
     }
 
-    fn about(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "a number that grows in fixed steps"
     }
 
     fn calls(&self) -> &'static [CallKind] {
-        const { &[CallKind::asks("add")] }
+        const { &[CallKind::with_result("add")] }
     }
 
     fn step(&self, state: &str, _: &str, _: &str) -> (String, String) {
@@ -45,7 +45,7 @@ impl Model for Adder {
         (sum.clone(), sum)
     }
 
-    fn draw(&self, _: &mut dyn Random, _: u64, _: u64) -> String {
+    fn generate(&self, _: &mut dyn Random, _: u64, _: u64) -> String {
         "add".to_owned()
     }
 }

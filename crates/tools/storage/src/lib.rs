@@ -38,12 +38,12 @@ pub type Error = Box<dyn std::error::Error>;
 
 /// The length of a run and the faults to inject.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub struct StorageTestOptions {
     /// The number of calls to generate.
     pub calls: u32,
     /// The probability of a power failure during each file operation and after each call, in parts
     /// per million.
-    pub power_cut: Ppm,
+    pub power_failure: Ppm,
     /// The disk's crash behavior and error rates. The page cache survives a restart that follows a
     /// disk error.
     pub disk: DiskOptions,
@@ -51,16 +51,16 @@ pub struct Options {
 
 /// The number of faults that a passing run survived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct FaultCounts {
     /// The number of restarts after a power failure.
-    pub power_cuts: u32,
+    pub power_failures: u32,
     /// The number of restarts after a disk error.
     pub disk_errors: u32,
 }
 
 /// A failed run: the storage violated its trait's contract.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation {
+pub struct StorageViolation {
     /// The seed that reproduces the failure.
     pub seed: u64,
     /// A description of the observed and expected state.
@@ -69,17 +69,17 @@ pub struct Violation {
     pub steps: Vec<String>,
 }
 
-impl Options {
+impl StorageTestOptions {
     /// Returns options with no faults and no restarts, suitable for in-memory storage.
     #[must_use]
-    pub fn calm() -> Self {
-        Options { calls: 200, power_cut: 0, disk: DiskOptions::default() }
+    pub fn fault_free() -> Self {
+        StorageTestOptions { calls: 200, power_failure: 0, disk: DiskOptions::default() }
     }
 
     /// Returns options that cause a power failure in 2 % of operations.
     #[must_use]
-    pub fn power_cuts() -> Self {
-        Options { power_cut: 20_000, ..Options::calm() }
+    pub fn power_failures() -> Self {
+        StorageTestOptions { power_failure: 20_000, ..StorageTestOptions::fault_free() }
     }
 
     /// Returns options with power failures, I/O errors, and failed fsyncs that may drop dirty data
@@ -88,14 +88,14 @@ impl Options {
     pub fn failing_disk() -> Self {
         let (io_error, sync_drops, sync_keeps) = (5_000, 10_000, 10_000);
         let disk = DiskOptions { io_error, sync_drops, sync_keeps, ..DiskOptions::default() };
-        Options { disk, ..Options::power_cuts() }
+        StorageTestOptions { disk, ..StorageTestOptions::power_failures() }
     }
 }
 
-impl fmt::Display for Violation {
+impl fmt::Display for StorageViolation {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "seed {}: {}\nsteps:\n  {}", self.seed, self.message, self.steps.join("\n  "))
     }
 }
 
-impl std::error::Error for Violation {}
+impl std::error::Error for StorageViolation {}

@@ -11,8 +11,8 @@ use std::fmt::Debug;
 
 /// The state that a Raft library can read from a storage.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Contents {
-    pub(crate) log: Log,
+pub(crate) struct StorageContents {
+    pub(crate) log: ModelLog,
     /// The term and the vote. For openraft, the second value is 1 if the vote is committed.
     pub(crate) vote: (u64, u64),
     /// The commit index, or `None` if the storage doesn't persist it.
@@ -20,7 +20,7 @@ pub(crate) struct Contents {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Log {
+pub(crate) struct ModelLog {
     /// The index just before the first entry.
     pub(crate) base: u64,
     pub(crate) base_term: u64,
@@ -29,34 +29,34 @@ pub(crate) struct Log {
 
 /// The expected contents, and every intermediate state since the last durable call.
 #[derive(Default)]
-pub(crate) struct Model {
-    pub(crate) now: Contents,
-    earlier: Vec<Contents>,
+pub(crate) struct StorageModel {
+    pub(crate) current: StorageContents,
+    earlier: Vec<StorageContents>,
 }
 
-impl Log {
+impl ModelLog {
     pub(crate) fn last(&self) -> u64 {
         self.base + self.terms.len() as u64
     }
 
     pub(crate) fn term(&self, index: u64) -> u64 {
-        let place = index.checked_sub(self.base + 1);
-        place.map_or(self.base_term, |place| self.terms[place as usize])
+        let position = index.checked_sub(self.base + 1);
+        position.map_or(self.base_term, |position| self.terms[position as usize])
     }
 }
 
-impl Contents {
+impl StorageContents {
     /// Returns the highest index that can no longer be overwritten.
     pub(crate) fn committed(&self) -> u64 {
         self.commit.unwrap_or(0).max(self.log.base)
     }
 }
 
-impl Model {
+impl StorageModel {
     /// Applies one atomic step.
-    pub(crate) fn change(&mut self, change: impl FnOnce(&mut Contents)) {
-        self.earlier.push(self.now.clone());
-        change(&mut self.now);
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut StorageContents)) {
+        self.earlier.push(self.current.clone());
+        change(&mut self.current);
     }
 
     pub(crate) fn append(&mut self, count: u64, term: u64) {
@@ -65,43 +65,47 @@ impl Model {
 
     /// Removes entries from the end one at a time, so that no intermediate state has a gap.
     pub(crate) fn truncate(&mut self, from: u64) {
-        while self.now.log.last() >= from {
+        while self.current.log.last() >= from {
             self.change(|now| _ = now.log.terms.pop());
         }
     }
 
     /// Removes entries from the front through `last`, which may be past the end of the log.
     pub(crate) fn purge(&mut self, last: u64, term: u64) {
-        for index in self.now.log.base + 1..=last.min(self.now.log.last()) {
+        for index in self.current.log.base + 1..=last.min(self.current.log.last()) {
             self.change(|now| (now.log.base, now.log.base_term) = (index, now.log.terms.remove(0)));
         }
         self.change(|now| (now.log.base, now.log.base_term) = (last, term));
     }
 
     /// Marks all changes so far as durable.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn mark_durable(&mut self) {
         self.earlier.clear();
     }
 
     /// Checks that a running storage has exactly the expected contents.
-    pub(crate) fn compare(&self, found: &Contents) -> Result<(), String> {
-        self.allows(found, &[])
+    pub(crate) fn compare(&self, found: &StorageContents) -> Result<(), String> {
+        self.check_allowed(found, &[])
     }
 
     /// Checks that the contents after a restart are a valid earlier state, and adopts them. A node
     /// would act on them, so they count as durable from now on.
-    pub(crate) fn recover(&mut self, found: Contents) -> Result<(), String> {
-        self.allows(&found, &self.earlier)?;
+    pub(crate) fn recover(&mut self, found: StorageContents) -> Result<(), String> {
+        self.check_allowed(&found, &self.earlier)?;
         if found.committed() > found.log.last() {
             return Err(format!("the commit index is past the end of the log: {found:?}"));
         }
-        *self = Model { now: found, earlier: Vec::new() };
+        *self = StorageModel { current: found, earlier: Vec::new() };
         Ok(())
     }
 
     /// Checks the log, vote and commit index independently, because they may be in separate files.
-    fn allows(&self, found: &Contents, earlier: &[Contents]) -> Result<(), String> {
-        let all = || earlier.iter().chain([&self.now]);
+    fn check_allowed(
+        &self,
+        found: &StorageContents,
+        earlier: &[StorageContents],
+    ) -> Result<(), String> {
+        let all = || earlier.iter().chain([&self.current]);
         one_of("log", &found.log, all().map(|contents| &contents.log))?;
         one_of("vote", found.vote, all().map(|contents| contents.vote))?;
         let commits = all().map(|contents| contents.commit.unwrap_or(0));

@@ -14,14 +14,14 @@ use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{
     CommittedLeaderId, LogId, LogIdOptionExt, RaftLogId, RaftLogReader, RaftTypeConfig, Vote,
 };
-use squall_sim::Stream;
+use squall_sim::RngStream;
 
-use crate::model::{Contents, Log, Model};
-use crate::run::{Driver, run};
-use crate::{Counts, Effects, Error, Options, Violation};
+use crate::model::{ModelLog, StorageContents, StorageModel};
+use crate::run::{StorageDriver, run};
+use crate::{Effects, Error, FaultCounts, StorageTestOptions, StorageViolation};
 
 /// The number of times a call may return `Pending` before it is considered stuck.
-const POLLS_MAX: u32 = 10_000;
+const MAX_POLLS: u32 = 10_000;
 
 /// Runs the suite with one seed.
 ///
@@ -35,21 +35,21 @@ const POLLS_MAX: u32 = 10_000;
 pub fn check<C, S>(
     open: impl Fn(&Effects<()>) -> Result<S, Error>,
     entry: fn(LogId<C::NodeId>) -> C::Entry,
-    options: Options,
+    options: StorageTestOptions,
     seed: u64,
-) -> Result<Counts, Violation>
+) -> Result<FaultCounts, StorageViolation>
 where
     C: RaftTypeConfig<NodeId: From<u64>, Entry: PartialEq>,
     S: RaftLogStorage<C>,
 {
     let open = |effects: &Effects<()>| {
         let mut storage = open(effects)?;
-        Ok(Opened { reader: wait(storage.get_log_reader())?, storage, entry })
+        Ok(OpenStorage { reader: block_on(storage.get_log_reader())?, storage, entry })
     };
-    run::<Opened<C, S>>(open, options, seed)
+    run::<OpenStorage<C, S>>(open, options, seed)
 }
 
-struct Opened<C: RaftTypeConfig, S: RaftLogStorage<C>> {
+struct OpenStorage<C: RaftTypeConfig, S: RaftLogStorage<C>> {
     storage: S,
     /// Created once, as by a replication task, to check that it sees later writes.
     reader: S::LogReader,
@@ -65,18 +65,18 @@ enum Call {
     Purge { index: u64, term: u64 },
 }
 
-impl<C, S> Driver for Opened<C, S>
+impl<C, S> StorageDriver for OpenStorage<C, S>
 where
     C: RaftTypeConfig<NodeId: From<u64>, Entry: PartialEq>,
     S: RaftLogStorage<C>,
 {
     type Call = Call;
 
-    fn draw(model: &mut Model, stream: &mut Stream) -> Call {
-        let Contents { log, vote: (term, committed), .. } = model.now.clone();
-        let (commit, last) = (model.now.committed(), log.last());
-        let kind = if committed == 1 { stream.below(12) } else { 0 };
-        let mut after = |low: u64, high: u64| low + 1 + stream.below(high - low);
+    fn generate(model: &mut StorageModel, rng: &mut RngStream) -> Call {
+        let StorageContents { log, vote: (term, committed), .. } = model.current.clone();
+        let (commit, last) = (model.current.committed(), log.last());
+        let kind = if committed == 1 { rng.below(12) } else { 0 };
+        let mut after = |low: u64, high: u64| low + 1 + rng.below(high - low);
         match kind {
             0..3 => {
                 let committed = committed == 0 && term > 0;
@@ -114,29 +114,31 @@ where
     }
 
     fn call(&mut self, call: &Call) -> Result<(), Error> {
-        let Opened { storage, entry, .. } = self;
-        let ended = match *call {
-            Call::SaveVote { term, committed } => wait(storage.save_vote(&vote(term, committed))),
+        let OpenStorage { storage, entry, .. } = self;
+        let result = match *call {
+            Call::SaveVote { term, committed } => {
+                block_on(storage.save_vote(&vote(term, committed)))
+            }
             Call::SaveCommitted { index, term } => {
-                wait(storage.save_committed(Some(id(index, term))))
+                block_on(storage.save_committed(Some(id(index, term))))
             }
             Call::Append { first, count, term } => {
                 let entries = (first..first + count).map(|index| entry(id(index, term)));
-                wait(storage.blocking_append(entries.collect::<Vec<_>>()))
+                block_on(storage.blocking_append(entries.collect::<Vec<_>>()))
             }
-            Call::Truncate { index, term } => wait(storage.truncate(id(index, term))),
-            Call::Purge { index, term } => wait(storage.purge(id(index, term))),
+            Call::Truncate { index, term } => block_on(storage.truncate(id(index, term))),
+            Call::Purge { index, term } => block_on(storage.purge(id(index, term))),
         };
-        Ok(ended??)
+        Ok(result??)
     }
 
-    fn read(&mut self, stream: &mut Stream) -> Result<Contents, Error> {
-        let state = wait(self.storage.get_log_state())??;
+    fn read(&mut self, rng: &mut RngStream) -> Result<StorageContents, Error> {
+        let state = block_on(self.storage.get_log_state())??;
         let base = state.last_purged_log_id.next_index();
         let base_term = state.last_purged_log_id.as_ref().map_or(0, |id| id.leader_id.term);
-        let entries = wait(self.storage.try_get_log_entries(base..))??;
+        let entries = block_on(self.storage.try_get_log_entries(base..))??;
         let terms = entries.iter().map(|entry| entry.get_log_id().leader_id.term).collect();
-        let log = Log { base, base_term, terms };
+        let log = ModelLog { base, base_term, terms };
         for (index, found) in (base + 1..).zip(&entries) {
             if *found != (self.entry)(id(index, log.term(index))) {
                 return Err(format!(
@@ -152,9 +154,9 @@ where
             )
             .into());
         }
-        let high = stream.below(entries.len() as u64 + 1);
-        let low = stream.below(high + 1);
-        let part = wait(self.reader.try_get_log_entries(base + low..base + high))??;
+        let high = rng.below(entries.len() as u64 + 1);
+        let low = rng.below(high + 1);
+        let part = block_on(self.reader.try_get_log_entries(base + low..base + high))??;
         if part[..] != entries[low as usize..high as usize] {
             return Err(format!(
                 "the log reader returned the wrong entries for positions {low}..{high} of \
@@ -162,13 +164,13 @@ where
             )
             .into());
         }
-        let found = wait(self.storage.read_vote())??.unwrap_or(vote(0, false));
+        let found = block_on(self.storage.read_vote())??.unwrap_or(vote(0, false));
         let (term, committed) = (found.leader_id.term, found.committed);
         if found != vote(term, committed) {
             return Err(format!("read_vote returned {found}, which was never saved").into());
         }
-        let commit = wait(self.storage.read_committed())??.map(|id| id.index + 1);
-        Ok(Contents { log, vote: (term, committed.into()), commit })
+        let commit = block_on(self.storage.read_committed())??.map(|id| id.index + 1);
+        Ok(StorageContents { log, vote: (term, committed.into()), commit })
     }
 }
 
@@ -186,9 +188,9 @@ fn id<N: openraft::NodeId + From<u64>>(index: u64, term: u64) -> LogId<N> {
 }
 
 /// Polls a future to completion. The simulated disk never blocks, so no executor is needed.
-fn wait<T>(call: impl Future<Output = T>) -> Result<T, Error> {
+fn block_on<T>(call: impl Future<Output = T>) -> Result<T, Error> {
     let mut call = pin!(call);
-    for _ in 0..POLLS_MAX {
+    for _ in 0..MAX_POLLS {
         if let Poll::Ready(result) = call.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             return Ok(result);
         }

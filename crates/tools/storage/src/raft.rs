@@ -5,15 +5,15 @@
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::storage::MemStorage;
 use raft::{GetEntriesContext, Storage, StorageError};
-use squall_sim::Stream;
+use squall_sim::RngStream;
 
-use crate::model::{Contents, Log, Model};
-use crate::run::{Driver, run};
-use crate::{Counts, Effects, Error, Options, Violation};
+use crate::model::{ModelLog, StorageContents, StorageModel};
+use crate::run::{StorageDriver, run};
+use crate::{Effects, Error, FaultCounts, StorageTestOptions, StorageViolation};
 
 /// The write operations of a `raft::Storage` under test. Each method should return an error if the
 /// disk fails.
-pub trait Subject: Storage {
+pub trait WritableStorage: Storage {
     /// Durably saves the entries and hard state of a `Ready`. The entries replace any existing ones
     /// from their first index onward.
     fn save(&mut self, entries: &[Entry], state: &HardState) -> Result<(), Error>;
@@ -45,15 +45,15 @@ pub trait Subject: Storage {
 /// let result = squall_storage::raft::check(|_| Ok(MemStorage::new()), options, 0);
 /// assert!(result.unwrap_err().message.ends_with("log compacted"));
 /// ```
-pub fn check<S: Subject>(
+pub fn check<S: WritableStorage>(
     open: impl Fn(&Effects<()>) -> Result<S, Error>,
-    options: Options,
+    options: StorageTestOptions,
     seed: u64,
-) -> Result<Counts, Violation> {
-    run(|effects| open(effects).map(Opened), options, seed)
+) -> Result<FaultCounts, StorageViolation> {
+    run(|effects| open(effects).map(OpenStorage), options, seed)
 }
 
-impl Subject for MemStorage {
+impl WritableStorage for MemStorage {
     fn save(&mut self, entries: &[Entry], state: &HardState) -> Result<(), Error> {
         self.wl().set_hardstate(state.clone());
         Ok(self.wl().append(entries)?)
@@ -68,7 +68,7 @@ impl Subject for MemStorage {
     }
 }
 
-struct Opened<S>(S);
+struct OpenStorage<S>(S);
 
 #[derive(Debug)]
 enum Call {
@@ -77,26 +77,27 @@ enum Call {
     Compact { first: u64 },
 }
 
-impl<S: Subject> Driver for Opened<S> {
+impl<S: WritableStorage> StorageDriver for OpenStorage<S> {
     type Call = Call;
 
-    fn draw(model: &mut Model, stream: &mut Stream) -> Call {
-        let (commit, term, log) = (model.now.committed(), model.now.vote.0, &model.now.log);
-        match stream.below(10) {
+    fn generate(model: &mut StorageModel, rng: &mut RngStream) -> Call {
+        let (commit, term, log) =
+            (model.current.committed(), model.current.vote.0, &model.current.log);
+        match rng.below(10) {
             0 if commit > log.base => {
-                let last = log.base + stream.below(commit - log.base);
+                let last = log.base + rng.below(commit - log.base);
                 model.purge(last, log.term(last));
                 Call::Compact { first: last + 1 }
             }
             // The snapshot's index may fall inside a log that conflicts with it.
             1 if term > log.term(log.last()) => {
-                let index = commit + 1 + stream.below(8);
+                let index = commit + 1 + rng.below(8);
                 model.truncate(commit + 1);
                 model.purge(index, term);
                 model.change(|now| now.commit = Some(index));
                 Call::Install { index, term }
             }
-            _ => draw_save(model, stream),
+            _ => generate_save(model, rng),
         }
     }
 
@@ -121,7 +122,7 @@ impl<S: Subject> Driver for Opened<S> {
         }
     }
 
-    fn read(&mut self, stream: &mut Stream) -> Result<Contents, Error> {
+    fn read(&mut self, rng: &mut RngStream) -> Result<StorageContents, Error> {
         let (first, last) = (self.0.first_index()?, self.0.last_index()?);
         let term = |index| {
             let term = self.0.term(index);
@@ -131,28 +132,28 @@ impl<S: Subject> Driver for Opened<S> {
         };
         let base = first.checked_sub(1).ok_or("first_index() returned 0")?;
         let terms = (first..=last).map(term).collect::<Result<_, _>>()?;
-        let log = Log { base, base_term: term(base)?, terms };
+        let log = ModelLog { base, base_term: term(base)?, terms };
         let HardState { term, vote, commit, .. } = self.0.initial_state()?.hard_state;
         if !(base..=last).contains(&commit) {
             // The library would panic at startup, in `load_state`.
             return Err(format!("the commit index {commit} is outside {base}..={last}").into());
         }
         if last >= first {
-            read_entries(&self.0, &log, stream)?;
+            read_entries(&self.0, &log, rng)?;
         }
-        Ok(Contents { log, vote: (term, vote), commit: Some(commit) })
+        Ok(StorageContents { log, vote: (term, vote), commit: Some(commit) })
     }
 }
 
-fn draw_save(model: &mut Model, stream: &mut Stream) -> Call {
-    let now = &model.now;
+fn generate_save(model: &mut StorageModel, rng: &mut RngStream) -> Call {
+    let now = &model.current;
     let (commit, last) = (now.committed(), now.log.last());
-    let term = now.vote.0.max(now.log.term(last)).max(1) + stream.below(2);
-    let vote = if term == now.vote.0 && now.vote.1 > 0 { now.vote.1 } else { stream.below(4) };
-    let count = stream.below(4);
+    let term = now.vote.0.max(now.log.term(last)).max(1) + rng.below(2);
+    let vote = if term == now.vote.0 && now.vote.1 > 0 { now.vote.1 } else { rng.below(4) };
+    let count = rng.below(4);
     let replaces = count > 0 && term > now.log.term(last);
-    let first = last + 1 - if replaces { stream.below(last + 1 - commit) } else { 0 };
-    let commit = commit + stream.below(first + count - commit);
+    let first = last + 1 - if replaces { rng.below(last + 1 - commit) } else { 0 };
+    let commit = commit + rng.below(first + count - commit);
     model.truncate(first);
     model.append(count, term);
     model.change(|now| (now.vote, now.commit) = ((term, vote), Some(commit)));
@@ -160,11 +161,11 @@ fn draw_save(model: &mut Model, stream: &mut Stream) -> Call {
 }
 
 /// Checks `entries` for the whole log, a random range, a size-limited range and a compacted index.
-fn read_entries(storage: &impl Storage, log: &Log, stream: &mut Stream) -> Result<(), Error> {
+fn read_entries(storage: &impl Storage, log: &ModelLog, rng: &mut RngStream) -> Result<(), Error> {
     let read = |low, high, max| storage.entries(low, high, max, GetEntriesContext::empty(false));
     let (first, end) = (log.base + 1, log.last() + 1);
-    let low = first + stream.below(end - first);
-    let high = low + 1 + stream.below(end - low);
+    let low = first + rng.below(end - first);
+    let high = low + 1 + rng.below(end - low);
     for (low, high, max) in [(first, end, None), (low, high, None), (low, high, Some(0))] {
         let expected = low..max.map_or(high, |_| low + 1);
         let entries = expected.clone().map(|index| entry(index, log.term(index)));

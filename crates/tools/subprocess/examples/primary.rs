@@ -19,7 +19,7 @@ const PRIMARY: u64 = 1;
 
 struct Node {
     id: u64,
-    mistake: String,
+    bug: String,
     /// The current and previous value of each key.
     store: BTreeMap<String, [Value; 2]>,
 }
@@ -30,24 +30,24 @@ impl Node {
             return json!({ "id": request["id"], "refused": "not-leader", "leader": PRIMARY });
         }
         let key = request["key"].as_str().expect("requests have a key").to_owned();
-        let held = self.store.entry(key).or_default();
+        let values = self.store.entry(key).or_default();
         if request["op"] == "get" {
-            let place = usize::from(self.mistake == "stale");
-            return json!({ "id": request["id"], "value": held[place], "path": "local" });
+            let index = usize::from(self.bug == "stale");
+            return json!({ "id": request["id"], "value": values[index], "path": "local" });
         }
-        assert!(self.mistake != "die", "it dies of {}", request["op"]);
-        *held = [request["value"].clone(), held[0].clone()];
+        assert!(self.bug != "die", "it dies of {}", request["op"]);
+        *values = [request["value"].clone(), values[0].clone()];
         json!({ "id": request["id"], "done": true })
     }
 }
 
 fn main() {
-    let mistake = std::env::args().nth(1).unwrap_or_default();
-    let mut node = Node { id: 0, mistake, store: BTreeMap::new() };
+    let bug = std::env::args().nth(1).unwrap_or_default();
+    let mut node = Node { id: 0, bug, store: BTreeMap::new() };
     for line in stdin().lines() {
         let line: Value = serde_json::from_str(&line.expect("stdin is readable"))
             .expect("the host writes valid JSON");
-        let answer = if line.get("describe").is_some() {
+        let response = if line.get("describe").is_some() {
             json!({ "name": "primary", "version": "1", "links": "streams", "offers": ["answers"] })
         } else {
             node.id = line["boot"]["id"].as_u64().unwrap_or(node.id);
@@ -55,13 +55,13 @@ fn main() {
             let requests = requests.filter_map(|input| input.get("request"));
             let mut effects: Vec<Value> =
                 requests.map(|request| json!({ "reply": node.reply(request) })).collect();
-            if node.mistake == "babble" {
+            if node.bug == "babble" {
                 effects.push(json!({ "shout": {} }));
             }
             let role = if node.id == PRIMARY { "leader" } else { "follower" };
             json!({ "effects": effects, "view": { "role": role, "term": 1, "leader": PRIMARY } })
         };
-        serde_json::to_writer(stdout(), &answer).expect("stdout is writable");
+        serde_json::to_writer(stdout(), &response).expect("stdout is writable");
         println!();
     }
 }

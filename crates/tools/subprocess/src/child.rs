@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use squall_system::NodeId;
 
-use crate::Config;
+use crate::SubprocessConfig;
 
 /// The time after which a process that hasn't responded is considered hung.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The number of trailing stderr lines to keep.
-const WORDS_MAX: usize = 200;
+const MAX_STDERR_LINES: usize = 200;
 
 /// A child process and its pipes. The process is killed on drop, which simulates a crash.
 pub(crate) struct Child {
@@ -25,7 +25,7 @@ pub(crate) struct Child {
     stdin: ChildStdin,
     stdout: BufReader<TimedPipe>,
     /// Receives the last lines of stderr once the process has closed it.
-    words: Receiver<VecDeque<String>>,
+    stderr_tail: Receiver<VecDeque<String>>,
 }
 
 /// A pipe whose reads time out at a deadline. Polling avoids the context switch per line that a
@@ -37,10 +37,10 @@ struct TimedPipe {
 
 impl Read for TimedPipe {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let left =
+        let remaining =
             self.deadline.checked_duration_since(Instant::now()).ok_or(ErrorKind::TimedOut)?;
-        let left = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
-        match poll(&mut [PollFd::new(self.pipe.as_fd(), PollFlags::POLLIN)], left)? {
+        let remaining = PollTimeout::try_from(remaining).unwrap_or(PollTimeout::MAX);
+        match poll(&mut [PollFd::new(self.pipe.as_fd(), PollFlags::POLLIN)], remaining)? {
             0 => Err(ErrorKind::TimedOut.into()),
             _ => self.pipe.read(buffer),
         }
@@ -53,14 +53,14 @@ impl Child {
     /// # Panics
     ///
     /// Panics if the program cannot be started.
-    pub(crate) fn start(config: &Config, id: NodeId) -> Child {
-        let Config { program, arguments, .. } = config;
-        Child::of(Command::new(program).args(arguments))
+    pub(crate) fn start(config: &SubprocessConfig, id: NodeId) -> Child {
+        let SubprocessConfig { program, arguments, .. } = config;
+        Child::spawn(Command::new(program).args(arguments))
             .unwrap_or_else(|error| panic!("the process of n{id} cannot start: {error}"))
     }
 
     /// Spawns `command` with piped standard streams, and a thread that collects its stderr.
-    pub(crate) fn of(command: &mut Command) -> std::io::Result<Child> {
+    pub(crate) fn spawn(command: &mut Command) -> std::io::Result<Child> {
         let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = pipes.spawn()?;
         let stdin = process.stdin.take().expect("stdin is piped");
@@ -72,23 +72,23 @@ impl Child {
             let mut last = VecDeque::new();
             for line in BufReader::new(stderr).lines().map_while(Result::ok) {
                 last.push_back(line);
-                if last.len() > WORDS_MAX {
+                if last.len() > MAX_STDERR_LINES {
                     last.pop_front();
                 }
             }
             ended.send(last)
         });
-        Ok(Child { process, stdin, stdout, words })
+        Ok(Child { process, stdin, stdout, stderr_tail: words })
     }
 
     /// Writes a newline-terminated line and waits for the response. On failure, describes what the
     /// process did instead.
-    pub(crate) fn ask(&mut self, line: &[u8]) -> Result<String, String> {
+    pub(crate) fn round_trip(&mut self, line: &[u8]) -> Result<String, String> {
         // If the process has exited, the read below reports it.
         let _ = self.stdin.write_all(line);
         self.stdout.get_mut().deadline = Instant::now() + TIMEOUT;
         match (&mut self.stdout).lines().next() {
-            Some(Ok(answer)) => Ok(answer),
+            Some(Ok(response)) => Ok(response),
             Some(Err(error)) if error.kind() == ErrorKind::TimedOut => {
                 Err(format!("did not answer for {}s", TIMEOUT.as_secs()))
             }
@@ -102,24 +102,25 @@ impl Child {
 
     /// Kills the process. Returns the relevant part of its stderr, formatted as a suffix for an
     /// error message.
-    pub(crate) fn last_words(&mut self) -> String {
+    pub(crate) fn kill_and_describe(&mut self) -> String {
         // The process may already have exited.
         let _ = self.process.kill();
         // Don't wait forever: a grandchild may keep the pipe open.
-        let words = self.words.recv_timeout(Duration::from_secs(1)).unwrap_or_default();
-        reason(&Vec::from(words)).map_or(String::new(), |reason| format!("; it said: {reason}"))
+        let words = self.stderr_tail.recv_timeout(Duration::from_secs(1)).unwrap_or_default();
+        exit_reason(&Vec::from(words))
+            .map_or(String::new(), |reason| format!("; it said: {reason}"))
     }
 }
 
 /// Extracts the cause of an exit from stderr: the panic message if there is one, or else the last
 /// non-empty line. Strips thread IDs and addresses, which differ between runs.
-fn reason(lines: &[String]) -> Option<String> {
+fn exit_reason(lines: &[String]) -> Option<String> {
     let has_text = |line: &&String| !line.trim().is_empty();
     let panic = lines.iter().position(|line| line.contains("panic"));
     let found = match panic {
         // Rust prints the message on the line after the location.
-        Some(place) if lines[place].ends_with(':') => lines[place..].iter().take(2).collect(),
-        Some(place) => vec![&lines[place]],
+        Some(index) if lines[index].ends_with(':') => lines[index..].iter().take(2).collect(),
+        Some(index) => vec![&lines[index]],
         None => lines.iter().rev().find(has_text).into_iter().collect(),
     };
     let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
@@ -145,8 +146,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn half_a_line_is_awaited_until_the_deadline() {
-        let mut child = Child::of(Command::new("sh").args(["-c", "printf half; read x"]))
+    fn partial_line_times_out() {
+        let mut child = Child::spawn(Command::new("sh").args(["-c", "printf half; read x"]))
             .expect("sh can be started");
         child.stdout.get_mut().deadline = Instant::now() + Duration::from_millis(50);
         let read = child.stdout.read_line(&mut String::new());
@@ -154,15 +155,15 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_reported() {
-        let mut child = Child::of(&mut Command::new("cat")).expect("cat can be started");
-        assert_eq!(child.ask(b"text\n").as_deref(), Ok("text"));
-        assert!(child.ask(b"\xff\n").is_err_and(|why| why.contains("no line of text")));
+    fn non_utf8_output_is_reported() {
+        let mut child = Child::spawn(&mut Command::new("cat")).expect("cat can be started");
+        assert_eq!(child.round_trip(b"text\n").as_deref(), Ok("text"));
+        assert!(child.round_trip(b"\xff\n").is_err_and(|why| why.contains("no line of text")));
     }
 
     #[test]
-    fn the_reason_is_the_same_in_the_next_run() {
-        let reason = |text: &str| reason(&text.lines().map(str::to_owned).collect::<Vec<_>>());
+    fn exit_reason_omits_thread_ids_and_addresses() {
+        let reason = |text: &str| exit_reason(&text.lines().map(str::to_owned).collect::<Vec<_>>());
         let rust = "hello\nthread 'main' (4711) panicked at src/main.rs:1:2:\nno key\nstack backtrace:\n 0: x";
         assert_eq!(
             reason(rust).as_deref(),

@@ -5,84 +5,86 @@ use std::sync::{Mutex, PoisonError};
 
 use serde_json::{Value, json};
 use squall_system::{
-    Effect, Effects, Halt, MessageKind, NodeSet, Note, Output, ReadPath, Refusal, Reply, Response,
-    Summary, Timer, View,
+    Effect, Effects, Halt, MessageKind, MessageSummary, NodeSet, NodeStatus, Output, RaftEvent,
+    ReadPath, Refusal, Reply, Response, Timer,
 };
 
-use crate::Message;
-use crate::answer::{Answer, Asked, Ids, Replied, Sent};
+use crate::SubprocessMessage;
+use crate::response::{Ids, JsonEffect, ReplyArgs, SendArgs, TurnResponse};
 
 /// Pushes the effects in a response and updates the node's status. Fails at the first invalid
 /// effect.
-pub(crate) fn take(
-    answer: Answer,
-    view: &mut View,
-    effects: &Effects<Message>,
+pub(crate) fn apply_response(
+    response: TurnResponse,
+    view: &mut NodeStatus,
+    effects: &Effects<SubprocessMessage>,
 ) -> Result<(), String> {
-    for (number, asked) in (1..).zip(answer.effects.unwrap_or_default()) {
-        let effect = effect_of(asked)
+    for (number, json_effect) in (1..).zip(response.effects.unwrap_or_default()) {
+        let effect = convert_effect(json_effect)
             .map_err(|problem| format!("wrote effect {number} wrongly: {problem}"))?;
-        if let Effect::Note(Note::Conf { voters, outgoing, learners, .. }) = effect {
-            *view = View { voters, outgoing, learners, ..*view };
+        if let Effect::RaftEvent(RaftEvent::Conf { voters, outgoing, learners, .. }) = effect {
+            *view = NodeStatus { voters, outgoing, learners, ..*view };
         }
         effects.push(effect);
     }
-    if let Some(shown) = answer.view {
-        *view = View {
-            role: shown.role.map_or(view.role, |role| role.0),
-            term: shown.term.unwrap_or(view.term),
-            vote: shown.vote.unwrap_or(view.vote),
-            leader: shown.leader.unwrap_or(view.leader),
-            commit: shown.commit.unwrap_or(view.commit),
-            applied: shown.applied.unwrap_or(view.applied),
-            last_index: shown.last.unwrap_or(view.last_index),
-            digest: shown.digest.unwrap_or(view.digest),
+    if let Some(update) = response.view {
+        *view = NodeStatus {
+            role: update.role.map_or(view.role, |role| role.0),
+            term: update.term.unwrap_or(view.term),
+            vote: update.vote.unwrap_or(view.vote),
+            leader: update.leader.unwrap_or(view.leader),
+            commit: update.commit.unwrap_or(view.commit),
+            applied: update.applied.unwrap_or(view.applied),
+            last_index: update.last.unwrap_or(view.last_index),
+            digest: update.digest.unwrap_or(view.digest),
             ..*view
         };
     }
     Ok(())
 }
 
-fn effect_of(asked: Asked) -> Result<Effect<Message>, String> {
-    Ok(match asked {
-        Asked::Append { path, data } => Effect::Append { path: path.into(), data: data.0 },
-        Asked::Write { path, offset, data } => {
+fn convert_effect(json_effect: JsonEffect) -> Result<Effect<SubprocessMessage>, String> {
+    Ok(match json_effect {
+        JsonEffect::Append { path, data } => Effect::Append { path: path.into(), data: data.0 },
+        JsonEffect::Write { path, offset, data } => {
             Effect::Write { path: path.into(), offset, data: data.0 }
         }
-        Asked::Truncate { path, len } => Effect::Truncate { path: path.into(), len },
-        Asked::Sync { path } => Effect::Sync { path: path.into() },
-        Asked::Rename { from, to } => Effect::Rename { from: from.into(), to: to.into() },
-        Asked::Remove { path } => Effect::Remove { path: path.into() },
-        Asked::SyncDir(of) => {
+        JsonEffect::Truncate { path, len } => Effect::Truncate { path: path.into(), len },
+        JsonEffect::Sync { path } => Effect::Sync { path: path.into() },
+        JsonEffect::Rename { from, to } => Effect::Rename { from: from.into(), to: to.into() },
+        JsonEffect::Remove { path } => Effect::Remove { path: path.into() },
+        JsonEffect::SyncDir(of) => {
             Effect::SyncDir { dir: of["dir"].as_str().unwrap_or_default().into() }
         }
-        Asked::Submit { token, effects } => {
-            let submitted = effects.into_iter().flatten().map(effect_of);
+        JsonEffect::Submit { token, effects } => {
+            let submitted = effects.into_iter().flatten().map(convert_effect);
             let submitted = submitted.collect::<Result<Vec<_>, _>>()?;
             if let Some(other) = submitted.iter().find(|effect| !effect.is_disk()) {
                 return Err(format!("`submit` takes effects on files, not `{}`", other.name()));
             }
             Effect::Submit {
                 token,
-                effects: submitted.into_iter().map(Effect::into_file).collect(),
+                effects: submitted.into_iter().map(Effect::into_file_effect).collect(),
             }
         }
-        Asked::Send(sent) => {
+        JsonEffect::Send(sent) => {
             let to = sent.to.ok_or("`send` needs a number `to`")?;
             Effect::Send { to, report: sent.token, message: message(sent) }
         }
-        Asked::Reply(replied) => Effect::Reply { request: replied.id, reply: reply(replied)? },
-        Asked::SetTimer { name, after, periodic } => {
+        JsonEffect::Reply(replied) => Effect::Reply { request: replied.id, reply: reply(replied)? },
+        JsonEffect::SetTimer { name, after, periodic } => {
             Effect::SetTimer { timer: timer(&name), after, periodic: periodic == Some(true) }
         }
-        Asked::CancelTimer { name } => Effect::CancelTimer { timer: timer(&name) },
-        Asked::Members { index, voters, outgoing, learners } => Effect::Note(Note::Conf {
-            index,
-            voters: nodes("voters", voters)?,
-            outgoing: nodes("outgoing", outgoing)?,
-            learners: nodes("learners", learners)?,
-        }),
-        Asked::Halt { reason, detail } => {
+        JsonEffect::CancelTimer { name } => Effect::CancelTimer { timer: timer(&name) },
+        JsonEffect::Members { index, voters, outgoing, learners } => {
+            Effect::RaftEvent(RaftEvent::Conf {
+                index,
+                voters: nodes("voters", voters)?,
+                outgoing: nodes("outgoing", outgoing)?,
+                learners: nodes("learners", learners)?,
+            })
+        }
+        JsonEffect::Halt { reason, detail } => {
             Effect::Halt(Halt { reason: reason.0, detail: detail.unwrap_or_default() })
         }
     })
@@ -95,9 +97,9 @@ fn nodes(key: &str, ids: Ids) -> Result<NodeSet, String> {
 }
 
 /// Builds a message. Its size is that of the JSON body, unless the process reported one.
-pub(crate) fn message(sent: Sent) -> Message {
+pub(crate) fn message(sent: SendArgs) -> SubprocessMessage {
     let bytes = sent.bytes.filter(|bytes| *bytes > 0);
-    let summary = Summary {
+    let summary = MessageSummary {
         kind: sent.kind.map_or(MessageKind::Other, |kind| kind.0),
         reject: sent.reject.unwrap_or_default(),
         entries: sent.entries.unwrap_or_default(),
@@ -107,12 +109,12 @@ pub(crate) fn message(sent: Sent) -> Message {
         log_term: sent.log_term.unwrap_or_default(),
         commit: sent.commit.unwrap_or_default(),
     };
-    Message { body: sent.body, summary }
+    SubprocessMessage { body: sent.body, summary }
 }
 
 /// Serializes a summary with the field names of [`SendArgs`].
-pub(crate) fn summary_document(of: &Summary) -> Value {
-    let Summary { kind, reject, entries, bytes, term, index, log_term, commit } = of;
+pub(crate) fn summary_to_json(of: &MessageSummary) -> Value {
+    let MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit } = of;
     json!({
         "kind": kind.name(), "reject": reject, "entries": entries, "bytes": bytes, "term": term,
         "index": index, "log_term": log_term, "commit": commit,
@@ -121,7 +123,7 @@ pub(crate) fn summary_document(of: &Summary) -> Value {
 
 /// Builds a reply from whichever of `value`, `done`, `swapped`, `changed`, `refused` and `unknown`
 /// is set.
-fn reply(of: Replied) -> Result<Reply, String> {
+fn reply(of: ReplyArgs) -> Result<Reply, String> {
     let index = of.index.unwrap_or_default();
     let output = if let Some(value) = of.value {
         Output::Value(value.map(Into::into))
@@ -175,19 +177,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_lists_of_ids() {
+    fn members_effect_validates_node_ids() {
         let members = |voters: Value| {
-            let asked =
+            let json_effect =
                 serde_json::from_value(json!({ "members": { "index": 7, "voters": voters } }));
-            effect_of(asked.expect("the effect is well-formed"))
+            convert_effect(json_effect.expect("the effect is well-formed"))
         };
-        let Ok(Effect::Note(note)) = members(json!([1, 2])) else {
+        let Ok(Effect::RaftEvent(note)) = members(json!([1, 2])) else {
             panic!("expected a Raft event")
         };
-        let (voters, none) = (NodeSet::first(2), NodeSet::EMPTY);
-        assert_eq!(note, Note::Conf { index: 7, voters, outgoing: none, learners: none });
-        for wrong in [json!([0]), json!([1000])] {
-            assert!(members(wrong).is_err_and(|why| why.contains("list of ids")));
+        let (voters, none) = (NodeSet::first_n(2), NodeSet::EMPTY);
+        assert_eq!(note, RaftEvent::Conf { index: 7, voters, outgoing: none, learners: none });
+        for invalid in [json!([0]), json!([1000])] {
+            assert!(members(invalid).is_err_and(|why| why.contains("list of ids")));
         }
     }
 }

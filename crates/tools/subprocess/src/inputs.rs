@@ -5,11 +5,11 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use squall_system::{
-    Admin, ConfChange, DiskError, DiskFailure, Effects, Halt, HaltReason, Input, Nanos, NodeId,
-    NodeSet, Op, ReadMode, Request, Transition, files::directory,
+    AdminRequest, ConfChange, DiskError, DiskFailure, Effects, Halt, HaltReason, Input, Nanos,
+    NodeId, NodeSet, Op, ReadMode, Request, Transition, files::parent_dir,
 };
 
-use crate::Message;
+use crate::SubprocessMessage;
 
 /// Returns the node IDs in ascending order.
 pub(crate) fn nodes(set: NodeSet) -> Vec<u64> {
@@ -18,14 +18,14 @@ pub(crate) fn nodes(set: NodeSet) -> Vec<u64> {
 
 /// Returns an object that maps the name of each top-level file to its base64-encoded contents.
 /// Fails, so that the node doesn't start, if any read fails.
-pub(crate) fn files(effects: &Effects<Message>) -> Result<Value, Halt> {
+pub(crate) fn files(effects: &Effects<SubprocessMessage>) -> Result<Value, Halt> {
     let halt = |path: &str, error: DiskError| Halt {
         reason: HaltReason::DiskFailed,
         detail: format!("cannot read {path}: {}", error.name()),
     };
     let mut files = Map::new();
     let paths = effects.list("").map_err(|error| halt("the directory", error))?;
-    for path in paths.iter().filter(|path| directory(path).is_empty()) {
+    for path in paths.iter().filter(|path| parent_dir(path).is_empty()) {
         let content = effects.read(path).map_err(|error| halt(path, error))?.unwrap_or_default();
         files.insert(path.to_string(), STANDARD.encode(content).into());
     }
@@ -34,15 +34,15 @@ pub(crate) fn files(effects: &Effects<Message>) -> Result<Value, Halt> {
 
 /// The line that carries the inputs of one turn.
 #[derive(Serialize)]
-pub(crate) struct Line {
-    pub(crate) inputs: Vec<Written>,
+pub(crate) struct TurnRequest {
+    pub(crate) inputs: Vec<JsonInput>,
     pub(crate) now: Nanos,
 }
 
 /// An input in its JSON form.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Written {
+pub(crate) enum JsonInput {
     Timer(&'static str),
     Message { body: Value, from: NodeId },
     Request(Value),
@@ -53,22 +53,22 @@ pub(crate) enum Written {
     Stop {},
 }
 
-pub(crate) fn write(input: Input<Message>) -> Written {
+pub(crate) fn input_to_json(input: Input<SubprocessMessage>) -> JsonInput {
     match input {
-        Input::Timer(timer) => Written::Timer(timer.0),
-        Input::Message { from, message } => Written::Message { from, body: message.body },
-        Input::Request { id, request } => Written::Request(request_of(id, &request)),
-        Input::Delivery { to, token, delivered } => Written::Delivery { to, token, delivered },
-        Input::Link { peer, up } => Written::Link { peer, up },
-        Input::DiskFailed(failure) => Written::DiskFailed(failure_of(&failure)),
+        Input::Timer(timer) => JsonInput::Timer(timer.0),
+        Input::Message { from, message } => JsonInput::Message { from, body: message.body },
+        Input::Request { id, request } => JsonInput::Request(request_to_json(id, &request)),
+        Input::Delivery { to, token, delivered } => JsonInput::Delivery { to, token, delivered },
+        Input::Link { peer, up } => JsonInput::Link { peer, up },
+        Input::DiskFailed(failure) => JsonInput::DiskFailed(failure_to_json(&failure)),
         Input::Completed { token, failure } => {
-            Written::Completed { token, failure: failure.as_ref().map(failure_of) }
+            JsonInput::Completed { token, failure: failure.as_ref().map(failure_to_json) }
         }
-        Input::Stop => Written::Stop {},
+        Input::Stop => JsonInput::Stop {},
     }
 }
 
-fn failure_of(failure: &DiskFailure) -> Value {
+fn failure_to_json(failure: &DiskFailure) -> Value {
     json!({
         "effect": failure.effect,
         "path": &*failure.path,
@@ -77,17 +77,17 @@ fn failure_of(failure: &DiskFailure) -> Value {
     })
 }
 
-fn request_of(id: u64, request: &Request) -> Value {
+fn request_to_json(id: u64, request: &Request) -> Value {
     match request {
         Request::Op { op, read, .. } => {
-            let mut fields = op_of(op);
+            let mut fields = op_to_json(op);
             fields["id"] = id.into();
             if op.is_read() && *read != ReadMode::ReadIndex {
                 fields["read"] = read.name().into();
             }
             fields
         }
-        Request::Admin(Admin::Reconfigure { changes, transition }) => {
+        Request::Admin(AdminRequest::Reconfigure { changes, transition }) => {
             let of = |kind: fn(u64) -> ConfChange| {
                 let changes = changes.iter().filter(|change| **change == kind(change.node()));
                 changes.map(|change| change.node()).collect::<Vec<_>>()
@@ -100,18 +100,18 @@ fn request_of(id: u64, request: &Request) -> Value {
         }
         // Never sent in practice, because a process can't declare sessions or transfers.
         Request::OpenSession => json!({ "id": id, "op": "open-session" }),
-        Request::Admin(Admin::Transfer { .. }) => json!({ "id": id, "op": "transfer" }),
+        Request::Admin(AdminRequest::Transfer { .. }) => json!({ "id": id, "op": "transfer" }),
     }
 }
 
-fn op_of(op: &Op) -> Value {
+fn op_to_json(op: &Op) -> Value {
     // Keys and values are UTF-8 unless the scenario asks for binary data.
     let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
     let mut fields = json!({ "op": op.name(), "key": text(op.key()) });
     if let Some(value) = op.value() {
         fields["value"] = text(value);
     }
-    if let Some(expect) = op.expect() {
+    if let Some(expect) = op.expected() {
         fields["expect"] = expect.map_or(Value::Null, |value| text(value));
     }
     fields

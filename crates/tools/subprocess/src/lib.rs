@@ -15,11 +15,11 @@
 // This crate needs real processes and timeouts. The data exchanged is still deterministic.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
-mod answer;
 mod child;
-mod declared;
+mod describe;
 mod effects;
 mod inputs;
+mod response;
 mod settings;
 
 use std::panic::resume_unwind;
@@ -28,16 +28,16 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use squall_system::{
-    Boot, Contract, Effects, Halt, Input, Nanos, NodeId, NodeSet, NodeSettings, Setup, Start,
-    Summary, Support, System, View,
+    Boot, ConfigOverrides, Contract, Effects, Halt, Input, MessageSummary, Nanos, NodeId, NodeSet,
+    NodeSettings, NodeStatus, StartMode, Support, System,
 };
 
 use child::Child;
-pub use declared::Declared;
+pub use describe::SystemDescription;
 
 /// The command that starts a node's process, and the settings passed to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub struct SubprocessConfig {
     /// The path of the executable.
     pub program: PathBuf,
     /// The command-line arguments.
@@ -50,35 +50,35 @@ pub struct Config {
 
 /// A message between processes. Its body is opaque JSON.
 #[derive(Clone, Debug)]
-pub struct Message {
+pub struct SubprocessMessage {
     body: Value,
-    summary: Summary,
+    summary: MessageSummary,
 }
 
 /// A node that runs as a child process.
-pub struct Process {
+pub struct SubprocessNode {
     id: NodeId,
     child: Child,
     /// The inputs to send at the end of this turn.
-    inputs: Vec<inputs::Written>,
-    view: View,
+    inputs: Vec<inputs::JsonInput>,
+    view: NodeStatus,
 }
 
-impl System for Process {
-    type Config = Config;
-    type Message = Message;
+impl System for SubprocessNode {
+    type Config = SubprocessConfig;
+    type Message = SubprocessMessage;
 
-    fn contract(config: &Config) -> Contract {
+    fn contract(config: &SubprocessConfig) -> Contract {
         // `undisturbed` relies on pre-vote and check-quorum, which a scenario may turn off.
         let (mut contract, requested) = (config.contract, config.settings.portable);
         let is_off = |support: Support<bool>, is_on: bool| support == Support::Honored && !is_on;
-        contract.capabilities.undisturbed &=
+        contract.capabilities.tolerates_partial_partitions &=
             !is_off(contract.settings.pre_vote, requested.pre_vote)
                 && !is_off(contract.settings.check_quorum, requested.check_quorum);
         contract
     }
 
-    fn configured(config: &Config, setup: &Setup) -> Config {
+    fn apply_overrides(config: &SubprocessConfig, setup: &ConfigOverrides) -> SubprocessConfig {
         let mut config = config.clone();
         setup.apply(&mut config.settings.portable);
         for option in config.contract.settings.options {
@@ -89,11 +89,15 @@ impl System for Process {
         config
     }
 
-    fn boot(config: &Config, boot: Boot, effects: &Effects<Message>) -> Result<Self, Halt> {
+    fn boot(
+        config: &SubprocessConfig,
+        boot: Boot,
+        effects: &Effects<SubprocessMessage>,
+    ) -> Result<Self, Halt> {
         let mut random = boot.random;
         let (voters, learners, is_joining) = match boot.start {
-            Start::Found { voters, learners } => (voters, learners, false),
-            Start::Join => (NodeSet::EMPTY, NodeSet::EMPTY, true),
+            StartMode::Bootstrap { voters, learners } => (voters, learners, false),
+            StartMode::Join => (NodeSet::EMPTY, NodeSet::EMPTY, true),
         };
         let mut line = json!({ "boot": {
             "id": boot.id,
@@ -102,63 +106,70 @@ impl System for Process {
             "voters": inputs::nodes(voters),
             "learners": inputs::nodes(learners),
             "join": is_joining,
-            "has_lived": boot.has_lived,
+            "has_lived": boot.has_prior_state,
             // Send a string, because not every JSON parser supports 64-bit integers.
             "seed": random.next_u64().to_string(),
             "files": inputs::files(effects)?,
         }});
         settings::write(&config.settings, &config.contract.settings, &mut line["boot"]);
         let child = Child::start(config, boot.id);
-        let view = View { voters, learners, first_index: 1, ..View::default() };
-        let mut process = Process { id: boot.id, child, inputs: Vec::new(), view };
+        let view = NodeStatus { voters, learners, first_index: 1, ..NodeStatus::default() };
+        let mut process = SubprocessNode { id: boot.id, child, inputs: Vec::new(), view };
         process.step(&line, effects);
         Ok(process)
     }
 
-    fn handle(&mut self, _: Nanos, input: Input<Message>, _: &Effects<Message>) {
-        self.inputs.push(inputs::write(input));
+    fn handle(
+        &mut self,
+        _: Nanos,
+        input: Input<SubprocessMessage>,
+        _: &Effects<SubprocessMessage>,
+    ) {
+        self.inputs.push(inputs::input_to_json(input));
     }
 
-    fn flush(&mut self, now: Nanos, effects: &Effects<Message>) {
+    fn flush(&mut self, now: Nanos, effects: &Effects<SubprocessMessage>) {
         let inputs = std::mem::take(&mut self.inputs);
-        self.step(&inputs::Line { inputs, now }, effects);
+        self.step(&inputs::TurnRequest { inputs, now }, effects);
     }
 
-    fn view(&self) -> View {
+    fn status(&self) -> NodeStatus {
         self.view
     }
 
-    fn summary(message: &Message) -> Summary {
+    fn summary(message: &SubprocessMessage) -> MessageSummary {
         message.summary
     }
 
-    fn encode(message: &Message, out: &mut Vec<u8>) {
+    fn encode(message: &SubprocessMessage, out: &mut Vec<u8>) {
         let line =
-            json!({ "body": message.body, "of": effects::summary_document(&message.summary) });
+            json!({ "body": message.body, "of": effects::summary_to_json(&message.summary) });
         out.extend(line.to_string().into_bytes());
     }
 
-    fn decode(bytes: &[u8]) -> Result<Message, String> {
+    fn decode(bytes: &[u8]) -> Result<SubprocessMessage, String> {
         let line: Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-        let sent = answer::Sent::deserialize(&line["of"]).map_err(|error| error.to_string())?;
-        Ok(effects::message(answer::Sent { body: line["body"].clone(), ..sent }))
+        let sent =
+            response::SendArgs::deserialize(&line["of"]).map_err(|error| error.to_string())?;
+        Ok(effects::message(response::SendArgs { body: line["body"].clone(), ..sent }))
     }
 }
 
-impl Process {
+impl SubprocessNode {
     /// Sends one line to the process and pushes the effects in its response.
     ///
     /// # Panics
     ///
     /// Panics if the process doesn't respond with a valid line. The host reports this as a bug in
     /// the system under test.
-    fn step(&mut self, line: &impl Serialize, effects: &Effects<Message>) {
+    fn step(&mut self, line: &impl Serialize, effects: &Effects<SubprocessMessage>) {
         let mut line = serde_json::to_vec(line).expect("all map keys are strings");
         line.push(b'\n');
-        let answer = self.child.ask(&line).and_then(|answer| answer::read(&answer));
-        let taken = answer.and_then(|answer| effects::take(answer, &mut self.view, effects));
+        let response = self.child.round_trip(&line).and_then(|response| response::parse(&response));
+        let taken = response
+            .and_then(|response| effects::apply_response(response, &mut self.view, effects));
         if let Err(problem) = taken {
-            let reason = self.child.last_words();
+            let reason = self.child.kill_and_describe();
             // Unlike `panic!`, this has no source location, which would end up in the failure's
             // signature.
             resume_unwind(Box::new(format!("the process of n{} {problem}{reason}", self.id)));

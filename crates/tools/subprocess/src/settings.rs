@@ -14,7 +14,7 @@
 
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use squall_system::options::{INT_MAX, Kind, Options as _, Value};
+use squall_system::options::{INT_MAX, OptionKind, OptionValue, Options as _};
 use squall_system::{
     NodeSettings, OptionSpec, PortableSettings, ReadMode, SettingsSupport, Support,
 };
@@ -107,9 +107,13 @@ impl DeclaredOption {
         }
         let (min, max) = (min.unwrap_or(0), max.unwrap_or(INT_MAX));
         let (kind, value) = match kind {
-            OptionType::Boolean => (Kind::Flag, default.as_bool().map(Value::Flag)),
-            OptionType::Integer => (Kind::Int(min, max), default.as_u64().map(Value::Int)),
-            OptionType::Duration => (Kind::Duration(min), default.as_u64().map(Value::Duration)),
+            OptionType::Boolean => (OptionKind::Flag, default.as_bool().map(OptionValue::Flag)),
+            OptionType::Integer => {
+                (OptionKind::Int(min, max), default.as_u64().map(OptionValue::Int))
+            }
+            OptionType::Duration => {
+                (OptionKind::Duration(min), default.as_u64().map(OptionValue::Duration))
+            }
         };
         let Some(default) = value.filter(|value| kind.admits(*value)) else {
             return Err(format!("declares the invalid default {default} for the option `{key}`"));
@@ -131,11 +135,13 @@ pub(crate) fn write(settings: &NodeSettings, support: &SettingsSupport, boot: &m
     }
 }
 
-fn to_json(value: Value) -> Json {
+fn to_json(value: OptionValue) -> Json {
     match value {
-        Value::Flag(flag) => flag.into(),
-        Value::Int(number) | Value::Duration(number) => number.into(),
-        Value::Bound(_) | Value::Delay(_) => unreachable!("no node setting has this type"),
+        OptionValue::Flag(flag) => flag.into(),
+        OptionValue::Int(number) | OptionValue::Duration(number) => number.into(),
+        OptionValue::Limit(_) | OptionValue::Delay(_) => {
+            unreachable!("no node setting has this type")
+        }
     }
 }
 
@@ -157,8 +163,8 @@ mod tests {
         .unwrap();
         let mut settings = NodeSettings::default();
         settings.portable.snapshot_every = 3;
-        settings.options.set("window", Value::Int(7));
-        settings.options.set("other", Value::Int(1));
+        settings.options.set("window", OptionValue::Int(7));
+        settings.options.set("other", OptionValue::Int(1));
         assert_eq!(support.unsupported(&settings), ["node.pre-vote", "node.other"]);
 
         let mut boot = json!({});

@@ -8,29 +8,29 @@ use std::fmt;
 use crate::shard::Shard;
 
 /// A function that looks up an environment variable by name.
-pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// A shard that was detected from the environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Detected {
+pub struct DetectedShard {
     /// The name of the scheduler or CI system.
-    pub engine: &'static str,
+    pub scheduler: &'static str,
     /// The environment variable that supplied the index.
     pub variable: &'static str,
     /// The detected shard.
     pub shard: Shard,
 }
 
-impl fmt::Display for Detected {
+impl fmt::Display for DetectedShard {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (engine, variable, shard) = (self.engine, self.variable, self.shard);
+        let (engine, variable, shard) = (self.scheduler, self.variable, self.shard);
         write!(out, "shard {shard} ({engine}, from {variable})")
     }
 }
 
 /// A scheduler or CI system that exposes the job index, and usually the job count, as environment
 /// variables.
-struct Engine {
+struct Scheduler {
     name: &'static str,
     index: &'static str,
     /// The index of the first job: 0 or 1.
@@ -39,34 +39,34 @@ struct Engine {
     count: Option<&'static str>,
     /// A variable that identifies the scheduler, for cases where other tools use the same index and
     /// count variables.
-    witness: Option<&'static str>,
+    marker: Option<&'static str>,
 }
 
-const fn engine(name: &'static str, index: &'static str, count: &'static str) -> Engine {
-    Engine { name, index, base: 0, count: Some(count), witness: None }
+const fn scheduler(name: &'static str, index: &'static str, count: &'static str) -> Scheduler {
+    Scheduler { name, index, base: 0, count: Some(count), marker: None }
 }
 
 /// The supported schedulers, in detection order. Slurm is handled separately.
-const ENGINES: [Engine; 7] = [
-    Engine {
+const SCHEDULERS: [Scheduler; 7] = [
+    Scheduler {
         name: "Kubernetes Indexed Job",
         index: "JOB_COMPLETION_INDEX",
         base: 0,
         count: None,
-        witness: None,
+        marker: None,
     },
-    engine("AWS Batch", "AWS_BATCH_JOB_ARRAY_INDEX", "AWS_BATCH_JOB_ARRAY_SIZE"),
-    engine("Google Cloud Batch", "BATCH_TASK_INDEX", "BATCH_TASK_COUNT"),
-    engine("Google Cloud Run", "CLOUD_RUN_TASK_INDEX", "CLOUD_RUN_TASK_COUNT"),
-    Engine {
+    scheduler("AWS Batch", "AWS_BATCH_JOB_ARRAY_INDEX", "AWS_BATCH_JOB_ARRAY_SIZE"),
+    scheduler("Google Cloud Batch", "BATCH_TASK_INDEX", "BATCH_TASK_COUNT"),
+    scheduler("Google Cloud Run", "CLOUD_RUN_TASK_INDEX", "CLOUD_RUN_TASK_COUNT"),
+    Scheduler {
         name: "GitLab",
         index: "CI_NODE_INDEX",
         base: 1,
         count: Some("CI_NODE_TOTAL"),
-        witness: Some("GITLAB_CI"),
+        marker: Some("GITLAB_CI"),
     },
-    engine("Buildkite", "BUILDKITE_PARALLEL_JOB", "BUILDKITE_PARALLEL_JOB_COUNT"),
-    engine("CircleCI", "CIRCLE_NODE_INDEX", "CIRCLE_NODE_TOTAL"),
+    scheduler("Buildkite", "BUILDKITE_PARALLEL_JOB", "BUILDKITE_PARALLEL_JOB_COUNT"),
+    scheduler("CircleCI", "CIRCLE_NODE_INDEX", "CIRCLE_NODE_TOTAL"),
 ];
 
 /// Detects the shard from the environment, or returns `None` if no supported scheduler is present.
@@ -76,27 +76,27 @@ const ENGINES: [Engine; 7] = [
 ///
 /// Returns a message if the scheduler's variables are incomplete, malformed, or inconsistent with
 /// each other or with `shards`.
-pub fn detect(env: Lookup<'_>, shards: Option<u64>) -> Result<Option<Detected>, String> {
+pub fn detect(env: EnvLookup<'_>, shards: Option<u64>) -> Result<Option<DetectedShard>, String> {
     if let Some(task) = number(env, "SLURM_ARRAY_TASK_ID")? {
         return slurm(env, task, shards).map(Some);
     }
-    for engine in &ENGINES {
-        if engine.witness.is_some_and(|witness| env(witness).is_none()) {
+    for engine in &SCHEDULERS {
+        if engine.marker.is_some_and(|witness| env(witness).is_none()) {
             continue;
         }
         if let Some(index) = number(env, engine.index)? {
-            return plain(engine, env, index, shards).map(Some);
+            return from_index_and_count(engine, env, index, shards).map(Some);
         }
     }
     Ok(None)
 }
 
-fn plain(
-    engine: &Engine,
-    env: Lookup<'_>,
+fn from_index_and_count(
+    engine: &Scheduler,
+    env: EnvLookup<'_>,
     index: u64,
     shards: Option<u64>,
-) -> Result<Detected, String> {
+) -> Result<DetectedShard, String> {
     let (name, variable) = (engine.name, engine.index);
     let given = match engine.count {
         Some(count) => number(env, count)?,
@@ -119,48 +119,48 @@ fn plain(
     let index = index
         .checked_sub(base)
         .ok_or_else(|| format!("{variable} is {index}, but {name} counts from {base}"))?;
-    let shard = Shard::new(index, count).map_err(|why| format!("{variable}: {why}"))?;
-    Ok(Detected { engine: name, variable, shard })
+    let shard = Shard::new(index, count).map_err(|reason| format!("{variable}: {reason}"))?;
+    Ok(DetectedShard { scheduler: name, variable, shard })
 }
 
 /// Maps a Slurm array task to a shard. An array can start at any index and have a step or gaps. For
 /// a regular array, the shard index is the task's position in it. Otherwise the task ID itself is
 /// the index, and `shards` is required.
-fn slurm(env: Lookup<'_>, task: u64, shards: Option<u64>) -> Result<Detected, String> {
+fn slurm(env: EnvLookup<'_>, task: u64, shards: Option<u64>) -> Result<DetectedShard, String> {
     let need = |name| {
         number(env, name)?.ok_or_else(|| {
             format!("SLURM_ARRAY_TASK_ID is set, but {name} is not; pass --shard M/N")
         })
     };
-    let (least, most) = (need("SLURM_ARRAY_TASK_MIN")?, need("SLURM_ARRAY_TASK_MAX")?);
+    let (min, max) = (need("SLURM_ARRAY_TASK_MIN")?, need("SLURM_ARRAY_TASK_MAX")?);
     let count = need("SLURM_ARRAY_TASK_COUNT")?;
     let step = number(env, "SLURM_ARRAY_TASK_STEP")?.unwrap_or(1).max(1);
-    let within = least <= task && task <= most && (task - least).is_multiple_of(step);
-    let regular = within && count == (most - least) / step + 1;
+    let within = min <= task && task <= max && (task - min).is_multiple_of(step);
+    let regular = within && count == (max - min) / step + 1;
     let (index, of) = match shards {
-        None if regular => ((task - least) / step, count),
+        None if regular => ((task - min) / step, count),
         None => {
             return Err(format!(
-                "this Slurm array has gaps ({count} tasks from {least} to {most}); pass \
+                "this Slurm array has gaps ({count} tasks from {min} to {max}); pass \
                      --shards N to use SLURM_ARRAY_TASK_ID as the zero-based shard index"
             ));
         }
-        Some(shards) if regular && shards == count => ((task - least) / step, count),
+        Some(shards) if regular && shards == count => ((task - min) / step, count),
         Some(shards) => (task, shards),
     };
-    let shard = Shard::new(index, of).map_err(|why| format!("SLURM_ARRAY_TASK_ID: {why}"))?;
-    Ok(Detected { engine: "Slurm", variable: "SLURM_ARRAY_TASK_ID", shard })
+    let shard = Shard::new(index, of).map_err(|reason| format!("SLURM_ARRAY_TASK_ID: {reason}"))?;
+    Ok(DetectedShard { scheduler: "Slurm", variable: "SLURM_ARRAY_TASK_ID", shard })
 }
 
 /// Returns the number of CPUs that Slurm allocated to this task, if any.
 #[must_use]
-pub fn jobs(env: Lookup<'_>) -> Option<usize> {
+pub fn allocated_cpus(env: EnvLookup<'_>) -> Option<usize> {
     ["SLURM_CPUS_PER_TASK", "SLURM_CPUS_ON_NODE"]
         .iter()
         .find_map(|name| env(name)?.trim().parse().ok().filter(|jobs| *jobs > 0))
 }
 
-fn number(env: Lookup<'_>, name: &str) -> Result<Option<u64>, String> {
+fn number(env: EnvLookup<'_>, name: &str) -> Result<Option<u64>, String> {
     let Some(text) = env(name).filter(|text| !text.is_empty()) else { return Ok(None) };
     text.trim().parse().map(Some).map_err(|_| format!("{name} is `{text}`, which is not a number"))
 }
@@ -177,14 +177,8 @@ mod tests {
         Ok(detected.map(|found| (found.shard.index(), found.shard.count())))
     }
 
-    fn slurm_array(
-        task: &str,
-        least: &str,
-        most: &str,
-        step: &str,
-        count: &str,
-    ) -> Vec<[String; 2]> {
-        [("ID", task), ("MIN", least), ("MAX", most), ("STEP", step), ("COUNT", count)]
+    fn slurm_array(task: &str, min: &str, max: &str, step: &str, count: &str) -> Vec<[String; 2]> {
+        [("ID", task), ("MIN", min), ("MAX", max), ("STEP", step), ("COUNT", count)]
             .map(|(name, value)| [format!("SLURM_ARRAY_TASK_{name}"), value.to_owned()])
             .to_vec()
     }
@@ -196,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn each_engine_is_understood() {
+    fn detects_shard_for_each_scheduler() {
         let rows: [(&str, &str, &str, &str, u64); 6] = [
             ("AWS_BATCH_JOB_ARRAY_INDEX", "0", "AWS_BATCH_JOB_ARRAY_SIZE", "4", 0),
             ("BATCH_TASK_INDEX", "3", "BATCH_TASK_COUNT", "4", 3),
@@ -213,19 +207,19 @@ mod tests {
     }
 
     #[test]
-    fn nobody_says_anything() {
+    fn no_shard_without_scheduler_variables() {
         assert_eq!(ask(&[("SLURM_PROCID", "3"), ("HOME", "here")], None), Ok(None));
         assert_eq!(ask(&[("JOB_COMPLETION_INDEX", "")], None), Ok(None));
     }
 
     #[test]
-    fn kubernetes_does_not_say_how_many_there_are() {
+    fn kubernetes_requires_explicit_shard_count() {
         let problem = ask(&[("JOB_COMPLETION_INDEX", "2")], None).unwrap_err();
         assert!(problem.contains("--shards"), "{problem}");
     }
 
     #[test]
-    fn gitlab_counts_from_one_and_must_be_gitlab() {
+    fn gitlab_is_one_based_and_requires_marker_variable() {
         let node = [("CI_NODE_INDEX", "1"), ("CI_NODE_TOTAL", "5"), ("GITLAB_CI", "true")];
         assert_eq!(ask(&node, None), Ok(Some((0, 5))));
         assert_eq!(ask(&node[..2], None), Ok(None), "other CI systems use the same two variables");
@@ -238,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn slurm_arrays_begin_and_step_as_they_like() {
+    fn slurm_array_supports_offset_and_step() {
         assert_eq!(ask_slurm(&slurm_array("4", "0", "5", "1", "6"), None), Ok(Some((4, 6))));
         assert_eq!(ask_slurm(&slurm_array("6", "1", "6", "1", "6"), None), Ok(Some((5, 6))));
         assert_eq!(ask_slurm(&slurm_array("14", "10", "18", "4", "3"), None), Ok(Some((1, 3))));
@@ -248,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slurm_array_with_gaps_needs_a_count() {
+    fn sparse_slurm_array_requires_shard_count() {
         let sparse = slurm_array("7", "3", "7", "1", "2");
         assert!(ask_slurm(&sparse, None).unwrap_err().contains("--shards N"));
         assert_eq!(ask_slurm(&sparse, Some(8)), Ok(Some((7, 8))));
@@ -258,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_are_refused() {
+    fn inconsistent_variables_are_rejected() {
         let aws = [("AWS_BATCH_JOB_ARRAY_INDEX", "1"), ("AWS_BATCH_JOB_ARRAY_SIZE", "4")];
         assert!(ask(&aws, Some(5)).unwrap_err().contains("--shards is 5"));
         assert_eq!(ask(&aws, Some(4)), Ok(Some((1, 4))));
@@ -272,9 +266,9 @@ mod tests {
     }
 
     #[test]
-    fn processors_are_those_that_slurm_gave() {
+    fn cpu_count_comes_from_slurm_allocation() {
         let env = |name: &str| (name == "SLURM_CPUS_ON_NODE").then(|| "12".to_owned());
-        assert_eq!(jobs(&env), Some(12));
-        assert_eq!(jobs(&|_| None), None);
+        assert_eq!(allocated_cpus(&env), Some(12));
+        assert_eq!(allocated_cpus(&|_| None), None);
     }
 }

@@ -3,8 +3,8 @@
 //! GitHub shows at most ten errors per step and silently drops the rest, so the tenth annotation
 //! reports how many were omitted.
 
-use crate::summary::{Conclusion, Summary};
-use crate::words::grouped;
+use crate::format::thousands;
+use crate::summary::{SweepSummary, SweepVerdict};
 
 /// Maximum number of findings to annotate, leaving room for the overflow message.
 const ANNOTATIONS_MAX: usize = 9;
@@ -12,18 +12,21 @@ const ANNOTATIONS_MAX: usize = 9;
 /// Returns one `::error` workflow command per finding. `file_of` maps a scenario's command-line
 /// argument to its path in the repository, if it has one.
 #[must_use]
-pub fn annotations(summary: &Summary, file_of: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+pub fn annotations(
+    summary: &SweepSummary,
+    file_of: &dyn Fn(&str) -> Option<String>,
+) -> Vec<String> {
     let mut found: Vec<(String, String, String)> = Vec::new();
     for one in &summary.nondeterminism {
         let message = format!("{}\n{}", one.message, one.reproduce);
         found.push(("non-determinism".to_owned(), one.place.scenario.clone(), message));
     }
     for signature in summary.failures() {
-        let seeds = grouped(signature.seeds);
+        let seeds = thousands(signature.seeds);
         let message = format!("{}\n{seeds} seeds; {}", signature.message, signature.reproduce);
         found.push((signature.sig.clone(), signature.best.scenario.clone(), message));
     }
-    for (scenario, sentence) in summary.missed() {
+    for (scenario, sentence) in summary.missed_failures() {
         let title = "expected failure not found".to_owned();
         found.push((title, scenario.name.clone(), sentence.to_owned()));
     }
@@ -34,9 +37,9 @@ pub fn annotations(summary: &Summary, file_of: &dyn Fn(&str) -> Option<String>) 
             found.push((title, scenario.name.clone(), format!("{sentence}\n{rerun}")));
         }
     }
-    if summary.conclusion == Conclusion::Blind {
-        for (scenario, name) in summary.not_reached() {
-            let message = format!("{name} was not reached in {} runs", grouped(scenario.run));
+    if summary.conclusion == SweepVerdict::Blind {
+        for (scenario, name) in summary.missed_coverage() {
+            let message = format!("{name} was not reached in {} runs", thousands(scenario.run));
             found.push(("coverage point not reached".to_owned(), scenario.name.clone(), message));
         }
         if let Some(canary) = summary.canary.as_ref().filter(|canary| !canary.caught) {
@@ -50,10 +53,10 @@ pub fn annotations(summary: &Summary, file_of: &dyn Fn(&str) -> Option<String>) 
         .map(|(title, scenario, message)| {
             let planned = summary.scenarios.iter().find(|planned| planned.name == scenario);
             let file = planned.and_then(|planned| file_of(&planned.argument));
-            let file =
-                file.map_or(String::new(), |file| format!(",file={},line=1", property(&file)));
-            let title = property(&format!("{scenario}: {title}"));
-            format!("::error title={title}{file}::{}", data(&message))
+            let file = file
+                .map_or(String::new(), |file| format!(",file={},line=1", escape_property(&file)));
+            let title = escape_property(&format!("{scenario}: {title}"));
+            format!("::error title={title}{file}::{}", escape_data(&message))
         })
         .collect();
     if more > 0 {
@@ -64,13 +67,13 @@ pub fn annotations(summary: &Summary, file_of: &dyn Fn(&str) -> Option<String>) 
 }
 
 /// Escapes the message of a workflow command.
-fn data(text: &str) -> String {
+fn escape_data(text: &str) -> String {
     text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
 }
 
 /// Escapes a property value of a workflow command.
-fn property(text: &str) -> String {
-    data(text).replace(':', "%3A").replace(',', "%2C")
+fn escape_property(text: &str) -> String {
+    escape_data(text).replace(':', "%3A").replace(',', "%2C")
 }
 
 #[cfg(test)]
@@ -78,8 +81,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_github_would_misread_is_escaped() {
-        assert_eq!(data("50 %\nof: a, b"), "50 %25%0Aof: a, b");
-        assert_eq!(property("a:b,c\r"), "a%3Ab%2Cc%0D");
+    fn workflow_command_syntax_is_escaped() {
+        assert_eq!(escape_data("50 %\nof: a, b"), "50 %25%0Aof: a, b");
+        assert_eq!(escape_property("a:b,c\r"), "a%3Ab%2Cc%0D");
     }
 }

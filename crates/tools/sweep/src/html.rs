@@ -5,30 +5,32 @@ use std::collections::BTreeMap;
 use pulldown_cmark::{CowStr, Event, Options, Parser, html::push_html};
 
 use crate::markdown::markdown;
-use crate::summary::{Conclusion, Summary};
+use crate::summary::{SweepSummary, SweepVerdict};
 
 /// The start of the page. Its content security policy forbids scripts and external resources.
-const BEFORE: &str = include_str!("html/before.html");
+const PAGE_HEADER: &str = include_str!("html/before.html");
 
 /// The raw HTML that the Markdown report itself emits. Any other HTML comes from untrusted data and
 /// is escaped.
-const OWN: [&str; 3] = ["<details>", "<details open>", "</details>"];
+const TRUSTED_HTML: [&str; 3] = ["<details>", "<details open>", "</details>"];
 
 /// Renders the summary as an HTML page. `pages` maps signatures to the URLs of their failure
 /// reports, which become links.
 #[must_use]
-pub fn html(summary: &Summary, pages: &BTreeMap<String, String>) -> String {
+pub fn html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> String {
     let (word, class) = match summary.conclusion {
-        Conclusion::Pass => ("PASS", "pass"),
-        Conclusion::Failure | Conclusion::Nondeterminism => ("FAIL", "fail"),
+        SweepVerdict::Pass => ("PASS", "pass"),
+        SweepVerdict::Failure | SweepVerdict::Nondeterminism => ("FAIL", "fail"),
         _ => ("INCONCLUSIVE", "open"),
     };
     let names: Vec<&str> = summary.scenarios.iter().map(|one| &*one.name).collect();
     let title = format!("{word} squall sweep {}", names.join(" "));
-    let mut page = BEFORE.replace("{class}", class).replace("{title}", &escaped(&title));
+    let mut page = PAGE_HEADER.replace("{class}", class).replace("{title}", &escape_html(&title));
     let report = markdown(summary);
     let events = Parser::new_ext(&report, Options::ENABLE_TABLES).map(|event| match event {
-        Event::Html(text) if OWN.iter().any(|own| text.starts_with(own)) => Event::Html(text),
+        Event::Html(text) if TRUSTED_HTML.iter().any(|own| text.starts_with(own)) => {
+            Event::Html(text)
+        }
         Event::Html(text) | Event::InlineHtml(text) => Event::Text(text),
         Event::Code(text) => match pages.get(&*text) {
             Some(page) => Event::InlineHtml(link(page, &text)),
@@ -42,11 +44,11 @@ pub fn html(summary: &Summary, pages: &BTreeMap<String, String>) -> String {
 }
 
 fn link(page: &str, text: &str) -> CowStr<'static> {
-    format!("<a href=\"{}\"><code>{}</code></a>", escaped(page), escaped(text)).into()
+    format!("<a href=\"{}\"><code>{}</code></a>", escape_html(page), escape_html(text)).into()
 }
 
 /// Escapes text for use in HTML content or a quoted attribute.
-fn escaped(text: &str) -> String {
+fn escape_html(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;");
     text.replace('>', "&gt;").replace('"', "&quot;")
 }

@@ -6,10 +6,10 @@
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 use squall_scenario::RecoveryBounds;
 
+use crate::format::thousands;
 use crate::seeds::Seeds;
 use crate::signatures;
-use crate::summary::{ScenarioSummary, Signature, Summary};
-use crate::words::grouped;
+use crate::summary::{FailureGroup, ScenarioSummary, SweepSummary};
 
 /// Renders the summary as JUnit XML, with one suite per scenario and one for the sweep itself.
 ///
@@ -20,71 +20,86 @@ use crate::words::grouped;
 ///
 /// Panics if XML serialization fails, which indicates a bug.
 #[must_use]
-pub fn junit(summary: &Summary, checks: &[&str]) -> String {
+pub fn junit(summary: &SweepSummary, checks: &[&str]) -> String {
     let mut report = Report::new("squall");
     for scenario in &summary.scenarios {
-        report.add_test_suite(suite(summary, scenario, checks));
+        report.add_test_suite(scenario_suite(summary, scenario, checks));
     }
-    report.add_test_suite(sweep(summary));
+    report.add_test_suite(sweep_suite(summary));
     report.to_string().expect("serializing to a string cannot fail")
 }
 
 /// Builds the suite for one scenario: its checks, recovery bounds, required coverage points and
 /// determinism.
-fn suite(summary: &Summary, scenario: &ScenarioSummary, checks: &[&str]) -> TestSuite {
+fn scenario_suite(
+    summary: &SweepSummary,
+    scenario: &ScenarioSummary,
+    checks: &[&str],
+) -> TestSuite {
     let mut suite = TestSuite::new(format!("{} ({})", scenario.name, summary.system));
-    let failures: Vec<&Signature> = summary
+    let failures: Vec<&FailureGroup> = summary
         .failures()
         .filter(|signature| signature.scenarios.contains_key(&scenario.name))
         .collect();
     let mut names: Vec<&str> = checks.iter().copied().filter(|name| *name != DETERMINISM).collect();
     for signature in &failures {
-        let check = check_of(signature);
+        let check = check_name(signature);
         if !names.contains(&check) {
             names.push(check);
         }
     }
     for name in names {
-        let found = failures.iter().filter(|signature| check_of(signature) == name);
-        let found: Vec<String> = found.map(|signature| block(signature, scenario)).collect();
-        let kind = failures.iter().find(|signature| check_of(signature) == name);
+        let found = failures.iter().filter(|signature| check_name(signature) == name);
+        let found: Vec<String> =
+            found.map(|signature| failure_description(signature, scenario)).collect();
+        let kind = failures.iter().find(|signature| check_name(signature) == name);
         let kind = kind.map_or("", |signature| &signature.sig);
         let skipped = scenario.not_exercised(name).filter(|_| found.is_empty());
         suite.add_test_case(match skipped {
             Some(reason) => skipped_case(name, &scenario.name, &reason),
-            None => case(name, &scenario.name, kind, &found),
+            None => test_case(name, &scenario.name, kind, &found),
         });
     }
     if scenario.fails {
         let missed: Vec<String> = scenario.missed.iter().cloned().collect();
-        suite.add_test_case(case("expected failure", &scenario.name, signatures::MISSED, &missed));
+        suite.add_test_case(test_case(
+            "expected failure",
+            &scenario.name,
+            signatures::MISSED,
+            &missed,
+        ));
     }
     if let Some(found) = recovery(scenario) {
-        suite.add_test_case(case("recovery", &scenario.name, RecoveryBounds::BROKEN, &found));
+        suite.add_test_case(test_case(
+            "recovery",
+            &scenario.name,
+            RecoveryBounds::FAILURE_SIGNATURE,
+            &found,
+        ));
     }
     for name in &scenario.require {
         let missing = (!scenario.situations.contains_key(name)).then(|| {
             let needs = scenario.impossible.get(name);
             let needs = needs.map_or(String::new(), |need| format!("; it needs {need}"));
-            format!("{name} was not reached in {} runs{needs}", grouped(scenario.run))
+            format!("{name} was not reached in {} runs{needs}", thousands(scenario.run))
         });
         let found: Vec<String> = missing.into_iter().collect();
         let name = format!("coverage {name}");
-        suite.add_test_case(case(&name, &scenario.name, signatures::NOT_REACHED, &found));
+        suite.add_test_case(test_case(&name, &scenario.name, signatures::NOT_REACHED, &found));
     }
     let unknown = summary
         .unknowns
         .iter()
-        .filter(|unknown| unknown.examples.iter().any(|place| place.scenario == scenario.name));
+        .filter(|unknown| unknown.examples.iter().any(|run| run.scenario == scenario.name));
     let unknown: Vec<String> = unknown
         .filter(|_| scenario.unknown > 0)
         .map(|unknown| format!("{} runs: {}\n{}", unknown.seeds, unknown.reason, unknown.reproduce))
         .collect();
-    suite.add_test_case(case("decided", &scenario.name, "unknown", &unknown));
-    let parted = summary.nondeterminism.iter().filter(|one| one.place.scenario == scenario.name);
-    let parted: Vec<String> =
-        parted.map(|one| format!("{}\n{}", one.message, one.reproduce)).collect();
-    suite.add_test_case(case(DETERMINISM, &scenario.name, DETERMINISM, &parted));
+    suite.add_test_case(test_case("decided", &scenario.name, "unknown", &unknown));
+    let diverged = summary.nondeterminism.iter().filter(|one| one.place.scenario == scenario.name);
+    let diverged: Vec<String> =
+        diverged.map(|one| format!("{}\n{}", one.message, one.reproduce)).collect();
+    suite.add_test_case(test_case(DETERMINISM, &scenario.name, DETERMINISM, &diverged));
     suite.add_property(Property::new("seeds", seeds(&summary.seeds)));
     suite.add_property(Property::new("runs", scenario.run.to_string()));
     suite.add_property(Property::new("digest", &*scenario.digest));
@@ -98,26 +113,26 @@ fn suite(summary: &Summary, scenario: &ScenarioSummary, checks: &[&str]) -> Test
 /// Returns a message for each exceeded recovery bound, or `None` if the scenario has no bounds.
 fn recovery(scenario: &ScenarioSummary) -> Option<Vec<String>> {
     let rerun = scenario.rerun.clone().unwrap_or_default();
-    let found = scenario.slow.iter().map(|sentence| format!("{sentence}\n{rerun}"));
+    let found = scenario.slow.iter().map(|message| format!("{message}\n{rerun}"));
     scenario.bounded.then(|| found.collect())
 }
 
 const DETERMINISM: &str = "determinism";
 
 /// Builds the suite that checks whether the sweep caught its canary and ran every chunk.
-fn sweep(summary: &Summary) -> TestSuite {
+fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     let mut suite = TestSuite::new("sweep");
     let alive = summary.canary.iter().filter(|canary| !canary.caught).map(|canary| {
         format!("{} has a known bug, but passed all {} seeds", canary.scenario, canary.seeds)
     });
     let alive: Vec<String> = alive.collect();
-    suite.add_test_case(case("canary", "sweep", signatures::CANARY, &alive));
+    suite.add_test_case(test_case("canary", "sweep", signatures::CANARY, &alive));
     let missing = summary.chunks.finish.iter().map(|finish| {
         let missing = summary.chunks.planned - summary.chunks.found;
         format!("{missing} of {} chunks are missing\n{finish}", summary.chunks.planned)
     });
     let missing: Vec<String> = missing.collect();
-    suite.add_test_case(case("complete", "sweep", "incomplete", &missing));
+    suite.add_test_case(test_case("complete", "sweep", "incomplete", &missing));
     suite.add_property(Property::new("squall", &*summary.squall));
     suite.add_property(Property::new("build", &*summary.build));
     suite.add_property(Property::new("system", &*summary.system));
@@ -128,7 +143,7 @@ fn sweep(summary: &Summary) -> TestSuite {
 }
 
 /// Builds a test case that passes if `found` is empty, and otherwise fails with those messages.
-fn case(name: &str, class: &str, kind: &str, found: &[String]) -> TestCase {
+fn test_case(name: &str, class: &str, kind: &str, found: &[String]) -> TestCase {
     let status = match found.first() {
         None => TestCaseStatus::success(),
         Some(first) => {
@@ -152,14 +167,14 @@ fn skipped_case(name: &str, class: &str, reason: &str) -> TestCase {
     case
 }
 
-fn check_of(signature: &Signature) -> &str {
+fn check_name(signature: &FailureGroup) -> &str {
     signature.sig.split('/').next().unwrap_or(&signature.sig)
 }
 
 /// Formats a failure's description, ending with the command that reproduces it.
-fn block(signature: &Signature, scenario: &ScenarioSummary) -> String {
+fn failure_description(signature: &FailureGroup, scenario: &ScenarioSummary) -> String {
     let seeds = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
-    let head = format!("{}\n{}: {} seeds", signature.message, signature.sig, grouped(seeds));
+    let head = format!("{}\n{}: {} seeds", signature.message, signature.sig, thousands(seeds));
     let mut lines = vec![head];
     lines.extend(signature.story.iter().cloned());
     lines.push(signature.reproduce.clone());

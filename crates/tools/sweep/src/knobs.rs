@@ -12,18 +12,18 @@ use squall_scenario::{Plan, fault_document};
 
 /// Fault parameters that name a node. They are omitted, because node IDs aren't comparable across
 /// runs.
-const NODES: [&str; 2] = ["node", "to"];
+const NODE_PARAMETERS: [&str; 2] = ["node", "to"];
 
 /// Returns the knob labels for a plan.
 #[must_use]
 pub fn knobs(plan: &Plan) -> BTreeSet<String> {
-    let mut knobs = strengths(plan);
+    let mut knobs = sampled_knobs(plan);
     for fault in &plan.faults {
         let Value::Object(document) = fault_document(fault) else { continue };
         for (kind, fields) in document.iter().filter(|(key, _)| *key != "id") {
             for (key, value) in fields.as_object().into_iter().flatten() {
                 let word = value.as_str().filter(|word| is_word(word));
-                if let Some(word) = word.filter(|_| !NODES.contains(&key.as_str())) {
+                if let Some(word) = word.filter(|_| !NODE_PARAMETERS.contains(&key.as_str())) {
                     knobs.insert(format!("{kind} {key}={word}"));
                 }
             }
@@ -34,20 +34,20 @@ pub fn knobs(plan: &Plan) -> BTreeSet<String> {
 
 /// Returns the labels for the sampled scenario settings, the enabled `[[swarm]]` entries, and the
 /// half of each range that was sampled.
-fn strengths(plan: &Plan) -> BTreeSet<String> {
-    let drawn: BTreeMap<&str, u64> =
+fn sampled_knobs(plan: &Plan) -> BTreeSet<String> {
+    let sampled: BTreeMap<&str, u64> =
         plan.knobs.iter().map(|(name, value)| (name.as_str(), *value)).collect();
     let settled = plan.knobs.iter().filter(|(name, _)| name.contains('='));
     let mut knobs: BTreeSet<String> = settled.map(|(name, _)| name.clone()).collect();
     for (entry, swarm) in plan.scenario.swarm.iter().enumerate() {
-        let name = plan.scenario.knob(entry);
-        if drawn.get(&*name) != Some(&1) {
+        let name = plan.scenario.knob_name(entry);
+        if sampled.get(&*name) != Some(&1) {
             continue;
         }
-        for (strength, (least, most)) in swarm.strengths() {
-            let value = drawn.get(&*format!("{name}.{strength}"));
-            let Some(value) = value.filter(|_| least < most) else { continue };
-            let half = match *value < least + (most - least).div_ceil(2) {
+        for (strength, (min, max)) in swarm.knob_ranges() {
+            let value = sampled.get(&*format!("{name}.{strength}"));
+            let Some(value) = value.filter(|_| min < max) else { continue };
+            let half = match *value < min + (max - min).div_ceil(2) {
                 true => "lower-half",
                 false => "upper-half",
             };
@@ -67,47 +67,47 @@ mod tests {
     use super::*;
 
     /// Builds a plan as if its seed had sampled the given values.
-    fn plan(drawn: &[(&str, u64)]) -> Plan {
+    fn plan(sampled: &[(&str, u64)]) -> Plan {
         let text = "about = 'A test.'\n[[swarm]]\nlinks = { on = 0.5, every = ['1s', '3s'], \
                     for = '100ms', loss = [0.1, 0.3] }\n[[swarm]]\nlinks = { every = '1s', \
                     for = '100ms', reorder = [0, '1ppm'] }\n[[fault]]\n\
                     crash = { at = '1s', for = '1s', target = 'leader', how = 'power' }\n";
         let scenario =
             squall_scenario::parse_scenario("storm", text, &[]).expect("the scenario is valid");
-        let knobs = drawn.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
+        let knobs = sampled.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
         Plan { seed: 1, faults: scenario.faults.clone(), scenario, knobs, reseed: None }
     }
 
-    fn links(drawn: &[(&str, u64)]) -> Vec<String> {
-        let all = knobs(&plan(drawn));
+    fn links(sampled: &[(&str, u64)]) -> Vec<String> {
+        let all = knobs(&plan(sampled));
         all.into_iter().filter(|knob| knob.starts_with("links")).collect()
     }
 
     #[test]
-    fn of_a_range_the_half_is_told() {
-        let drawn = [("links", 1), ("links.every", 1_999_999_999), ("links.loss", 200_000)];
-        assert_eq!(links(&drawn), ["links", "links every=lower-half", "links loss=upper-half"]);
+    fn sampled_range_is_labeled_by_half() {
+        let sampled = [("links", 1), ("links.every", 1_999_999_999), ("links.loss", 200_000)];
+        assert_eq!(links(&sampled), ["links", "links every=lower-half", "links loss=upper-half"]);
         // A constant gets no label, but even a two-value range has two halves.
         for (value, half) in [(0, "lower-half"), (1, "upper-half")] {
-            let drawn =
+            let sampled =
                 [("links-2", 1), ("links-2.every", 1_000_000_000), ("links-2.reorder", value)];
-            assert_eq!(links(&drawn), ["links-2".to_owned(), format!("links-2 reorder={half}")]);
+            assert_eq!(links(&sampled), ["links-2".to_owned(), format!("links-2 reorder={half}")]);
         }
     }
 
     #[test]
-    fn what_was_drawn_of_the_scenario_is_told() {
+    fn sampled_settings_are_labeled() {
         let all = knobs(&plan(&[("cluster.nodes=3", 1), ("links", 0)]));
         assert!(all.contains("cluster.nodes=3") && !all.contains("links"), "{all:?}");
     }
 
     #[test]
-    fn what_is_off_is_not_told() {
+    fn disabled_faults_have_no_label() {
         assert_eq!(links(&[("links", 0), ("links-2", 0)]), [""; 0]);
     }
 
     #[test]
-    fn what_struck_is_told_in_its_words() {
+    fn fault_parameters_are_labeled() {
         let all = knobs(&plan(&[]));
         assert!(all.contains("crash target=leader") && all.contains("crash how=power"), "{all:?}");
     }

@@ -28,8 +28,9 @@
 //! Only [`workers`] uses processes, threads, files or the clock. This crate doesn't simulate
 //! anything itself; the worker processes do.
 
+pub mod benchmark;
 pub mod detect;
-pub mod gauntlet;
+pub mod format;
 pub mod github;
 pub mod html;
 pub mod junit;
@@ -38,18 +39,17 @@ pub mod markdown;
 pub mod merge;
 pub mod plan;
 pub mod record;
+pub mod record_set;
 pub mod recovery;
 mod require;
 pub mod schema;
 pub mod seeds;
-pub mod set;
 pub mod shard;
 pub mod signatures;
 pub mod stop_condition;
 pub mod summary;
 pub mod text;
 pub mod view;
-pub mod words;
 pub mod workers;
 
 pub use html::html;
@@ -57,16 +57,16 @@ pub use junit::junit;
 pub use knobs::knobs;
 pub use markdown::markdown;
 pub use merge::merge;
-pub use plan::{Expectations, PlanProblem, PlannedScenario, ProgramInfo, SweepPlan, Work};
+pub use plan::{BinaryInfo, ChunkWork, Expectations, PlannedScenario, SweepPlan, SweepPlanError};
 pub use record::{
-    ChunkRecord, Distribution, Divergence, Finding, FindingVerdict, Footer, RunRecord,
-    SituationHits, SituationSum,
+    ChunkFooter, ChunkRecord, CoverageHits, CoverageTotals, Distribution, Divergence,
+    FindingVerdict, RunRecord, SeedFinding,
 };
-pub use recovery::Recovery;
+pub use record_set::{RecordSet, RejectedRecord};
+pub use recovery::RecoveryStats;
 pub use schema::summary_schema;
-pub use seeds::{Seeds, Verify};
-pub use set::{RecordSet, RefusedRecord};
+pub use seeds::{Seeds, VerifyPolicy};
 pub use shard::Shard;
 pub use signatures::SIGNATURES;
 pub use stop_condition::StopCondition;
-pub use summary::Summary;
+pub use summary::SweepSummary;

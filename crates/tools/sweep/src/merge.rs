@@ -6,17 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Expect, RecoveryBounds, Scenario};
-use squall_trace::{Histogram, Situation};
+use squall_trace::{CoveragePoint, Histogram};
 
-use crate::plan::{PlannedScenario, SweepPlan, VERSION, Work};
-use crate::record::{ChunkRecord, Finding, FindingVerdict, add_digits};
-use crate::recovery::{self, Recovery};
-use crate::set::RecordSet;
+use crate::format::thousands;
+use crate::plan::{ChunkWork, PlannedScenario, SweepPlan, VERSION};
+use crate::record::{ChunkRecord, FindingVerdict, SeedFinding, add_digests};
+use crate::record_set::RecordSet;
+use crate::recovery::{self, RecoveryStats};
 use crate::summary::{
-    Canary, Chunks, Conclusion, Knob, Nondeterminism, RunId, ScenarioSummary, Summary,
+    CanaryResult, ChunkStatus, KnobStats, NondeterministicRun, RunId, ScenarioSummary,
+    SweepSummary, SweepVerdict,
 };
 use crate::text::reproduce;
-use crate::words::grouped;
 
 mod groups;
 
@@ -28,27 +29,28 @@ mod groups;
 /// Panics if the set has a record for a chunk that isn't in the plan, or if one of the plan's
 /// scenarios is invalid.
 #[must_use]
-pub fn merge(set: &RecordSet<'_>, asked: &[u64], finish: &str) -> Summary {
+pub fn merge(set: &RecordSet<'_>, requested: &[u64], finish: &str) -> SweepSummary {
     let plan = set.plan();
-    let asked: BTreeSet<u64> = asked.iter().copied().collect();
-    let missing: Vec<u64> = asked.iter().copied().filter(|chunk| !set.contains(*chunk)).collect();
+    let requested: BTreeSet<u64> = requested.iter().copied().collect();
+    let missing: Vec<u64> =
+        requested.iter().copied().filter(|chunk| !set.contains(*chunk)).collect();
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
-    for record in asked.iter().filter_map(|chunk| set.get(*chunk)) {
+    for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
         match plan.work(record.footer.chunk).expect("the chunk is in the plan") {
-            Work::Canary => canary = Some(canary_of(&record)),
-            Work::Seeds { scenario, .. } => sums[scenario].append(record),
+            ChunkWork::Canary => canary = Some(summarize_canary(&record)),
+            ChunkWork::Seeds { scenario, .. } => sums[scenario].append(record),
         }
     }
-    let findings: Vec<&Finding> = sums.iter().flat_map(|sum| &sum.findings).collect();
+    let findings: Vec<&SeedFinding> = sums.iter().flat_map(|sum| &sum.findings).collect();
     let scenarios: Vec<ScenarioSummary> = plan
         .scenarios
         .iter()
         .zip(&sums)
-        .map(|(planned, sum)| scenario(plan, planned, sum))
+        .map(|(planned, sum)| summarize_scenario(plan, planned, sum))
         .collect();
     let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
-    let mut summary = Summary {
+    let mut summary = SweepSummary {
         kind: "summary".to_owned(),
         v: VERSION.to_owned(),
         plan: plan.plan.clone(),
@@ -58,9 +60,9 @@ pub fn merge(set: &RecordSet<'_>, asked: &[u64], finish: &str) -> Summary {
         system_version: plan.system_version.clone(),
         set: plan.set.clone(),
         seeds: plan.seeds.clone(),
-        conclusion: Conclusion::Nothing,
+        conclusion: SweepVerdict::Nothing,
         stopped: None,
-        planned: plan.runs(),
+        planned: plan.run_count(),
         run: total(|scenario| scenario.run),
         pass: total(|scenario| scenario.pass),
         fail: total(|scenario| scenario.fail),
@@ -68,16 +70,16 @@ pub fn merge(set: &RecordSet<'_>, asked: &[u64], finish: &str) -> Summary {
         unknown: total(|scenario| scenario.unknown),
         twice: sums.iter().map(|sum| sum.footer.twice).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
-        digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digits(&sum, &one.digest)),
+        digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
         canary,
-        signatures: groups::signatures(plan, &findings),
-        unknowns: groups::unknowns(plan, &findings),
-        nondeterminism: nondeterminism(set, &asked, &findings),
-        chunks: Chunks {
-            planned: asked.len() as u64,
-            found: (asked.len() - missing.len()) as u64,
+        signatures: groups::group_failures(plan, &findings),
+        unknowns: groups::group_inconclusive(plan, &findings),
+        nondeterminism: nondeterminism(set, &requested, &findings),
+        chunks: ChunkStatus {
+            planned: requested.len() as u64,
+            found: (requested.len() - missing.len()) as u64,
             finish: (!missing.is_empty()).then(|| finish.to_owned()),
-            missing: rows(&missing),
+            missing: to_ranges(&missing),
         },
         scenarios,
     };
@@ -85,10 +87,10 @@ pub fn merge(set: &RecordSet<'_>, asked: &[u64], finish: &str) -> Summary {
     summary
 }
 
-impl Summary {
+impl SweepSummary {
     /// Marks the failures whose signature also appears in `earlier` as expected, so that only new
     /// signatures fail the sweep.
-    pub fn expect_known(&mut self, earlier: &Summary) {
+    pub fn apply_baseline(&mut self, earlier: &SweepSummary) {
         let is_known = |sig: &str| earlier.signatures.iter().any(|known| known.sig == sig);
         for signature in &mut self.signatures {
             if signature.expected || !is_known(&signature.sig) {
@@ -108,30 +110,35 @@ impl Summary {
     }
 
     /// Computes the overall conclusion from the most severe condition that applies.
-    pub(crate) fn conclude(&self) -> Conclusion {
+    pub(crate) fn conclude(&self) -> SweepVerdict {
         let is_blind = self.canary.as_ref().is_some_and(|canary| !canary.caught);
         if !self.nondeterminism.is_empty() {
-            Conclusion::Nondeterminism
-        } else if self.fail > 0 || self.scenarios.iter().any(ScenarioSummary::is_broken) {
-            Conclusion::Failure
+            SweepVerdict::Nondeterminism
+        } else if self.fail > 0 || self.scenarios.iter().any(ScenarioSummary::has_scenario_failure)
+        {
+            SweepVerdict::Failure
         } else if !self.chunks.missing.is_empty() {
-            Conclusion::Incomplete
+            SweepVerdict::Incomplete
         } else if self.unknown > 0 {
-            Conclusion::Unknown
+            SweepVerdict::Unknown
         } else if is_blind {
-            Conclusion::Blind
+            SweepVerdict::Blind
         } else if self.run == 0 {
-            Conclusion::Nothing
-        } else if !self.not_reached().is_empty() {
-            Conclusion::Blind
+            SweepVerdict::Nothing
+        } else if !self.missed_coverage().is_empty() {
+            SweepVerdict::Blind
         } else {
-            Conclusion::Pass
+            SweepVerdict::Pass
         }
     }
 }
 
 /// Builds a scenario's summary from the sum of its records.
-fn scenario(plan: &SweepPlan, planned: &PlannedScenario, sum: &ChunkRecord) -> ScenarioSummary {
+fn summarize_scenario(
+    plan: &SweepPlan,
+    planned: &PlannedScenario,
+    sum: &ChunkRecord,
+) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
     let expected = sum.findings.iter().filter(|finding| finding.is_expected(&scenario.expect));
@@ -139,7 +146,7 @@ fn scenario(plan: &SweepPlan, planned: &PlannedScenario, sum: &ChunkRecord) -> S
     let recoveries = Histogram::from_buckets(footer.recoveries.clone());
     let (slow, unjudged) = match footer.run {
         0 => (Vec::new(), Vec::new()),
-        _ => recovery::judge(scenario.recovery, &recoveries),
+        _ => recovery::check_bounds(scenario.recovery, &recoveries),
     };
     let rerun = footer.slowest.filter(|_| !slow.is_empty());
     ScenarioSummary {
@@ -150,18 +157,18 @@ fn scenario(plan: &SweepPlan, planned: &PlannedScenario, sum: &ChunkRecord) -> S
         pass: footer.pass,
         fail: footer.fail - expected,
         expected,
-        missed: missed(&planned.name, footer.run, expected, &scenario.expect),
+        missed: missed_failure(&planned.name, footer.run, expected, &scenario.expect),
         unknown: footer.unknown,
-        digest: add_digits(&footer.digest, ""),
+        digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
-        require: scenario.require.iter().map(|known| known.name().to_owned()).collect(),
-        impossible: impossible(&scenario),
+        require: scenario.required_coverage.iter().map(|known| known.name().to_owned()).collect(),
+        impossible: unreachable_coverage(&scenario),
         situations: footer.situations.clone(),
         checks: footer.checks.clone(),
         left_out: footer.left_out.clone(),
         matrix: footer.matrix.clone(),
         knobs: knobs(sum),
-        recovery: Recovery::of(&recoveries),
+        recovery: RecoveryStats::from_histogram(&recoveries),
         slowest: footer.slowest,
         bounded: scenario.recovery != RecoveryBounds::default(),
         rerun: rerun.map(|slowest| reproduce(plan, &planned.name, slowest.seed)),
@@ -173,28 +180,28 @@ fn scenario(plan: &SweepPlan, planned: &PlannedScenario, sum: &ChunkRecord) -> S
 
 /// Returns a message if the scenario expects a failure, enough seeds were run, and none produced
 /// it.
-fn missed(name: &str, run: u64, expected: u64, expect: &Expect) -> Option<String> {
+fn missed_failure(name: &str, run: u64, expected: u64, expect: &Expect) -> Option<String> {
     let Expect::Fail { signatures, within } = expect else { return None };
-    let (names, runs) = (signatures.join(" or "), grouped(run));
+    let (names, runs) = (signatures.join(" or "), thousands(run));
     (expected == 0 && run >= *within).then(|| {
         format!("{name} should fail with {names} within {within} seeds, but did not in {runs}")
     })
 }
 
 /// Returns the coverage points that the scenario can't reach, each with the missing prerequisite.
-fn impossible(scenario: &Scenario) -> BTreeMap<String, String> {
-    let needs = Situation::ALL.iter().filter_map(|situation| {
-        Some((situation.name().to_owned(), scenario.lacks(*situation)?.to_string()))
+fn unreachable_coverage(scenario: &Scenario) -> BTreeMap<String, String> {
+    let needs = CoveragePoint::ALL.iter().filter_map(|point| {
+        Some((point.name().to_owned(), scenario.unmet_requirement(*point)?.to_string()))
     });
     needs.collect()
 }
 
 /// Counts, for each knob, the seeds that had it and their failures by signature.
-fn knobs(sum: &ChunkRecord) -> BTreeMap<String, Knob> {
-    let drawn = sum.footer.knobs.iter();
-    let knob = |seeds: &u64| Knob { seeds: *seeds, failing: BTreeMap::new() };
-    let mut knobs: BTreeMap<String, Knob> =
-        drawn.map(|(name, seeds)| (name.clone(), knob(seeds))).collect();
+fn knobs(sum: &ChunkRecord) -> BTreeMap<String, KnobStats> {
+    let sampled = sum.footer.knobs.iter();
+    let knob = |seeds: &u64| KnobStats { seeds: *seeds, failing: BTreeMap::new() };
+    let mut knobs: BTreeMap<String, KnobStats> =
+        sampled.map(|(name, seeds)| (name.clone(), knob(seeds))).collect();
     for finding in sum.findings.iter().filter(|f| f.verdict == FindingVerdict::Fail) {
         for name in &finding.knobs {
             let knob = knobs.entry(name.clone()).or_default();
@@ -204,9 +211,9 @@ fn knobs(sum: &ChunkRecord) -> BTreeMap<String, Knob> {
     knobs
 }
 
-fn canary_of(record: &ChunkRecord) -> Canary {
-    let caught = record.failure();
-    Canary {
+fn summarize_canary(record: &ChunkRecord) -> CanaryResult {
+    let caught = record.first_failure();
+    CanaryResult {
         scenario: record.footer.scenario.clone(),
         seeds: record.footer.run,
         caught: caught.is_some(),
@@ -218,23 +225,23 @@ fn canary_of(record: &ChunkRecord) -> Canary {
 /// Collects the runs that differed in a fresh process and the chunks that have conflicting records.
 fn nondeterminism(
     set: &RecordSet<'_>,
-    asked: &BTreeSet<u64>,
-    findings: &[&Finding],
-) -> Vec<Nondeterminism> {
-    let found = |chunk, seed, scenario: &str, message, diverged| Nondeterminism {
+    requested: &BTreeSet<u64>,
+    findings: &[&SeedFinding],
+) -> Vec<NondeterministicRun> {
+    let found = |chunk, seed, scenario: &str, message, diverged| NondeterministicRun {
         chunk,
         place: RunId { seed, scenario: scenario.to_owned() },
         message,
         diverged,
         reproduce: reproduce(set.plan(), scenario, seed),
     };
-    let unrepeated = findings.iter().filter(|f| f.verdict == FindingVerdict::Nondeterministic);
-    let unrepeated = unrepeated.map(|f| {
+    let diverged_runs = findings.iter().filter(|f| f.verdict == FindingVerdict::Nondeterministic);
+    let diverged_runs = diverged_runs.map(|f| {
         let message = "a fresh process produced different events".to_owned();
         found(f.chunk, f.seed, &f.scenario, message, f.diverged.clone())
     });
-    let twofold = set.differing().filter(|(chunk, _)| asked.contains(chunk));
-    let twofold = twofold.map(|(chunk, texts)| {
+    let conflicting = set.conflicts().filter(|(chunk, _)| requested.contains(chunk));
+    let conflicting = conflicting.map(|(chunk, texts)| {
         let footer = set.get(chunk).expect("a conflicting chunk has a record").footer;
         let (records, seeds, first) = (texts.len(), footer.run, footer.first);
         let message = format!(
@@ -243,13 +250,13 @@ fn nondeterminism(
         );
         found(chunk, first, &footer.scenario, message, None)
     });
-    let mut all: Vec<Nondeterminism> = unrepeated.chain(twofold).collect();
+    let mut all: Vec<NondeterministicRun> = diverged_runs.chain(conflicting).collect();
     all.sort_by(|a, b| (a.chunk, &a.place).cmp(&(b.chunk, &b.place)));
     all
 }
 
 /// Collapses sorted numbers into inclusive ranges, such as `[1, 2, 3, 7]` into `[(1, 3), (7, 7)]`.
-fn rows(numbers: &[u64]) -> Vec<(u64, u64)> {
+fn to_ranges(numbers: &[u64]) -> Vec<(u64, u64)> {
     let mut rows: Vec<(u64, u64)> = Vec::new();
     for number in numbers {
         match rows.last_mut() {

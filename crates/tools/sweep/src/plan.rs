@@ -16,26 +16,26 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_scenario::{Expect, Scenario};
 use squall_system::Digest;
-use squall_trace::Build;
+use squall_trace::BuildInfo;
 
 pub use crate::record::VERSION;
-use crate::record::{ChunkRecord, Finding, FindingVerdict};
-use crate::seeds::{Seeds, Verify};
+use crate::record::{ChunkRecord, FindingVerdict, SeedFinding};
+use crate::seeds::{Seeds, VerifyPolicy};
 
 mod work;
 
-pub use work::Work;
+pub use work::ChunkWork;
 
 /// The maximum number of chunks in a plan, since each chunk is saved as a file.
 pub const CHUNKS_MAX: u64 = 1_000_000;
 
 /// Identifies the binary that runs a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProgramInfo {
+pub struct BinaryInfo {
     /// The command that starts the binary, for use in suggested command lines.
     pub command: String,
     /// The versions of Squall and the system under test.
-    pub version: Build,
+    pub version: BuildInfo,
     /// The build ID: a hash of the executable.
     pub build: String,
 }
@@ -68,7 +68,7 @@ pub struct SweepPlan {
     /// The number of seeds per chunk, at least 1. A scenario's last chunk may have fewer.
     pub chunk: u64,
     /// Selects the passing seeds that are rerun to check determinism.
-    pub verify: Verify,
+    pub verify: VerifyPolicy,
     /// A scenario with a known bug. If the sweep doesn't detect it, its other passes are
     /// meaningless.
     pub canary: PlannedScenario,
@@ -94,9 +94,9 @@ pub struct PlannedScenario {
 
 /// The error returned for an invalid sweep plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlanProblem(pub String);
+pub struct SweepPlanError(pub String);
 
-impl fmt::Display for PlanProblem {
+impl fmt::Display for SweepPlanError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(&self.0)
     }
@@ -126,16 +126,16 @@ impl PlannedScenario {
     /// # Errors
     ///
     /// Fails if the scenario is invalid, for example because the plan was edited by hand.
-    pub fn parse(&self) -> Result<Scenario, PlanProblem> {
+    pub fn parse(&self) -> Result<Scenario, SweepPlanError> {
         let text = self.scenario.to_string();
         squall_scenario::parse_scenario(&self.name, &text, &[]).map_err(|problems| {
             let messages: Vec<&str> = problems.list.iter().map(|p| &*p.message).collect();
-            PlanProblem(format!("scenario {}: {}", self.name, messages.join("; ")))
+            SweepPlanError(format!("scenario {}: {}", self.name, messages.join("; ")))
         })
     }
 
     /// Returns the maximum number of seeds to try when this scenario is the canary.
-    fn within(&self) -> Result<u64, PlanProblem> {
+    fn canary_seed_limit(&self) -> Result<u64, SweepPlanError> {
         match self.parse()?.expect {
             Expect::Fail { within, .. } => Ok(within),
             Expect::Pass => Ok(CANARY_SEEDS),
@@ -150,14 +150,17 @@ pub struct Expectations(BTreeMap<String, Expect>);
 impl Expectations {
     /// Returns whether a finding is a failure that its scenario expects.
     #[must_use]
-    pub fn allow(&self, finding: &Finding) -> bool {
+    pub fn is_expected(&self, finding: &SeedFinding) -> bool {
         self.0.get(&finding.scenario).is_some_and(|expect| finding.is_expected(expect))
     }
 
     /// Returns the failures in `record` that their scenario doesn't expect.
-    pub fn unexpected<'a>(&'a self, record: &'a ChunkRecord) -> impl Iterator<Item = &'a Finding> {
+    pub fn unexpected<'a>(
+        &'a self,
+        record: &'a ChunkRecord,
+    ) -> impl Iterator<Item = &'a SeedFinding> {
         let failed = record.findings.iter().filter(|found| found.verdict == FindingVerdict::Fail);
-        failed.filter(|found| !self.allow(found))
+        failed.filter(|found| !self.is_expected(found))
     }
 }
 
@@ -187,15 +190,15 @@ impl SweepPlan {
     /// Fails if the seed range is reversed, a seed or scenario is listed twice, the chunk size is
     /// 0, there would be too many chunks, or the canary is invalid.
     pub fn new(
-        program: &ProgramInfo,
+        program: &BinaryInfo,
         scenarios: Vec<PlannedScenario>,
         set: &[(String, String)],
         seeds: Seeds,
         chunk: Option<u64>,
-        verify: Verify,
+        verify: VerifyPolicy,
         canary: PlannedScenario,
-    ) -> Result<SweepPlan, PlanProblem> {
-        let chunk = chunk.unwrap_or_else(|| seeds.chunk());
+    ) -> Result<SweepPlan, SweepPlanError> {
+        let chunk = chunk.unwrap_or_else(|| seeds.default_chunk_size());
         let mut plan = SweepPlan {
             kind: "plan".to_owned(),
             v: VERSION.to_owned(),
@@ -213,7 +216,7 @@ impl SweepPlan {
             canary,
             worker_fault: None,
         };
-        plan.check()?;
+        plan.validate()?;
         plan.plan = plan.hash();
         Ok(plan)
     }
@@ -228,7 +231,7 @@ impl SweepPlan {
 
     /// Replaces the build ID, and recomputes the plan's ID.
     #[must_use]
-    pub fn of_build(mut self, build: &str) -> Self {
+    pub fn with_build(mut self, build: &str) -> Self {
         build.clone_into(&mut self.build);
         self.plan = self.hash();
         self
@@ -240,12 +243,12 @@ impl SweepPlan {
     ///
     /// Fails if the text isn't a valid plan of a supported version, or if its ID doesn't match its
     /// contents.
-    pub fn read(text: &str) -> Result<SweepPlan, PlanProblem> {
+    pub fn from_json(text: &str) -> Result<SweepPlan, SweepPlanError> {
         let plan: SweepPlan = serde_json::from_str(text)
-            .map_err(|error| PlanProblem(format!("invalid sweep plan: {error}")))?;
+            .map_err(|error| SweepPlanError(format!("invalid sweep plan: {error}")))?;
         if plan.kind != "plan" || plan.v.split('.').next() != VERSION.split('.').next() {
             let (kind, v) = (&plan.kind, &plan.v);
-            return Err(PlanProblem(format!(
+            return Err(SweepPlanError(format!(
                 "unsupported plan format: found type `{kind}`, version {v}; create a new plan \
                  with this build"
             )));
@@ -256,15 +259,15 @@ impl SweepPlan {
             let message = format!(
                 "the plan has been modified: its ID is {name}, but its contents hash to {found}"
             );
-            return Err(PlanProblem(message));
+            return Err(SweepPlanError(message));
         }
-        plan.check()?;
+        plan.validate()?;
         Ok(plan)
     }
 
     /// Serializes the plan as one newline-terminated line of JSON.
     #[must_use]
-    pub fn write(&self) -> String {
+    pub fn to_json(&self) -> String {
         let mut text = serde_json::to_string(self).expect("a plan is serializable");
         text.push('\n');
         text
@@ -272,11 +275,11 @@ impl SweepPlan {
 
     fn hash(&self) -> String {
         let nameless = SweepPlan { plan: String::new(), ..self.clone() };
-        format!("{:016x}", Digest::new().bytes(nameless.write().as_bytes()).finish())
+        format!("{:016x}", Digest::new().bytes(nameless.to_json().as_bytes()).finish())
     }
 
-    fn check(&self) -> Result<(), PlanProblem> {
-        let problem = |text: String| Err(PlanProblem(text));
+    fn validate(&self) -> Result<(), SweepPlanError> {
+        let problem = |text: String| Err(SweepPlanError(text));
         if let Seeds::Range { first, end } = self.seeds
             && end < first
         {
@@ -292,7 +295,7 @@ impl SweepPlan {
         if self.chunk == 0 {
             return problem("the chunk size must be at least 1".to_owned());
         }
-        let chunks = self.blocks().checked_mul(self.scenarios.len() as u64);
+        let chunks = self.chunks_per_scenario().checked_mul(self.scenarios.len() as u64);
         if chunks.is_none_or(|chunks| chunks > CHUNKS_MAX) {
             return problem(format!(
                 "the plan would have more than {CHUNKS_MAX} chunks; increase --chunk"
@@ -303,6 +306,6 @@ impl SweepPlan {
         if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
             return problem(format!("scenario `{}` is listed twice", pair[0]));
         }
-        self.canary.within().map(|_| ())
+        self.canary.canary_seed_limit().map(|_| ())
     }
 }

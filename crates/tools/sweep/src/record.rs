@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use squall_system::Digest;
 
-use crate::recovery::Slowest;
+use crate::recovery::SlowestRecovery;
 
 /// The format version of plans, records and summaries. A plan with a different major version is
 /// rejected.
@@ -22,13 +22,13 @@ mod finding;
 mod lines;
 mod run;
 
-pub use finding::{Divergence, Finding, FindingVerdict};
-pub use lines::{Assembler, RecordLine};
-pub use run::{RunRecord, SituationHits};
+pub use finding::{Divergence, FindingVerdict, SeedFinding};
+pub use lines::{RecordAssembler, RecordLine};
+pub use run::{CoverageHits, RunRecord};
 
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SituationSum {
+pub struct CoverageTotals {
     /// The number of seeds that reached the coverage point.
     pub seeds: u64,
     /// The total number of times it was reached.
@@ -53,7 +53,7 @@ pub struct Distribution {
 
 /// The last line of a chunk record, with the chunk's identity and totals.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Footer {
+pub struct ChunkFooter {
     #[serde(rename = "type")]
     kind: String,
     /// The format version.
@@ -84,7 +84,7 @@ pub struct Footer {
     /// The distribution of each per-run counter, such as elections or crashes.
     pub counters: BTreeMap<String, Distribution>,
     /// Totals for each coverage point that was reached.
-    pub situations: BTreeMap<String, SituationSum>,
+    pub situations: BTreeMap<String, CoverageTotals>,
     /// The number of runs that exercised each check.
     #[serde(default)]
     pub checks: BTreeMap<String, u64>,
@@ -102,7 +102,7 @@ pub struct Footer {
     pub recoveries: BTreeMap<u32, u64>,
     /// The run with the longest recovery, or `None` if there were no recoveries.
     #[serde(default)]
-    pub slowest: Option<Slowest>,
+    pub slowest: Option<SlowestRecovery>,
     /// A checksum of the whole record, as 16 hex digits. Only set in the serialized form.
     check: String,
 }
@@ -111,14 +111,14 @@ pub struct Footer {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChunkRecord {
     /// The seeds that didn't pass, in execution order.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<SeedFinding>,
     /// The totals over all seeds.
-    pub footer: Footer,
+    pub footer: ChunkFooter,
 }
 
-impl SituationSum {
+impl CoverageTotals {
     /// Adds the totals from other runs.
-    pub fn add(&mut self, other: &SituationSum) {
+    pub fn add(&mut self, other: &CoverageTotals) {
         self.seeds += other.seeds;
         self.hits += other.hits;
         self.first = self.first.min(other.first);
@@ -126,7 +126,7 @@ impl SituationSum {
 }
 
 impl Distribution {
-    fn of(value: u64) -> Self {
+    fn from_value(value: u64) -> Self {
         let bits = BTreeMap::from([(u64::BITS - value.leading_zeros(), 1)]);
         Distribution { sum: value, least: value, most: value, bits }
     }
@@ -146,22 +146,22 @@ impl ChunkRecord {
     /// Creates an empty record for a chunk of the plan with ID `plan`, starting at seed `first`.
     #[must_use]
     pub fn new(plan: &str, chunk: u64, scenario: &str, first: u64) -> Self {
-        let footer = Footer {
+        let footer = ChunkFooter {
             kind: "chunk".to_owned(),
             v: VERSION.to_owned(),
             plan: plan.to_owned(),
             chunk,
             scenario: scenario.to_owned(),
             first,
-            digest: digits(0),
-            ..Footer::default()
+            digest: format_digest(0),
+            ..ChunkFooter::default()
         };
         ChunkRecord { findings: Vec::new(), footer }
     }
 
     /// Returns the first failing seed's finding, if any.
     #[must_use]
-    pub fn failure(&self) -> Option<&Finding> {
+    pub fn first_failure(&self) -> Option<&SeedFinding> {
         self.findings.iter().find(|finding| finding.verdict == FindingVerdict::Fail)
     }
 
@@ -170,32 +170,35 @@ impl ChunkRecord {
         let verdict = run.finding.as_ref().map(|finding| finding.verdict);
         let count = |ending| u64::from(verdict == ending);
         let digest = Digest::new().bytes(self.footer.scenario.as_bytes()).u64(run.seed);
-        let mut footer = Footer {
+        let mut footer = ChunkFooter {
             run: 1,
             pass: count(None),
             fail: count(Some(FindingVerdict::Fail)),
             unknown: count(Some(FindingVerdict::Unknown)),
             differed: count(Some(FindingVerdict::Nondeterministic)),
-            twice: u64::from(run.twice),
-            digest: digits(digest.u64(run.hash.unwrap_or_default()).finish()),
+            twice: u64::from(run.repeated),
+            digest: format_digest(digest.u64(run.hash.unwrap_or_default()).finish()),
             knobs: run.knobs.into_iter().map(|knob| (knob, 1)).collect(),
             recoveries: run.recoveries.buckets().collect(),
-            slowest: run.recoveries.at_most(1_000).map(|t| Slowest { t, seed: run.seed }),
-            ..Footer::default()
+            slowest: run
+                .recoveries
+                .quantile_upper_bound(1_000)
+                .map(|t| SlowestRecovery { t, seed: run.seed }),
+            ..ChunkFooter::default()
         };
         for (name, value) in run.counters {
-            footer.counters.insert(name.to_owned(), Distribution::of(value));
+            footer.counters.insert(name.to_owned(), Distribution::from_value(value));
         }
-        for (check, fed) in run.exercised {
-            footer.checks.insert(check.to_owned(), u64::from(fed));
+        for (check, exercised) in run.exercised {
+            footer.checks.insert(check.to_owned(), u64::from(exercised));
         }
-        for (what, why) in run.left_out {
-            footer.left_out.entry(why.to_owned()).or_default().insert(what.to_string(), 1);
+        for (what, reason) in run.skipped {
+            footer.left_out.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
         }
-        for reached in run.situations {
+        for reached in run.coverage {
             let faults = reached.faults.into_iter().map(|fault| (fault, 1)).collect();
             footer.matrix.insert(reached.name.clone(), faults);
-            let sum = SituationSum { seeds: 1, hits: reached.hits, first: run.seed };
+            let sum = CoverageTotals { seeds: 1, hits: reached.hits, first: run.seed };
             footer.situations.insert(reached.name, sum);
         }
         self.append(ChunkRecord { findings: run.finding.into_iter().collect(), footer });
@@ -210,9 +213,9 @@ impl ChunkRecord {
         sum.unknown += footer.unknown;
         sum.twice += footer.twice;
         sum.differed += footer.differed;
-        sum.digest = add_digits(&sum.digest, &footer.digest);
-        add_all(&mut sum.counters, &footer.counters, Distribution::add);
-        add_all(&mut sum.situations, &footer.situations, SituationSum::add);
+        sum.digest = add_digests(&sum.digest, &footer.digest);
+        merge_maps(&mut sum.counters, &footer.counters, Distribution::add);
+        merge_maps(&mut sum.situations, &footer.situations, CoverageTotals::add);
         add_counts(&mut sum.checks, &footer.checks);
         for (table, more) in
             [(&mut sum.matrix, &footer.matrix), (&mut sum.left_out, &footer.left_out)]
@@ -222,14 +225,14 @@ impl ChunkRecord {
             }
         }
         add_counts(&mut sum.knobs, &footer.knobs);
-        sum.slowest = Slowest::of(sum.slowest, footer.slowest);
+        sum.slowest = SlowestRecovery::slower(sum.slowest, footer.slowest);
         add_counts(&mut sum.recoveries, &footer.recoveries);
         self.findings.extend(part.findings);
     }
 }
 
 /// Merges `more` into `sum`, combining the values of shared keys with `add`.
-pub(crate) fn add_all<K: Clone + Ord, V: Clone>(
+pub(crate) fn merge_maps<K: Clone + Ord, V: Clone>(
     sum: &mut BTreeMap<K, V>,
     more: &BTreeMap<K, V>,
     add: impl Fn(&mut V, &V),
@@ -244,16 +247,16 @@ pub(crate) fn add_all<K: Clone + Ord, V: Clone>(
 
 /// Adds the counts in `more` to those in `sum`.
 pub(crate) fn add_counts<K: Clone + Ord>(sum: &mut BTreeMap<K, u64>, more: &BTreeMap<K, u64>) {
-    add_all(sum, more, |sum, more| *sum += more);
+    merge_maps(sum, more, |sum, more| *sum += more);
 }
 
 /// Formats a digest as 16 hex digits.
-pub(crate) fn digits(value: u64) -> String {
+pub(crate) fn format_digest(value: u64) -> String {
     format!("{value:016x}")
 }
 
 /// Adds two hex digests, wrapping on overflow. An empty or invalid digest counts as 0.
-pub(crate) fn add_digits(a: &str, b: &str) -> String {
+pub(crate) fn add_digests(a: &str, b: &str) -> String {
     let number = |text| u64::from_str_radix(text, 16).unwrap_or_default();
-    digits(number(a).wrapping_add(number(b)))
+    format_digest(number(a).wrapping_add(number(b)))
 }

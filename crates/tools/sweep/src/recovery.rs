@@ -15,12 +15,12 @@ use squall_scenario::RecoveryBounds;
 use squall_trace::Histogram;
 use squall_trace::text::time;
 
-use crate::summary::Summary;
+use crate::summary::SweepSummary;
 
 /// Recovery time statistics across many runs. Times are in simulated nanoseconds, rounded up by at
 /// most 12.5 %.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Recovery {
+pub struct RecoveryStats {
     /// The number of recoveries. Cluster startup counts as one.
     pub count: u64,
     /// The median recovery time.
@@ -35,17 +35,17 @@ pub struct Recovery {
 
 /// The run with the longest recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Slowest {
+pub struct SlowestRecovery {
     /// The recovery time in simulated nanoseconds, rounded up by at most 12.5 %.
     pub t: u64,
     /// The seed of the run.
     pub seed: u64,
 }
 
-impl Slowest {
+impl SlowestRecovery {
     /// Returns the slower of two runs, preferring the lower seed in a tie.
     #[must_use]
-    pub fn of(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+    pub fn slower(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         let both = one.into_iter().chain(other);
         both.max_by_key(|slowest| (slowest.t, Reverse(slowest.seed)))
     }
@@ -53,7 +53,7 @@ impl Slowest {
 
 /// Returns the minimum sample size for checking a percentile, given in thousandths. With fewer
 /// samples, one slow recovery would decide the result.
-fn enough(part: u64) -> u64 {
+fn min_samples(part: u64) -> u64 {
     match part {
         1_000 => 1,
         990 => 100,
@@ -64,15 +64,16 @@ fn enough(part: u64) -> u64 {
 /// Checks recovery times against their bounds. Returns two lists of messages: the bounds that are
 /// definitely exceeded, and those with too few samples to check.
 #[must_use]
-pub fn judge(bounds: RecoveryBounds, all: &Histogram) -> (Vec<String>, Vec<String>) {
+pub fn check_bounds(bounds: RecoveryBounds, all: &Histogram) -> (Vec<String>, Vec<String>) {
     let (mut broken, mut open) = (Vec::new(), Vec::new());
-    for (name, part, bound) in bounds.each() {
-        let (count, needed) = (all.count(), enough(part));
+    for (name, part, bound) in bounds.iter() {
+        let (count, needed) = (all.count(), min_samples(part));
         if count < needed {
-            let why = format!("it needs {needed} recoveries, but there were {count}");
-            open.push(format!("{name} was not checked: {why}; run more seeds"));
-        } else if all.at_least(part).is_some_and(|least| least > bound) {
-            let (found, bound) = (time(all.at_most(part).unwrap_or_default()), time(bound));
+            let reason = format!("it needs {needed} recoveries, but there were {count}");
+            open.push(format!("{name} was not checked: {reason}; run more seeds"));
+        } else if all.quantile_lower_bound(part).is_some_and(|min| min > bound) {
+            let (found, bound) =
+                (time(all.quantile_upper_bound(part).unwrap_or_default()), time(bound));
             broken.push(format!(
                 "{name} of {count} recoveries is {found}, above the limit of {bound}"
             ));
@@ -81,15 +82,15 @@ pub fn judge(bounds: RecoveryBounds, all: &Histogram) -> (Vec<String>, Vec<Strin
     (broken, open)
 }
 
-impl Recovery {
+impl RecoveryStats {
     /// Computes the statistics of a histogram, or returns `None` if it is empty.
     #[must_use]
-    pub fn of(all: &Histogram) -> Option<Self> {
-        Some(Recovery {
+    pub fn from_histogram(all: &Histogram) -> Option<Self> {
+        Some(RecoveryStats {
             count: all.count(),
-            p50: all.at_most(500)?,
-            p99: all.at_most(990)?,
-            max: all.at_most(1_000)?,
+            p50: all.quantile_upper_bound(500)?,
+            p99: all.quantile_upper_bound(990)?,
+            max: all.quantile_upper_bound(1_000)?,
             buckets: all.buckets().collect(),
         })
     }
@@ -97,10 +98,10 @@ impl Recovery {
     /// Computes the statistics across all scenarios of a sweep, or returns `None` if there were no
     /// recoveries.
     #[must_use]
-    pub fn of_all(summary: &Summary) -> Option<Self> {
+    pub fn from_summary(summary: &SweepSummary) -> Option<Self> {
         let each = summary.scenarios.iter().filter_map(|scenario| scenario.recovery.as_ref());
-        Recovery::of(&each.fold(Histogram::default(), |mut all, one| {
-            all.join(&one.histogram());
+        RecoveryStats::from_histogram(&each.fold(Histogram::default(), |mut all, one| {
+            all.merge(&one.histogram());
             all
         }))
     }
@@ -123,36 +124,36 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_is_broken_only_if_it_surely_is() {
+    fn bound_check_has_no_false_positives() {
         let bound = |millis: u64| RecoveryBounds {
             p99: Some(millis * 1_000_000),
             ..RecoveryBounds::default()
         };
-        let (broken, open) = judge(bound(300), &all(100, 400));
+        let (broken, open) = check_bounds(bound(300), &all(100, 400));
         assert_eq!(broken, ["p99 of 100 recoveries is 0.402s, above the limit of 0.300s"]);
         assert_eq!(open, [""; 0]);
         // A bound that falls inside the percentile's bucket isn't definitely exceeded.
-        assert_eq!(judge(bound(399), &all(100, 400)).0, [""; 0]);
-        let (broken, open) = judge(bound(1), &all(99, 400));
+        assert_eq!(check_bounds(bound(399), &all(100, 400)).0, [""; 0]);
+        let (broken, open) = check_bounds(bound(1), &all(99, 400));
         assert_eq!(broken, [""; 0]);
-        let sentence =
+        let message =
             "p99 was not checked: it needs 100 recoveries, but there were 99; run more seeds";
-        assert_eq!(open, [sentence]);
+        assert_eq!(open, [message]);
         // One slow recovery in 200 affects the maximum but not the 99th percentile.
         let mut mixed = all(199, 10);
-        mixed.join(&all(1, 400));
-        assert_eq!(judge(bound(300), &mixed).0, [""; 0]);
+        mixed.merge(&all(1, 400));
+        assert_eq!(check_bounds(bound(300), &mixed).0, [""; 0]);
         let max = RecoveryBounds { max: Some(300_000_000), ..RecoveryBounds::default() };
-        assert_eq!(judge(max, &mixed).0.len(), 1);
+        assert_eq!(check_bounds(max, &mixed).0.len(), 1);
     }
 
     #[test]
-    fn the_slowest_is_the_same_in_any_order() {
-        let slow = |t, seed| Some(Slowest { t, seed });
+    fn slowest_recovery_is_order_independent() {
+        let slow = |t, seed| Some(SlowestRecovery { t, seed });
         for (one, other) in [(slow(5, 9), slow(5, 3)), (slow(5, 3), slow(4, 1))] {
-            assert_eq!(Slowest::of(one, other), slow(5, 3));
-            assert_eq!(Slowest::of(other, one), slow(5, 3));
+            assert_eq!(SlowestRecovery::slower(one, other), slow(5, 3));
+            assert_eq!(SlowestRecovery::slower(other, one), slow(5, 3));
         }
-        assert_eq!(Slowest::of(None, slow(1, 1)), slow(1, 1));
+        assert_eq!(SlowestRecovery::slower(None, slow(1, 1)), slow(1, 1));
     }
 }

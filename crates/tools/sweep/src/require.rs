@@ -1,20 +1,20 @@
 //! Coverage requirements. They are tracked per scenario, because a coverage point that is routine
 //! in one scenario can be unreachable in another.
 
-use squall_trace::Situation;
+use squall_trace::CoveragePoint;
 
-use crate::summary::{ScenarioSummary, Summary};
+use crate::summary::{ScenarioSummary, SweepSummary};
 
-impl Summary {
+impl SweepSummary {
     /// Requires additional coverage points in every scenario that can reach them, and updates the
     /// conclusion.
     ///
     /// # Errors
     ///
     /// Fails if no scenario can reach one of them. The message names the missing prerequisite.
-    pub fn require(&mut self, further: &[Situation]) -> Result<(), String> {
-        for situation in further {
-            let name = situation.name();
+    pub fn require_coverage(&mut self, additional: &[CoveragePoint]) -> Result<(), String> {
+        for point in additional {
+            let name = point.name();
             let is_possible =
                 |scenario: &&mut ScenarioSummary| !scenario.impossible.contains_key(name);
             let mut found = false;
@@ -38,7 +38,7 @@ impl Summary {
     }
 
     /// Removes all coverage requirements and updates the conclusion.
-    pub fn require_nothing(&mut self) {
+    pub fn clear_required_coverage(&mut self) {
         self.scenarios.iter_mut().for_each(|scenario| scenario.require.clear());
         self.conclusion = self.conclude();
     }
@@ -46,7 +46,7 @@ impl Summary {
     /// Returns each required coverage point that wasn't reached, with the scenario that requires
     /// it.
     #[must_use]
-    pub fn not_reached(&self) -> Vec<(&ScenarioSummary, &str)> {
+    pub fn missed_coverage(&self) -> Vec<(&ScenarioSummary, &str)> {
         let scenarios = self.scenarios.iter();
         scenarios
             .flat_map(|scenario| {

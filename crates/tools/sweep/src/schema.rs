@@ -3,7 +3,7 @@
 use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
-use crate::summary::Summary;
+use crate::summary::SweepSummary;
 
 /// Returns the JSON Schema of a [`Summary`], which is the last line of
 /// `squall sweep --format json`.
@@ -11,7 +11,7 @@ use crate::summary::Summary;
 pub fn summary_schema() -> Value {
     let settings =
         SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
-    let mut schema = settings.into_generator().into_root_schema_for::<Summary>().to_value();
+    let mut schema = settings.into_generator().into_root_schema_for::<SweepSummary>().to_value();
     schema["title"] = "Squall sweep summary".into();
     schema
 }

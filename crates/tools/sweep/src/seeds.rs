@@ -21,7 +21,7 @@ pub enum Seeds {
 /// Selects the passing seeds that are rerun in a fresh process to check determinism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verify {
+pub enum VerifyPolicy {
     /// Rerun the first seed of every hundred in each scenario.
     Sample,
     /// Rerun every passing seed.
@@ -46,10 +46,10 @@ impl Seeds {
     ///
     /// Panics if the index is past the end of an explicit list.
     #[must_use]
-    pub fn at(&self, place: u64) -> u64 {
+    pub fn at(&self, index: u64) -> u64 {
         match self {
-            Seeds::Range { first, .. } => first + place,
-            Seeds::List(seeds) => seeds[usize::try_from(place).expect("the index fits in usize")],
+            Seeds::Range { first, .. } => first + index,
+            Seeds::List(seeds) => seeds[usize::try_from(index).expect("the index fits in usize")],
         }
     }
 
@@ -59,20 +59,20 @@ impl Seeds {
     /// is clamped to between 5 and 100 seeds. It grows beyond 100 only to stay within 10,000 chunks
     /// per scenario.
     #[must_use]
-    pub fn chunk(&self) -> u64 {
+    pub fn default_chunk_size(&self) -> u64 {
         let count = self.count();
         (count / 200).clamp(5, 100).max(count.div_ceil(10_000))
     }
 }
 
-impl Verify {
+impl VerifyPolicy {
     /// Returns whether the passing seed at this index should be rerun.
     #[must_use]
-    pub fn wants(self, place: u64) -> bool {
+    pub fn should_verify(self, index: u64) -> bool {
         match self {
-            Verify::Sample => place.is_multiple_of(100),
-            Verify::All => true,
-            Verify::None => false,
+            VerifyPolicy::Sample => index.is_multiple_of(100),
+            VerifyPolicy::All => true,
+            VerifyPolicy::None => false,
         }
     }
 }

@@ -69,8 +69,8 @@ impl Shard {
 
     /// Returns this shard's chunk numbers in execution order.
     #[must_use]
-    pub fn order(self, plan: &SweepPlan) -> Vec<u64> {
-        plan.order().into_iter().filter(|chunk| self.owns(*chunk)).collect()
+    pub fn chunks(self, plan: &SweepPlan) -> Vec<u64> {
+        plan.execution_order().into_iter().filter(|chunk| self.owns(*chunk)).collect()
     }
 }
 

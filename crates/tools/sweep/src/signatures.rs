@@ -12,7 +12,7 @@ pub(crate) const CANARY: &str = "canary/not-caught";
 /// Every sweep-level failure signature, with its description.
 pub const SIGNATURES: &[(&str, &str)] = &[
     (
-        RecoveryBounds::BROKEN,
+        RecoveryBounds::FAILURE_SIGNATURE,
         "across all seeds, recovery took longer than `[expect] recovery` allows",
     ),
     (MISSED, "no seed produced the failure named in `[expect]` within the allowed number of seeds"),

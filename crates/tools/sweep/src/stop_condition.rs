@@ -7,12 +7,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::words::grouped;
-use crate::{ChunkRecord, Expectations, RecordSet, SweepPlan, Work};
+use crate::format::thousands;
+use crate::{ChunkRecord, ChunkWork, Expectations, RecordSet, SweepPlan};
 
 /// The reason why a sweep stopped starting new chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum StopReason {
     /// The process received SIGINT or SIGTERM.
     Signal,
     /// The `--budget` time ran out.
@@ -32,8 +32,8 @@ pub struct StopCondition {
     /// The number of signatures after which to stop, or 0 for no limit.
     signatures_max: u64,
     /// The length of the prefix at which the signature limit was reached.
-    full: Option<usize>,
-    stopped: Option<Reason>,
+    cutoff: Option<usize>,
+    stopped: Option<StopReason>,
 }
 
 impl StopCondition {
@@ -48,47 +48,50 @@ impl StopCondition {
             expectations: set.plan().expectations(),
             signatures: BTreeSet::new(),
             signatures_max,
-            full: None,
+            cutoff: None,
             stopped: None,
         };
-        condition.reached(set);
+        condition.limit_reached(set);
         condition
     }
 
     /// Examines newly completed chunks, and returns whether the signature limit has been reached.
-    pub fn reached(&mut self, set: &RecordSet<'_>) -> bool {
-        while self.full.is_none()
+    pub fn limit_reached(&mut self, set: &RecordSet<'_>) -> bool {
+        while self.cutoff.is_none()
             && let Some(record) = self.order.get(self.prefix).and_then(|chunk| set.get(*chunk))
         {
             self.prefix += 1;
-            if set.plan().work(record.footer.chunk) == Some(Work::Canary) {
+            if set.plan().work(record.footer.chunk) == Some(ChunkWork::Canary) {
                 continue;
             }
             let failed = self.expectations.unexpected(&record);
             self.signatures.extend(failed.map(|found| found.sig.clone()));
             let found = self.signatures.len() as u64;
             if self.signatures_max > 0 && found >= self.signatures_max {
-                self.full = Some(self.prefix);
+                self.cutoff = Some(self.prefix);
             }
         }
-        self.full.is_some()
+        self.cutoff.is_some()
     }
 
     /// Records that the sweep is stopping early. Only the first reason is retained.
-    pub fn stop(&mut self, reason: Reason) {
+    pub fn stop(&mut self, reason: StopReason) {
         self.stopped.get_or_insert(reason);
     }
 
     /// Returns the chunks that still need to run, in execution order.
     #[must_use]
     pub fn missing(&self, set: &RecordSet<'_>) -> VecDeque<u64> {
-        let rest = if self.full.is_some() { &[] } else { &self.order[self.prefix..] };
+        let rest = if self.cutoff.is_some() { &[] } else { &self.order[self.prefix..] };
         rest.iter().copied().filter(|chunk| !set.contains(*chunk)).collect()
     }
 
     /// Returns the records of this shard's completed chunks, excluding the canary.
-    pub fn done<'a>(&'a self, set: &'a RecordSet<'_>) -> impl Iterator<Item = ChunkRecord> + 'a {
-        let of_seeds = |chunk: &&u64| set.plan().work(**chunk) != Some(Work::Canary);
+    pub fn completed<'a>(
+        &'a self,
+        set: &'a RecordSet<'_>,
+    ) -> impl Iterator<Item = ChunkRecord> + 'a {
+        let of_seeds = |chunk: &&u64| set.plan().work(**chunk) != Some(ChunkWork::Canary);
         self.order.iter().filter(of_seeds).filter_map(|chunk| set.get(*chunk))
     }
 
@@ -96,11 +99,11 @@ impl StopCondition {
     #[must_use]
     pub fn runs(&self, plan: &SweepPlan, set: &RecordSet<'_>) -> (u64, u64) {
         let seeds = |chunk: &u64| match plan.work(*chunk) {
-            Some(Work::Seeds { from, to, .. }) => to - from,
+            Some(ChunkWork::Seeds { from, to, .. }) => to - from,
             _ => 0,
         };
         let total = self.order.iter().map(seeds).sum();
-        (total, self.done(set).map(|record| record.footer.run).sum())
+        (total, self.completed(set).map(|record| record.footer.run).sum())
     }
 
     /// Returns the chunks that count toward the result and, if some are excluded, the reason.
@@ -108,16 +111,16 @@ impl StopCondition {
     #[must_use]
     pub fn counted(&self, set: &RecordSet<'_>, budget: &str) -> (Vec<u64>, Option<String>) {
         let all = self.order.len();
-        if let Some(full) = self.full {
+        if let Some(full) = self.cutoff {
             let noun = if self.signatures_max == 1 { "signature" } else { "signatures" };
             let reason = format!(
                 "after {} {noun} (--max-fail): {full} of {all} chunks",
-                grouped(self.signatures_max)
+                thousands(self.signatures_max)
             );
             let reason = (full < all).then_some(reason);
             return (self.order[..full].to_vec(), reason);
         }
-        if self.stopped == Some(Reason::Budget) {
+        if self.stopped == Some(StopReason::Budget) {
             let done: Vec<u64> =
                 self.order.iter().copied().filter(|chunk| set.contains(*chunk)).collect();
             let reason =
@@ -130,7 +133,7 @@ impl StopCondition {
 
     /// Returns whether a signal stopped the sweep.
     #[must_use]
-    pub fn signalled(&self) -> bool {
-        self.stopped == Some(Reason::Signal)
+    pub fn was_interrupted(&self) -> bool {
+        self.stopped == Some(StopReason::Signal)
     }
 }

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::record::{Distribution, Divergence, SituationSum};
-use crate::recovery::{Recovery, Slowest};
+use crate::record::{CoverageTotals, Distribution, Divergence};
+use crate::recovery::{RecoveryStats, SlowestRecovery};
 use crate::seeds::Seeds;
 
 /// The bucket width of the time-to-failure histogram, in simulated milliseconds.
-pub const BAR_MILLIS: u64 = 500;
+pub const BUCKET_MILLIS: u64 = 500;
 
 /// The maximum number of example runs listed for each signature or reason.
 pub const EXAMPLES_MAX: usize = 4;
 
 /// The merged results of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Summary {
+pub struct SweepSummary {
     /// The line's type tag, which is always `summary`.
     #[serde(rename = "type")]
     pub kind: String,
@@ -38,12 +38,12 @@ pub struct Summary {
     /// The seeds that were planned for each scenario.
     pub seeds: Seeds,
     /// The overall verdict.
-    pub conclusion: Conclusion,
+    pub conclusion: SweepVerdict,
     /// The reason why only part of the plan is included, if the sweep stopped early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
     /// The numbers of expected and missing chunks.
-    pub chunks: Chunks,
+    pub chunks: ChunkStatus,
     /// The number of runs in the plan.
     pub planned: u64,
     /// The number of completed runs, excluding the canary's.
@@ -66,14 +66,14 @@ pub struct Summary {
     pub digest: String,
     /// The result of the canary scenario, or `None` if its chunk is missing or belongs to another
     /// shard.
-    pub canary: Option<Canary>,
+    pub canary: Option<CanaryResult>,
     /// The failures, grouped by signature. Unexpected ones come first, ordered by descending
     /// frequency.
-    pub signatures: Vec<Signature>,
+    pub signatures: Vec<FailureGroup>,
     /// The inconclusive runs, grouped by reason, most frequent first.
-    pub unknowns: Vec<Unknown>,
+    pub unknowns: Vec<InconclusiveGroup>,
     /// The runs and chunks that produced different results when repeated.
-    pub nondeterminism: Vec<Nondeterminism>,
+    pub nondeterminism: Vec<NondeterministicRun>,
     /// The results of each scenario.
     pub scenarios: Vec<ScenarioSummary>,
 }
@@ -83,7 +83,7 @@ pub struct Summary {
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
-pub enum Conclusion {
+pub enum SweepVerdict {
     /// The same seed produced two different runs.
     Nondeterminism,
     /// A run failed unexpectedly, an expected failure didn't occur, or recovery was too slow.
@@ -102,7 +102,7 @@ pub enum Conclusion {
 
 /// The completeness of a sweep's results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Chunks {
+pub struct ChunkStatus {
     /// The number of chunks expected.
     pub planned: u64,
     /// The number of expected chunks that have a record.
@@ -125,7 +125,7 @@ pub struct RunId {
 
 /// A group of failures with the same signature.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Signature {
+pub struct FailureGroup {
     /// The signature, as `check/kind`.
     pub sig: String,
     /// The number of runs that failed with this signature.
@@ -156,7 +156,7 @@ pub struct Signature {
 
 /// A group of runs that were inconclusive for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Unknown {
+pub struct InconclusiveGroup {
     /// The reason why the runs were inconclusive.
     pub reason: String,
     /// The number of runs in the group.
@@ -169,7 +169,7 @@ pub struct Unknown {
 
 /// A run or chunk that produced different results when repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Nondeterminism {
+pub struct NondeterministicRun {
     /// The chunk number.
     pub chunk: u64,
     /// The affected run, or the chunk's first run if the exact one is unknown.
@@ -184,7 +184,7 @@ pub struct Nondeterminism {
 
 /// The result of the canary, a scenario with a known bug that every sweep must detect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Canary {
+pub struct CanaryResult {
     /// The name of the canary scenario.
     pub scenario: String,
     /// The number of seeds that were tried.
@@ -230,7 +230,7 @@ pub struct ScenarioSummary {
     /// The coverage points that this scenario can't reach, each with the missing prerequisite.
     pub impossible: BTreeMap<String, String>,
     /// Totals for each coverage point that was reached.
-    pub situations: BTreeMap<String, SituationSum>,
+    pub situations: BTreeMap<String, CoverageTotals>,
     /// The number of runs that exercised each check.
     #[serde(default)]
     pub checks: BTreeMap<String, u64>,
@@ -245,12 +245,12 @@ pub struct ScenarioSummary {
     /// such a fault was active.
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
     /// Seed and failure counts for each random choice that the seeds made.
-    pub knobs: BTreeMap<String, Knob>,
+    pub knobs: BTreeMap<String, KnobStats>,
     /// Recovery time statistics, or `None` if there were no recoveries.
-    pub recovery: Option<Recovery>,
+    pub recovery: Option<RecoveryStats>,
     /// The run with the longest recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub slowest: Option<Slowest>,
+    pub slowest: Option<SlowestRecovery>,
     /// Whether the scenario sets any `[expect] recovery` bounds.
     #[serde(default)]
     pub bounded: bool,
@@ -269,7 +269,7 @@ impl ScenarioSummary {
     /// Returns whether the scenario failed as a whole, because its expected failure didn't occur or
     /// a recovery bound was exceeded.
     #[must_use]
-    pub fn is_broken(&self) -> bool {
+    pub fn has_scenario_failure(&self) -> bool {
         self.missed.is_some() || !self.slow.is_empty()
     }
 
@@ -291,21 +291,21 @@ impl ScenarioSummary {
 
 /// Seed and failure counts for one random choice, such as enabling a kind of fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Knob {
+pub struct KnobStats {
     /// The number of seeds that made this choice.
     pub seeds: u64,
     /// The number of those seeds that failed, by signature.
     pub failing: BTreeMap<String, u64>,
 }
 
-impl Summary {
+impl SweepSummary {
     /// Returns the groups of unexpected failures.
-    pub fn failures(&self) -> impl Iterator<Item = &Signature> {
+    pub fn failures(&self) -> impl Iterator<Item = &FailureGroup> {
         self.signatures.iter().filter(|signature| !signature.expected)
     }
 
     /// Returns each scenario whose expected failure didn't occur, with a message.
-    pub fn missed(&self) -> impl Iterator<Item = (&ScenarioSummary, &str)> {
+    pub fn missed_failures(&self) -> impl Iterator<Item = (&ScenarioSummary, &str)> {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.missed.as_deref()?)))
     }
 }

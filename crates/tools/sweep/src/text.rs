@@ -2,31 +2,31 @@
 
 use squall_trace::text::time;
 
+use crate::format::{shell_quote, thousands, wrap};
 use crate::plan::SweepPlan;
-use crate::recovery::Recovery;
-use crate::summary::{Conclusion, Summary};
-use crate::view::{self, SituationRow};
-use crate::words::{folded, grouped, quoted};
+use crate::recovery::RecoveryStats;
+use crate::summary::{SweepSummary, SweepVerdict};
+use crate::view::{self, CoverageRow};
 
 /// Maximum number of reproduce commands to print.
 const COMMANDS_MAX: usize = 10;
 
 /// Maximum number of unreached coverage points to name.
-const NEVER_MAX: usize = 5;
+const MAX_UNREACHED: usize = 5;
 
 /// The column where text starts after a status label.
-const TEXT: usize = 10;
+const TEXT_COLUMN: usize = 10;
 
 /// Builds the shell command that runs one seed of a scenario with the given overrides.
 #[must_use]
 pub fn run_command(program: &str, scenario: &str, seed: u64, set: &[(String, String)]) -> String {
-    let mut command = format!("{program} run {} --seed {seed}", quoted(scenario));
+    let mut command = format!("{program} run {} --seed {seed}", shell_quote(scenario));
     for (key, value) in set {
         let (flag, text) = match key.as_str() {
             "flaw" | "sut" => (key.as_str(), value.clone()),
             _ => ("set", format!("{key}={value}")),
         };
-        command.push_str(&format!(" --{flag} {}", quoted(&text)));
+        command.push_str(&format!(" --{flag} {}", shell_quote(&text)));
     }
     command
 }
@@ -41,35 +41,35 @@ pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
 
 /// Renders the summary as plain text, wrapped to 80 columns.
 #[must_use]
-pub fn human(summary: &Summary) -> String {
+pub fn render(summary: &SweepSummary) -> String {
     let runs = format!(
         "{} of {} runs: {} passed, {} failed{}, {} unknown; {} repeated{}",
-        grouped(summary.run),
-        grouped(summary.planned),
-        grouped(summary.pass),
-        grouped(summary.fail),
-        expected(summary),
-        grouped(summary.unknown),
-        grouped(summary.twice),
+        thousands(summary.run),
+        thousands(summary.planned),
+        thousands(summary.pass),
+        thousands(summary.fail),
+        expected_suffix(summary),
+        thousands(summary.unknown),
+        thousands(summary.twice),
         match summary.differed {
             0 if summary.twice == 0 => String::new(),
             0 => ", all identical".to_owned(),
-            differed => format!(", {} DIFFERED", grouped(differed)),
+            differed => format!(", {} DIFFERED", thousands(differed)),
         },
     );
-    let mut text = format!("   sweep  {}\n", folded(&runs, TEXT, TEXT));
+    let mut text = format!("   sweep  {}\n", wrap(&runs, TEXT_COLUMN, TEXT_COLUMN));
     write_canary(&mut text, summary);
     if let Some(stopped) = &summary.stopped {
         write_line(&mut text, " stopped", stopped);
     }
     write_recovery(&mut text, summary);
     write_signatures(&mut text, summary);
-    for (_, sentence) in summary.missed() {
-        write_line(&mut text, "! missed", sentence);
+    for (_, message) in summary.missed_failures() {
+        write_line(&mut text, "! missed", message);
     }
-    write_situations(&mut text, summary);
+    write_coverage(&mut text, summary);
     write_unexercised(&mut text, summary);
-    write_left_out(&mut text, summary);
+    write_skipped(&mut text, summary);
     write_unknowns(&mut text, summary);
     write_nondeterminism(&mut text, summary);
     write_missing(&mut text, summary);
@@ -79,22 +79,22 @@ pub fn human(summary: &Summary) -> String {
 
 /// Formats the number of expected failures as a suffix for the totals, or returns an empty string
 /// if there were none.
-pub(crate) fn expected(summary: &Summary) -> String {
+pub(crate) fn expected_suffix(summary: &SweepSummary) -> String {
     match summary.expected {
         0 => String::new(),
-        runs => format!(", {} failed as expected", grouped(runs)),
+        runs => format!(", {} failed as expected", thousands(runs)),
     }
 }
 
 /// Appends a wrapped line with an eight-column label.
-fn write_line(text: &mut String, label: &str, sentence: &str) {
-    text.push_str(&format!("{label:<8}  {}\n", folded(sentence, TEXT, TEXT)));
+fn write_line(text: &mut String, label: &str, message: &str) {
+    text.push_str(&format!("{label:<8}  {}\n", wrap(message, TEXT_COLUMN, TEXT_COLUMN)));
 }
 
-fn write_canary(text: &mut String, summary: &Summary) {
+fn write_canary(text: &mut String, summary: &SweepSummary) {
     let Some(canary) = &summary.canary else { return };
     let seeds = canary.seeds;
-    let (label, sentence) = match canary.seed {
+    let (label, message) = match canary.seed {
         Some(seed) => (
             "  canary",
             format!("caught the known bug in {}: {}, seed {seed}", canary.scenario, canary.sig),
@@ -105,20 +105,20 @@ fn write_canary(text: &mut String, summary: &Summary) {
             ("! canary", format!("{what}, so the other passes can't be trusted"))
         }
     };
-    write_line(text, label, &sentence);
+    write_line(text, label, &message);
 }
 
-fn write_recovery(text: &mut String, summary: &Summary) {
-    let Some(all) = Recovery::of_all(summary) else { return };
+fn write_recovery(text: &mut String, summary: &SweepSummary) {
+    let Some(all) = RecoveryStats::from_summary(summary) else { return };
     let (p50, p99, max) = (time(all.p50), time(all.p99), time(all.max));
-    let count = grouped(all.count);
+    let count = thousands(all.count);
     text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  ({count} recoveries)\n"));
     for scenario in &summary.scenarios {
-        for sentence in &scenario.unjudged {
-            write_line(text, "", &format!("{}: {sentence}", scenario.name));
+        for message in &scenario.unjudged {
+            write_line(text, "", &format!("{}: {message}", scenario.name));
         }
-        for sentence in &scenario.slow {
-            write_line(text, "!   slow", &format!("{}: {sentence}", scenario.name));
+        for message in &scenario.slow {
+            write_line(text, "!   slow", &format!("{}: {message}", scenario.name));
         }
         if let (Some(slowest), Some(rerun)) = (scenario.slowest, &scenario.rerun) {
             write_line(text, "", &format!("the slowest recovery took {}:", time(slowest.t)));
@@ -127,7 +127,7 @@ fn write_recovery(text: &mut String, summary: &Summary) {
     }
 }
 
-fn write_signatures(text: &mut String, summary: &Summary) {
+fn write_signatures(text: &mut String, summary: &SweepSummary) {
     if summary.signatures.is_empty() {
         return;
     }
@@ -142,11 +142,11 @@ fn write_signatures(text: &mut String, summary: &Summary) {
         let scenarios: Vec<&str> = signature.scenarios.keys().map(String::as_str).collect();
         let expected = if signature.expected { " (expected)" } else { "" };
         let of = format!("{}{expected}", scenarios.join(", "));
-        let seeds = grouped(signature.seeds);
+        let seeds = thousands(signature.seeds);
         text.push_str(&format!(
             "    {:<32} {seeds:>7} seeds  {}\n",
             signature.sig,
-            folded(&of, 52, 52)
+            wrap(&of, 52, 52)
         ));
         let earliest = signature.t.map_or(String::new(), |t| {
             format!(", earliest at {} in seed {}", time(t), signature.best.seed)
@@ -156,9 +156,9 @@ fn write_signatures(text: &mut String, summary: &Summary) {
 }
 
 /// Appends the required coverage points, with missed ones last, and a count of the optional ones.
-fn write_situations(text: &mut String, summary: &Summary) {
-    let rows = view::situations(summary);
-    let (required, others): (Vec<SituationRow>, Vec<SituationRow>) =
+fn write_coverage(text: &mut String, summary: &SweepSummary) {
+    let rows = view::coverage_rows(summary);
+    let (required, others): (Vec<CoverageRow>, Vec<CoverageRow>) =
         rows.into_iter().partition(|row| !row.required_by.is_empty());
     let reached = others.iter().filter(|row| row.seeds > 0).count();
     if summary.run == 0 || required.is_empty() && reached == 0 {
@@ -166,17 +166,17 @@ fn write_situations(text: &mut String, summary: &Summary) {
     }
     let head = "coverage points (seeds / hits)";
     text.push_str(&format!("\n  {head:<54}  required by\n"));
-    let (missing, there): (Vec<&SituationRow>, Vec<&SituationRow>) =
+    let (missing, there): (Vec<&CoverageRow>, Vec<&CoverageRow>) =
         required.iter().partition(|row| !row.missing_in.is_empty());
     for row in there.into_iter().chain(missing) {
-        let counts = format!("{:>9} / {:>9}", grouped(row.seeds), grouped(row.hits));
+        let counts = format!("{:>9} / {:>9}", thousands(row.seeds), thousands(row.hits));
         let by = view::required_by(summary, row);
         let mark = if row.missing_in.is_empty() { ' ' } else { '!' };
-        let by = folded(&by, 58, 58);
+        let by = wrap(&by, 58, 58);
         text.push_str(&format!("  {mark} {:<30} {counts}  {by}\n", row.name));
         if !row.missing_in.is_empty() {
             let missing = format!("NOT REACHED in {}", row.missing_in.join(", "));
-            text.push_str(&format!("      {}\n", folded(&missing, 6, 6)));
+            text.push_str(&format!("      {}\n", wrap(&missing, 6, 6)));
         }
     }
     let never: Vec<&str> = others
@@ -189,43 +189,43 @@ fn write_situations(text: &mut String, summary: &Summary) {
         "    others: {reached} reached, {impossible} unreachable in this sweep\n"
     ));
     if !never.is_empty() {
-        let names = never.iter().take(NEVER_MAX).copied().collect::<Vec<_>>().join(", ");
-        let more = never.len().saturating_sub(NEVER_MAX);
+        let names = never.iter().take(MAX_UNREACHED).copied().collect::<Vec<_>>().join(", ");
+        let more = never.len().saturating_sub(MAX_UNREACHED);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let names = folded(&format!("{names}{more}"), 19, 19);
+        let names = wrap(&format!("{names}{more}"), 19, 19);
         text.push_str(&format!("    never reached: {names}\n"));
     }
 }
 
 /// Appends the checks that no run exercised.
-fn write_unexercised(text: &mut String, summary: &Summary) {
-    let (bare, excused) = view::not_exercised(summary);
-    if !bare.is_empty() {
-        text.push_str(&format!("\n  not exercised: {}\n", folded(&bare.join(", "), 17, 17)));
+fn write_unexercised(text: &mut String, summary: &SweepSummary) {
+    let (unexcused, excused) = view::not_exercised(summary);
+    if !unexcused.is_empty() {
+        text.push_str(&format!("\n  not exercised: {}\n", wrap(&unexcused.join(", "), 17, 17)));
     }
     for (check, reason) in excused {
-        let sentence = format!("excused: {check}: {reason}");
-        text.push_str(&format!("  {}\n", folded(&sentence, 2, 4)));
+        let message = format!("excused: {check}: {reason}");
+        text.push_str(&format!("  {}\n", wrap(&message, 2, 4)));
     }
 }
 
 /// Appends the faults and operations that were skipped because the system doesn't support them.
-fn write_left_out(text: &mut String, summary: &Summary) {
-    for (position, sentence) in view::left_out(summary).iter().enumerate() {
+fn write_skipped(text: &mut String, summary: &SweepSummary) {
+    for (position, message) in view::skipped_reasons(summary).iter().enumerate() {
         let head = if position == 0 { "\n" } else { "" };
-        text.push_str(&format!("{head}   skipped: {}\n", folded(sentence, 12, 12)));
+        text.push_str(&format!("{head}   skipped: {}\n", wrap(message, 12, 12)));
     }
 }
 
-fn write_unknowns(text: &mut String, summary: &Summary) {
+fn write_unknowns(text: &mut String, summary: &SweepSummary) {
     for unknown in &summary.unknowns {
         text.push('\n');
-        write_line(text, " unknown", &format!("{}: {}", grouped(unknown.seeds), unknown.reason));
+        write_line(text, " unknown", &format!("{}: {}", thousands(unknown.seeds), unknown.reason));
         text.push_str(&format!("          {}\n", unknown.reproduce));
     }
 }
 
-fn write_nondeterminism(text: &mut String, summary: &Summary) {
+fn write_nondeterminism(text: &mut String, summary: &SweepSummary) {
     for found in &summary.nondeterminism {
         let (scenario, seed) = (&found.place.scenario, found.place.seed);
         text.push_str(&format!("\n  NONDET  {scenario} seed {seed}: {}\n", found.message));
@@ -239,7 +239,7 @@ fn write_nondeterminism(text: &mut String, summary: &Summary) {
     }
 }
 
-fn write_missing(text: &mut String, summary: &Summary) {
+fn write_missing(text: &mut String, summary: &SweepSummary) {
     let chunks = &summary.chunks;
     let Some(finish) = &chunks.finish else { return };
     let rows: Vec<String> = chunks
@@ -259,7 +259,7 @@ fn write_missing(text: &mut String, summary: &Summary) {
     text.push_str(&format!("  resume  {finish}\n"));
 }
 
-fn write_commands(text: &mut String, summary: &Summary) {
+fn write_commands(text: &mut String, summary: &SweepSummary) {
     for (position, command) in reproduce_lines(summary).into_iter().enumerate() {
         let head = if position == 0 { "\n  reproduce" } else { "           " };
         text.push_str(&format!("{head}  {command}\n"));
@@ -267,8 +267,8 @@ fn write_commands(text: &mut String, summary: &Summary) {
 }
 
 /// Returns a reproduce command for each unexpected signature and each nondeterministic run.
-pub(crate) fn reproduce_lines(summary: &Summary) -> Vec<&str> {
-    let bad = matches!(summary.conclusion, Conclusion::Nondeterminism | Conclusion::Failure);
+pub(crate) fn reproduce_lines(summary: &SweepSummary) -> Vec<&str> {
+    let bad = matches!(summary.conclusion, SweepVerdict::Nondeterminism | SweepVerdict::Failure);
     if !bad {
         return Vec::new();
     }

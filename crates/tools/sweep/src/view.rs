@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_trace::Situation;
+use squall_trace::CoveragePoint;
 
-use crate::summary::{RunId, Summary};
+use crate::summary::{RunId, SweepSummary};
 
 /// The minimum number of failures with one signature in a scenario for computing correlations.
-pub const ASSOCIATION_MIN: u64 = 20;
+pub const MIN_FAILURES_FOR_CORRELATION: u64 = 20;
 
 /// The totals for one coverage point across all scenarios of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SituationRow {
+pub struct CoverageRow {
     /// The name of the coverage point.
     pub name: String,
     /// The number of runs that reached it.
@@ -34,54 +34,56 @@ pub struct SituationRow {
 /// Returns the checks that no run exercised, as two lists: the unexcused ones, and the excused ones
 /// with their reasons.
 #[must_use]
-pub fn not_exercised(summary: &Summary) -> (Vec<&str>, Vec<(&str, &str)>) {
+pub fn not_exercised(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
     let scenarios = || summary.scenarios.iter().filter(|scenario| scenario.run > 0);
     let checks: BTreeSet<&str> =
         scenarios().flat_map(|scenario| scenario.checks.keys()).map(String::as_str).collect();
     let idle = checks.into_iter().filter(|check| {
         scenarios().all(|scenario| scenario.checks.get(*check).is_none_or(|runs| *runs == 0))
     });
-    let (mut bare, mut excused) = (Vec::new(), Vec::new());
+    let (mut unexcused, mut excused) = (Vec::new(), Vec::new());
     for check in idle {
         match scenarios().find_map(|scenario| scenario.excuse.get(check)) {
             Some(reason) => excused.push((check, &**reason)),
-            None => bare.push(check),
+            None => unexcused.push(check),
         }
     }
-    (bare, excused)
+    (unexcused, excused)
 }
 
 /// Describes the faults and operations that were skipped as unsupported, with one string per
 /// reason.
 #[must_use]
-pub fn left_out(summary: &Summary) -> Vec<String> {
+pub fn skipped_reasons(summary: &SweepSummary) -> Vec<String> {
     let mut reasons: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (why, row) in summary.scenarios.iter().flat_map(|scenario| &scenario.left_out) {
-        reasons.entry(why).or_default().extend(row.keys().map(String::as_str));
+    for (reason, row) in summary.scenarios.iter().flat_map(|scenario| &scenario.left_out) {
+        reasons.entry(reason).or_default().extend(row.keys().map(String::as_str));
     }
-    let sentence = |(why, what): (&str, BTreeSet<&str>)| {
-        format!("{why}: {}", what.into_iter().collect::<Vec<_>>().join(", "))
+    let message = |(reason, what): (&str, BTreeSet<&str>)| {
+        format!("{reason}: {}", what.into_iter().collect::<Vec<_>>().join(", "))
     };
-    reasons.into_iter().map(sentence).collect()
+    reasons.into_iter().map(message).collect()
 }
 
 /// Returns a row for every coverage point. Missed requirements come first, then the other required
 /// points, then optional points that were reached, and finally those that weren't.
 #[must_use]
-pub fn situations(summary: &Summary) -> Vec<SituationRow> {
-    let known = Situation::ALL.iter().map(|situation| situation.name().to_owned());
+pub fn coverage_rows(summary: &SweepSummary) -> Vec<CoverageRow> {
+    let known = CoveragePoint::ALL.iter().map(|point| point.name().to_owned());
     let scenarios = || summary.scenarios.iter();
     let mut names: Vec<String> = known.collect();
     // A summary from a newer version may include coverage points that this build doesn't know.
     let counted: BTreeSet<&String> = scenarios().flat_map(|s| s.situations.keys()).collect();
-    names.extend(counted.into_iter().filter(|name| Situation::named(name).is_none()).cloned());
-    let mut rows: Vec<SituationRow> = names.into_iter().map(|name| row(summary, name)).collect();
+    names.extend(
+        counted.into_iter().filter(|name| CoveragePoint::from_name(name).is_none()).cloned(),
+    );
+    let mut rows: Vec<CoverageRow> = names.into_iter().map(|name| row(summary, name)).collect();
     rows.sort_by_key(|row| (row.missing_in.is_empty(), row.required_by.is_empty(), row.seeds == 0));
     rows
 }
 
-fn row(summary: &Summary, name: String) -> SituationRow {
-    let mut row = SituationRow {
+fn row(summary: &SweepSummary, name: String) -> CoverageRow {
+    let mut row = CoverageRow {
         seeds: 0,
         hits: 0,
         first: None,
@@ -98,8 +100,8 @@ fn row(summary: &Summary, name: String) -> SituationRow {
         if let Some(seen) = scenario.situations.get(&row.name) {
             row.seeds += seen.seeds;
             row.hits += seen.hits;
-            let place = RunId { seed: seen.first, scenario: scenario.name.clone() };
-            row.first = Some(row.first.take().map_or(place.clone(), |first| first.min(place)));
+            let run = RunId { seed: seen.first, scenario: scenario.name.clone() };
+            row.first = Some(row.first.take().map_or(run.clone(), |first| first.min(run)));
         } else if requires {
             row.missing_in.push(scenario.name.clone());
         }
@@ -113,7 +115,7 @@ fn row(summary: &Summary, name: String) -> SituationRow {
 
 /// Formats the scenarios that require a coverage point, as `all` or a list of names.
 #[must_use]
-pub fn required_by(summary: &Summary, row: &SituationRow) -> String {
+pub fn required_by(summary: &SweepSummary, row: &CoverageRow) -> String {
     match row.required_by.len() {
         0 => String::new(),
         n if n == summary.scenarios.len() && n > 1 => "all".to_owned(),
@@ -124,11 +126,11 @@ pub fn required_by(summary: &Summary, row: &SituationRow) -> String {
 /// Returns, for each coverage point and fault kind, the number of seeds across all scenarios that
 /// reached the point while such a fault was active.
 #[must_use]
-pub fn matrix(summary: &Summary) -> BTreeMap<&str, BTreeMap<&str, u64>> {
+pub fn coverage_by_fault(summary: &SweepSummary) -> BTreeMap<&str, BTreeMap<&str, u64>> {
     let mut matrix: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
     for scenario in &summary.scenarios {
-        for (situation, row) in &scenario.matrix {
-            let sums = matrix.entry(situation).or_default();
+        for (point, row) in &scenario.matrix {
+            let sums = matrix.entry(point).or_default();
             for (fault, seeds) in row {
                 *sums.entry(fault).or_default() += seeds;
             }
@@ -139,7 +141,7 @@ pub fn matrix(summary: &Summary) -> BTreeMap<&str, BTreeMap<&str, u64>> {
 
 /// The failure rates of the seeds with and without one knob, for one signature and scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Association {
+pub struct KnobCorrelation {
     /// The name of the scenario.
     pub scenario: String,
     /// The failure signature.
@@ -155,12 +157,12 @@ pub struct Association {
 /// Returns the knobs that correlate with failures, positively or negatively, ordered by the
 /// difference in failure rate. Signatures with fewer than 20 failures in a scenario are skipped.
 #[must_use]
-pub fn associations(summary: &Summary) -> Vec<Association> {
+pub fn correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
     let mut found = Vec::new();
     for signature in &summary.signatures {
         for scenario in &summary.scenarios {
             let fails = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
-            if fails < ASSOCIATION_MIN {
+            if fails < MIN_FAILURES_FOR_CORRELATION {
                 continue;
             }
             for (name, knob) in &scenario.knobs {
@@ -169,7 +171,7 @@ pub fn associations(summary: &Summary) -> Vec<Association> {
                 if knob.seeds == 0 || others == 0 {
                     continue;
                 }
-                found.push(Association {
+                found.push(KnobCorrelation {
                     scenario: scenario.name.clone(),
                     sig: signature.sig.clone(),
                     knob: name.clone(),
@@ -179,7 +181,7 @@ pub fn associations(summary: &Summary) -> Vec<Association> {
             }
         }
     }
-    let gain = |a: &Association| ppm(a.with).abs_diff(ppm(a.without));
+    let gain = |a: &KnobCorrelation| ppm(a.with).abs_diff(ppm(a.without));
     found.retain(|one| gain(one) > 0);
     found.sort_by_key(|one| std::cmp::Reverse(gain(one)));
     found
@@ -205,9 +207,9 @@ pub fn percent(share: (u64, u64)) -> String {
 /// character.
 #[must_use]
 pub fn bar(part: u64, whole: u64, width: u64) -> String {
-    let signs = part.saturating_mul(width).checked_div(whole).unwrap_or(0);
-    let signs = if part > 0 { signs.max(1) } else { 0 };
-    "#".repeat(usize::try_from(signs.min(width)).expect("the bar width fits in usize"))
+    let width_used = part.saturating_mul(width).checked_div(whole).unwrap_or(0);
+    let width_used = if part > 0 { width_used.max(1) } else { 0 };
+    "#".repeat(usize::try_from(width_used.min(width)).expect("the bar width fits in usize"))
 }
 
 #[cfg(test)]
@@ -215,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_read_well() {
+    fn formats_percentages_and_bars() {
         assert_eq!(percent((41, 1_000)), "4.1 %");
         assert_eq!(percent((1, 100_000)), "<0.1 %");
         assert_eq!(percent((0, 5)), "0.0 %");

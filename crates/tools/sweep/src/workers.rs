@@ -11,8 +11,8 @@
 // simulation's events.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+pub mod crash_record;
 pub mod isolate;
-pub mod journal;
 pub mod pool;
 pub mod usage;
 pub mod worker;
@@ -23,13 +23,13 @@ use std::process::Command;
 
 use squall_scenario::Scenario;
 
-pub use journal::Journal;
-pub use pool::{Busy, PoolEvent, WorkerPool};
-pub use usage::Usage;
+pub use crash_record::CrashRecord;
+pub use pool::{PoolEvent, WorkerActivity, WorkerPool};
+pub use usage::WorkerUsage;
 
 /// The callbacks that connect a worker pool to a particular binary.
 #[derive(Clone, Copy, Debug)]
-pub struct WorkerProgram {
+pub struct WorkerLauncher {
     /// Creates the command that starts the binary. The pool appends the `__worker` argument.
     pub command: fn() -> io::Result<Command>,
     /// Computes a seed's knob labels, for runs whose process died before reporting them.

@@ -6,17 +6,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use squall_history::OpId;
-use squall_system::{Admin, ConfChange, Nanos};
-use squall_trace::{FaultId, Kind};
+use squall_system::{AdminRequest, ConfChange, Nanos};
+use squall_trace::{EventKind, FaultId};
 
-use crate::api::{Answer, Api};
+use crate::api::{Api, RequestOutcome};
 use crate::cluster::Cluster;
 use crate::recorder::Recorder;
 
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Timeout for a single attempt.
-const ASK: Duration = Duration::from_secs(2);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends administrative requests to the cluster and records their outcomes.
 #[derive(Debug)]
@@ -25,54 +25,62 @@ pub(crate) struct Administrator<'a> {
     pub(crate) recorder: &'a Arc<Recorder>,
     pub(crate) api: Api,
     /// Set when the fault phase ends.
-    pub(crate) over: &'a AtomicBool,
+    pub(crate) phase_ended: &'a AtomicBool,
     /// The number of requests issued so far.
-    pub(crate) number: AtomicU64,
+    pub(crate) request_count: AtomicU64,
 }
 
 impl Administrator<'_> {
     /// Performs `steps` in order, stopping at the first failure. `lasts` is the time limit for all
     /// of them together.
-    pub(crate) fn ask(&self, fault: FaultId, steps: &[Admin], lasts: Nanos, cause: u64) {
-        let deadline = self.recorder.now() + lasts;
-        for step in single(steps) {
-            if !self.ask_one(&step, deadline, cause) {
+    pub(crate) fn run_steps(
+        &self,
+        fault: FaultId,
+        steps: &[AdminRequest],
+        duration: Nanos,
+        cause: u64,
+    ) {
+        let deadline = self.recorder.now() + duration;
+        for step in split_joint_changes(steps) {
+            if !self.run_step(&step, deadline, cause) {
                 break;
             }
         }
-        self.recorder.record(cause, Kind::FaultEnd { fault, name: "admin".into() });
+        self.recorder.record(cause, EventKind::FaultEnd { fault, name: "admin".into() });
     }
 
     /// Retries one request until `deadline`. Returns true if it appears to have succeeded.
-    pub(crate) fn ask_one(&self, admin: &Admin, deadline: Nanos, cause: u64) -> bool {
-        let number = self.number.fetch_add(1, Ordering::Relaxed) + 1;
+    pub(crate) fn run_step(&self, admin: &AdminRequest, deadline: Nanos, cause: u64) -> bool {
+        let number = self.request_count.fetch_add(1, Ordering::Relaxed) + 1;
         let id = OpId { client: 0, number };
-        let invoke = Kind::AdminInvoke { id, admin: Box::new(admin.clone()) };
+        let invoke = EventKind::AdminInvoke { id, admin: Box::new(admin.clone()) };
         let cause = self.recorder.record(cause, invoke);
         let mut attempts = 0;
         let error = loop {
-            let left = Duration::from_nanos(deadline.saturating_sub(self.recorder.now()));
-            if left.is_zero() || self.over.load(Ordering::Relaxed) {
+            let remaining = Duration::from_nanos(deadline.saturating_sub(self.recorder.now()));
+            if remaining.is_zero() || self.phase_ended.load(Ordering::Relaxed) {
                 break Some("gave up");
             }
             attempts += 1;
-            match self.attempt(admin, left.min(ASK)) {
-                Answer::Done(()) => break None,
+            match self.attempt(admin, remaining.min(ATTEMPT_TIMEOUT)) {
+                RequestOutcome::Succeeded(()) => break None,
                 // An earlier attempt may have succeeded, which would make the change invalid now.
-                Answer::Refused { why: "invalid-change" | "bad-request", .. } if attempts > 1 => {
+                RequestOutcome::Refused { why: "invalid-change" | "bad-request", .. }
+                    if attempts > 1 =>
+                {
                     break None;
                 }
-                Answer::Refused { why, .. }
+                RequestOutcome::Refused { why, .. }
                     if matches!(why, "invalid-change" | "unsupported" | "bad-request") =>
                 {
                     break Some(why);
                 }
-                _ => std::thread::sleep(RETRY.min(left)),
+                _ => std::thread::sleep(RETRY_DELAY.min(remaining)),
             }
         };
         let kind = match error {
-            None => Kind::AdminDone { id },
-            Some(error) => Kind::AdminFailed { id, error: error.into() },
+            None => EventKind::AdminDone { id },
+            Some(error) => EventKind::AdminFailed { id, error: error.into() },
         };
         self.recorder.record(cause, kind);
         error.is_none()
@@ -80,27 +88,28 @@ impl Administrator<'_> {
 
     /// Sends the request once, to the leader if there is one and otherwise to any running node.
     /// Starts any node that the request adds.
-    fn attempt(&self, admin: &Admin, within: Duration) -> Answer<()> {
+    fn attempt(&self, admin: &AdminRequest, within: Duration) -> RequestOutcome<()> {
         let mut cluster = self.cluster();
         let leader = cluster.roster().map_or(0, |roster| roster.leader);
-        let Some(asked) = Some(leader).filter(|id| *id > 0).or(cluster.up().iter().next()) else {
-            return Answer::Lost("no node is up");
+        let Some(target) = Some(leader).filter(|id| *id > 0).or(cluster.up().iter().next()) else {
+            return RequestOutcome::Unknown("no node is up");
         };
         for id in joiners(admin) {
-            use crate::process::Life;
-            if matches!(cluster.process(id).life, Life::Unborn | Life::Left) {
+            use crate::process::ProcessState;
+            if matches!(cluster.process(id).state, ProcessState::NotStarted | ProcessState::Removed)
+            {
                 // A node that fails to start is treated like one that crashed.
                 let _ = cluster.start(id);
             }
         }
-        let server = cluster.process(asked).url();
+        let server = cluster.process(target).url();
         let addresses: Vec<String> =
             cluster.processes.iter().map(|process| cluster.address(process.id)).collect();
         drop(cluster);
         let answer =
             self.api.change(&server, admin, |id| addresses[id as usize - 1].clone(), within);
-        if answer == Answer::Done(()) {
-            self.cluster().note_change(admin);
+        if answer == RequestOutcome::Succeeded(()) {
+            self.cluster().record_change(admin);
         }
         answer
     }
@@ -112,10 +121,10 @@ impl Administrator<'_> {
 
 /// Splits joint changes into single-node changes, because the HTTP API supports only those.
 /// Additions come before removals.
-fn single(steps: &[Admin]) -> Vec<Admin> {
+fn split_joint_changes(steps: &[AdminRequest]) -> Vec<AdminRequest> {
     let mut all = Vec::new();
     for step in steps {
-        let Admin::Reconfigure { changes, transition } = step else {
+        let AdminRequest::Reconfigure { changes, transition } = step else {
             all.push(step.clone());
             continue;
         };
@@ -127,17 +136,19 @@ fn single(steps: &[Admin]) -> Vec<Admin> {
         });
         let transition = *transition;
         all.extend(
-            changes.into_iter().map(|one| Admin::Reconfigure { changes: vec![one], transition }),
+            changes
+                .into_iter()
+                .map(|one| AdminRequest::Reconfigure { changes: vec![one], transition }),
         );
     }
     all
 }
 
 /// Returns the nodes that `admin` adds as voters or learners.
-fn joiners(admin: &Admin) -> impl Iterator<Item = u64> {
+fn joiners(admin: &AdminRequest) -> impl Iterator<Item = u64> {
     let changes = match admin {
-        Admin::Reconfigure { changes, .. } => &changes[..],
-        Admin::Transfer { .. } => &[],
+        AdminRequest::Reconfigure { changes, .. } => &changes[..],
+        AdminRequest::Transfer { .. } => &[],
     };
     let joins = changes.iter().filter(|change| !matches!(change, ConfChange::Remove(_)));
     joins.map(|change| change.node())
@@ -149,19 +160,20 @@ mod tests {
     use squall_system::Transition;
 
     #[test]
-    fn a_joint_change_becomes_single_ones_and_additions_are_first() {
+    fn joint_change_is_split_with_additions_first() {
         use ConfChange::{AddLearner, AddVoter, Remove};
-        let step = |changes: &[ConfChange]| Admin::Reconfigure {
+        let step = |changes: &[ConfChange]| AdminRequest::Reconfigure {
             changes: changes.to_vec(),
             transition: Transition::Auto,
         };
-        let steps = [step(&[Remove(1), AddLearner(2), AddVoter(4)]), Admin::Transfer { to: 3 }];
+        let steps =
+            [step(&[Remove(1), AddLearner(2), AddVoter(4)]), AdminRequest::Transfer { to: 3 }];
         let expected = [
             step(&[AddVoter(4)]),
             step(&[AddLearner(2)]),
             step(&[Remove(1)]),
-            Admin::Transfer { to: 3 },
+            AdminRequest::Transfer { to: 3 },
         ];
-        assert_eq!(single(&steps), expected);
+        assert_eq!(split_joint_changes(&steps), expected);
     }
 }

@@ -11,17 +11,17 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde_json::Value as Json;
-use squall_system::{Admin, ConfChange, Op, Output, ReadMode, ReadPath, SessionSeq, Value};
+use squall_system::{AdminRequest, ConfChange, Op, Output, ReadMode, ReadPath, SessionSeq, Value};
 use ureq::http::{Response, Uri};
 use ureq::{Agent, Body, Error};
 
 use crate::credentials::Credentials;
-use crate::templates::{Meaning, Templates};
-use answers::{json, read_output, refused, unanswered};
+use crate::spec::{ServerSpec, StatusMeaning};
+use answers::{classify_error_response, classify_transport_error, json, read_output};
 
 /// The result of a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Done {
+pub(crate) struct OpResult {
     pub(crate) output: Output,
     /// The log index at which the operation was executed, or 0 if it was not reported.
     pub(crate) index: u64,
@@ -31,9 +31,9 @@ pub(crate) struct Done {
 
 /// The outcome of a single request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer<T> {
+pub(crate) enum RequestOutcome<T> {
     /// The request succeeded.
-    Done(T),
+    Succeeded(T),
     /// The request had no effect and never will.
     Refused {
         /// The reason, using the names of [`squall_system::Refusal`] where one applies.
@@ -42,29 +42,29 @@ pub(crate) enum Answer<T> {
         leader: Option<String>,
     },
     /// The request may or may not have taken effect.
-    Lost(&'static str),
+    Unknown(&'static str),
 }
 
 /// The HTTP API that the servers implement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum Protocol {
     /// raftkv's `/v1` API.
     #[default]
-    Own,
+    Raftkv,
     /// An API described by a [`ServerSpec`], without sessions or leader hints.
-    Templates(Arc<Templates>),
+    Spec(Arc<ServerSpec>),
 }
 
 /// An HTTP client that keeps its connections to the servers alive between requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Api {
     agent: Agent,
-    dialect: Dialect,
+    dialect: Protocol,
     token: Option<String>,
 }
 
 impl Api {
-    pub(crate) fn new(dialect: &Dialect, credentials: Option<&Credentials>) -> Self {
+    pub(crate) fn new(dialect: &Protocol, credentials: Option<&Credentials>) -> Self {
         let mut config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
@@ -79,67 +79,71 @@ impl Api {
     }
 
     /// Sends a key-value operation to `server`.
-    pub(crate) fn operate(
+    pub(crate) fn execute(
         &self,
         server: &str,
         op: &Op,
         read: ReadMode,
         session: Option<SessionSeq>,
         within: Duration,
-    ) -> Answer<Done> {
-        if let Dialect::Templates(templates) = &self.dialect {
-            return self.operate_by(templates, server, op, within);
+    ) -> RequestOutcome<OpResult> {
+        if let Protocol::Spec(spec) = &self.dialect {
+            return self.execute_with_spec(spec, server, op, within);
         }
         let uri = format!("{server}/v1/kv/{}{}", escaped(op.key()), query(op, read));
         let headers = session.map(|at| (at.session.to_string(), at.seq.to_string()));
-        let method = op.kind().method().expect("torture workloads use only key-value operations");
+        let method =
+            op.kind().http_method().expect("torture workloads use only key-value operations");
         match self.send(method, &uri, op.value(), headers, within) {
             Ok(response) => read_output(op, response),
-            Err(error) => unanswered(&error),
+            Err(error) => classify_transport_error(&error),
         }
     }
 
     /// Sends an operation using a request template.
-    fn operate_by(
+    fn execute_with_spec(
         &self,
-        templates: &Templates,
+        spec: &ServerSpec,
         server: &str,
         op: &Op,
         within: Duration,
-    ) -> Answer<Done> {
-        let Some(template) = templates.operation(op) else {
-            return Answer::Refused { why: "unsupported", leader: None };
+    ) -> RequestOutcome<OpResult> {
+        let Some(template) = spec.operation(op) else {
+            return RequestOutcome::Refused { why: "unsupported", leader: None };
         };
         let uri = template.uri(server, &[("{key}", &escaped(op.key()))]);
         let value = op.value().map(|value| template.body("{value}", value).into());
         let mut response = match self.send(template.method(), &uri, value.as_ref(), None, within) {
             Ok(response) => response,
-            Err(error) => return unanswered(&error),
+            Err(error) => return classify_transport_error(&error),
         };
         let meaning = template.meaning(response.status());
-        if meaning == Meaning::Open {
-            return refused(response);
+        if meaning == StatusMeaning::Unknown {
+            return classify_error_response(response);
         }
         let output = match (response.body_mut().read_to_vec(), meaning) {
-            (_, Meaning::Refused) => return Answer::Refused { why: "unavailable", leader: None },
-            (_, Meaning::Absent) => Output::Value(None),
+            (_, StatusMeaning::Refused) => {
+                return RequestOutcome::Refused { why: "unavailable", leader: None };
+            }
+            (_, StatusMeaning::Absent) => Output::Value(None),
             (Ok(value), _) if op.is_read() => Output::Value(Some(value.into())),
-            (Err(error), _) if op.is_read() => return unanswered(&error),
+            (Err(error), _) if op.is_read() => return classify_transport_error(&error),
             _ => Output::Done,
         };
-        Answer::Done(Done { output, index: 0, path: None })
+        RequestOutcome::Succeeded(OpResult { output, index: 0, path: None })
     }
 
     /// Opens a client session and returns its id.
-    pub(crate) fn open_session(&self, server: &str, within: Duration) -> Answer<u64> {
+    pub(crate) fn open_session(&self, server: &str, within: Duration) -> RequestOutcome<u64> {
         let uri = format!("{server}/v1/session");
         match self.send("POST", &uri, None, None, within) {
             Ok(mut response) if response.status().is_success() => {
                 let session = json(&mut response).and_then(|body| body["session"].as_u64());
-                session.map_or(Answer::Lost("malformed-answer"), Answer::Done)
+                session
+                    .map_or(RequestOutcome::Unknown("malformed-answer"), RequestOutcome::Succeeded)
             }
-            Ok(response) => refused(response),
-            Err(error) => unanswered(&error),
+            Ok(response) => classify_error_response(response),
+            Err(error) => classify_transport_error(&error),
         }
     }
 
@@ -148,23 +152,23 @@ impl Api {
     pub(crate) fn change(
         &self,
         server: &str,
-        admin: &Admin,
+        admin: &AdminRequest,
         address: impl Fn(u64) -> String,
         within: Duration,
-    ) -> Answer<()> {
-        let mut sent = Answer::Refused { why: "unsupported", leader: None };
+    ) -> RequestOutcome<()> {
+        let mut sent = RequestOutcome::Refused { why: "unsupported", leader: None };
         let requests = match &self.dialect {
-            Dialect::Own => Some(own_changes(server, admin, address)),
-            Dialect::Templates(templates) => described_changes(templates, server, admin, address),
+            Protocol::Raftkv => Some(raftkv_admin_requests(server, admin, address)),
+            Protocol::Spec(spec) => spec_admin_requests(spec, server, admin, address),
         };
         let Some(requests) = requests else { return sent };
         for (method, uri, body) in requests {
             sent = match self.send(&method, &uri, body.as_ref(), None, within) {
-                Ok(response) if response.status().is_success() => Answer::Done(()),
-                Ok(response) => refused(response),
-                Err(error) => unanswered(&error),
+                Ok(response) if response.status().is_success() => RequestOutcome::Succeeded(()),
+                Ok(response) => classify_error_response(response),
+                Err(error) => classify_transport_error(&error),
             };
-            if !matches!(sent, Answer::Done(())) {
+            if !matches!(sent, RequestOutcome::Succeeded(())) {
                 break;
             }
         }
@@ -172,7 +176,7 @@ impl Api {
     }
 
     /// Fetches a JSON document, or returns `None` on any error.
-    pub(crate) fn document(&self, server: &str, path: &str, within: Duration) -> Option<Json> {
+    pub(crate) fn get_json(&self, server: &str, path: &str, within: Duration) -> Option<Json> {
         let mut response = self.send("GET", &format!("{server}{path}"), None, None, within).ok()?;
         response.status().is_success().then(|| json(&mut response)).flatten()
     }
@@ -208,14 +212,18 @@ impl Api {
 }
 
 /// The method, URL and body of a request.
-type Asked = (String, String, Option<Value>);
+type HttpRequest = (String, String, Option<Value>);
 
-fn own_changes(server: &str, admin: &Admin, address: impl Fn(u64) -> String) -> Vec<Asked> {
+fn raftkv_admin_requests(
+    server: &str,
+    admin: &AdminRequest,
+    address: impl Fn(u64) -> String,
+) -> Vec<HttpRequest> {
     let changes = match admin {
-        Admin::Transfer { to } => {
+        AdminRequest::Transfer { to } => {
             return vec![("POST".to_owned(), format!("{server}/v1/transfer?to={to}"), None)];
         }
-        Admin::Reconfigure { changes, .. } => changes,
+        AdminRequest::Reconfigure { changes, .. } => changes,
     };
     let request = |change: &ConfChange| {
         let id = change.node();
@@ -233,15 +241,15 @@ fn own_changes(server: &str, admin: &Admin, address: impl Fn(u64) -> String) -> 
 
 /// Builds the requests for `admin` from templates, or returns `None` if the server does not support
 /// the change.
-fn described_changes(
-    templates: &Templates,
+fn spec_admin_requests(
+    spec: &ServerSpec,
     server: &str,
-    admin: &Admin,
+    admin: &AdminRequest,
     address: impl Fn(u64) -> String,
-) -> Option<Vec<Asked>> {
-    let Admin::Reconfigure { changes, .. } = admin else { return None };
+) -> Option<Vec<HttpRequest>> {
+    let AdminRequest::Reconfigure { changes, .. } = admin else { return None };
     let request = |change: &ConfChange| {
-        let template = templates.change(change)?;
+        let template = spec.change(change)?;
         let uri = template.uri(server, &[("{id}", &change.node().to_string())]);
         let body = template.body("{address}", address(change.node()).as_bytes());
         Some((template.method().to_owned(), uri, Some(body.into())))
@@ -250,7 +258,7 @@ fn described_changes(
 }
 
 fn query(op: &Op, read: ReadMode) -> String {
-    match op.expect() {
+    match op.expected() {
         Some(Some(expect)) => format!("?expect={}", escaped(expect)),
         Some(None) => "?expect-absent".to_owned(),
         None if op.is_read() => format!("?consistency={}", read.name()),
@@ -270,23 +278,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_plain_is_escaped() {
+    fn reserved_bytes_are_percent_encoded() {
         assert_eq!(escaped(b"k1-._~"), "k1-._~");
         assert_eq!(escaped(b"1.2;3 /\xff"), "1.2%3B3%20%2F%FF");
     }
 
     #[test]
-    fn nobody_there_means_that_nothing_happened() {
+    fn timeout_is_unknown_and_refused_connection_is_failed() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is available");
         let server = format!("http://{}", listener.local_addr().expect("bound"));
         let op = Op::Put { key: "x".into(), value: "1".into() };
         let ask = |within| {
-            Api::new(&Dialect::Own, None).operate(&server, &op, ReadMode::ReadIndex, None, within)
+            Api::new(&Protocol::Raftkv, None).execute(
+                &server,
+                &op,
+                ReadMode::ReadIndex,
+                None,
+                within,
+            )
         };
         // The kernel accepts the connection, but no response ever arrives.
-        assert_eq!(ask(Duration::from_millis(50)), Answer::Lost("timeout"));
+        assert_eq!(ask(Duration::from_millis(50)), RequestOutcome::Unknown("timeout"));
         drop(listener);
-        let refused = Answer::Refused { why: "unreachable", leader: None };
+        let refused = RequestOutcome::Refused { why: "unreachable", leader: None };
         assert_eq!(ask(Duration::from_secs(5)), refused);
     }
 }

@@ -14,39 +14,41 @@ use std::time::Duration;
 
 use squall_history::Violation;
 use squall_scenario::Scenario;
-use squall_sim::Chance;
-use squall_sim::partition::Pair;
-use squall_system::{Admin, ConfChange, HaltReason, NodeId, NodeSet, Op, Output, ReadMode, Value};
-use squall_testbed::Roster;
-use squall_trace::{CrashKind, Event, FaultId, Kind};
+use squall_sim::KeyedRng;
+use squall_sim::partition::DirectedLink;
+use squall_system::{
+    AdminRequest, ConfChange, HaltReason, NodeId, NodeSet, Op, Output, ReadMode, Value,
+};
+use squall_testbed::ClusterMembers;
+use squall_trace::{CrashKind, Event, EventKind, FaultId};
 
-use crate::api::{Answer, Api};
-use crate::links::Links;
+use crate::api::{Api, RequestOutcome};
+use crate::binary::ServerBinary;
+use crate::links::LinkTable;
 use crate::ports::Ports;
-use crate::process::{Life, Process};
-use crate::program::Program;
-use crate::proxy::{Proxies, Route};
+use crate::process::{Process, ProcessState};
+use crate::proxy::{Proxies, ProxyRoute};
 use crate::recorder::Recorder;
-pub(crate) use view::View;
+pub(crate) use view::ServerStatus;
 use wipe::Wipe;
 
 /// Timeout for a status request or probe.
-const ASK: Duration = Duration::from_millis(250);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The key used for probes, which no workload client uses.
-const PROBE: &str = "squall-probe";
+const PROBE_KEY: &str = "squall-probe";
 
 /// All server processes of a run, including spares that have not been started.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) processes: Vec<Process>,
     /// The proxy address for each directed link.
-    dialed: BTreeMap<Pair, SocketAddr>,
-    program: Program,
-    founders: u64,
+    proxy_addresses: BTreeMap<DirectedLink, SocketAddr>,
+    program: ServerBinary,
+    initial_members: u64,
     /// The voters according to the accepted membership changes, for servers that do not report
     /// their membership.
-    assumed: NodeSet,
+    assumed_voters: NodeSet,
     /// The member that lost its disk, until it has been replaced.
     wipe: Option<Wipe>,
     api: Api,
@@ -63,20 +65,20 @@ impl Cluster {
     /// Fails if no ports are available or the proxies cannot be started.
     pub(crate) fn new(
         scenario: &Scenario,
-        program: Program,
-        place: &Path,
-        links: &Arc<Links>,
+        program: ServerBinary,
+        dir: &Path,
+        links: &Arc<LinkTable>,
         recorder: &Arc<Recorder>,
-        chance: Chance,
+        rng: KeyedRng,
     ) -> io::Result<(Self, Proxies)> {
         let mut ports = Ports::new();
-        let founders = scenario.cluster.nodes;
-        let count = founders + scenario.cluster.learners + scenario.cluster.spares;
+        let initial_members = scenario.cluster.nodes;
+        let count = initial_members + scenario.cluster.learners + scenario.cluster.spares;
         let mut processes = Vec::new();
         for id in 1..=count {
             let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
             let (http, peer) = (local(ports.free()?), local(ports.free()?));
-            let mut process = Process::new(id, http, peer, place.join(format!("n{id}")));
+            let mut process = Process::new(id, http, peer, dir.join(format!("n{id}")));
             process.has_tls = program.credentials.is_some();
             processes.push(process);
         }
@@ -87,18 +89,18 @@ impl Cluster {
                 let listener = ports.listener()?;
                 dialed.insert((from, to), listener.local_addr()?);
                 let target = processes[to as usize - 1].peer;
-                routes.push(Route { link: (from, to), listener, target });
+                routes.push(ProxyRoute { link: (from, to), listener, target });
             }
         }
-        let proxies = Proxies::start(routes, Arc::clone(links), chance)?;
+        let proxies = Proxies::start(routes, Arc::clone(links), rng)?;
         let cluster = Cluster {
             processes,
-            dialed,
+            proxy_addresses: dialed,
             wipe: None,
             api: program.api(),
             program,
-            founders,
-            assumed: NodeSet::first(founders),
+            initial_members,
+            assumed_voters: NodeSet::first_n(initial_members),
             recorder: Arc::clone(recorder),
             findings: Vec::new(),
         };
@@ -128,15 +130,16 @@ impl Cluster {
         let process = self.process(id);
         let incarnation = process.incarnation;
         process.start(command)?;
-        self.recorder.record(Event::NO_CAUSE, Kind::Start { node: id, incarnation });
+        self.recorder.record(Event::NO_CAUSE, EventKind::Start { node: id, incarnation });
         Ok(())
     }
 
     fn command(&self, id: NodeId) -> Command {
         // A joining node lists itself last in `--cluster`, as in etcd's raftexample.
-        let joins = id > self.founders;
-        let cluster: Vec<String> = (1..=self.founders.max(id)).map(|id| self.address(id)).collect();
-        let links = self.dialed.iter().filter(|((from, _), _)| *from == id);
+        let joins = id > self.initial_members;
+        let cluster: Vec<String> =
+            (1..=self.initial_members.max(id)).map(|id| self.address(id)).collect();
+        let links = self.proxy_addresses.iter().filter(|((from, _), _)| *from == id);
         let peers: Vec<String> =
             links.map(|((_, to), address)| format!("{to}=http://{address}")).collect();
         self.program.command(&self.processes[id as usize - 1], &cluster, &peers, joins)
@@ -151,7 +154,7 @@ impl Cluster {
         process.kill();
         let how = CrashKind::Kill;
         let kind =
-            Kind::Crash { node: id, how, fault, during: None, lost_bytes: 0, torn_writes: 0 };
+            EventKind::Crash { node: id, how, fault, during: None, lost_bytes: 0, torn_writes: 0 };
         self.recorder.record(Event::NO_CAUSE, kind);
     }
 
@@ -164,17 +167,17 @@ impl Cluster {
             let Some(status) = process.exited() else { continue };
             let node = process.id;
             if self.wipe.is_some_and(|wipe| wipe.node == node) && status.code() == Some(1) {
-                process.life = Life::Refused;
+                process.state = ProcessState::Rejected;
             }
-            let (reason, detail) = match process.life {
-                Life::Left => (HaltReason::Removed, "left the cluster".to_owned()),
-                Life::Down => (HaltReason::Stopped, "stopped on request".to_owned()),
-                _ => (HaltReason::Inconsistent, format!("{status}: {}", process.last_words())),
+            let (reason, detail) = match process.state {
+                ProcessState::Removed => (HaltReason::Removed, "left the cluster".to_owned()),
+                ProcessState::Down => (HaltReason::Stopped, "stopped on request".to_owned()),
+                _ => (HaltReason::Inconsistent, format!("{status}: {}", process.log_tail())),
             };
-            let kind = Kind::Halt { node, reason, detail: detail.into_boxed_str() };
+            let kind = EventKind::Halt { node, reason, detail: detail.into_boxed_str() };
             let event = self.recorder.record(Event::NO_CAUSE, kind);
-            if process.life == Life::Failed {
-                self.findings.push(ended(node, event, status, &process.last_words()));
+            if process.state == ProcessState::Failed {
+                self.findings.push(exit_violation(node, event, status, &process.log_tail()));
             }
         }
     }
@@ -182,103 +185,110 @@ impl Cluster {
     /// Returns the processes that are running, not paused and not shutting down.
     pub(crate) fn up(&self) -> NodeSet {
         let is_awake =
-            |process: &&Process| process.is_up() && process.paused == 0 && !process.is_asked;
+            |process: &&Process| process.is_up() && process.paused_by == 0 && !process.is_stopping;
         let awake = self.processes.iter().filter(is_awake);
         awake.map(|process| process.id).collect()
     }
 
     /// Returns the membership according to the leader with the highest term or, without a leader,
     /// the most up-to-date node. For servers that do not report their status, guesses the leader.
-    pub(crate) fn roster(&self) -> Option<Roster> {
-        if !self.program.reports_itself() {
-            let up: Vec<NodeId> = self.assumed.intersection(self.up()).iter().collect();
+    pub(crate) fn roster(&self) -> Option<ClusterMembers> {
+        if !self.program.reports_status() {
+            let up: Vec<NodeId> = self.assumed_voters.intersection(self.up()).iter().collect();
             let turn = (self.recorder.now() / 100_000_000) as usize;
-            return Some(Roster {
-                voters: self.assumed,
+            return Some(ClusterMembers {
+                voters: self.assumed_voters,
                 learners: NodeSet::EMPTY,
-                outsiders: self.able().difference(self.assumed),
+                non_members: self.usable().difference(self.assumed_voters),
                 leader: up.get(turn % up.len().max(1)).copied().unwrap_or(0),
             });
         }
-        let views = self.up().iter().filter_map(|id| self.view(id)).collect::<Vec<_>>();
-        let best = views.into_iter().max_by_key(|view| (view.leads, view.term, view.applied))?;
-        Some(Roster {
+        let views = self.up().iter().filter_map(|id| self.status(id)).collect::<Vec<_>>();
+        let best =
+            views.into_iter().max_by_key(|view| (view.is_leader, view.term, view.applied))?;
+        Some(ClusterMembers {
             voters: best.voters,
             learners: best.learners,
-            outsiders: self.able().difference(best.voters.union(best.learners)),
-            leader: if best.leads { best.id } else { 0 },
+            non_members: self.usable().difference(best.voters.union(best.learners)),
+            leader: if best.is_leader { best.id } else { 0 },
         })
     }
 
     /// Returns the processes that have not failed or been rejected.
-    fn able(&self) -> NodeSet {
-        let able = self
-            .processes
-            .iter()
-            .filter(|process| !matches!(process.life, Life::Failed | Life::Refused));
+    fn usable(&self) -> NodeSet {
+        let able = self.processes.iter().filter(|process| {
+            !matches!(process.state, ProcessState::Failed | ProcessState::Rejected)
+        });
         able.map(|process| process.id).collect()
     }
 
     /// Returns whether the cluster has a leader or, for servers that do not report one, replicates
     /// a probe write.
     pub(crate) fn has_leader(&self) -> bool {
-        match self.program.reports_itself() {
+        match self.program.reports_status() {
             true => self.roster().is_some_and(|roster| roster.leader != 0),
-            false => self.echo().is_none(),
+            false => self.probe_replication().is_none(),
         }
     }
 
     /// Returns whether the servers report their role, membership and applied index.
-    pub(crate) fn reports_itself(&self) -> bool {
-        self.program.reports_itself()
+    pub(crate) fn reports_status(&self) -> bool {
+        self.program.reports_status()
     }
 
     /// Writes a fresh value through one member and reads it back from all of them. Returns a
     /// description of the problem unless a majority returns the value.
-    pub(crate) fn echo(&self) -> Option<String> {
-        let members = self.assumed.intersection(self.up());
+    pub(crate) fn probe_replication(&self) -> Option<String> {
+        let members = self.assumed_voters.intersection(self.up());
         let Some(writer) = members.iter().next() else {
             return Some("no member is running".into());
         };
         let url = |id: NodeId| self.processes[id as usize - 1].url();
         let value = Value::from(self.recorder.now().to_string());
-        let put = Op::Put { key: PROBE.into(), value: value.clone() };
-        self.api.operate(&url(writer), &put, ReadMode::Local, None, ASK);
-        let get = Op::Get { key: PROBE.into() };
-        let reads =
-            |id: &NodeId| match self.api.operate(&url(*id), &get, ReadMode::Local, None, ASK) {
-                Answer::Done(done) => done.output == Output::Value(Some(value.clone())),
-                _ => false,
-            };
-        std::thread::sleep(ASK);
+        let put = Op::Put { key: PROBE_KEY.into(), value: value.clone() };
+        self.api.execute(&url(writer), &put, ReadMode::Local, None, STATUS_TIMEOUT);
+        let get = Op::Get { key: PROBE_KEY.into() };
+        let reads = |id: &NodeId| match self.api.execute(
+            &url(*id),
+            &get,
+            ReadMode::Local,
+            None,
+            STATUS_TIMEOUT,
+        ) {
+            RequestOutcome::Succeeded(done) => done.output == Output::Value(Some(value.clone())),
+            _ => false,
+        };
+        std::thread::sleep(STATUS_TIMEOUT);
         let readers: NodeSet = members.iter().filter(reads).collect();
-        let others = self.assumed.difference(readers);
-        let words = || format!("{others} did not return the value written through n{writer}");
-        (!self.assumed.has_majority_in(readers)).then(words)
+        let others = self.assumed_voters.difference(readers);
+        let message = || format!("{others} did not return the value written through n{writer}");
+        (!self.assumed_voters.has_majority_in(readers)).then(message)
     }
 
     /// Updates the assumed membership after a change was accepted.
-    pub(crate) fn note_change(&mut self, admin: &Admin) {
-        let Admin::Reconfigure { changes, .. } = admin else { return };
+    pub(crate) fn record_change(&mut self, admin: &AdminRequest) {
+        let AdminRequest::Reconfigure { changes, .. } = admin else { return };
         for change in changes {
             match change {
-                ConfChange::AddVoter(id) => self.assumed.insert(*id),
-                ConfChange::AddLearner(id) | ConfChange::Remove(id) => self.assumed.remove(*id),
+                ConfChange::AddVoter(id) => self.assumed_voters.insert(*id),
+                ConfChange::AddLearner(id) | ConfChange::Remove(id) => {
+                    self.assumed_voters.remove(*id)
+                }
             }
         }
     }
 
     /// Fetches a process's status, or returns `None` if it does not respond.
-    pub(crate) fn view(&self, id: NodeId) -> Option<View> {
+    pub(crate) fn status(&self, id: NodeId) -> Option<ServerStatus> {
         let url = self.processes[id as usize - 1].url();
-        View::of(id, &self.api.document(&url, "/v1/status", ASK)?)
+        ServerStatus::parse(id, &self.api.get_json(&url, "/v1/status", STATUS_TIMEOUT)?)
     }
 
     /// Returns the last lines of each process's log, for error messages.
-    pub(crate) fn last_words(&self) -> String {
-        let words = self.processes.iter().map(|process| (process.id, process.last_words()));
-        let words = words.filter(|(_, words)| !words.is_empty());
-        words.map(|(id, words)| format!("\n  n{id}: {words}")).collect()
+    pub(crate) fn log_tail(&self) -> String {
+        let message = self.processes.iter().map(|process| (process.id, process.log_tail()));
+        let message = message.filter(|(_, message)| !message.is_empty());
+        message.map(|(id, message)| format!("\n  n{id}: {message}")).collect()
     }
 
     pub(crate) fn process(&mut self, id: NodeId) -> &mut Process {
@@ -287,7 +297,12 @@ impl Cluster {
 }
 
 /// Creates the violation for an unexpected exit, which was recorded as `event`.
-fn ended(node: NodeId, event: u64, status: std::process::ExitStatus, words: &str) -> Violation {
+fn exit_violation(
+    node: NodeId,
+    event: u64,
+    status: std::process::ExitStatus,
+    words: &str,
+) -> Violation {
     let signature = if status.code() == Some(101) { "sut/panic" } else { crate::EXIT };
     let message = format!("n{node} exited unexpectedly ({status}): {words}");
     crate::violation(signature, message).with_events(&[(node, event)])

@@ -22,7 +22,7 @@ pub(crate) struct Credentials {
 #[cfg(feature = "tls")]
 impl Credentials {
     /// Generates the credentials and writes their files into `dir`.
-    pub(crate) fn make(place: &Path) -> Result<Self, Box<dyn std::error::Error>> {
+    pub(crate) fn generate(dir: &Path) -> Result<Self, Box<dyn std::error::Error>> {
         use std::io::Write;
         use std::os::unix::fs::OpenOptionsExt;
         use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -38,7 +38,7 @@ impl Credentials {
             ("client-tls-cert", signed.cert.pem()),
             ("client-tls-key", signed.signing_key.serialize_pem()),
         ] {
-            let path = place.join(name);
+            let path = dir.join(name);
             let file =
                 std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
             file?.write_all(content.as_bytes())?;
@@ -53,7 +53,7 @@ impl Credentials {
 impl Credentials {
     /// Always fails, because this build has no TLS support.
     #[cfg(not(feature = "tls"))]
-    pub(crate) fn make(_: &Path) -> Result<Self, Box<dyn std::error::Error>> {
+    pub(crate) fn generate(_: &Path) -> Result<Self, Box<dyn std::error::Error>> {
         Err("this binary was built without the `tls` feature".into())
     }
 

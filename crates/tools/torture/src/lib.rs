@@ -23,25 +23,25 @@
 
 mod admin;
 mod api;
+mod binary;
 mod client;
 mod cluster;
 mod credentials;
-mod differences;
+mod limitations;
 pub mod links;
 mod nemesis;
 mod ports;
 mod process;
-mod program;
 pub mod proxy;
 mod recorder;
 mod run;
-mod templates;
+mod spec;
 
+pub use binary::{ServerBinary, ServerInterface};
 pub use credentials::HAS_TLS;
-pub use differences::differences;
-pub use program::{Interface, Program};
-pub use run::{Error, Options, Report, run};
-pub use templates::Templates;
+pub use limitations::limitations;
+pub use run::{TortureError, TortureOptions, TortureReport, run};
+pub use spec::ServerSpec;
 
 const NOT_SETTLED: &str = "convergence/not-settled";
 const FINAL_READ: &str = "liveness/final-read";

@@ -7,13 +7,13 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use squall_sim::Delay;
-use squall_sim::partition::Pair;
+use squall_sim::partition::DirectedLink;
 use squall_trace::FaultId;
 use tokio::sync::watch;
 
 /// The latency and bandwidth of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Quality {
+pub struct ProxyConditions {
     /// The one-way delay.
     pub delay: Delay,
     /// The bandwidth in bytes per second, or `None` for unlimited.
@@ -22,7 +22,7 @@ pub struct Quality {
 
 /// An override of the conditions on all links. Fields that are `None` keep their current value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Change {
+pub struct ConditionsOverride {
     /// The one-way delay.
     pub delay: Option<Delay>,
     /// The bandwidth in bytes per second.
@@ -31,66 +31,67 @@ pub struct Change {
 
 /// The current state of one directed link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Gate {
+pub struct LinkState {
     /// The link is partitioned: its connections are closed, and so are new ones.
     pub is_cut: bool,
     /// The link is clogged: data is held until the clog ends, but not lost.
-    pub is_held: bool,
+    pub is_clogged: bool,
     /// The link's latency and bandwidth.
-    pub quality: Quality,
+    pub conditions: ProxyConditions,
 }
 
 /// The state of all links, which the nemesis changes and the proxies apply.
 #[derive(Debug)]
-pub struct Links {
+pub struct LinkTable {
     state: Mutex<State>,
-    changes: watch::Sender<()>,
+    subscribe: watch::Sender<()>,
 }
 
 #[derive(Debug)]
 struct State {
-    base: Quality,
-    cuts: Vec<(FaultId, Vec<Pair>)>,
-    clogs: Vec<(FaultId, Vec<Pair>)>,
-    layers: Vec<(FaultId, Change)>,
+    base: ProxyConditions,
+    cuts: Vec<(FaultId, Vec<DirectedLink>)>,
+    clogs: Vec<(FaultId, Vec<DirectedLink>)>,
+    overrides: Vec<(FaultId, ConditionsOverride)>,
 }
 
-impl Links {
+impl LinkTable {
     /// Creates a table in which every link is open and has the `base` conditions.
     #[must_use]
-    pub fn new(base: Quality) -> Self {
+    pub fn new(base: ProxyConditions) -> Self {
         let (cuts, clogs, layers) = (Vec::new(), Vec::new(), Vec::new());
-        let state = Mutex::new(State { base, cuts, clogs, layers });
-        Links { state, changes: watch::Sender::new(()) }
+        let state = Mutex::new(State { base, cuts, clogs, overrides: layers });
+        LinkTable { state, subscribe: watch::Sender::new(()) }
     }
 
     /// Returns the current state of `link`. If several overrides set the same field, the most
     /// recent one wins.
     #[must_use]
-    pub fn gate(&self, link: Pair) -> Gate {
+    pub fn link_state(&self, link: DirectedLink) -> LinkState {
         let state = self.state();
-        let among = |faults: &[(FaultId, Vec<Pair>)]| faults.iter().any(|(_, p)| p.contains(&link));
-        let mut quality = state.base;
-        for (_, change) in &state.layers {
-            quality.delay = change.delay.unwrap_or(quality.delay);
-            quality.bandwidth = change.bandwidth.or(quality.bandwidth);
+        let among =
+            |faults: &[(FaultId, Vec<DirectedLink>)]| faults.iter().any(|(_, p)| p.contains(&link));
+        let mut conditions = state.base;
+        for (_, change) in &state.overrides {
+            conditions.delay = change.delay.unwrap_or(conditions.delay);
+            conditions.bandwidth = change.bandwidth.or(conditions.bandwidth);
         }
-        Gate { is_cut: among(&state.cuts), is_held: among(&state.clogs), quality }
+        LinkState { is_cut: among(&state.cuts), is_clogged: among(&state.clogs), conditions }
     }
 
     /// Partitions the given links until `fault` ends.
-    pub fn cut(&self, fault: FaultId, pairs: Vec<Pair>) {
+    pub fn cut(&self, fault: FaultId, pairs: Vec<DirectedLink>) {
         self.change(|state| state.cuts.push((fault, pairs)));
     }
 
     /// Holds the data on the given links until `fault` ends.
-    pub fn clog(&self, fault: FaultId, pairs: Vec<Pair>) {
+    pub fn clog(&self, fault: FaultId, pairs: Vec<DirectedLink>) {
         self.change(|state| state.clogs.push((fault, pairs)));
     }
 
     /// Overrides the conditions of all links until `fault` ends.
-    pub fn set_quality(&self, fault: FaultId, change: Change) {
-        self.change(|state| state.layers.push((fault, change)));
+    pub fn override_conditions(&self, fault: FaultId, change: ConditionsOverride) {
+        self.change(|state| state.overrides.push((fault, change)));
     }
 
     /// Undoes the effects of `fault`.
@@ -98,7 +99,7 @@ impl Links {
         self.change(|state| {
             state.cuts.retain(|(of, _)| *of != fault);
             state.clogs.retain(|(of, _)| *of != fault);
-            state.layers.retain(|(of, _)| *of != fault);
+            state.overrides.retain(|(of, _)| *of != fault);
         });
     }
 
@@ -107,25 +108,25 @@ impl Links {
         self.change(|state| {
             state.cuts.clear();
             state.clogs.clear();
-            state.layers.clear();
+            state.overrides.clear();
         });
     }
 
     /// Returns every link that is partitioned or clogged.
     #[must_use]
-    pub fn troubled(&self) -> Vec<Pair> {
+    pub fn blocked_links(&self) -> Vec<DirectedLink> {
         let state = self.state();
         state.cuts.iter().chain(&state.clogs).flat_map(|(_, pairs)| pairs.clone()).collect()
     }
 
     /// Subscribes to future changes.
-    pub(crate) fn changes(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
+    pub(crate) fn subscribe(&self) -> watch::Receiver<()> {
+        self.subscribe.subscribe()
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.state());
-        self.changes.send_replace(());
+        self.subscribe.send_replace(());
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -137,34 +138,40 @@ impl Links {
 mod tests {
     use super::*;
 
-    const PLAIN: Quality = Quality { delay: Delay::Fixed(0), bandwidth: None };
+    const PLAIN: ProxyConditions = ProxyConditions { delay: Delay::Fixed(0), bandwidth: None };
 
     #[test]
-    fn a_fault_ends_only_what_it_began() {
-        let links = Links::new(PLAIN);
+    fn ending_a_fault_leaves_other_faults_active() {
+        let links = LinkTable::new(PLAIN);
         links.cut(1, vec![(1, 2), (2, 1)]);
         links.cut(2, vec![(1, 2)]);
         links.clog(3, vec![(1, 3)]);
-        let cut = |link| links.gate(link).is_cut;
+        let cut = |link| links.link_state(link).is_cut;
         assert_eq!([cut((1, 2)), cut((2, 1)), cut((1, 3))], [true, true, false]);
         links.end(1);
         assert_eq!([cut((1, 2)), cut((2, 1))], [true, false]);
-        assert!(links.gate((1, 3)).is_held && !links.gate((3, 1)).is_held);
-        assert_eq!(links.troubled(), [(1, 2), (1, 3)]);
+        assert!(links.link_state((1, 3)).is_clogged && !links.link_state((3, 1)).is_clogged);
+        assert_eq!(links.blocked_links(), [(1, 2), (1, 3)]);
         links.heal();
-        assert!(links.troubled().is_empty());
+        assert!(links.blocked_links().is_empty());
     }
 
     #[test]
-    fn the_last_quality_decides_field_by_field() {
-        let links = Links::new(PLAIN);
-        links.set_quality(1, Change { delay: Some(Delay::Fixed(5)), bandwidth: Some(9) });
-        links.set_quality(2, Change { delay: Some(Delay::Fixed(7)), bandwidth: None });
-        let quality = links.gate((1, 2)).quality;
-        assert_eq!(quality, Quality { delay: Delay::Fixed(7), bandwidth: Some(9) });
+    fn latest_override_wins_per_field() {
+        let links = LinkTable::new(PLAIN);
+        links.override_conditions(
+            1,
+            ConditionsOverride { delay: Some(Delay::Fixed(5)), bandwidth: Some(9) },
+        );
+        links.override_conditions(
+            2,
+            ConditionsOverride { delay: Some(Delay::Fixed(7)), bandwidth: None },
+        );
+        let conditions = links.link_state((1, 2)).conditions;
+        assert_eq!(conditions, ProxyConditions { delay: Delay::Fixed(7), bandwidth: Some(9) });
         links.end(2);
-        assert_eq!(links.gate((1, 2)).quality.delay, Delay::Fixed(5));
+        assert_eq!(links.link_state((1, 2)).conditions.delay, Delay::Fixed(5));
         links.end(1);
-        assert_eq!(links.gate((1, 2)).quality, PLAIN);
+        assert_eq!(links.link_state((1, 2)).conditions, PLAIN);
     }
 }

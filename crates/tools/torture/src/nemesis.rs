@@ -18,63 +18,63 @@ use squall_scenario::{
     Clog, Crash, CrashLoop, Disk, Fault, Flap, Links as LinksFault, MemberChange, Membership,
     Partition, Pause, Plan, Reconfigure, Restart, Target, Transfer,
 };
-use squall_sim::partition::Pair;
-use squall_sim::{Chance, Stream, StreamName};
-use squall_system::{Admin, Nanos, NodeId, NodeSet};
-use squall_trace::{Event, FaultDetail, FaultId, Kind};
+use squall_sim::partition::DirectedLink;
+use squall_sim::{KeyedRng, RngStream, StreamKey};
+use squall_system::{AdminRequest, Nanos, NodeId, NodeSet};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId};
 use stop::Stopping;
 
 use crate::admin::Administrator;
 use crate::cluster::Cluster;
-use crate::differences;
-use crate::links::Links;
-use crate::process::Life;
+use crate::limitations;
+use crate::links::LinkTable;
+use crate::process::ProcessState;
 use crate::recorder::Recorder;
 
 /// How often to check for processes that have exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How often to replace wiped members and restart processes that exited but are still members.
-const RECALL: Nanos = 1_000_000_000;
+const MAINTENANCE_INTERVAL: Nanos = 1_000_000_000;
 
 /// Executes the faults of a plan at their scheduled times.
 pub(crate) struct Nemesis<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) cluster: &'a Mutex<Cluster>,
-    pub(crate) links: &'a Links,
+    pub(crate) links: &'a LinkTable,
     pub(crate) recorder: &'a Arc<Recorder>,
     pub(crate) administrator: &'a Administrator<'a>,
-    pub(crate) chance: Chance,
+    pub(crate) rng: KeyedRng,
     /// Set when the fault phase ends.
-    pub(crate) over: &'a AtomicBool,
-    due: BTreeMap<(Nanos, u64), Due>,
-    pushed: u64,
+    pub(crate) phase_ended: &'a AtomicBool,
+    schedule: BTreeMap<(Nanos, u64), NemesisAction>,
+    next_seq: u64,
     /// The active flapping partitions, each with its links and whether they are currently cut.
-    flapping: Vec<(FaultId, Vec<Pair>, bool)>,
+    flapping: Vec<(FaultId, Vec<DirectedLink>, bool)>,
     /// The active crash loops, each with its node, end time and random stream.
-    looping: Vec<(FaultId, NodeId, Nanos, Stream)>,
+    looping: Vec<(FaultId, NodeId, Nanos, RngStream)>,
 }
 
 /// An action that the nemesis has scheduled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Due {
+enum NemesisAction {
     Start(FaultId),
     End(FaultId),
     Flap(FaultId),
     /// Check whether a process has exited after SIGTERM.
-    Stop(Stopping),
+    PollStop(Stopping),
     /// Restart a process, unless it has been restarted since the given incarnation.
     Restart(NodeId, u64),
     /// Crash a process that is in a crash loop again.
     CrashAgain(NodeId, FaultId),
-    Recall,
+    Maintenance,
 }
 
 impl<'a> Nemesis<'a> {
     pub(crate) fn new(
         plan: &'a Plan,
         cluster: &'a Mutex<Cluster>,
-        links: &'a Links,
+        links: &'a LinkTable,
         recorder: &'a Arc<Recorder>,
         administrator: &'a Administrator<'a>,
         over: &'a AtomicBool,
@@ -86,56 +86,60 @@ impl<'a> Nemesis<'a> {
             links,
             recorder,
             administrator,
-            chance: Chance::new(plan.seed),
-            over,
-            due,
-            pushed: 0,
+            rng: KeyedRng::new(plan.seed),
+            phase_ended: over,
+            schedule: due,
+            next_seq: 0,
             flapping,
             looping,
         }
     }
 
     /// Injects faults until the fault phase ends. Fault times are relative to `begun`.
-    pub(crate) fn storm<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, begun: Nanos)
+    pub(crate) fn run<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, begun: Nanos)
     where
         'a: 'scope,
     {
         for (number, fault) in (1..).zip(&self.plan.faults) {
-            self.push(begun + fault.at, Due::Start(number));
+            self.schedule_at(begun + fault.at, NemesisAction::Start(number));
         }
-        self.push(begun + RECALL, Due::Recall);
-        while !self.over.load(Ordering::Relaxed) {
+        self.schedule_at(begun + MAINTENANCE_INTERVAL, NemesisAction::Maintenance);
+        while !self.phase_ended.load(Ordering::Relaxed) {
             let now = self.recorder.now();
-            while let Some(entry) = self.due.first_entry() {
-                if entry.key().0 > now || self.over.load(Ordering::Relaxed) {
+            while let Some(entry) = self.schedule.first_entry() {
+                if entry.key().0 > now || self.phase_ended.load(Ordering::Relaxed) {
                     break;
                 }
                 let due = entry.remove();
-                self.act(scope, due);
+                self.execute(scope, due);
             }
             self.cluster().reap();
-            let next = self.due.first_key_value().map(|((at, _), _)| self.recorder.instant(*at));
-            let left =
+            let next =
+                self.schedule.first_key_value().map(|((at, _), _)| self.recorder.instant(*at));
+            let removed =
                 next.map_or(POLL_INTERVAL, |next| next.saturating_duration_since(Instant::now()));
-            std::thread::sleep(left.min(POLL_INTERVAL));
+            std::thread::sleep(removed.min(POLL_INTERVAL));
         }
     }
 
-    fn act<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, due: Due)
+    fn execute<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, due: NemesisAction)
     where
         'a: 'scope,
     {
         match due {
-            Due::Start(number) => self.start_fault(scope, number),
-            Due::End(number) => self.end_fault(number),
-            Due::Flap(number) => self.flap(number),
-            Due::Stop(stopping) => self.look_at_stop(stopping),
-            Due::Restart(node, incarnation) => self.restart(node, incarnation),
-            Due::CrashAgain(node, fault) => self.crash_again(node, fault),
-            Due::Recall => {
+            NemesisAction::Start(number) => self.start_fault(scope, number),
+            NemesisAction::End(number) => self.end_fault(number),
+            NemesisAction::Flap(number) => self.flap(number),
+            NemesisAction::PollStop(stopping) => self.poll_stop(stopping),
+            NemesisAction::Restart(node, incarnation) => self.restart(node, incarnation),
+            NemesisAction::CrashAgain(node, fault) => self.crash_again(node, fault),
+            NemesisAction::Maintenance => {
                 self.cluster().replace_wiped();
-                self.recall();
-                self.push(self.recorder.now() + RECALL, Due::Recall);
+                self.restart_readded();
+                self.schedule_at(
+                    self.recorder.now() + MAINTENANCE_INTERVAL,
+                    NemesisAction::Maintenance,
+                );
             }
         }
     }
@@ -145,46 +149,50 @@ impl<'a> Nemesis<'a> {
         'a: 'scope,
     {
         let scripted = &self.plan.faults[number as usize - 1];
-        let lasts = scripted.lasts;
-        let mut stream = self.chance.stream(StreamName::Target(scripted.stream_number(number)));
+        let duration = scripted.duration;
+        let mut stream = self.rng.stream(StreamKey::Target(scripted.stream_number(number)));
         match &scripted.fault {
             Fault::Partition(Partition { shape }) => {
-                self.partition(number, shape, lasts, &mut stream)
+                self.partition(number, shape, duration, &mut stream)
             }
-            Fault::Clog(Clog { shape }) => self.clog(number, shape, lasts, &mut stream),
+            Fault::Clog(Clog { shape }) => self.clog(number, shape, duration, &mut stream),
             Fault::Flap(Flap { shape, period }) => {
-                self.begin_flapping(number, shape, *period, lasts, &mut stream);
+                self.start_flapping(number, shape, *period, duration, &mut stream);
             }
             Fault::Links(LinksFault { quality: change, .. }) => {
-                self.change_links(number, change, lasts)
+                self.change_links(number, change, duration)
             }
             Fault::Crash(Crash { target, how, .. }) => {
-                self.strike(number, *target, *how, None, lasts, &mut stream);
+                self.crash(number, *target, *how, None, duration, &mut stream);
             }
             Fault::Restart(Restart { target, how, setup }) => {
-                self.strike(number, *target, *how, Some(setup), lasts, &mut stream);
+                self.crash(number, *target, *how, Some(setup), duration, &mut stream);
             }
             Fault::CrashLoop(CrashLoop { target, how, up }) => {
-                self.begin_loop(number, *target, *how, *up, lasts, &mut stream);
+                self.start_crash_loop(number, *target, *how, *up, duration, &mut stream);
             }
-            Fault::Pause(Pause { target }) => self.pause(number, *target, lasts, &mut stream),
+            Fault::Pause(Pause { target }) => self.pause(number, *target, duration, &mut stream),
             Fault::Reconfigure(Reconfigure { changes, transition }) => {
                 let (changes, transition) = (changes.clone(), *transition);
-                let admin = Admin::Reconfigure { changes, transition };
-                self.ask(scope, number, vec![admin], None, lasts)
+                let admin = AdminRequest::Reconfigure { changes, transition };
+                self.spawn_admin(scope, number, vec![admin], None, duration)
             }
-            Fault::Transfer(Transfer { to }) => {
-                self.ask(scope, number, vec![Admin::Transfer { to: *to }], None, lasts)
-            }
+            Fault::Transfer(Transfer { to }) => self.spawn_admin(
+                scope,
+                number,
+                vec![AdminRequest::Transfer { to: *to }],
+                None,
+                duration,
+            ),
             Fault::Membership(Membership { change }) => {
-                self.change_members(scope, number, change, lasts)
+                self.change_members(scope, number, change, duration)
             }
-            fault @ Fault::Disk(Disk { target, .. }) if differences::exists(fault) => {
-                self.wipe(number, *target, lasts, &mut stream);
+            fault @ Fault::Disk(Disk { target, .. }) if limitations::is_supported(fault) => {
+                self.wipe(number, *target, duration, &mut stream);
             }
             // Unsupported faults were reported before the run.
             other => assert!(
-                !differences::exists(other),
+                !limitations::is_supported(other),
                 "supported fault `{}` is not implemented",
                 other.kind()
             ),
@@ -197,13 +205,14 @@ impl<'a> Nemesis<'a> {
         self.looping.retain(|(fault, ..)| *fault != number);
         let mut cluster = self.cluster();
         for process in &mut cluster.processes {
-            if process.paused == number {
+            if process.paused_by == number {
                 process.resume();
             }
         }
         drop(cluster);
         let name = self.plan.faults[number as usize - 1].fault.kind();
-        self.recorder.record(Event::NO_CAUSE, Kind::FaultEnd { fault: number, name: name.into() });
+        self.recorder
+            .record(Event::NO_CAUSE, EventKind::FaultEnd { fault: number, name: name.into() });
     }
 
     fn change_members<'scope>(
@@ -211,7 +220,7 @@ impl<'a> Nemesis<'a> {
         scope: &'scope Scope<'scope, 'a>,
         number: FaultId,
         change: &MemberChange,
-        lasts: Nanos,
+        duration: Nanos,
     ) where
         'a: 'scope,
     {
@@ -220,48 +229,49 @@ impl<'a> Nemesis<'a> {
         let steps = squall_testbed::membership_steps(change, roster);
         // Don't change the membership while a wiped member is being replaced: shrinking the cluster
         // then could cost it the quorum.
-        if !steps.is_empty() && self.cluster().open_wipe().is_none() {
-            self.ask(scope, number, steps, Some(change.kind.name()), lasts);
+        if !steps.is_empty() && self.cluster().pending_wipe().is_none() {
+            self.spawn_admin(scope, number, steps, Some(change.kind.name()), duration);
         }
     }
 
     /// Performs administrative requests on a new thread.
-    fn ask<'scope>(
+    fn spawn_admin<'scope>(
         &mut self,
         scope: &'scope Scope<'scope, 'a>,
         number: FaultId,
-        steps: Vec<Admin>,
+        steps: Vec<AdminRequest>,
         kind: Option<&'static str>,
-        lasts: Nanos,
+        duration: Nanos,
     ) where
         'a: 'scope,
     {
-        let detail = FaultDetail::of_changes(kind.unwrap_or_default(), &steps);
+        let detail = FaultDetail::for_admin_ops(kind.unwrap_or_default(), &steps);
         let cause = self.fault_started(number, "admin", detail);
         let administrator = self.administrator;
-        scope.spawn(move || administrator.ask(number, &steps, lasts, cause));
+        scope.spawn(move || administrator.run_steps(number, &steps, duration, cause));
     }
 
     /// Restarts processes that exited as removed but are members again, because they were re-added
     /// before they learned of their removal.
-    fn recall(&mut self) {
+    fn restart_readded(&mut self) {
         let mut cluster = self.cluster();
-        let left = |cluster: &Cluster| {
-            let left = cluster.processes.iter().filter(|process| process.life == Life::Left);
-            left.map(|process| process.id).collect::<NodeSet>()
+        let removed = |cluster: &Cluster| {
+            let removed =
+                cluster.processes.iter().filter(|process| process.state == ProcessState::Removed);
+            removed.map(|process| process.id).collect::<NodeSet>()
         };
-        if left(&cluster).is_empty() {
+        if removed(&cluster).is_empty() {
             return;
         }
         let Some(roster) = cluster.roster() else { return };
-        let missed = left(&cluster).intersection(roster.voters.union(roster.learners));
+        let missed = removed(&cluster).intersection(roster.voters.union(roster.learners));
         for id in missed.iter() {
             start(&mut cluster, id);
         }
     }
 
     /// Returns the nodes that currently match `target`.
-    fn targets(&self, target: Target, stream: &mut Stream) -> NodeSet {
+    fn targets(&self, target: Target, stream: &mut RngStream) -> NodeSet {
         let cluster = self.cluster();
         let leader = || cluster.roster().map(|roster| roster.leader).filter(|id| *id > 0);
         squall_testbed::resolve_target(target, cluster.up(), leader, stream)
@@ -269,16 +279,17 @@ impl<'a> Nemesis<'a> {
 
     fn fault_started(&self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
         let detail = Box::new(detail);
-        self.recorder.record(Event::NO_CAUSE, Kind::FaultStart { fault, name: name.into(), detail })
+        self.recorder
+            .record(Event::NO_CAUSE, EventKind::FaultStart { fault, name: name.into(), detail })
     }
 
-    fn push(&mut self, at: Nanos, due: Due) {
-        self.pushed += 1;
-        self.due.insert((at, self.pushed), due);
+    fn schedule_at(&mut self, at: Nanos, due: NemesisAction) {
+        self.next_seq += 1;
+        self.schedule.insert((at, self.next_seq), due);
     }
 
-    fn end_later(&mut self, number: FaultId, lasts: Nanos) {
-        self.push(self.recorder.now() + lasts, Due::End(number));
+    fn schedule_end(&mut self, number: FaultId, duration: Nanos) {
+        self.schedule_at(self.recorder.now() + duration, NemesisAction::End(number));
     }
 
     fn cluster(&self) -> MutexGuard<'a, Cluster> {
@@ -290,7 +301,7 @@ impl<'a> Nemesis<'a> {
 /// process is only marked as down, and is retried during healing.
 fn start(cluster: &mut Cluster, id: NodeId) {
     if let Err(error) = cluster.start(id) {
-        cluster.process(id).life = Life::Down;
+        cluster.process(id).state = ProcessState::Down;
         eprintln!("warning: cannot start n{id}: {error}");
     }
 }

@@ -12,26 +12,26 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use squall_system::{NodeId, Setup};
+use squall_system::{ConfigOverrides, NodeId};
 
 /// How many bytes to read from the end of a log for error messages.
 const TAIL_BYTES: usize = 2_000;
 
 /// The lifecycle state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Life {
+pub(crate) enum ProcessState {
     /// The process has never been started.
-    Unborn,
+    NotStarted,
     /// The process is running, possibly paused.
     Up,
     /// The process was killed or stopped by the nemesis, and will be restarted.
     Down,
     /// The process exited successfully on its own, as a removed member does.
-    Left,
+    Removed,
     /// The process exited with an error.
     Failed,
     /// The process lost its disk and was rejected by its peers. It is never restarted.
-    Refused,
+    Rejected,
 }
 
 /// A server process with its addresses and files. The process is killed on drop.
@@ -48,15 +48,15 @@ pub(crate) struct Process {
     pub(crate) directory: PathBuf,
     /// The file that captures standard output and standard error.
     pub(crate) log: PathBuf,
-    pub(crate) life: Life,
+    pub(crate) state: ProcessState,
     /// The number of times that the process has been started.
     pub(crate) incarnation: u64,
     /// The id of the fault that paused the process, or 0 if it is not paused.
-    pub(crate) paused: u32,
+    pub(crate) paused_by: u32,
     /// True if the process has been sent SIGTERM and has not exited yet.
-    pub(crate) is_asked: bool,
+    pub(crate) is_stopping: bool,
     /// Options that override the scenario's on the next start.
-    pub(crate) setup: Setup,
+    pub(crate) overrides: ConfigOverrides,
     child: Option<Child>,
 }
 
@@ -70,11 +70,11 @@ impl Process {
             peer,
             directory,
             log,
-            life: Life::Unborn,
+            state: ProcessState::NotStarted,
             incarnation: 0,
-            paused: 0,
-            is_asked: false,
-            setup: Setup::default(),
+            paused_by: 0,
+            is_stopping: false,
+            overrides: ConfigOverrides::default(),
             child: None,
         }
     }
@@ -90,7 +90,7 @@ impl Process {
     }
 
     pub(crate) fn is_up(&self) -> bool {
-        self.life == Life::Up
+        self.state == ProcessState::Up
     }
 
     /// Spawns `command` with its output appended to the log file.
@@ -108,7 +108,7 @@ impl Process {
         // up.
         command.process_group(0);
         self.child = Some(command.spawn()?);
-        self.life = Life::Up;
+        self.state = ProcessState::Up;
         self.incarnation += 1;
         Ok(())
     }
@@ -119,28 +119,28 @@ impl Process {
             // An error means that the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
-            self.life = Life::Down;
-            self.paused = 0;
-            self.is_asked = false;
+            self.state = ProcessState::Down;
+            self.paused_by = 0;
+            self.is_stopping = false;
         }
     }
 
     /// Pauses the process until [`Process::resume`] is called.
     pub(crate) fn pause(&mut self, fault: u32) {
         self.signal(Signal::SIGSTOP);
-        self.paused = fault;
+        self.paused_by = fault;
     }
 
     /// Resumes a paused process.
     pub(crate) fn resume(&mut self) {
         self.signal(Signal::SIGCONT);
-        self.paused = 0;
+        self.paused_by = 0;
     }
 
     /// Sends SIGTERM without waiting. A paused process handles the signal when it resumes.
-    pub(crate) fn ask_to_end(&mut self) {
+    pub(crate) fn terminate(&mut self) {
         self.signal(Signal::SIGTERM);
-        self.is_asked = true;
+        self.is_stopping = true;
     }
 
     /// Sends SIGTERM and waits. Kills the process if it takes longer than `within` or `stop` is
@@ -163,18 +163,18 @@ impl Process {
     pub(crate) fn exited(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().ok()??;
         self.child = None;
-        self.paused = 0;
-        let was_asked = std::mem::take(&mut self.is_asked);
-        self.life = match (status.success(), was_asked) {
-            (true, true) => Life::Down,
-            (true, false) => Life::Left,
-            (false, _) => Life::Failed,
+        self.paused_by = 0;
+        let was_asked = std::mem::take(&mut self.is_stopping);
+        self.state = match (status.success(), was_asked) {
+            (true, true) => ProcessState::Down,
+            (true, false) => ProcessState::Removed,
+            (false, _) => ProcessState::Failed,
         };
         Some(status)
     }
 
     /// Returns the last few lines of the log, joined into one line.
-    pub(crate) fn last_words(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
         let tail = &bytes[bytes.len().saturating_sub(TAIL_BYTES)..];
         let text = String::from_utf8_lossy(tail);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_stops_goes_on_and_dies_with_its_value() {
+    fn process_pauses_resumes_and_is_killed_on_drop() {
         let mut process = sleeper("stops");
         let pid = process.pid().expect("the process is running");
         process.pause(1);
@@ -248,32 +248,32 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_ends_on_request_will_be_started_again() {
+    fn terminated_process_is_marked_down() {
         let mut command = Command::new("sh");
         command.args(["-c", "trap 'exit 0' TERM; echo ready; while :; do sleep 0.01; done"]);
         let mut process = started("asked", command);
         let until = Instant::now() + Duration::from_secs(5);
-        while process.last_words() != "ready" {
+        while process.log_tail() != "ready" {
             assert!(Instant::now() < until, "the process never became ready");
             std::thread::sleep(Duration::from_millis(1));
         }
-        process.ask_to_end();
+        process.terminate();
         while process.exited().is_none() {
             assert!(Instant::now() < until, "the process did not exit");
             std::thread::sleep(Duration::from_millis(1));
         }
-        assert_eq!((process.life, process.is_asked), (Life::Down, false));
+        assert_eq!((process.state, process.is_stopping), (ProcessState::Down, false));
         fs::remove_file(&process.log).expect("removed");
     }
 
     #[test]
-    fn a_process_that_ends_by_itself_is_noticed() {
+    fn unclean_exit_is_marked_failed() {
         let mut process = sleeper("ends");
         assert_eq!(process.exited(), None);
         assert!(process.is_up());
         // Dying from an unhandled SIGTERM is not a clean exit.
         assert!(!process.shut_down(Duration::from_secs(5), &AtomicBool::new(false)));
-        assert_eq!(process.life, Life::Failed);
+        assert_eq!(process.state, ProcessState::Failed);
         fs::remove_file(&process.log).expect("removed");
     }
 }

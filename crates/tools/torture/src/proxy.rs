@@ -19,29 +19,29 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use squall_sim::partition::Pair;
-use squall_sim::{Chance, Stream, StreamName};
+use squall_sim::partition::DirectedLink;
+use squall_sim::{KeyedRng, RngStream, StreamKey};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::links::Links;
+use crate::links::LinkTable;
 
 /// The size of each read, in bytes.
-const CHUNK: usize = 16 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 
 /// The maximum number of chunks in flight in one direction of a connection.
 const CHUNKS_MAX: usize = 256;
 
 /// Timeout for connecting to the target process.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The endpoints of the proxy for one directed link.
 #[derive(Debug)]
-pub struct Route {
+pub struct ProxyRoute {
     /// The dialing node and the target node.
-    pub link: Pair,
+    pub link: DirectedLink,
     /// The listener that the dialing node connects to.
     pub listener: Bound,
     /// The address on which the target node listens.
@@ -50,7 +50,7 @@ pub struct Route {
 
 /// Traffic counters for all proxies together.
 #[derive(Debug, Default)]
-pub struct Traffic {
+pub struct ProxyTraffic {
     /// Connections forwarded.
     pub connections: AtomicU64,
     /// Connections closed because their link was partitioned.
@@ -64,13 +64,13 @@ pub struct Traffic {
 pub struct Proxies {
     stop: watch::Sender<bool>,
     thread: Option<JoinHandle<()>>,
-    traffic: Arc<Traffic>,
+    traffic: Arc<ProxyTraffic>,
 }
 
 struct Shared {
-    links: Arc<Links>,
-    chance: Chance,
-    traffic: Arc<Traffic>,
+    links: Arc<LinkTable>,
+    rng: KeyedRng,
+    traffic: Arc<ProxyTraffic>,
 }
 
 impl Proxies {
@@ -80,10 +80,14 @@ impl Proxies {
     ///
     /// Fails if the async runtime or its thread cannot be created, or a listener cannot be
     /// registered.
-    pub fn start(routes: Vec<Route>, links: Arc<Links>, chance: Chance) -> io::Result<Self> {
+    pub fn start(
+        routes: Vec<ProxyRoute>,
+        links: Arc<LinkTable>,
+        rng: KeyedRng,
+    ) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let traffic = Arc::new(Traffic::default());
-        let shared = Arc::new(Shared { links, chance, traffic: Arc::clone(&traffic) });
+        let traffic = Arc::new(ProxyTraffic::default());
+        let shared = Arc::new(Shared { links, rng, traffic: Arc::clone(&traffic) });
         let (stop, mut stopped) = watch::channel(false);
         for route in routes {
             route.listener.set_nonblocking(true)?;
@@ -101,7 +105,7 @@ impl Proxies {
 
     /// Returns the traffic counters.
     #[must_use]
-    pub fn traffic(&self) -> &Traffic {
+    pub fn traffic(&self) -> &ProxyTraffic {
         &self.traffic
     }
 }
@@ -115,7 +119,7 @@ impl Drop for Proxies {
     }
 }
 
-async fn serve(listener: TcpListener, link: Pair, target: SocketAddr, shared: Arc<Shared>) {
+async fn serve(listener: TcpListener, link: DirectedLink, target: SocketAddr, shared: Arc<Shared>) {
     let mut number = 0;
     loop {
         // The connection was already reset, or the machine is short of resources. Try again
@@ -125,17 +129,23 @@ async fn serve(listener: TcpListener, link: Pair, target: SocketAddr, shared: Ar
             continue;
         };
         number += 1;
-        tokio::spawn(lead(stream, link, target, number, Arc::clone(&shared)));
+        tokio::spawn(forward_connection(stream, link, target, number, Arc::clone(&shared)));
     }
 }
 
 /// Forwards one connection until either side closes it or its link is partitioned.
-async fn lead(dialed: TcpStream, link: Pair, target: SocketAddr, number: u64, shared: Arc<Shared>) {
-    if shared.links.gate(link).is_cut {
+async fn forward_connection(
+    dialed: TcpStream,
+    link: DirectedLink,
+    target: SocketAddr,
+    number: u64,
+    shared: Arc<Shared>,
+) {
+    if shared.links.link_state(link).is_cut {
         shared.traffic.broken.fetch_add(1, Ordering::Relaxed);
         return;
     }
-    let Ok(Ok(onward)) = timeout(CONNECT, TcpStream::connect(target)).await else { return };
+    let Ok(Ok(onward)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(target)).await else { return };
     // Disable Nagle's algorithm. A failure here only adds latency.
     let _ = (dialed.set_nodelay(true), onward.set_nodelay(true));
     shared.traffic.connections.fetch_add(1, Ordering::Relaxed);
@@ -143,17 +153,17 @@ async fn lead(dialed: TcpStream, link: Pair, target: SocketAddr, number: u64, sh
     let (onward_in, onward_out) = onward.into_split();
     let back = (link.1, link.0);
     tokio::select! {
-        () = carry(dialed_in, onward_out, link, number, &shared) => {}
-        () = carry(onward_in, dialed_out, back, number, &shared) => {}
+        () = forward_bytes(dialed_in, onward_out, link, number, &shared) => {}
+        () = forward_bytes(onward_in, dialed_out, back, number, &shared) => {}
         () = until_cut(link, &shared.links) => {
             shared.traffic.broken.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
 
-async fn until_cut(link: Pair, links: &Links) {
-    let mut changes = links.changes();
-    while !links.gate(link).is_cut {
+async fn until_cut(link: DirectedLink, links: &LinkTable) {
+    let mut changes = links.subscribe();
+    while !links.link_state(link).is_cut {
         if changes.changed().await.is_err() {
             return;
         }
@@ -162,58 +172,57 @@ async fn until_cut(link: Pair, links: &Links) {
 
 /// Forwards bytes in one direction. Each chunk is delivered once its delay has passed and the link
 /// is open.
-async fn carry(
+async fn forward_bytes(
     from: impl AsyncRead + Unpin,
     to: impl AsyncWrite + Unpin,
-    link: Pair,
+    link: DirectedLink,
     number: u64,
     shared: &Shared,
 ) {
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
-    let mut stream =
-        shared.chance.stream(StreamName::Link { from: link.0 | number << 8, to: link.1 });
-    let take = take(from, sender, link, &mut stream, shared);
-    let give = give(to, receiver, link, shared);
+    let mut stream = shared.rng.stream(StreamKey::Link { from: link.0 | number << 8, to: link.1 });
+    let take = read_chunks(from, sender, link, &mut stream, shared);
+    let give = deliver_chunks(to, receiver, link, shared);
     tokio::join!(take, give);
 }
 
-async fn take(
+async fn read_chunks(
     mut from: impl AsyncRead + Unpin,
     sender: mpsc::Sender<(Instant, Vec<u8>)>,
-    link: Pair,
-    rng: &mut Stream,
+    link: DirectedLink,
+    rng: &mut RngStream,
     shared: &Shared,
 ) {
-    let mut chunk = vec![0; CHUNK];
+    let mut chunk = vec![0; CHUNK_BYTES];
     let mut free_at = Instant::now();
     let mut last = free_at;
     while let Ok(count) = from.read(&mut chunk).await {
         if count == 0 {
             return;
         }
-        let quality = shared.links.gate(link).quality;
+        let conditions = shared.links.link_state(link).conditions;
         let now = Instant::now();
         // With limited bandwidth, a chunk must wait until the previous one has been transmitted.
-        free_at = free_at.max(now) + transmission(count as u64, quality.bandwidth);
-        last = last.max(free_at + Duration::from_nanos(quality.delay.draw(rng.next_u64())));
+        free_at = free_at.max(now) + transmission_time(count as u64, conditions.bandwidth);
+        last = last.max(free_at + Duration::from_nanos(conditions.delay.sample(rng.next_u64())));
         if sender.send((last, chunk[..count].to_vec())).await.is_err() {
             return;
         }
     }
 }
 
-async fn give(
+async fn deliver_chunks(
     mut to: impl AsyncWrite + Unpin,
     mut chunks: mpsc::Receiver<(Instant, Vec<u8>)>,
-    link: Pair,
+    link: DirectedLink,
     shared: &Shared,
 ) {
-    let mut changes = shared.links.changes();
+    let mut changes = shared.links.subscribe();
     while let Some((due, bytes)) = chunks.recv().await {
         sleep_until(due).await;
         loop {
-            let gate = shared.links.gate(link);
-            if !gate.is_held && !gate.is_cut {
+            let gate = shared.links.link_state(link);
+            if !gate.is_clogged && !gate.is_cut {
                 break;
             }
             if changes.changed().await.is_err() {
@@ -228,7 +237,7 @@ async fn give(
 }
 
 /// Returns the time needed to transmit `bytes` at `bandwidth` bytes per second.
-fn transmission(bytes: u64, bandwidth: Option<u64>) -> Duration {
+fn transmission_time(bytes: u64, bandwidth: Option<u64>) -> Duration {
     bandwidth.map_or(Duration::ZERO, |per_second| {
         Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / per_second.max(1))
     })

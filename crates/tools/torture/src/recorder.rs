@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use squall_system::Nanos;
-use squall_trace::{Event, Kind};
+use squall_trace::{Event, EventKind};
 
 /// A thread-safe event log.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl Recorder {
 
     /// Records an event and returns its sequence number, which later events can cite as their
     /// cause.
-    pub(crate) fn record(&self, cause: u64, kind: Kind) -> u64 {
+    pub(crate) fn record(&self, cause: u64, kind: EventKind) -> u64 {
         let mut events = self.events();
         let seq = events.len() as u64;
         events.push(Event { seq, at: self.now(), cause, kind });
@@ -42,7 +42,7 @@ impl Recorder {
     }
 
     /// Returns the sequence number of the latest event, or 0 if there is none.
-    pub(crate) fn newest(&self) -> u64 {
+    pub(crate) fn latest_seq(&self) -> u64 {
         (self.events().len() as u64).saturating_sub(1)
     }
 

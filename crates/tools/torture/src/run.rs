@@ -15,18 +15,18 @@ use std::time::{Duration, Instant};
 
 use squall_history::{History, HistoryBuilder, OpId, Violation};
 use squall_scenario::Plan;
-use squall_sim::Chance;
-use squall_trace::{Event, Kind, Phase};
+use squall_sim::KeyedRng;
+use squall_trace::{Event, EventKind, Phase};
 
 use crate::admin::Administrator;
 use crate::api::Api;
-use crate::client::{Client, Field};
+use crate::binary::{ServerBinary, ServerInterface};
+use crate::client::{Client, ClientContext};
 use crate::cluster::Cluster;
 use crate::credentials::Credentials;
-use crate::links::{Links, Quality};
+use crate::links::{LinkTable, ProxyConditions};
 use crate::nemesis::Nemesis;
 use crate::process::Process;
-use crate::program::{Interface, Program};
 use crate::proxy::Proxies;
 use crate::recorder::Recorder;
 
@@ -37,13 +37,13 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a process may take to exit after the final SIGTERM.
-const SHUT_DOWN: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options for a torture run that are not part of the scenario.
 #[derive(Clone, Debug, Default)]
-pub struct Options {
+pub struct TortureOptions {
     /// The command line and HTTP API of the server binary.
-    pub interface: Interface,
+    pub interface: ServerInterface,
     /// Whether clients use TLS and a token. This requires `raftkv` and [`crate::HAS_TLS`].
     pub client_tls: bool,
     /// The amount of filler data, in MiB, to write before the fault phase and verify after it.
@@ -53,7 +53,7 @@ pub struct Options {
 
 /// The result of a torture run. The caller must still check the history.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct TortureReport {
     /// The events that were observable from outside the processes.
     pub events: Vec<Event>,
     /// The client history.
@@ -68,7 +68,7 @@ pub struct Report {
 
 /// The reason that a run produced no report.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Error {
+pub enum TortureError {
     /// The test could not be set up, for the given reason.
     Environment(String),
     /// The run was interrupted.
@@ -87,31 +87,38 @@ pub enum Error {
 pub fn run(
     plan: &Plan,
     program: &Path,
-    options: Options,
-    place: &Path,
+    options: TortureOptions,
+    dir: &Path,
     stop: &AtomicBool,
     log: &dyn Fn(&str),
-) -> Result<Report, Error> {
+) -> Result<TortureReport, TortureError> {
     let recorder = Arc::new(Recorder::new());
     let net = &plan.scenario.net;
-    let base = Quality { delay: net.delay, bandwidth: net.bandwidth };
-    let links = Arc::new(Links::new(base));
-    let mut program = Program::new(program.to_owned(), options.interface, &plan.scenario);
-    let credentials = options.client_tls.then(|| Credentials::make(place)).transpose();
-    program.credentials =
-        credentials.map_err(|error| Error::Environment(format!("cannot set up TLS: {error}")))?;
+    let base = ProxyConditions { delay: net.delay, bandwidth: net.bandwidth };
+    let links = Arc::new(LinkTable::new(base));
+    let mut program = ServerBinary::new(program.to_owned(), options.interface, &plan.scenario);
+    let credentials = options.client_tls.then(|| Credentials::generate(dir)).transpose();
+    program.credentials = credentials
+        .map_err(|error| TortureError::Environment(format!("cannot set up TLS: {error}")))?;
     let api = program.api();
-    let chance = Chance::new(plan.seed);
+    let rng = KeyedRng::new(plan.seed);
     let (cluster, proxies) =
-        Cluster::new(&plan.scenario, program, place, &links, &recorder, chance.clone())
-            .map_err(|error| Error::Environment(format!("cannot start the proxies: {error}")))?;
+        Cluster::new(&plan.scenario, program, dir, &links, &recorder, rng.clone()).map_err(
+            |error| TortureError::Environment(format!("cannot start the proxies: {error}")),
+        )?;
     let servers = cluster.urls();
     let over = AtomicBool::new(false);
     let workload = &plan.scenario.workload;
-    let field = Field { workload, recorder: &recorder, servers: &servers, over: &over, stop };
+    let context = ClientContext {
+        workload,
+        recorder: &recorder,
+        servers: &servers,
+        phase_ended: &over,
+        stop,
+    };
     let clients = 1..=plan.scenario.cluster.clients;
     let mut clients: Vec<Client<'_>> =
-        clients.map(|id| Client::new(&field, id, &chance, api.clone())).collect();
+        clients.map(|id| Client::new(&context, id, &rng, api.clone())).collect();
     let run = Run {
         plan,
         cluster: Mutex::new(cluster),
@@ -119,16 +126,16 @@ pub fn run(
         recorder: &recorder,
         api: api.clone(),
         stop,
-        over: &over,
+        phase_ended: &over,
         log,
     };
-    run.found()?;
-    run.write_ballast(options.ballast_mib)?;
-    run.storm(&mut clients)?;
+    run.bootstrap()?;
+    run.write_filler(options.ballast_mib)?;
+    run.fault_phase(&mut clients)?;
     let mut findings = run.heal()?;
-    findings.extend(run.start_all_over()?);
+    findings.extend(run.restart_all()?);
     findings.extend(run.final_reads(&mut clients)?);
-    findings.extend(run.read_ballast(options.ballast_mib)?);
+    findings.extend(run.verify_filler(options.ballast_mib)?);
     findings.extend(run.final_writes(&mut clients)?);
     findings.extend(run.shut_down());
     Ok(report(&recorder, &proxies, findings))
@@ -138,49 +145,51 @@ pub fn run(
 struct Run<'a> {
     plan: &'a Plan,
     cluster: Mutex<Cluster>,
-    links: &'a Links,
+    links: &'a LinkTable,
     recorder: &'a Arc<Recorder>,
     api: Api,
     stop: &'a AtomicBool,
-    over: &'a AtomicBool,
+    phase_ended: &'a AtomicBool,
     log: &'a dyn Fn(&str),
 }
 
 impl Run<'_> {
     /// Starts the initial members and waits for a leader.
-    fn found(&self) -> Result<(), Error> {
+    fn bootstrap(&self) -> Result<(), TortureError> {
         let begun = Instant::now();
         for id in 1..=self.plan.scenario.cluster.nodes {
             let started = self.cluster().start(id);
-            started.map_err(|error| Error::Environment(format!("cannot start n{id}: {error}")))?;
+            started.map_err(|error| {
+                TortureError::Environment(format!("cannot start n{id}: {error}"))
+            })?;
         }
         while !self.cluster().has_leader() {
-            self.rest(POLL_INTERVAL)?;
+            self.sleep(POLL_INTERVAL)?;
             let mut cluster = self.cluster();
             cluster.reap();
             if let Some(finding) = cluster.findings.first() {
-                return Err(Error::Environment(finding.message.clone()));
+                return Err(TortureError::Environment(finding.message.clone()));
             }
             let none_is_left = cluster.processes.iter().all(|process| !process.is_up());
             if none_is_left || begun.elapsed() > TIMEOUT {
-                let words = cluster.last_words();
-                return Err(Error::Environment(format!("no leader was elected{words}")));
+                let message = cluster.log_tail();
+                return Err(TortureError::Environment(format!("no leader was elected{message}")));
             }
         }
         Ok(())
     }
 
     /// Runs the clients and the nemesis for the duration of the fault phase.
-    fn storm(&self, clients: &mut [Client<'_>]) -> Result<(), Error> {
-        self.phase(Phase::Storm);
+    fn fault_phase(&self, clients: &mut [Client<'_>]) -> Result<(), TortureError> {
+        self.phase(Phase::Faults);
         let begun = self.recorder.now();
         let end = self.recorder.instant(begun + self.plan.scenario.limits.storm);
         let administrator = Administrator {
             cluster: &self.cluster,
             recorder: self.recorder,
             api: self.api.clone(),
-            over: self.over,
-            number: AtomicU64::new(0),
+            phase_ended: self.phase_ended,
+            request_count: AtomicU64::new(0),
         };
         let mut nemesis = Nemesis::new(
             self.plan,
@@ -188,45 +197,45 @@ impl Run<'_> {
             self.links,
             self.recorder,
             &administrator,
-            self.over,
+            self.phase_ended,
         );
         std::thread::scope(|scope| {
             for client in clients {
-                scope.spawn(move || client.work(begun));
+                scope.spawn(move || client.run_workload(begun));
             }
-            let nemesis = scope.spawn(|| nemesis.storm(scope, begun));
+            let nemesis = scope.spawn(|| nemesis.run(scope, begun));
             let mut rested = Ok(());
             while rested.is_ok() && Instant::now() < end && !nemesis.is_finished() {
                 rested =
-                    self.rest(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
+                    self.sleep(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
             }
-            self.over.store(true, Ordering::Relaxed);
+            self.phase_ended.store(true, Ordering::Relaxed);
             rested
         })
     }
 
     /// Ends all faults and waits for the members to converge.
-    fn heal(&self) -> Result<Vec<Violation>, Error> {
+    fn heal(&self) -> Result<Vec<Violation>, TortureError> {
         self.phase(Phase::Heal);
         self.links.heal();
         for process in &mut self.cluster().processes {
-            if process.paused > 0 {
+            if process.paused_by > 0 {
                 process.resume();
             }
         }
-        self.settle("after the fault phase")
+        self.await_convergence("after the fault phase")
     }
 
     /// Kills and restarts every process, so that the final reads see only data that survived a
     /// crash.
-    fn start_all_over(&self) -> Result<Vec<Violation>, Error> {
-        self.phase(Phase::StartAllOver);
+    fn restart_all(&self) -> Result<Vec<Violation>, TortureError> {
+        self.phase(Phase::RestartAll);
         let mut cluster = self.cluster();
         for id in cluster.up().iter() {
             cluster.kill(id, 0);
         }
         drop(cluster);
-        self.settle("after restarting all nodes")
+        self.await_convergence("after restarting all nodes")
     }
 
     /// Stops every process and returns all violations about process exits. If the run is
@@ -235,14 +244,14 @@ impl Run<'_> {
         let mut cluster = self.cluster();
         cluster.reap();
         let mut findings = std::mem::take(&mut cluster.findings);
-        if !cluster.reports_itself() {
+        if !cluster.reports_status() {
             // Only raftkv is known to exit cleanly on SIGTERM.
             cluster.processes.iter_mut().for_each(Process::kill);
         }
         for process in &mut cluster.processes {
-            let is_late = process.is_up() && !process.shut_down(SHUT_DOWN, self.stop);
+            let is_late = process.is_up() && !process.shut_down(SHUTDOWN_TIMEOUT, self.stop);
             if is_late && !self.stop.load(Ordering::Relaxed) {
-                let words = process.last_words();
+                let words = process.log_tail();
                 let message =
                     format!("n{} did not shut down cleanly after SIGTERM: {words}", process.id);
                 findings.push(self.finding(crate::SHUT_DOWN, message, Vec::new()));
@@ -252,18 +261,18 @@ impl Run<'_> {
     }
 
     fn phase(&self, name: Phase) {
-        self.recorder.record(Event::NO_CAUSE, Kind::Phase { name });
+        self.recorder.record(Event::NO_CAUSE, EventKind::Phase { name });
     }
 
     /// Creates a violation that cites the latest event.
     fn finding(&self, signature: &'static str, message: String, ops: Vec<OpId>) -> Violation {
         let found = crate::violation(signature, message);
-        Violation { ops, core: vec![self.recorder.newest()], ..found }
+        Violation { ops, core: vec![self.recorder.latest_seq()], ..found }
     }
 
-    fn rest(&self, time: Duration) -> Result<(), Error> {
+    fn sleep(&self, time: Duration) -> Result<(), TortureError> {
         std::thread::sleep(time);
-        if self.stop.load(Ordering::Relaxed) { Err(Error::Interrupted) } else { Ok(()) }
+        if self.stop.load(Ordering::Relaxed) { Err(TortureError::Interrupted) } else { Ok(()) }
     }
 
     fn cluster(&self) -> MutexGuard<'_, Cluster> {
@@ -271,13 +280,13 @@ impl Run<'_> {
     }
 }
 
-fn report(recorder: &Recorder, proxies: &Proxies, findings: Vec<Violation>) -> Report {
+fn report(recorder: &Recorder, proxies: &Proxies, findings: Vec<Violation>) -> TortureReport {
     let events = recorder.take();
     let mut builder = HistoryBuilder::new();
-    events.iter().for_each(|event| squall_trace::recorded::observe(&mut builder, event));
+    events.iter().for_each(|event| squall_trace::client_history::observe(&mut builder, event));
     let traffic = proxies.traffic();
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    Report {
+    TortureReport {
         history: builder.finish(),
         events,
         findings,

@@ -10,30 +10,30 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use squall_sim::{Chance, Delay};
-use squall_torture::links::{Change, Links, Quality};
-use squall_torture::proxy::{Proxies, Route};
+use squall_sim::{Delay, KeyedRng};
+use squall_torture::links::{ConditionsOverride, LinkTable, ProxyConditions};
+use squall_torture::proxy::{Proxies, ProxyRoute};
 
-const PLAIN: Quality = Quality { delay: Delay::Fixed(0), bandwidth: None };
+const PLAIN: ProxyConditions = ProxyConditions { delay: Delay::Fixed(0), bandwidth: None };
 
 /// A proxied link from n1 to n2.
-struct Wire {
-    links: Arc<Links>,
+struct ProxiedLink {
+    links: Arc<LinkTable>,
     proxies: Proxies,
     dialed: SocketAddr,
     listener: TcpListener,
 }
 
-impl Wire {
-    fn new(quality: Quality) -> Self {
+impl ProxiedLink {
+    fn new(conditions: ProxyConditions) -> Self {
         let bind = || TcpListener::bind("127.0.0.1:0").expect("a port is available");
         let (proxy, listener) = (bind(), bind());
         let dialed = proxy.local_addr().expect("bound");
         let target = listener.local_addr().expect("bound");
-        let links = Arc::new(Links::new(quality));
-        let route = Route { link: (1, 2), listener: proxy, target };
-        let proxies = Proxies::start(vec![route], Arc::clone(&links), Chance::new(1));
-        Wire { links, proxies: proxies.expect("started"), dialed, listener }
+        let links = Arc::new(LinkTable::new(conditions));
+        let route = ProxyRoute { link: (1, 2), listener: proxy, target };
+        let proxies = Proxies::start(vec![route], Arc::clone(&links), KeyedRng::new(1));
+        ProxiedLink { links, proxies: proxies.expect("started"), dialed, listener }
     }
 
     /// Opens a connection and returns n1's end and n2's end.
@@ -54,7 +54,7 @@ fn receive(from: &mut TcpStream, count: usize) -> Vec<u8> {
 }
 
 /// Returns whether no data arrives within 80 ms.
-fn is_silent(from: &mut TcpStream) -> bool {
+fn receives_nothing(from: &mut TcpStream) -> bool {
     from.set_read_timeout(Some(Duration::from_millis(80))).expect("set");
     let read = from.read(&mut [0; 16]);
     from.set_read_timeout(Some(Duration::from_secs(5))).expect("set");
@@ -70,9 +70,9 @@ fn is_over(end: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn every_byte_arrives_in_order_both_ways() {
+fn bytes_arrive_in_order_in_both_directions() {
     let delay = Delay::LongTail { min: 0, median: 200_000, max: 5_000_000 };
-    let wire = Wire::new(Quality { delay, bandwidth: None });
+    let wire = ProxiedLink::new(ProxyConditions { delay, bandwidth: None });
     let (mut near, mut far) = wire.connect();
     let sent: Vec<u8> = (0..300_000_u32).map(|i| (i * 7 % 251) as u8).collect();
     let back: Vec<u8> = sent.iter().rev().copied().collect();
@@ -87,16 +87,16 @@ fn every_byte_arrives_in_order_both_ways() {
     answering.join().expect("the writer thread panicked").expect("written");
     // A chunk is counted after it is written, so the reader may see it first.
     let counted = || wire.proxies.traffic().bytes.load(Ordering::Relaxed);
-    let patience = Instant::now() + Duration::from_secs(5);
-    while counted() < 600_000 && Instant::now() < patience {
+    let timeout = Instant::now() + Duration::from_secs(5);
+    while counted() < 600_000 && Instant::now() < timeout {
         std::thread::sleep(Duration::from_millis(1));
     }
     assert_eq!(counted(), 600_000);
 }
 
 #[test]
-fn bytes_are_late_by_the_delay_of_each_direction() {
-    let wire = Wire::new(PLAIN);
+fn delay_applies_to_each_direction() {
+    let wire = ProxiedLink::new(PLAIN);
     let (mut near, mut far) = wire.connect();
     let mut turn = || {
         let begun = Instant::now();
@@ -107,7 +107,10 @@ fn bytes_are_late_by_the_delay_of_each_direction() {
         begun.elapsed()
     };
     let quick = turn();
-    wire.links.set_quality(1, Change { delay: Some(Delay::Fixed(60_000_000)), bandwidth: None });
+    wire.links.override_conditions(
+        1,
+        ConditionsOverride { delay: Some(Delay::Fixed(60_000_000)), bandwidth: None },
+    );
     let slow = turn();
     assert!(slow >= Duration::from_millis(120), "{slow:?}");
     assert!(quick < Duration::from_millis(60), "{quick:?}");
@@ -116,8 +119,9 @@ fn bytes_are_late_by_the_delay_of_each_direction() {
 }
 
 #[test]
-fn a_narrow_link_takes_its_time() {
-    let wire = Wire::new(Quality { delay: Delay::Fixed(0), bandwidth: Some(1_000_000) });
+fn bandwidth_limit_slows_transfer() {
+    let wire =
+        ProxiedLink::new(ProxyConditions { delay: Delay::Fixed(0), bandwidth: Some(1_000_000) });
     let (mut near, mut far) = wire.connect();
     let begun = Instant::now();
     near.write_all(&[7; 200_000]).expect("sent");
@@ -126,24 +130,24 @@ fn a_narrow_link_takes_its_time() {
 }
 
 #[test]
-fn a_clogged_link_holds_everything_and_loses_nothing() {
-    let wire = Wire::new(PLAIN);
+fn clog_holds_data_without_losing_it() {
+    let wire = ProxiedLink::new(PLAIN);
     let (mut near, mut far) = wire.connect();
     wire.links.clog(1, vec![(1, 2)]);
     near.write_all(b"one").expect("sent");
-    assert!(is_silent(&mut far));
+    assert!(receives_nothing(&mut far));
     // The reverse direction is a separate link.
     far.write_all(b"back").expect("sent");
     assert_eq!(receive(&mut near, 4), b"back");
     near.write_all(b" two").expect("sent");
-    assert!(is_silent(&mut far));
+    assert!(receives_nothing(&mut far));
     wire.links.end(1);
     assert_eq!(receive(&mut far, 7), b"one two");
 }
 
 #[test]
-fn a_cut_link_breaks_connections_and_refuses_new_ones() {
-    let wire = Wire::new(PLAIN);
+fn partition_closes_existing_and_new_connections() {
+    let wire = ProxiedLink::new(PLAIN);
     let (mut near, mut far) = wire.connect();
     wire.links.cut(1, vec![(1, 2)]);
     assert!(is_over(&mut near) && is_over(&mut far));
@@ -158,23 +162,23 @@ fn a_cut_link_breaks_connections_and_refuses_new_ones() {
 }
 
 #[test]
-fn answers_wait_while_the_way_back_is_cut() {
-    let wire = Wire::new(PLAIN);
+fn reverse_partition_stalls_responses() {
+    let wire = ProxiedLink::new(PLAIN);
     let (mut near, mut far) = wire.connect();
     wire.links.cut(1, vec![(2, 1)]);
     near.write_all(b"there").expect("sent");
     assert_eq!(receive(&mut far, 5), b"there");
     far.write_all(b"back").expect("sent");
-    assert!(is_silent(&mut near));
+    assert!(receives_nothing(&mut near));
     wire.links.heal();
     assert_eq!(receive(&mut near, 4), b"back");
 }
 
 #[test]
-fn nothing_is_left_when_the_proxies_are_dropped() {
-    let wire = Wire::new(PLAIN);
+fn dropping_proxies_closes_connections_and_listeners() {
+    let wire = ProxiedLink::new(PLAIN);
     let (mut near, mut far) = wire.connect();
-    let Wire { proxies, dialed, .. } = wire;
+    let ProxiedLink { proxies, dialed, .. } = wire;
     drop(proxies);
     assert!(is_over(&mut near) && is_over(&mut far));
     assert!(TcpStream::connect(dialed).is_err());

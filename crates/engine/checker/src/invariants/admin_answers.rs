@@ -12,12 +12,12 @@
 //! individual steps were safe.
 
 use squall_history::OpId;
-use squall_system::{Admin, ConfChange, NodeId, Note, Role};
+use squall_system::{AdminRequest, ConfChange, NodeId, RaftEvent, Role};
 
 use crate::configuration::Configuration;
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// successful membership changes and transfers took effect (thesis §3.10, §4.3)
@@ -33,7 +33,7 @@ invariant! {
 
 /// An admin operation that has not completed yet.
 #[derive(Debug)]
-struct AdminRequest {
+struct PendingAdminOp {
     id: OpId,
     /// The sequence number of the invocation.
     seq: u64,
@@ -66,7 +66,7 @@ enum Goal {
 #[derive(Debug, Default)]
 pub(crate) struct AdminAnswers {
     /// The pending operations. There are few enough for a linear search.
-    open: Vec<AdminRequest>,
+    open: Vec<PendingAdminOp>,
     /// The highest term in which each node was leader.
     led: PerNode<u64>,
     /// The term and sequence number of each node's transfer in progress.
@@ -83,31 +83,37 @@ impl AdminAnswers {
     }
 
     /// Records the invocation of an admin operation. `configuration` is the latest committed one.
-    pub(crate) fn asked(
+    pub(crate) fn on_invoke(
         &mut self,
         (seq, id): (u64, OpId),
-        admin: &Admin,
+        admin: &AdminRequest,
         configuration: &Configuration,
         replicas: &PerNode<Replica>,
     ) {
         let goal = match admin {
-            Admin::Reconfigure { changes, .. } => Goal::Change {
+            AdminRequest::Reconfigure { changes, .. } => Goal::Change {
                 changes: changes.clone(),
                 base: configuration.index,
                 met: includes_changes(configuration, changes),
                 joint: None,
             },
-            Admin::Transfer { to } => {
+            AdminRequest::Transfer { to } => {
                 let target = &replicas[*to];
                 let led = target.live && target.role == Role::Leader;
                 Goal::Transfer { to: *to, term: None, led }
             }
         };
-        self.open.push(AdminRequest { id, seq, goal });
+        self.open.push(PendingAdminOp { id, seq, goal });
     }
 
     /// Records the completion of an admin operation, and checks it if it succeeded.
-    pub(crate) fn answered(&mut self, seq: u64, id: OpId, done: bool, findings: &mut ViolationLog) {
+    pub(crate) fn on_complete(
+        &mut self,
+        seq: u64,
+        id: OpId,
+        done: bool,
+        findings: &mut ViolationLog,
+    ) {
         let Some(place) = self.open.iter().position(|open| open.id == id) else { return };
         let open = self.open.swap_remove(place);
         if !done {
@@ -124,8 +130,8 @@ impl AdminAnswers {
                         "a leadership transfer to n{to} was reported as successful, but {}",
                         led(to, best)
                     );
-                    let proof = [(to, open.seq), (0, seq)];
-                    findings.report_for_op(id, Kind::NotMoved, &proof, message);
+                    let evidence = [(to, open.seq), (0, seq)];
+                    findings.report_for_op(id, Kind::NotMoved, &evidence, message);
                 }
             }
             _ => {}
@@ -140,23 +146,23 @@ impl AdminAnswers {
         findings: &mut ViolationLog,
     ) {
         match *event.note {
-            Note::Conf { index, voters, outgoing, learners } => {
+            RaftEvent::Conf { index, voters, outgoing, learners } => {
                 self.reports_configuration = true;
-                self.entered(event, &Configuration { index, voters, outgoing, learners });
+                self.on_configuration(event, &Configuration { index, voters, outgoing, learners });
             }
-            Note::Role { role: Role::Leader, term, .. } => self.leads(event.node, term),
-            Note::Transfer { to } => self.begins(event, to, replica.term),
-            Note::TransferEnded { to, moved } => {
+            RaftEvent::Role { role: Role::Leader, term, .. } => self.on_elected(event.node, term),
+            RaftEvent::Transfer { to } => self.on_transfer_started(event, to, replica.term),
+            RaftEvent::TransferEnded { to, moved } => {
                 let begun = self.begun[event.node].take();
                 if let (true, Some(begun)) = (moved, begun) {
-                    self.moved(event, to, begun, findings);
+                    self.check_transfer_completed(event, to, begun, findings);
                 }
             }
             _ => {}
         }
     }
 
-    fn entered(&mut self, event: NodeEvent<'_>, new: &Configuration) {
+    fn on_configuration(&mut self, event: NodeEvent<'_>, new: &Configuration) {
         for open in &mut self.open {
             let Goal::Change { changes, base, met, joint } = &mut open.goal else { continue };
             if new.index > *base {
@@ -168,7 +174,7 @@ impl AdminAnswers {
         }
     }
 
-    fn leads(&mut self, node: NodeId, term: u64) {
+    fn on_elected(&mut self, node: NodeId, term: u64) {
         self.reports_leader = true;
         let best = &mut self.led[node];
         *best = term.max(*best);
@@ -179,7 +185,7 @@ impl AdminAnswers {
         }
     }
 
-    fn begins(&mut self, event: NodeEvent<'_>, target: NodeId, now: u64) {
+    fn on_transfer_started(&mut self, event: NodeEvent<'_>, target: NodeId, now: u64) {
         self.begun[event.node] = Some((now, event.seq));
         for open in &mut self.open {
             if let Goal::Transfer { to, term, .. } = &mut open.goal
@@ -191,7 +197,7 @@ impl AdminAnswers {
     }
 
     /// Checks a node's claim that the transfer it started has completed.
-    fn moved(
+    fn check_transfer_completed(
         &self,
         event: NodeEvent<'_>,
         to: NodeId,
@@ -216,7 +222,7 @@ impl AdminAnswers {
 }
 
 fn report_change_not_applied(
-    open: &AdminRequest,
+    open: &PendingAdminOp,
     joint: Option<(NodeId, u64)>,
     seq: u64,
     findings: &mut ViolationLog,

@@ -1,10 +1,10 @@
 //! Each node applies entries in log order, exactly once per incarnation, and only after they are
 //! committed (Raft §5.3; `lastApplied` in figure 2).
 
-use squall_system::Note;
+use squall_system::RaftEvent;
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// entries are applied in order, without gaps, and only once committed (Raft §5.3)
@@ -20,7 +20,7 @@ invariant! {
 
 /// Checks an apply event against the state of `replica` before the event.
 pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
-    let Note::Apply { index, .. } = *event.note else { return };
+    let RaftEvent::Apply { index, .. } = *event.note else { return };
     let (node, last) = (event.node, replica.applied);
     let mut report = |kind, since, message| {
         findings.report(kind, &[(node, since), (node, event.seq)], message);

@@ -1,11 +1,11 @@
 //! Within an incarnation, a node's commit index never decreases and never exceeds its last log
 //! index, and the node never truncates a committed entry (Raft §5.3, figure 2).
 
-use squall_system::{NodeId, Note};
+use squall_system::{NodeId, RaftEvent};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a commit index never decreases, and committed entries stay in the log (Raft §5.3)
@@ -42,8 +42,8 @@ impl CommitMonotonic {
         findings: &mut ViolationLog,
     ) {
         let (commit, seq) = self.commit[event.node];
-        let proof = [(event.node, seq), (event.node, event.seq)];
-        check_within_log("recovered", commit, &proof, replica, findings);
+        let evidence = [(event.node, seq), (event.node, event.seq)];
+        check_within_log("recovered", commit, &evidence, replica, findings);
     }
 
     /// Checks an event that changes the commit index or truncates the log.
@@ -55,28 +55,30 @@ impl CommitMonotonic {
     ) {
         let known = &mut self.commit[event.node];
         let (bound, bound_seq) = *known;
-        let proof = [(event.node, bound_seq), (event.node, event.seq)];
+        let evidence = [(event.node, bound_seq), (event.node, event.seq)];
         match *event.note {
-            Note::Recovered { commit, .. } => *known = (commit, event.seq),
-            Note::Commit { index } => {
+            RaftEvent::Recovered { commit, .. } => *known = (commit, event.seq),
+            RaftEvent::Commit { index } => {
                 if index < bound {
                     let message = format!(
                         "n{} decreased its commit index from {bound} to {index}",
                         event.node
                     );
-                    findings.report(Kind::WentBack, &proof, message);
+                    findings.report(Kind::WentBack, &evidence, message);
                 }
                 *known = (index, event.seq);
                 check_within_log("reported", index, &[(event.node, event.seq)], replica, findings);
             }
-            Note::SnapshotInstalled { index, .. } if index > bound => *known = (index, event.seq),
-            Note::Truncate { from } if from <= bound => {
+            RaftEvent::SnapshotInstalled { index, .. } if index > bound => {
+                *known = (index, event.seq)
+            }
+            RaftEvent::Truncate { from } if from <= bound => {
                 let message = format!(
                     "n{} truncated its log from index {from} although it had committed up to \
                      index {bound}",
                     event.node
                 );
-                findings.report(Kind::TruncatedCommitted, &proof, message);
+                findings.report(Kind::TruncatedCommitted, &evidence, message);
             }
             _ => {}
         }
@@ -88,16 +90,16 @@ impl CommitMonotonic {
 fn check_within_log(
     how: &str,
     commit: u64,
-    proof: &[(NodeId, u64)],
+    evidence: &[(NodeId, u64)],
     replica: &Replica,
     findings: &mut ViolationLog,
 ) {
     let last = replica.log.last_index();
     if replica.reports_log && commit > last {
-        let node = proof[0].0;
+        let node = evidence[0].0;
         let message =
             format!("n{node} {how} commit index {commit}, but its log ends at index {last}");
-        let proof = [proof, &[(node, replica.log.seq_at(last))]].concat();
-        findings.report(Kind::BeyondLog, &proof, message);
+        let evidence = [evidence, &[(node, replica.log.seq_at(last))]].concat();
+        findings.report(Kind::BeyondLog, &evidence, message);
     }
 }

@@ -11,12 +11,12 @@
 //! its recovered log), because the node may have crashed before it could report the commit. The
 //! other is a node that never reports its persisted state.
 
-use squall_system::{NodeId, NodeSet, Note, Role};
+use squall_system::{NodeId, NodeSet, RaftEvent, Role};
 
 use crate::configuration::node_list;
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// an entry is committed only once it is durable on a quorum (Raft §5.3)
@@ -43,11 +43,11 @@ impl CommitQuorum {
         replicas: &PerNode<Replica>,
         findings: &mut ViolationLog,
     ) {
-        let who = &replicas[event.node];
+        let reporter = &replicas[event.node];
         let index = match *event.note {
-            Note::Commit { index } => index,
-            Note::Recovered { .. } | Note::Append { .. } if who.recovers => {
-                let found = who.commit.min(who.log.last_index());
+            RaftEvent::Commit { index } => index,
+            RaftEvent::Recovered { .. } | RaftEvent::Append { .. } if reporter.is_recovering => {
+                let found = reporter.commit.min(reporter.log.last_index());
                 self.committed = self.committed.max(found);
                 return;
             }
@@ -57,16 +57,22 @@ impl CommitQuorum {
             return;
         }
         self.committed = index;
-        let Some(configuration) = who.configuration.filter(|_| who.reports_durable) else { return };
-        let term = who.log.term_at(index);
-        if let Some(term) = term.filter(|&term| who.role == Role::Leader && term < who.term) {
+        let Some(configuration) = reporter.configuration.filter(|_| reporter.reports_durable)
+        else {
+            return;
+        };
+        let term = reporter.log.term_at(index);
+        if let Some(term) =
+            term.filter(|&term| reporter.role == Role::Leader && term < reporter.term)
+        {
             findings.report(
                 Kind::EarlierTerm,
-                &[who.since.role, who.log.seq_at(index), event.seq].map(|seq| (event.node, seq)),
+                &[reporter.since.role, reporter.log.seq_at(index), event.seq]
+                    .map(|seq| (event.node, seq)),
                 format!(
                     "n{}, the leader of term {}, committed index {index} from term {term} \
                      without committing an entry from its own term",
-                    event.node, who.term
+                    event.node, reporter.term
                 ),
             );
         }
@@ -81,11 +87,11 @@ impl CommitQuorum {
         if !configuration.has_quorum(holders) {
             let others = voters.difference(holders);
             let others = others.iter().filter_map(|id| Some((id, replicas[id].since.durable?)));
-            let mut proof: Vec<(NodeId, u64)> = others.collect();
-            proof.extend([who.since.configuration, event.seq].map(|seq| (event.node, seq)));
+            let mut evidence: Vec<(NodeId, u64)> = others.collect();
+            evidence.extend([reporter.since.configuration, event.seq].map(|seq| (event.node, seq)));
             findings.report(
                 Kind::NotDurable,
-                &proof,
+                &evidence,
                 format!(
                     "n{} committed index {index} without a quorum: the entry is durable on {} \
                      ({configuration})",

@@ -16,11 +16,11 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{EntryKind, NodeId, NodeSet, Note, Role};
+use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, Role};
 
 use crate::configuration::{Configuration, node_list};
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// membership changes happen one at a time and keep quorums overlapping (thesis §4)
@@ -56,8 +56,8 @@ pub(crate) struct ConfigSafety {
 
 impl ConfigSafety {
     /// Creates the check with the cluster's initial configuration.
-    pub(crate) fn new(founding: Configuration) -> Self {
-        ConfigSafety { known: [(founding.index, (founding, None))].into(), votes: BTreeMap::new() }
+    pub(crate) fn new(members: Configuration) -> Self {
+        ConfigSafety { known: [(members.index, (members, None))].into(), votes: BTreeMap::new() }
     }
 
     /// Checks a Raft event, which `replica` must already reflect.
@@ -68,17 +68,19 @@ impl ConfigSafety {
         findings: &mut ViolationLog,
     ) {
         match *event.note {
-            Note::Append { index, term, kind: EntryKind::Conf, .. } if index > replica.commit => {
+            RaftEvent::Append { index, term, kind: EntryKind::Conf, .. }
+                if index > replica.commit =>
+            {
                 let leads = replica.role == Role::Leader && replica.term == term;
                 check_one_change_at_a_time(event, (index, leads), replica, findings);
             }
-            Note::Vote { term, candidate } => {
+            RaftEvent::Vote { term, candidate } => {
                 self.votes.entry((term, candidate)).or_default().push((event.node, event.seq));
             }
-            Note::Role { role: Role::Leader, term, .. } => {
+            RaftEvent::Role { role: Role::Leader, term, .. } => {
                 self.elected(event, term, replica, findings);
             }
-            Note::Conf { index, voters, outgoing, learners } => {
+            RaftEvent::Conf { index, voters, outgoing, learners } => {
                 self.entered(event, Configuration { index, voters, outgoing, learners }, findings);
             }
             _ => {}
@@ -98,8 +100,8 @@ impl ConfigSafety {
                     "the configuration at index {} is ({old}) {place}, but ({new}) on n{}",
                     new.index, event.node
                 );
-                let proof: Vec<_> = first.iter().copied().chain([new_event]).collect();
-                findings.report(Kind::Diverged, &proof, message);
+                let evidence: Vec<_> = first.iter().copied().chain([new_event]).collect();
+                findings.report(Kind::Diverged, &evidence, message);
             }
             return;
         }
@@ -117,8 +119,8 @@ impl ConfigSafety {
                  the one at index {} ({old})",
                 event.node, new.index, old.index
             );
-            let proof: Vec<_> = first.iter().copied().chain([new_event]).collect();
-            findings.report(kind, &proof, message);
+            let evidence: Vec<_> = first.iter().copied().chain([new_event]).collect();
+            findings.report(kind, &evidence, message);
         }
         self.known.insert(new.index, (new, Some(new_event)));
     }
@@ -162,8 +164,8 @@ fn check_one_change_at_a_time(
          still uncommitted",
         event.node
     );
-    let proof = [replica.since.role, seq, event.seq].map(|seq| (event.node, seq));
-    findings.report(Kind::TwoAtOnce, &proof, message);
+    let evidence = [replica.since.role, seq, event.seq].map(|seq| (event.node, seq));
+    findings.report(Kind::TwoAtOnce, &evidence, message);
 }
 
 /// Returns the kind of violation if going directly from `old` to `new` is unsafe.

@@ -2,9 +2,9 @@
 
 use squall_system::NodeSet;
 
-use crate::findings::ViolationLog;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
+use crate::violation_log::ViolationLog;
 
 invariant! {
     /// all replicas reach the same state after faults are healed

@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 
 use squall_history::{History, Operation, Outcome, Violation};
 use squall_system::{NodeId, NodeSet, Output};
-use squall_trace::Autopsy;
+use squall_trace::DiskContents;
 
 use crate::committed::{Committed, CommittedEntry};
 use crate::configuration::{Configuration, node_list};
-use crate::findings::ViolationLog;
 use crate::states::StateDigests;
+use crate::violation_log::ViolationLog;
 
 invariant! {
     /// acknowledged writes survive a power failure at the end of the run
@@ -38,7 +38,7 @@ const MAX_LISTED_OPS: usize = 8;
 /// Collects the state recovered from each disk.
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
-    disks: BTreeMap<NodeId, (u64, Autopsy)>,
+    disks: BTreeMap<NodeId, (u64, DiskContents)>,
     /// The sequence number at which the cluster had converged after the fault phase, before the
     /// final writes. An index that is first committed after this point can't hold a write that was
     /// acknowledged before it.
@@ -51,7 +51,7 @@ pub(crate) struct Durability {
 
 impl Durability {
     /// Records the state recovered from a node's disk.
-    pub(crate) fn observe(&mut self, seq: u64, node: NodeId, found: &Autopsy) {
+    pub(crate) fn observe(&mut self, seq: u64, node: NodeId, found: &DiskContents) {
         self.disks.insert(node, (seq, found.clone()));
     }
 
@@ -86,7 +86,7 @@ impl Durability {
         if !self.can_check(committed, states) {
             return true;
         }
-        let has_snapshot = |found: &Autopsy| {
+        let has_snapshot = |found: &DiskContents| {
             found.refused.is_none()
                 && found.first_index > self.pruned_log
                 && is_in_snapshot(found, self.pruned_log, states)
@@ -98,7 +98,7 @@ impl Durability {
                 return is_in_snapshots;
             }
             !self.committed_too_late(0, index, committed, states)
-                && self.judge(index, configuration, committed, states).is_none()
+                && self.check_index(index, configuration, committed, states).is_none()
         })
     }
 
@@ -125,7 +125,7 @@ impl Durability {
             {
                 Some((Kind::AckedNotCommitted, never_committed(index)))
             } else {
-                self.judge(index, configuration, committed, states)
+                self.check_index(index, configuration, committed, states)
             };
             let Some((kind, message)) = found else { continue };
             let entry = lost.entry(kind).or_insert_with(|| (Vec::new(), message));
@@ -157,7 +157,7 @@ impl Durability {
     }
 
     /// Returns the kind and description of the violation if the entry at `index` is not durable.
-    fn judge(
+    fn check_index(
         &self,
         index: u64,
         configuration: &Configuration,
@@ -229,7 +229,7 @@ impl Durability {
 
 /// Returns `true` if the disk has a snapshot that covers `index`, and its digest doesn't contradict
 /// any reported state.
-fn is_in_snapshot(found: &Autopsy, index: u64, states: &StateDigests) -> bool {
+fn is_in_snapshot(found: &DiskContents, index: u64, states: &StateDigests) -> bool {
     found.snapshot_index >= index
         && states
             .digest_at(found.snapshot_index)

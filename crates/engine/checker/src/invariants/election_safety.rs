@@ -12,11 +12,11 @@
 use std::collections::BTreeMap;
 
 use squall_system::MessageKind::{Other, PreVote, PreVoteResponse};
-use squall_system::{NodeId, Note, Role, Summary};
+use squall_system::{MessageSummary, NodeId, RaftEvent, Role};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::requests::HighWaterMark;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// each term has at most one leader, which is elected only once (Raft §5.2)
@@ -51,7 +51,7 @@ impl ElectionSafety {
     }
 
     /// Records the term of an outgoing message.
-    pub(crate) fn send(&mut self, node: NodeId, summary: &Summary) {
+    pub(crate) fn send(&mut self, node: NodeId, summary: &MessageSummary) {
         // A pre-vote carries a term that the sender has not entered yet.
         if !matches!(summary.kind, PreVote | PreVoteResponse | Other) {
             let sent = &mut self.sent[node];
@@ -73,20 +73,20 @@ impl ElectionSafety {
 
     /// Checks a role change.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
-        let Note::Role { role, term, .. } = *event.note else { return };
+        let RaftEvent::Role { role, term, .. } = *event.note else { return };
         let leads = if role == Role::Leader { term } else { 0 };
         let led = std::mem::replace(&mut self.leads[event.node], leads);
         if leads == 0 || leads == led {
             return;
         }
         let Some((first, seq)) = self.leaders.insert(term, (event.node, event.seq)) else { return };
-        let proof = [(first, seq), (event.node, event.seq)];
+        let evidence = [(first, seq), (event.node, event.seq)];
         if first == event.node {
             let message = format!("n{first} became leader twice in term {term}");
-            findings.report(Kind::LedTwice, &proof, message);
+            findings.report(Kind::LedTwice, &evidence, message);
         } else {
             let message = format!("n{first} and n{} both became leader in term {term}", event.node);
-            findings.report(Kind::TwoLeaders, &proof, message);
+            findings.report(Kind::TwoLeaders, &evidence, message);
         }
     }
 }

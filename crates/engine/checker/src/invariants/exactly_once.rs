@@ -15,11 +15,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_history::violation::shown;
+use squall_history::violation::display_bytes;
 use squall_history::{History, Operation, Outcome, Violation};
-use squall_system::{Change, Key, Output, Value};
+use squall_system::{Key, Output, Value, ValueChange};
 
-use crate::findings::ViolationLog;
+use crate::violation_log::ViolationLog;
 
 invariant! {
     /// a request takes effect at most once, however often it is retried (thesis §6.3)
@@ -49,7 +49,7 @@ struct Writers<'a> {
 pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
     let mut keys: BTreeMap<&Key, Writers<'_>> = BTreeMap::new();
     for operation in &history.operations {
-        keys.entry(operation.op.key()).or_default().take(operation);
+        keys.entry(operation.op.key()).or_default().add(operation);
     }
     if let Some(initial) = &history.initial {
         for writers in keys.values_mut() {
@@ -63,24 +63,24 @@ pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
     let mut reads: Vec<_> = reads.collect();
     reads.sort_by_key(|(_, (read, ..))| read.returned_seq);
     for (writers, (read, value, index)) in reads {
-        writers.judge(read, value, index, findings);
+        writers.check_read(read, value, index, findings);
     }
 }
 
 impl<'a> Writers<'a> {
-    fn take(&mut self, operation: &'a Operation) {
+    fn add(&mut self, operation: &'a Operation) {
         match (operation.op.change(), &operation.outcome) {
             (_, Outcome::Failed(_)) => {}
-            (Change::Set(Some(value)), _) => {
+            (ValueChange::Set(Some(value)), _) => {
                 let writer = self.puts.entry(value);
                 writer.and_modify(|other| *other = None).or_insert(Some(operation));
             }
-            (Change::Append(value), _) => {
+            (ValueChange::Append(value), _) => {
                 let writer = self.appends.entry(value);
                 writer.and_modify(|other| *other = None).or_insert(Some(operation));
                 self.lengths.insert(value.len());
             }
-            (Change::Keep, Outcome::Ok { output: Output::Value(Some(value)), index, .. })
+            (ValueChange::Keep, Outcome::Ok { output: Output::Value(Some(value)), index, .. })
                 if *index > 0 =>
             {
                 self.reads.push((operation, value, *index));
@@ -89,7 +89,7 @@ impl<'a> Writers<'a> {
         }
     }
 
-    fn judge(&self, read: &Operation, value: &Value, index: u64, findings: &mut ViolationLog) {
+    fn check_read(&self, read: &Operation, value: &Value, index: u64, findings: &mut ViolationLog) {
         let Some(seen) = self.decompose(value) else { return };
         let mut once = BTreeSet::new();
         for write in seen {
@@ -150,7 +150,7 @@ fn violation(kind: Kind, write: &Operation, read: &Operation, what: &str) -> Vio
     };
     let message = format!(
         "the read of {} at index {index} (op {}) saw op {} ({}), which {what}",
-        shown(write.op.key()),
+        display_bytes(write.op.key()),
         read.id,
         write.id,
         write.op.name()

@@ -1,9 +1,9 @@
 //! Leader append-only: a leader never overwrites or deletes entries in its own log (Raft §5.3).
 
-use squall_system::{Note, Role};
+use squall_system::{RaftEvent, Role};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a leader never overwrites or deletes entries in its own log (Raft §5.3)
@@ -15,7 +15,7 @@ invariant! {
 
 /// Checks a truncation against the state of `replica` before the event.
 pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
-    let Note::Truncate { from } = *event.note else { return };
+    let RaftEvent::Truncate { from } = *event.note else { return };
     if replica.role == Role::Leader && from <= replica.log.last_index() {
         findings.report(
             Kind::Truncated,

@@ -11,12 +11,12 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{NodeId, Note, Role};
+use squall_system::{NodeId, RaftEvent, Role};
 
 use super::log_matching::LogMatching;
 use crate::committed::{Committed, CommittedEntry};
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// every new leader has all entries committed in earlier terms (Raft §5.4)
@@ -64,7 +64,7 @@ impl LeaderCompleteness {
         committed: &Committed,
         findings: &mut ViolationLog,
     ) {
-        let Note::Role { role: Role::Leader, term, .. } = *event.note else { return };
+        let RaftEvent::Role { role: Role::Leader, term, .. } = *event.note else { return };
         let log = &replica.log;
         let last_index = log.last_index();
         let election = Election {

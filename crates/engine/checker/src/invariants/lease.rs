@@ -4,11 +4,11 @@
 //! Leases rely on bounded clock drift. A scenario that exceeds the bound should expect this
 //! violation.
 
-use squall_system::{Note, ReadPath};
+use squall_system::{RaftEvent, ReadPath};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 use crate::requests::ReceivedRequest;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a leader serves lease reads only while no newer leader exists (thesis §6.4.1)
@@ -26,7 +26,7 @@ pub(crate) fn observe(
     replica: &Replica,
     findings: &mut ViolationLog,
 ) {
-    let Note::Read { path: ReadPath::Lease, .. } = *event.note else { return };
+    let RaftEvent::Read { path: ReadPath::Lease, .. } = *event.note else { return };
     let led = request.led;
     if led.value > replica.term {
         findings.report_for_op(

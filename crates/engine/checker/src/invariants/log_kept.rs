@@ -7,11 +7,11 @@
 //!
 //! A node is exempt once a disk fault may have destroyed its durable data.
 
-use squall_system::{NodeId, NodeSet, Note};
+use squall_system::{NodeId, NodeSet, RaftEvent};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// persisted log entries survive a restart (Raft figure 2)
@@ -27,7 +27,7 @@ invariant! {
 #[derive(Debug, Default)]
 pub(crate) struct LogKept {
     /// The last durable index, and the sequence number of the event that reported it.
-    kept: PerNode<(u64, u64)>,
+    durable: PerNode<(u64, u64)>,
     /// The index of an installed snapshot that is not durable yet, or 0. After a crash, the old log
     /// may reappear with a different entry at that index.
     replaced_at: PerNode<u64>,
@@ -41,8 +41,8 @@ impl LogKept {
     }
 
     /// Returns the last index that the node has persisted and not replaced since.
-    pub(crate) fn until(&self, node: NodeId) -> u64 {
-        self.kept[node].0
+    pub(crate) fn durable_index(&self, node: NodeId) -> u64 {
+        self.durable[node].0
     }
 
     /// Checks that the recovered log is long enough. `event` is the first event after recovery, and
@@ -53,7 +53,7 @@ impl LogKept {
         replica: &Replica,
         findings: &mut ViolationLog,
     ) {
-        let (kept, seq) = self.kept[event.node];
+        let (kept, seq) = self.durable[event.node];
         let held = replica.log.last_index();
         if held < kept && !self.damaged.contains(event.node) {
             findings.report(
@@ -77,7 +77,7 @@ impl LogKept {
         (index, term, digest): (u64, u64, Option<u64>),
         findings: &mut ViolationLog,
     ) {
-        let (kept, seq) = self.kept[event.node];
+        let (kept, seq) = self.durable[event.node];
         let is_replaced = index == self.replaced_at[event.node];
         if index > kept || is_replaced || self.damaged.contains(event.node) {
             return;
@@ -106,25 +106,25 @@ impl LogKept {
         replica: &Replica,
         findings: &mut ViolationLog,
     ) {
-        let (kept, _) = self.kept[event.node];
+        let (kept, _) = self.durable[event.node];
         match *event.note {
-            Note::Recovered { first_index, base_term, .. } if base_term != 0 => {
+            RaftEvent::Recovered { first_index, base_term, .. } if base_term != 0 => {
                 let predecessor = (first_index.saturating_sub(1), base_term, None);
                 self.compare(event, replica, predecessor, findings);
             }
-            Note::Append { index, term, digest, .. } if replica.recovers => {
+            RaftEvent::Append { index, term, digest, .. } if replica.is_recovering => {
                 self.compare(event, replica, (index, term, Some(digest)), findings);
             }
-            Note::Persisted { last_index, .. } => {
-                self.kept[event.node] = (last_index, event.seq);
+            RaftEvent::Persisted { last_index, .. } => {
+                self.durable[event.node] = (last_index, event.seq);
                 self.replaced_at[event.node] = 0;
             }
             // Until the next sync, the disk may hold either the old suffix or the new one.
-            Note::Truncate { from } if from <= kept => {
-                self.kept[event.node].0 = from.saturating_sub(1);
+            RaftEvent::Truncate { from } if from <= kept => {
+                self.durable[event.node].0 = from.saturating_sub(1);
             }
-            Note::SnapshotInstalled { index, .. } => {
-                self.kept[event.node].0 = kept.min(index);
+            RaftEvent::SnapshotInstalled { index, .. } => {
+                self.durable[event.node].0 = kept.min(index);
                 self.replaced_at[event.node] = index;
             }
             _ => {}

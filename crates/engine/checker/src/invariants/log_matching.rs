@@ -9,12 +9,12 @@
 //! A sole voter may then win the same term again and append something else at that index. If the
 //! crash also lost the term, another node may do so.
 
-use squall_system::{NodeId, Note};
+use squall_system::{NodeId, RaftEvent};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::index_table::IndexTable;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// logs that share an entry are identical up to that entry (Raft §5.3)
@@ -90,7 +90,7 @@ impl LogMatching {
         findings: &mut ViolationLog,
     ) {
         match *event.note {
-            Note::Append { index, term, digest, .. } if index > 0 => {
+            RaftEvent::Append { index, term, digest, .. } if index > 0 => {
                 self.append(event, replica, (index, term, digest), findings);
             }
             _ => {}
@@ -121,8 +121,8 @@ impl LogMatching {
                 "n{} appended entry {index} (term {term}) after an entry from a later term",
                 event.node
             );
-            let proof = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
-            findings.report(Kind::TermsFall, &proof, message);
+            let evidence = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
+            findings.report(Kind::TermsFall, &evidence, message);
         }
         let (node, seq) = (event.node, event.seq);
         let new = SeenEntry { term, digest, previous_term, node, seq, is_shared: false };
@@ -150,13 +150,14 @@ impl LogMatching {
         old.previous_term = old.previous_term.or(new.previous_term);
         if old.digest != new.digest || predecessor_differs {
             let old = *old;
-            let mut proof = vec![(old.node, old.seq), (new.node, new.seq)];
+            let mut evidence = vec![(old.node, old.seq), (new.node, new.seq)];
             if predecessor_differs {
                 let terms = [old.previous_term, new.previous_term];
                 let predecessors = self.entries.get(index - 1).into_iter().flatten();
                 let predecessors =
                     predecessors.filter(|predecessor| terms.contains(&Some(predecessor.term)));
-                proof.extend(predecessors.map(|predecessor| (predecessor.node, predecessor.seq)));
+                evidence
+                    .extend(predecessors.map(|predecessor| (predecessor.node, predecessor.seq)));
             }
             let what = if predecessor_differs {
                 "the preceding entries differ"
@@ -165,7 +166,7 @@ impl LogMatching {
             };
             findings.report(
                 Kind::Diverged,
-                &proof,
+                &evidence,
                 format!(
                     "n{} and n{} both have entry {index} (term {}), but {what}",
                     old.node, new.node, new.term

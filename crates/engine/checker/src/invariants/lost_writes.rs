@@ -11,12 +11,12 @@
 
 use std::collections::BTreeMap;
 
-use squall_history::violation::shown;
+use squall_history::violation::display_bytes;
 use squall_history::{History, Operation, Outcome, Violation};
-use squall_system::{Change, Key, Op, Output, Value};
+use squall_system::{Key, Op, Output, Value, ValueChange};
 
 use super::durability::Kind;
-use crate::findings::ViolationLog;
+use crate::violation_log::ViolationLog;
 
 type KeyOperations<'a> = Vec<&'a Operation>;
 
@@ -50,14 +50,14 @@ fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
     let (held, writer) = match value {
         None => {
             let mut others = others;
-            let removed = others.any(|o| o.op.change() == Change::Set(None) && !is_earlier(o));
+            let removed = others.any(|o| o.op.change() == ValueChange::Set(None) && !is_earlier(o));
             (!removed).then(|| ("no value".to_owned(), None))
         }
         Some(value) => {
             let writers: Vec<_> = others.filter(|o| may_produce(&o.op, value)).collect();
             let made_here = written(&write.op) == Some(value);
             let one = writers.len() == 1 && is_earlier(writers[0]) && !made_here;
-            let held = || format!("the older value {}", shown(value));
+            let held = || format!("the older value {}", display_bytes(value));
             one.then(|| (held(), Some(*writers[0])))
         }
     }?;
@@ -65,10 +65,10 @@ fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
         "the {} of {key} (op {id}) was acknowledged, but the final read of {key} returned {held}",
         write.op.name(),
         id = write.id,
-        key = shown(write.op.key()),
+        key = display_bytes(write.op.key()),
     );
-    let proof: Vec<&Operation> = writer.into_iter().chain([*write, *read]).collect();
-    Some(Violation::new(Kind::AckedWriteLost, message).with_operations(&proof))
+    let evidence: Vec<&Operation> = writer.into_iter().chain([*write, *read]).collect();
+    Some(Violation::new(Kind::AckedWriteLost, message).with_operations(&evidence))
 }
 
 /// Returns `true` if the operation is known to have overwritten the key with a value.
@@ -87,7 +87,7 @@ fn read_value(operation: &Operation) -> Option<Option<&Value>> {
 
 fn written(op: &Op) -> Option<&Value> {
     match op.change() {
-        Change::Set(value) => value,
+        ValueChange::Set(value) => value,
         _ => None,
     }
 }
@@ -96,7 +96,7 @@ fn written(op: &Op) -> Option<&Value> {
 /// the appended bytes.
 fn may_produce(op: &Op, value: &Value) -> bool {
     match op.change() {
-        Change::Append(end) => value.ends_with(end),
+        ValueChange::Append(end) => value.ends_with(end),
         _ => written(op) == Some(value),
     }
 }

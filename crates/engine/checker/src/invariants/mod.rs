@@ -12,7 +12,7 @@ macro_rules! invariant {
     (#[doc = $about:literal] $name:literal needs $($seen:ident),+ { $($kinds:tt)+ }) => {
         squall_history::check! { #[doc = $about] pub(crate) enum Kind: $name { $($kinds)+ } }
 
-        pub(crate) const NEEDS: &[crate::exercised::Prerequisite] = &[$(crate::exercised::Prerequisite::$seen),+];
+        pub(crate) const REQUIRED_KEYS: &[crate::exercised::Prerequisite] = &[$(crate::exercised::Prerequisite::$seen),+];
     };
 }
 
@@ -24,6 +24,7 @@ pub(crate) mod config_safety;
 pub(crate) mod convergence;
 pub(crate) mod durability;
 pub(crate) mod election_safety;
+pub(crate) mod event_order;
 pub(crate) mod exactly_once;
 pub(crate) mod leader_append_only;
 pub(crate) mod leader_completeness;
@@ -31,7 +32,6 @@ pub(crate) mod lease;
 pub(crate) mod log_kept;
 pub(crate) mod log_matching;
 pub(crate) mod lost_writes;
-pub(crate) mod note_order;
 pub(crate) mod read_freshness;
 pub(crate) mod read_quorum;
 pub(crate) mod snapshot_prefix;
@@ -49,8 +49,8 @@ use crate::exercised::Prerequisite;
 macro_rules! checks {
     ($($invariant:ident,)+) => {
         &[
-            (linearizability::Kind::CHECK, &[Prerequisite::Write]),
-            $(($invariant::Kind::CHECK, $invariant::NEEDS),)+
+            (linearizability::AnomalyKind::CHECK, &[Prerequisite::Write]),
+            $(($invariant::Kind::CHECK, $invariant::REQUIRED_KEYS),)+
         ]
     };
 }
@@ -78,7 +78,7 @@ pub(crate) const CHECKS: &[(Check, &[Prerequisite])] = checks![
     durability,
     convergence,
     sut,
-    note_order,
+    event_order,
 ];
 
 /// Returns `true` if a disk fault can destroy data that was already synced.

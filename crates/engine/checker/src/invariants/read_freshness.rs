@@ -7,10 +7,10 @@
 //! Local reads are exempt because they make no freshness guarantee. So are responses replayed from
 //! the session table, which date from an earlier attempt.
 
-use squall_system::{Note, ReadPath};
+use squall_system::{RaftEvent, ReadPath};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::requests::ReceivedRequest;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a read reflects all entries committed before it was received (thesis §6.4)
@@ -22,7 +22,7 @@ invariant! {
 
 /// Checks a served read against the commit index at the time the node received `request`.
 pub(crate) fn observe(event: NodeEvent<'_>, request: ReceivedRequest, findings: &mut ViolationLog) {
-    let Note::Read { path, index, .. } = *event.note else { return };
+    let RaftEvent::Read { path, index, .. } = *event.note else { return };
     let promises = match path {
         ReadPath::Log | ReadPath::ReadIndex | ReadPath::FollowerReadIndex | ReadPath::Lease => true,
         ReadPath::Session | ReadPath::Local => false,

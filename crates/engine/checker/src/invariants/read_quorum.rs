@@ -9,14 +9,14 @@
 //! Follower reads aren't checked, and neither are reads during which the configuration changed or
 //! the leader stepped down.
 
-use squall_system::{NodeSet, Note, ReadPath, Role};
+use squall_system::{NodeSet, RaftEvent, ReadPath, Role};
 use squall_trace::MessageId;
 
 use crate::configuration::node_list;
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 use crate::requests::ReceivedRequest;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a quorum confirms the leader before it serves a ReadIndex read (thesis §6.4)
@@ -59,7 +59,7 @@ impl ReadQuorum {
         replica: &Replica,
         findings: &mut ViolationLog,
     ) {
-        let Note::Read { path: ReadPath::ReadIndex, .. } = *event.note else { return };
+        let RaftEvent::Read { path: ReadPath::ReadIndex, .. } = *event.note else { return };
         let Some(configuration) = replica.configuration else { return };
         let since = replica.since.configuration;
         if replica.role != Role::Leader || since > request.seq {

@@ -3,11 +3,11 @@
 //! Its state equals the result of applying the log up to its index, and a node compacts only
 //! entries that its snapshot covers.
 
-use squall_system::Note;
+use squall_system::RaftEvent;
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::replica::Replica;
 use crate::states::Mismatch;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a snapshot is equivalent to the log prefix that it replaces (Raft §7)
@@ -31,13 +31,13 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
         "the snapshot at index {index} on n{} differs from {whose} at that index on n{}",
         holder.node, other.node
     );
-    findings.report(Kind::Differs, &mismatch.proof(), message);
+    findings.report(Kind::Differs, &mismatch.evidence(), message);
 }
 
 /// Checks a snapshot or compaction against the state of `replica` before the event.
 pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
     let (kind, since, message) = match *event.note {
-        Note::SnapshotTaken { index, .. } if index > replica.applied => {
+        RaftEvent::SnapshotTaken { index, .. } if index > replica.applied => {
             let applied = replica.applied;
             let node = event.node;
             let message = format!(
@@ -46,7 +46,7 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut Vi
             );
             (Kind::Ahead, replica.since.applied, message)
         }
-        Note::Compact { first_index } if first_index > replica.snapshot + 1 => {
+        RaftEvent::Compact { first_index } if first_index > replica.snapshot + 1 => {
             let (node, held) = (event.node, replica.snapshot);
             let message = format!(
                 "n{node} compacted its log before index {first_index}, but its snapshot only \

@@ -3,8 +3,8 @@
 //! [`super::snapshot_prefix`] makes the same comparison for snapshots, and [`super::apply_order`]
 //! checks the order of applied entries.
 
-use crate::findings::ViolationLog;
 use crate::states::Mismatch;
+use crate::violation_log::ViolationLog;
 
 invariant! {
     /// all nodes apply the same entry at each index (Raft §5.4.3)
@@ -27,7 +27,7 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     };
     findings.report(
         Kind::ApplyMismatch,
-        &mismatch.proof(),
+        &mismatch.evidence(),
         format!("nodes diverged at index {index}: {what}"),
     );
 }

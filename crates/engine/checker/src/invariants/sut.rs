@@ -4,7 +4,7 @@ use squall_history::Violation;
 use squall_system::{HaltReason, NodeId, NodeSet};
 use squall_trace::PanicInfo;
 
-use crate::findings::ViolationLog;
+use crate::violation_log::ViolationLog;
 
 invariant! {
     /// no node panics, halts unexpectedly or refuses to start
@@ -18,18 +18,18 @@ invariant! {
 
 /// Reports a panic, which is always a violation.
 pub(crate) fn panicked(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut ViolationLog) {
-    let message = format!("n{node} panicked{}: {}", panic.at_place(), panic.message);
-    let found = Violation::new(Kind::Panic, message).with_place(&panic.place);
+    let message = format!("n{node} panicked{}: {}", panic.location_suffix(), panic.message);
+    let found = Violation::new(Kind::Panic, message).with_location(&panic.place);
     findings.add(found.with_events(&[(node, seq)]));
 }
 
 /// Tracks which nodes have a legitimate reason to find their data corrupt.
 #[derive(Debug, Default)]
-pub(crate) struct Sut {
+pub(crate) struct HaltCheck {
     damaged: NodeSet,
 }
 
-impl Sut {
+impl HaltCheck {
     /// Records that a fault may have destroyed durable data on the node's disk.
     pub(crate) fn damaged(&mut self, node: NodeId) {
         self.damaged.insert(node);
@@ -52,7 +52,7 @@ impl Sut {
         };
         if is_finding {
             let message = format!("n{node} halted ({}): {detail}", reason.name());
-            let found = Violation::new(Kind::Halt, message).with_place(reason.name());
+            let found = Violation::new(Kind::Halt, message).with_location(reason.name());
             findings.add(found.with_events(&[(node, seq)]));
         }
     }

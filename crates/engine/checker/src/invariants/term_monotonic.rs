@@ -1,10 +1,10 @@
 //! A node's term never decreases within an incarnation, and a restart never takes it below the
 //! persisted term (Raft §5.1, figure 2).
 
-use squall_system::{NodeId, Note};
+use squall_system::{NodeId, RaftEvent};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a node's term never decreases, except to its persisted term on restart (Raft §5.1)
@@ -36,15 +36,15 @@ impl TermMonotonic {
 
     /// Checks an event that carries the node's term.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
-        let place = event.node;
+        let node = event.node;
         let (term, bound, how) = match *event.note {
-            Note::Recovered { term, .. } => (term, self.durable[place], "recovered"),
-            Note::Role { term, .. } | Note::Vote { term, .. } => {
-                (term, self.current[place], "moved to")
+            RaftEvent::Recovered { term, .. } => (term, self.durable[node], "recovered"),
+            RaftEvent::Role { term, .. } | RaftEvent::Vote { term, .. } => {
+                (term, self.current[node], "moved to")
             }
-            Note::Persisted { term, .. } => {
-                if term >= self.durable[place].0 {
-                    self.durable[place] = (term, event.seq);
+            RaftEvent::Persisted { term, .. } => {
+                if term >= self.durable[node].0 {
+                    self.durable[node] = (term, event.seq);
                 }
                 return;
             }
@@ -60,9 +60,9 @@ impl TermMonotonic {
                 ),
             );
         }
-        self.current[place] = (term, event.seq);
-        if matches!(event.note, Note::Recovered { .. }) {
-            self.durable[place] = (term, event.seq);
+        self.current[node] = (term, event.seq);
+        if matches!(event.note, RaftEvent::Recovered { .. }) {
+            self.durable[node] = (term, event.seq);
         }
     }
 }

@@ -3,10 +3,10 @@
 //! A vote becomes *binding* once it is persisted or sent to another node. A vote that existed only
 //! in memory may be lost in a crash, after which the node is free to vote differently.
 
-use squall_system::{MessageKind, NodeId, Note, Summary};
+use squall_system::{MessageKind, MessageSummary, NodeId, RaftEvent};
 
-use crate::findings::{NodeEvent, ViolationLog};
 use crate::per_node::PerNode;
+use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a node votes at most once per term, even across restarts (Raft §5.2)
@@ -42,7 +42,7 @@ impl VoteKept {
 
     /// Marks the node's vote as binding if this message reveals it, by requesting or granting a
     /// vote.
-    pub(crate) fn send(&mut self, node: NodeId, seq: u64, summary: &Summary) {
+    pub(crate) fn send(&mut self, node: NodeId, seq: u64, summary: &MessageSummary) {
         let shows = match summary.kind {
             MessageKind::Vote => true,
             MessageKind::VoteResponse => !summary.reject,
@@ -57,21 +57,21 @@ impl VoteKept {
 
     /// Checks an event that carries the node's vote.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
-        let place = event.node;
+        let node = event.node;
         match *event.note {
-            Note::Vote { term, candidate } => {
+            RaftEvent::Vote { term, candidate } => {
                 let new = VoteRecord { term, candidate, seq: event.seq };
                 self.compare(event.node, new, findings);
-                self.decided[place] = new;
+                self.decided[node] = new;
             }
-            Note::Persisted { term, vote, .. } if vote != 0 => {
+            RaftEvent::Persisted { term, vote, .. } if vote != 0 => {
                 let new = VoteRecord { term, candidate: vote, seq: event.seq };
                 self.compare(event.node, new, findings);
-                if term > self.binding[place].term {
-                    self.binding[place] = new;
+                if term > self.binding[node].term {
+                    self.binding[node] = new;
                 }
             }
-            Note::Recovered { term, vote, .. } => self.recover(event, term, vote, findings),
+            RaftEvent::Recovered { term, vote, .. } => self.recover(event, term, vote, findings),
             _ => {}
         }
     }

@@ -16,9 +16,9 @@
 //! Locks, and compare-and-swaps that returned false, have their own rules. If no rule applies, the
 //! claim is [`Claim::NoOrder`].
 
-use squall_system::{Change, Output};
+use squall_system::{Output, ValueChange};
 
-use super::claim::{Claim, Kind};
+use super::claim::{AnomalyKind, Claim};
 use super::describe::Vocabulary;
 use super::effects::{
     Content, WriteBound, appended, can_be_built, can_replace, confirms, contains, expected_by,
@@ -26,7 +26,7 @@ use super::effects::{
     swapped_from, write_bound,
 };
 use super::subhistory::Subhistory;
-use crate::foreign::lock::{is_acquire, is_release};
+use crate::formats::lock::{is_acquire, is_release};
 use crate::{Operation, Outcome, Violation};
 
 /// The maximum number of operations that a violation lists. Witnesses come first, followed by the
@@ -40,7 +40,7 @@ const SUSPECTS_MAX: usize = 64;
 const HOLDERS_MAX: usize = 64;
 
 /// Builds the violation that reports `claim` about the last response of `part`.
-pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, words: Vocabulary) -> Violation {
+pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, vocabulary: Vocabulary) -> Violation {
     let last = part.last();
     let mut operations: Vec<&Operation> = claim.witnesses();
     operations.push(last);
@@ -49,7 +49,7 @@ pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, words: Vocabulary)
     others.drain(..others.len().saturating_sub(OPS_MAX.saturating_sub(operations.len())));
     operations.extend(others);
     operations.sort_by_key(|operation| operation.invoked_seq);
-    let message = claim.message(last, words);
+    let message = claim.message(last, vocabulary);
     let mut found = Violation::new(claim.kind(), message).with_operations(&operations);
     found.core.retain(|&seq| seq <= part.horizon);
     found
@@ -79,7 +79,7 @@ fn spurious_mismatch(last: &Operation, part: &Subhistory<'_>, all: &[&Operation]
         let was_there = part.initial == expected;
         let writer = all.iter().filter(|o| precedes(o, last) && confirms(o, expected));
         let writer = writer.max_by_key(|o| o.returned_seq).copied().cloned();
-        return (was_there || writer.is_some()).then_some(Claim::Unchanged(writer));
+        return (was_there || writer.is_some()).then_some(Claim::SpuriousMismatch(writer));
     };
     let confirms =
         |o: &&&Operation| precedes(o, last) && o.invoked_seq > until && confirms(o, expected);
@@ -87,7 +87,7 @@ fn spurious_mismatch(last: &Operation, part: &Subhistory<'_>, all: &[&Operation]
         operations.iter().filter(confirms).max_by_key(|o| o.returned_seq).copied().cloned()
     };
     let by = latest(&part.operations).or_else(|| latest(all))?;
-    Some(Claim::Unchanged(Some(by)))
+    Some(Claim::SpuriousMismatch(Some(by)))
 }
 
 fn store_claim(
@@ -138,7 +138,7 @@ fn replaced(
     let contradicts =
         |o: &&&Operation| precedes(o, last) && o.invoked_seq > since.until && rules_out(o, seen);
     let claim = |by: &Operation, kind| {
-        Some(Claim::Replaced { by: by.clone(), since: since.observer.cloned(), kind })
+        Some(Claim::Overwritten { by: by.clone(), since: since.observer.cloned(), kind })
     };
     let observes = |o: &&&Operation| observed(o).is_some_and(|value| value != seen);
     let latest = |operations: &[&'_ Operation], wanted: &dyn Fn(&&&Operation) -> bool| {
@@ -148,12 +148,12 @@ fn replaced(
     if let Some(witness) =
         came_back(last, seen, latest(&part.operations, &observes), all, &contradicts)
     {
-        return claim(&witness, Kind::ValueCameBack);
+        return claim(&witness, AnomalyKind::ValueCameBack);
     }
     let same_client = all.iter().filter(|o| o.id.client == last.id.client && precedes(o, last));
     let own = same_client.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);
     if let Some(own) = own.filter(|own| last.op.is_read() && contradicts(own)) {
-        return claim(own, Kind::NonMonotonicReads);
+        return claim(own, AnomalyKind::NonMonotonicReads);
     }
     let writes = |o: &&&Operation| {
         let is_swap = matches!(o.outcome, Outcome::Ok { output: Output::Swapped(true), .. });
@@ -164,10 +164,13 @@ fn replaced(
     let newer = latest(known, &writes);
     if let Some(newer) = newer {
         let is_lost = is_lost(&newer, seen, all);
-        return claim(&newer, if is_lost { Kind::LostUpdate } else { Kind::StaleRead });
+        return claim(
+            &newer,
+            if is_lost { AnomalyKind::LostUpdate } else { AnomalyKind::StaleRead },
+        );
     }
     match latest(&part.operations, &observes).or_else(|| latest(all, &|_| true)) {
-        Some(witness) => claim(&witness, Kind::StaleRead),
+        Some(witness) => claim(&witness, AnomalyKind::StaleRead),
         None => conflicting_reads(last, part, all, since),
     }
 }
@@ -194,12 +197,12 @@ fn replaced_in_part(
     let is_update = !by.op.is_read() && rules_out(by, seen) && made(by).is_some();
     let is_own = by.id.client == last.id.client && by.op.is_read() && last.op.is_read();
     let kind = match (is_update && is_lost(by, seen, all), is_own) {
-        (true, _) => Kind::LostUpdate,
-        (_, true) => Kind::NonMonotonicReads,
-        _ => Kind::StaleRead,
+        (true, _) => AnomalyKind::LostUpdate,
+        (_, true) => AnomalyKind::NonMonotonicReads,
+        _ => AnomalyKind::StaleRead,
     };
     let observer = since.observer.filter(|_| by.invoked_seq > since.until);
-    Some(Claim::Replaced { by: by.clone(), since: observer.cloned(), kind })
+    Some(Claim::Overwritten { by: by.clone(), since: observer.cloned(), kind })
 }
 
 /// Diagnoses two operations that observed different values, although all writes of those values had
@@ -217,7 +220,7 @@ fn conflicting_reads(
     };
     part.operations.iter().filter(conflicts).take(SUSPECTS_MAX).find_map(|other| {
         let of_other = write_bound(other, observed(other)?, part.initial, all);
-        (of_other.until < last.invoked_seq).then(|| Claim::Beside {
+        (of_other.until < last.invoked_seq).then(|| Claim::ConflictingReads {
             other: (*other).clone(),
             since: since.observer.into_iter().chain(of_other.observer).cloned().collect(),
         })
@@ -269,7 +272,7 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if all.iter().any(|o| observed(o).is_some_and(|value| shows(newer, value))) {
         return false;
     }
-    if matches!(newer.op.change(), Change::Append(_)) {
+    if matches!(newer.op.change(), ValueChange::Append(_)) {
         return true;
     }
     let later = || all.iter().filter(|o| precedes(newer, o) && observed(o).is_some());
@@ -288,7 +291,7 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
 /// Returns whether the observed value `seen` is evidence that `write` took effect.
 fn shows(write: &Operation, seen: Content<'_>) -> bool {
     match (write.op.change(), seen) {
-        (Change::Append(end), seen) => seen.is_some_and(|bytes| contains(bytes, end)),
+        (ValueChange::Append(end), seen) => seen.is_some_and(|bytes| contains(bytes, end)),
         _ => match (made(write).flatten(), seen) {
             (Some(front), Some(bytes)) => bytes.starts_with(front),
             (front, seen) => front == seen,
@@ -318,13 +321,13 @@ fn never_written<'a>(
         let is_enough =
             |one: &'a Operation| can_be_built(bytes, initial, happened.clone().chain([one]));
         let related = |o: &&Operation| match o.op.change() {
-            Change::Append(end) => !end.is_empty() && contains(bytes, end),
+            ValueChange::Append(end) => !end.is_empty() && contains(bytes, end),
             _ => made(o).flatten().is_some_and(|front| bytes.starts_with(front)),
         };
         let suspects = with_failed.clone().filter(|o| failed(o)).filter(related);
         let mut suspects = suspects.take(SUSPECTS_MAX);
         if let Some(write) = suspects.find(|o| is_enough(o) || is_needed(o)) {
-            return Some(Claim::Failed(write.clone()));
+            return Some(Claim::FailedWrite(write.clone()));
         }
     }
     let others = all.iter().copied().filter(|o| o.id != last.id && !failed(o));
@@ -346,7 +349,7 @@ fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> 
         return None;
     }
     if let Some(write) = deletes.iter().filter(in_time).find(|o| failed(o)) {
-        return Some(Claim::Failed((*write).clone()));
+        return Some(Claim::FailedWrite((*write).clone()));
     }
     let later = deletes.iter().filter(|o| !failed(o)).min_by_key(|o| o.invoked_seq);
     Some(later.map_or(Claim::NeverWritten, |later| Claim::NotYetWritten((*later).clone())))
@@ -390,9 +393,9 @@ fn repeated(
         let times = fewest_uses(bytes, initial, happened.clone(), Some(value))?;
         if times > asked[&value.len()][value] {
             let appends_it =
-                |o: &&Operation| matches!(o.op.change(), Change::Append(end) if end == value);
+                |o: &&Operation| matches!(o.op.change(), ValueChange::Append(end) if end == value);
             let appends = happened.filter(appends_it).cloned().collect();
-            return Some(Claim::Repeated { appends, times });
+            return Some(Claim::RepeatedAppend { appends, times });
         }
     }
     None
@@ -421,10 +424,10 @@ fn lock_claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Opt
     };
     let certain: Vec<&Operation> = all.iter().copied().filter(|o| is_certain(o)).collect();
     if is_release(&last.op) {
-        return Some(Claim::NotHeld(latest(&certain)));
+        return Some(Claim::LockNotHeld(latest(&certain)));
     }
     if let Some(holder) = latest(&certain) {
-        return Some(Claim::Held(holder));
+        return Some(Claim::LockHeld(holder));
     }
     // Fall back to the most recent holder whose own client hasn't tried to release the lock.
     let keeps = |holder: &&Operation| {
@@ -437,5 +440,5 @@ fn lock_claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Opt
     let mut holders: Vec<&Operation> = known.iter().filter(is_same).copied().collect();
     holders.sort_by_key(|o| o.returned_seq);
     let holder = holders.into_iter().rev().take(HOLDERS_MAX).find(keeps);
-    holder.cloned().map(Claim::Held)
+    holder.cloned().map(Claim::LockHeld)
 }

@@ -14,7 +14,7 @@ const NAMED_MAX: usize = 6;
 
 check! {
     /// each operation appears to take effect atomically while in flight (Herlihy and Wing 1990)
-    pub enum Kind: "linearizable" {
+    pub enum AnomalyKind: "linearizable" {
         /// a read returned a value that had been overwritten before the read was invoked
         StaleRead = "stale-read",
         /// an acknowledged write was lost, or two compare-and-swaps replaced the same value
@@ -47,9 +47,9 @@ pub enum Claim {
     /// The observed value depends on this write, which was invoked after the response.
     NotYetWritten(Operation),
     /// The observed value depends on this write, which failed.
-    Failed(Operation),
+    FailedWrite(Operation),
     /// The observed value contains a suffix more often than it was appended.
-    Repeated {
+    RepeatedAppend {
         /// All appends of the suffix that were invoked before the response and didn't fail.
         appends: Vec<Operation>,
         /// The minimum number of appends needed to produce the observed value.
@@ -65,7 +65,7 @@ pub enum Claim {
     },
     /// The observed value had been overwritten, and no operation of the counterexample can have
     /// restored it.
-    Replaced {
+    Overwritten {
         /// An operation that completed earlier, and wrote or observed a different value.
         by: Operation,
         /// An earlier observation that proves the value had already been written, if the write's
@@ -73,11 +73,11 @@ pub enum Claim {
         since: Option<Operation>,
         /// The kind of anomaly: [`AnomalyKind::StaleRead`], [`AnomalyKind::LostUpdate`],
         /// [`AnomalyKind::ValueCameBack`] or [`AnomalyKind::NonMonotonicReads`].
-        kind: Kind,
+        kind: AnomalyKind,
     },
     /// A concurrent operation observed a different value, and no write can have taken effect
     /// between the two observations.
-    Beside {
+    ConflictingReads {
         /// The operation that observed the other value.
         other: Operation,
         /// Earlier observations that prove the two values had already been written, where the
@@ -86,35 +86,37 @@ pub enum Claim {
     },
     /// A compare-and-swap returned false although the key held the expected value. The field is the
     /// operation that wrote or observed that value, or `None` if it is the initial value.
-    Unchanged(Option<Operation>),
+    SpuriousMismatch(Option<Operation>),
     /// A lock was acquired while the client that made this acquisition still held it.
-    Held(Operation),
+    LockHeld(Operation),
     /// A free lock was released. The field is an earlier release that no acquisition can have
     /// followed, if there is one.
-    NotHeld(Option<Operation>),
+    LockNotHeld(Option<Operation>),
     /// No order of these operations explains the response, and no more specific claim applies.
     NoOrder(Vec<Operation>),
     /// No order of the calls on an object explains the response. The field is the object's state
     /// after the longest partial linearization.
-    NotInOrder(Option<Value>),
+    NoObjectOrder(Option<Value>),
 }
 
 impl Claim {
     /// Returns the kind of anomaly, which becomes part of the violation's signature.
     #[must_use]
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> AnomalyKind {
         match self {
-            Claim::NeverWritten | Claim::NotYetWritten(_) | Claim::Unchanged(None) => {
-                Kind::ValueNeverWritten
+            Claim::NeverWritten | Claim::NotYetWritten(_) | Claim::SpuriousMismatch(None) => {
+                AnomalyKind::ValueNeverWritten
             }
-            Claim::Failed(_) => Kind::DirtyRead,
-            Claim::Repeated { .. } => Kind::DuplicateApplication,
-            Claim::BothSwapped { .. } => Kind::LostUpdate,
-            Claim::Replaced { kind, .. } => *kind,
-            Claim::Beside { .. } | Claim::Unchanged(Some(_)) => Kind::StaleRead,
-            Claim::Held(_) => Kind::TwoHolders,
-            Claim::NotHeld(_) => Kind::NotHeld,
-            Claim::NoOrder(_) | Claim::NotInOrder(_) => Kind::NotLinearizable,
+            Claim::FailedWrite(_) => AnomalyKind::DirtyRead,
+            Claim::RepeatedAppend { .. } => AnomalyKind::DuplicateApplication,
+            Claim::BothSwapped { .. } => AnomalyKind::LostUpdate,
+            Claim::Overwritten { kind, .. } => *kind,
+            Claim::ConflictingReads { .. } | Claim::SpuriousMismatch(Some(_)) => {
+                AnomalyKind::StaleRead
+            }
+            Claim::LockHeld(_) => AnomalyKind::TwoHolders,
+            Claim::LockNotHeld(_) => AnomalyKind::NotHeld,
+            Claim::NoOrder(_) | Claim::NoObjectOrder(_) => AnomalyKind::NotLinearizable,
         }
     }
 
@@ -124,60 +126,66 @@ impl Claim {
     pub fn witnesses(&self) -> Vec<&Operation> {
         match self {
             Claim::NeverWritten
-            | Claim::Unchanged(None)
-            | Claim::NotHeld(None)
-            | Claim::NotInOrder(_) => Vec::new(),
+            | Claim::SpuriousMismatch(None)
+            | Claim::LockNotHeld(None)
+            | Claim::NoObjectOrder(_) => Vec::new(),
             Claim::NotYetWritten(one)
-            | Claim::Failed(one)
-            | Claim::Unchanged(Some(one))
-            | Claim::Held(one)
-            | Claim::NotHeld(Some(one)) => vec![one],
-            Claim::Repeated { appends, .. } if appends.len() > NAMED_MAX => Vec::new(),
-            Claim::Repeated { appends, .. } => appends.iter().collect(),
-            Claim::BothSwapped { other: one, since } | Claim::Replaced { by: one, since, .. } => {
-                since.iter().chain([one]).collect()
-            }
-            Claim::Beside { other, since } => since.iter().chain([other]).collect(),
+            | Claim::FailedWrite(one)
+            | Claim::SpuriousMismatch(Some(one))
+            | Claim::LockHeld(one)
+            | Claim::LockNotHeld(Some(one)) => vec![one],
+            Claim::RepeatedAppend { appends, .. } if appends.len() > NAMED_MAX => Vec::new(),
+            Claim::RepeatedAppend { appends, .. } => appends.iter().collect(),
+            Claim::BothSwapped { other: one, since }
+            | Claim::Overwritten { by: one, since, .. } => since.iter().chain([one]).collect(),
+            Claim::ConflictingReads { other, since } => since.iter().chain([other]).collect(),
             Claim::NoOrder(others) if others.len() > NAMED_MAX => Vec::new(),
             Claim::NoOrder(others) => others.iter().collect(),
         }
     }
 
     /// Formats the message about the failing operation `last`, without a final period.
-    pub(super) fn message(&self, last: &Operation, words: Vocabulary) -> String {
-        format!("{}{}", words.describe(last), self.contradiction(last, words))
+    pub(super) fn message(&self, last: &Operation, vocabulary: Vocabulary) -> String {
+        format!("{}{}", vocabulary.describe(last), self.contradiction(last, vocabulary))
     }
 
     /// Formats the second half of the message, which states the contradiction.
-    fn contradiction(&self, last: &Operation, words: Vocabulary) -> String {
-        let describe = |one: &Operation| format!("{}'s {}", one.id, words.asked(one));
+    fn contradiction(&self, last: &Operation, vocabulary: Vocabulary) -> String {
+        let describe =
+            |one: &Operation| format!("{}'s {}", one.id, vocabulary.describe_request(one));
         match self {
             Claim::NeverWritten => never_written(last),
             Claim::NotYetWritten(write) => {
                 format!(", before {} was invoked at {}", describe(write), time(write.invoked_at))
             }
-            Claim::Failed(write) if write.returned_seq < last.returned_seq => {
+            Claim::FailedWrite(write) if write.returned_seq < last.returned_seq => {
                 format!(", although {} had failed", describe(write))
             }
-            Claim::Failed(write) => format!(", although {} failed", describe(write)),
-            Claim::Repeated { appends, times } => repeated(last, appends, *times, words),
+            Claim::FailedWrite(write) => format!(", although {} failed", describe(write)),
+            Claim::RepeatedAppend { appends, times } => repeated(last, appends, *times, vocabulary),
             Claim::BothSwapped { other, .. } => format!(", but so did {}", describe(other)),
-            Claim::Replaced { by, kind, .. } => replaced(last, by, *kind, words),
-            Claim::Beside { other, .. } => {
-                format!(", but {} at {}", words.describe_result(other), time(other.returned_at))
+            Claim::Overwritten { by, kind, .. } => replaced(last, by, *kind, vocabulary),
+            Claim::ConflictingReads { other, .. } => {
+                format!(
+                    ", but {} at {}",
+                    vocabulary.describe_result(other),
+                    time(other.returned_at)
+                )
             }
-            Claim::Unchanged(None) => ", but no client had changed the key".to_owned(),
-            Claim::Unchanged(Some(by)) => replaced(last, by, Kind::StaleRead, words),
-            Claim::Held(holder) => {
+            Claim::SpuriousMismatch(None) => ", but no client had changed the key".to_owned(),
+            Claim::SpuriousMismatch(Some(by)) => {
+                replaced(last, by, AnomalyKind::StaleRead, vocabulary)
+            }
+            Claim::LockHeld(holder) => {
                 let who = holder.id;
                 format!(", but {who} had held it since {}", time(holder.returned_at))
             }
-            Claim::NotHeld(None) => ", but no client held it".to_owned(),
-            Claim::NotHeld(Some(other)) => {
+            Claim::LockNotHeld(None) => ", but no client held it".to_owned(),
+            Claim::LockNotHeld(Some(other)) => {
                 let (who, at) = (other.id, time(other.returned_at));
                 format!(", but {who} had released it at {at} and no client acquired it in between")
             }
-            Claim::NotInOrder(held) => {
+            Claim::NoObjectOrder(held) => {
                 let held = held.as_deref().map_or("nothing".to_owned(), text);
                 format!(
                     ", which no order of the calls explains; after the longest valid order, the \
@@ -208,11 +216,16 @@ fn never_written(last: &Operation) -> String {
     }
 }
 
-fn repeated(last: &Operation, appends: &[Operation], times: usize, words: Vocabulary) -> String {
+fn repeated(
+    last: &Operation,
+    appends: &[Operation],
+    times: usize,
+    vocabulary: Vocabulary,
+) -> String {
     let Some(first) = appends.first() else { return String::new() };
     let seen = observed(last).flatten().map_or(String::new(), text);
     let context = if last.op.is_read() { "in which".to_owned() } else { format!("but in {seen}") };
-    let asked = words.asked(first);
+    let asked = vocabulary.describe_request(first);
     match appends {
         [one] => format!(", {context} {}'s {asked} appears {times} times", one.id),
         many if many.len() <= NAMED_MAX => {
@@ -229,16 +242,16 @@ fn repeated(last: &Operation, appends: &[Operation], times: usize, words: Vocabu
     }
 }
 
-fn replaced(last: &Operation, by: &Operation, kind: Kind, words: Vocabulary) -> String {
-    let seen = words.describe_result(by);
+fn replaced(last: &Operation, by: &Operation, kind: AnomalyKind, vocabulary: Vocabulary) -> String {
+    let seen = vocabulary.describe_result(by);
     let at = time(by.returned_at);
     let completed = matches!(by.outcome, Outcome::Ok { output: Output::Done, .. });
     match kind {
-        Kind::ValueCameBack if last.op.is_read() => format!(" again, after {seen} at {at}"),
-        Kind::ValueCameBack => format!(", after {seen} at {at}"),
-        Kind::NonMonotonicReads => format!(", although {seen} at {at}"),
+        AnomalyKind::ValueCameBack if last.op.is_read() => format!(" again, after {seen} at {at}"),
+        AnomalyKind::ValueCameBack => format!(", after {seen} at {at}"),
+        AnomalyKind::NonMonotonicReads => format!(", although {seen} at {at}"),
         _ if completed || swapped_from(by).is_some() => {
-            format!(", but {}'s {} had completed at {at}", by.id, words.asked(by))
+            format!(", but {}'s {} had completed at {at}", by.id, vocabulary.describe_request(by))
         }
         _ => format!(", but {seen} at {at}"),
     }

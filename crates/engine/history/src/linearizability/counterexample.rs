@@ -24,78 +24,78 @@ const OBJECT_ORDER_MAX: usize = 12;
 
 /// The verdict of [`explain`](super::explain).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Explained {
+pub enum ExplainedVerdict {
     /// The history is linearizable.
     Yes,
     /// The history is not linearizable.
-    No(Box<Proof>),
+    No(Box<Counterexample>),
     /// The check reached a resource limit or was cancelled. The string names the key and the limit.
     Unknown(String),
 }
 
 /// One step of a partial linearization.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placed {
+pub struct OrderStep {
     /// The operation that takes effect.
     pub id: OpId,
     /// The key's value after the operation, or `None` if the key is absent.
-    pub held: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
 }
 
 /// Evidence that the operations on one key are not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proof {
+pub struct Counterexample {
     /// The violation to report. It lists the claim's witnesses, the failing operation, and other
     /// operations of the counterexample, up to 64 in total.
     pub violation: Violation,
     /// The contradiction that the violation's message describes.
     pub claim: Claim,
     /// The terms to use when describing the operations.
-    pub words: Vocabulary,
+    pub vocabulary: Vocabulary,
     /// The operations that prove the violation, in invocation order.
     ///
     /// For a key-value history, this set is minimized as far as the shrinking budget allows:
     /// removing an operation either makes the rest linearizable or removes a write that a remaining
     /// operation may have observed. For an object, it is the end of the longest partial
     /// linearization, plus the failing operation.
-    pub part: Vec<OpId>,
+    pub operations: Vec<OpId>,
     /// The key on which the violation occurred.
     pub key: Vec<u8>,
     /// The number of responses on the key that precede the failing one. The history up to that
     /// point is linearizable.
     pub explained: usize,
     /// The total number of responses on the key.
-    pub answers: usize,
+    pub responses: usize,
     /// The first operation whose response no linearization can explain.
-    pub next: OpId,
+    pub failing_op: OpId,
     /// An order of the counterexample's operations that explains every response except the failing
     /// one. Empty if the counterexample is too large or no order was found quickly.
-    pub order: Vec<Placed>,
+    pub order: Vec<OrderStep>,
 }
 
 /// Builds the counterexample from a minimized subhistory. `all` holds every operation on the key.
-pub(super) fn of(part: &Subhistory<'_>, all: &[&Operation]) -> Proof {
+pub(super) fn of(part: &Subhistory<'_>, all: &[&Operation]) -> Counterexample {
     let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
     let answers = all.iter().filter(is_response);
     let last = part.last();
     let claim = anomaly::claim(part, all);
-    let words = Vocabulary::of(part.initial, all);
-    Proof {
-        violation: anomaly::violation(part, &claim, words),
-        part: part.operations.iter().filter(|o| !failed(o)).map(|o| o.id).collect(),
+    let vocabulary = Vocabulary::of(part.initial, all);
+    Counterexample {
+        violation: anomaly::violation(part, &claim, vocabulary),
+        operations: part.operations.iter().filter(|o| !failed(o)).map(|o| o.id).collect(),
         claim,
-        words,
+        vocabulary,
         key: last.op.key().to_vec(),
         explained: answers.clone().filter(|o| o.returned_seq < last.returned_seq).count(),
-        answers: answers.count(),
-        next: last.id,
+        responses: answers.count(),
+        failing_op: last.id,
         order: order(part),
     }
 }
 
 /// Finds an order of `part` that explains every response but the last. Returns an empty list if it
 /// gives up.
-fn order(part: &Subhistory<'_>) -> Vec<Placed> {
+fn order(part: &Subhistory<'_>) -> Vec<OrderStep> {
     let horizon = part.last().returned_seq;
     let operations: Vec<&Operation> =
         part.operations.iter().filter(|o| !failed(o)).copied().collect();
@@ -126,7 +126,7 @@ struct OrderSearch<'a> {
     start: u64,
     horizon: u64,
     tried: BTreeSet<(u64, Option<Value>)>,
-    order: Vec<Placed>,
+    order: Vec<OrderStep>,
 }
 
 impl OrderSearch<'_> {
@@ -153,7 +153,7 @@ impl OrderSearch<'_> {
                 continue;
             }
             let Some(next) = operation.apply(held.as_ref(), is_known) else { continue };
-            self.order.push(Placed { id: operation.id, held: next.clone().map(Into::into) });
+            self.order.push(OrderStep { id: operation.id, value: next.clone().map(Into::into) });
             if self.extend(done | 1 << pos, &next) {
                 return true;
             }
@@ -168,7 +168,7 @@ pub(super) fn of_object(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     longest: &LongestOrder,
-) -> Proof {
+) -> Counterexample {
     let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
     let answers = operations.iter().filter(is_response);
     let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
@@ -186,25 +186,25 @@ pub(super) fn of_object(
     let mut part: Vec<&Operation> = shown.iter().map(|(operation, _)| *operation).collect();
     part.push(next);
     part.sort_by_key(|operation| operation.invoked_seq);
-    let words = Vocabulary::Store;
-    let claim = Claim::NotInOrder(held);
+    let vocabulary = Vocabulary::Store;
+    let claim = Claim::NoObjectOrder(held);
     let mut violation =
-        Violation::new(claim.kind(), claim.message(next, words)).with_operations(&part);
+        Violation::new(claim.kind(), claim.message(next, vocabulary)).with_operations(&part);
     violation.core.retain(|&seq| seq <= next.returned_seq);
-    Proof {
+    Counterexample {
         violation,
         claim,
-        words,
-        part: part.iter().map(|operation| operation.id).collect(),
+        vocabulary,
+        operations: part.iter().map(|operation| operation.id).collect(),
         key: next.op.key().to_vec(),
         explained: answers.clone().filter(|o| o.returned_seq < next.returned_seq).count(),
-        answers: answers.count(),
-        next: next.id,
+        responses: answers.count(),
+        failing_op: next.id,
         order: shown
             .iter()
-            .map(|(operation, held)| Placed {
+            .map(|(operation, held)| OrderStep {
                 id: operation.id,
-                held: held.as_ref().map(|held| held.to_vec()),
+                value: held.as_ref().map(|held| held.to_vec()),
             })
             .collect(),
     }

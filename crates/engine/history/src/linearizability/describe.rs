@@ -1,9 +1,9 @@
 //! Formats operations, values and times for violation messages.
 
-use squall_system::{Change, Nanos, Output};
+use squall_system::{Nanos, Output, ValueChange};
 
 use super::effects::seen_by;
-use crate::foreign::lock;
+use crate::formats::lock;
 use crate::{Operation, Outcome, UNTIMED};
 
 /// The set of terms in which messages describe the operations on a key.
@@ -30,7 +30,7 @@ impl Vocabulary {
 
     /// Describes an operation's request, for example `put x=7` or `acquire`.
     #[must_use]
-    pub fn asked(self, operation: &Operation) -> String {
+    pub fn describe_request(self, operation: &Operation) -> String {
         let op = &operation.op;
         let (name, key) = (op.name(), text(op.key()));
         if self == Vocabulary::Lock {
@@ -47,13 +47,13 @@ impl Vocabulary {
                 _ => format!("{} on {key}", asked.trim_end()),
             };
         }
-        let expect = op.expect().map(|expect| expect.map_or("nothing".to_owned(), |e| text(e)));
+        let expect = op.expected().map(|expect| expect.map_or("nothing".to_owned(), |e| text(e)));
         match (op.change(), expect) {
-            (Change::Keep, _) => format!("read {key}"),
-            (Change::Set(None), _) => format!("{name} {key}"),
-            (Change::Set(Some(value)), None) => format!("{name} {key}={}", text(value)),
-            (Change::Append(value), None) => format!("{name} {key}+{}", text(value)),
-            (Change::Set(Some(value)) | Change::Append(value), Some(expect)) => {
+            (ValueChange::Keep, _) => format!("read {key}"),
+            (ValueChange::Set(None), _) => format!("{name} {key}"),
+            (ValueChange::Set(Some(value)), None) => format!("{name} {key}={}", text(value)),
+            (ValueChange::Append(value), None) => format!("{name} {key}+{}", text(value)),
+            (ValueChange::Set(Some(value)) | ValueChange::Append(value), Some(expect)) => {
                 format!("{name} {key} {expect}->{}", text(value))
             }
         }
@@ -80,7 +80,7 @@ impl Vocabulary {
             }
             Outcome::Ok { output: Output::Value(answer), .. } if op.call().is_some() => {
                 let answer = answer.as_deref().map_or("nothing".to_owned(), text);
-                format!("{who}'s {} returned {answer}", self.asked(operation))
+                format!("{who}'s {} returned {answer}", self.describe_request(operation))
             }
             _ if op.is_read() => {
                 let seen = seen_by(operation).flatten().map_or("nothing".to_owned(), text);
@@ -88,9 +88,9 @@ impl Vocabulary {
             }
             Outcome::Ok { output: Output::Swapped(swapped), .. } => {
                 let found = if *swapped { "swapped" } else { "found a different value" };
-                format!("{who}'s {} {found}", self.asked(operation))
+                format!("{who}'s {} {found}", self.describe_request(operation))
             }
-            _ => format!("{who}'s {} completed", self.asked(operation)),
+            _ => format!("{who}'s {} completed", self.describe_request(operation)),
         }
     }
 }
@@ -100,7 +100,7 @@ pub(super) fn text(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "\"\"".to_owned();
     }
-    crate::violation::shown(bytes)
+    crate::violation::display_bytes(bytes)
 }
 
 /// Formats a time as `1.500s`, or as `event 5` if the history has no timestamps.

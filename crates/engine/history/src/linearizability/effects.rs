@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{Change, Op, Output};
+use squall_system::{Op, Output, ValueChange};
 
 use crate::{Operation, Outcome};
 
@@ -29,7 +29,7 @@ pub(super) fn swapped_from(operation: &Operation) -> Option<Content<'_>> {
 pub(super) fn made(operation: &Operation) -> Option<Content<'_>> {
     match (operation.op.change(), &operation.outcome) {
         (_, Outcome::Ok { output: Output::Swapped(false), .. }) => None,
-        (Change::Set(value), _) => Some(value.map(|value| &value[..])),
+        (ValueChange::Set(value), _) => Some(value.map(|value| &value[..])),
         _ => None,
     }
 }
@@ -48,8 +48,8 @@ pub(super) fn precedes(one: &Operation, other: &Operation) -> bool {
 pub(super) fn can_produce(operation: &Operation, value: Content<'_>) -> bool {
     match operation.op.change() {
         _ if failed(operation) => false,
-        Change::Append(end) if end.is_empty() => value == Some(b""),
-        Change::Append(end) => value.is_some_and(|value| value.ends_with(end)),
+        ValueChange::Append(end) if end.is_empty() => value == Some(b""),
+        ValueChange::Append(end) => value.is_some_and(|value| value.ends_with(end)),
         _ => made(operation) == Some(value) && expected_by(&operation.op) != Some(value),
     }
 }
@@ -58,10 +58,10 @@ pub(super) fn can_produce(operation: &Operation, value: Content<'_>) -> bool {
 pub(super) fn rules_out(operation: &Operation, value: Content<'_>) -> bool {
     let Outcome::Ok { output, .. } = &operation.outcome else { return false };
     match operation.op.change() {
-        Change::Keep => seen_by(operation).is_some_and(|seen| seen != value),
+        ValueChange::Keep => seen_by(operation).is_some_and(|seen| seen != value),
         _ if *output == Output::Swapped(false) => expected_by(&operation.op) == Some(value),
-        Change::Append(end) => value.is_none_or(|value| !value.ends_with(end)),
-        Change::Set(_) => made(operation).is_some_and(|made| made != value),
+        ValueChange::Append(end) => value.is_none_or(|value| !value.ends_with(end)),
+        ValueChange::Set(_) => made(operation).is_some_and(|made| made != value),
     }
 }
 
@@ -76,7 +76,7 @@ pub(super) fn can_replace(operation: &Operation, value: Content<'_>) -> bool {
     match operation.op.change() {
         _ if failed(operation) => false,
         _ if expected_by(&operation.op).is_some_and(|expected| expected != value) => false,
-        Change::Append(end) => !end.is_empty() || value.is_none(),
+        ValueChange::Append(end) => !end.is_empty() || value.is_none(),
         _ => made(operation).is_some_and(|made| made != value),
     }
 }
@@ -166,7 +166,7 @@ pub(super) fn appended<'a>(
 ) -> BTreeMap<usize, BTreeMap<&'a [u8], usize>> {
     let mut appended: BTreeMap<usize, BTreeMap<&[u8], usize>> = BTreeMap::new();
     for operation in operations {
-        if let Change::Append(end) = operation.op.change() {
+        if let ValueChange::Append(end) = operation.op.change() {
             *appended.entry(end.len()).or_default().entry(end).or_default() += 1;
         }
     }
@@ -201,7 +201,7 @@ pub(super) fn seen_by(operation: &Operation) -> Option<Content<'_>> {
 
 /// Returns the value that a compare-and-swap expects, or `None` for other operations.
 pub(super) fn expected_by(op: &Op) -> Option<Content<'_>> {
-    op.expect().map(|expect| expect.map(|value| &value[..]))
+    op.expected().map(|expect| expect.map(|value| &value[..]))
 }
 
 /// Returns whether `part` is a substring of `whole`.

@@ -3,58 +3,63 @@
 /// Selects the algorithms that a check may use. Variants other than `All` exist for tests and
 /// benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Method {
+pub enum SearchMethod {
     /// The zone test where it applies, and both searches otherwise.
-    Both,
+    All,
     /// Only the zone test. Keys that it can't decide are reported as unknown.
     Zones,
     /// Both searches, without the zone test.
-    Search,
+    Searches,
     /// Only the frontier search.
     Frontier,
     /// Only the depth-first search.
-    Depth,
+    DepthFirst,
 }
 
-impl Method {
+impl SearchMethod {
     pub(super) fn has_zones(self) -> bool {
-        matches!(self, Method::Both | Method::Zones)
+        matches!(self, SearchMethod::All | SearchMethod::Zones)
     }
 
     pub(super) fn has_frontier(self) -> bool {
-        matches!(self, Method::Both | Method::Search | Method::Frontier)
+        matches!(self, SearchMethod::All | SearchMethod::Searches | SearchMethod::Frontier)
     }
 
     pub(super) fn has_depth(self) -> bool {
-        matches!(self, Method::Both | Method::Search | Method::Depth)
+        matches!(self, SearchMethod::All | SearchMethod::Searches | SearchMethod::DepthFirst)
     }
 }
 
 /// The default memory limit of the searches: 1 GiB.
-pub const BYTES_MAX: u64 = 1 << 30;
+pub const DEFAULT_MEMORY_LIMIT: u64 = 1 << 30;
 
 /// Resource limits and algorithm options for a linearizability check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct SearchLimits {
     /// The maximum number of search configurations to explore, summed over all keys.
     pub configurations_max: u64,
     /// The maximum memory that the searches may use at once, in bytes.
     pub bytes_max: u64,
     /// The algorithms to use.
-    pub method: Method,
+    pub method: SearchMethod,
     /// Whether to try the order of the Raft log as a linearization before searching.
     ///
     /// This shortcut can only confirm a history, never refute it. Disable it in some runs, so that
     /// a bug in the shortcut can't hide violations.
-    pub witness: bool,
+    pub use_log_order: bool,
 }
 
-impl Limits {
+impl SearchLimits {
     /// Creates limits that allow `configurations_max` configurations and [`DEFAULT_MEMORY_LIMIT`]
     /// bytes. All algorithms are enabled, and the log-order shortcut is disabled.
     #[must_use]
-    pub fn new(configurations_max: u64) -> Limits {
-        Limits { configurations_max, bytes_max: BYTES_MAX, method: Method::Both, witness: false }
+    pub fn new(configurations_max: u64) -> SearchLimits {
+        SearchLimits {
+            configurations_max,
+            bytes_max: DEFAULT_MEMORY_LIMIT,
+            method: SearchMethod::All,
+            use_log_order: false,
+        }
     }
 }
 

@@ -63,10 +63,10 @@ use limits::{Budget, Progress, SearchResult};
 use model::KeyModel;
 use zones::KeyDecision;
 
-pub use claim::{Claim, Kind};
-pub use counterexample::{Explained, Placed, Proof};
+pub use claim::{AnomalyKind, Claim};
+pub use counterexample::{Counterexample, ExplainedVerdict, OrderStep};
 pub use describe::Vocabulary;
-pub use limits::{BYTES_MAX, Limits, Method};
+pub use limits::{DEFAULT_MEMORY_LIMIT, SearchLimits, SearchMethod};
 
 /// The verdict of [`linearizable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,11 +98,11 @@ pub enum Decision {
 /// violations, the earliest one is reported.
 #[must_use]
 pub fn linearizable(history: &History, configurations_max: u64) -> Linearizable {
-    let limits = Limits::new(configurations_max);
+    let limits = SearchLimits::new(configurations_max);
     match explain(history, limits, &mut |_, _| true) {
-        Explained::Yes => Linearizable::Yes,
-        Explained::No(proof) => Linearizable::No(proof.violation),
-        Explained::Unknown(reason) => Linearizable::Unknown(reason),
+        ExplainedVerdict::Yes => Linearizable::Yes,
+        ExplainedVerdict::No(proof) => Linearizable::No(proof.violation),
+        ExplainedVerdict::Unknown(reason) => Linearizable::Unknown(reason),
     }
 }
 
@@ -115,9 +115,9 @@ pub fn linearizable(history: &History, configurations_max: u64) -> Linearizable 
 #[must_use]
 pub fn explain(
     history: &History,
-    limits: Limits,
+    limits: SearchLimits,
     progress: &mut dyn FnMut(u64, u64) -> bool,
-) -> Explained {
+) -> ExplainedVerdict {
     let (failed_keys, unknown) = check_keys(history, limits, false, progress);
     let initial = history.initial.as_deref();
     let shown = failed_keys.iter().map(|FailedKey { operations, longest }| match longest {
@@ -126,9 +126,9 @@ pub fn explain(
     });
     let first = shown.min_by_key(|proof| proof.violation.core.last().copied());
     match (first, unknown) {
-        (Some(proof), _) => Explained::No(Box::new(proof)),
-        (None, Some(reason)) => Explained::Unknown(reason),
-        (None, None) => Explained::Yes,
+        (Some(proof), _) => ExplainedVerdict::No(Box::new(proof)),
+        (None, Some(reason)) => ExplainedVerdict::Unknown(reason),
+        (None, None) => ExplainedVerdict::Yes,
     }
 }
 
@@ -137,7 +137,7 @@ pub fn explain(
 /// This is faster than [`explain`] on histories with violations, because it stops at the first key
 /// that has one.
 #[must_use]
-pub fn decide(history: &History, limits: Limits) -> Decision {
+pub fn decide(history: &History, limits: SearchLimits) -> Decision {
     let (failed_keys, unknown) = check_keys(history, limits, true, &mut |_, _| true);
     match (failed_keys.first().and_then(|failed_keys| failed_keys.operations.first()), unknown) {
         (Some(operation), _) => Decision::No(operation.op.key().to_vec()),
@@ -151,13 +151,13 @@ pub fn decide(history: &History, limits: Limits) -> Decision {
 /// `operations` must be in invocation order. Returns `false` if the check needs more than
 /// `configurations_max` configurations.
 #[must_use]
-pub fn is_broken(operations: &[&Operation], configurations_max: u64) -> bool {
+pub fn has_violation(operations: &[&Operation], configurations_max: u64) -> bool {
     if objects::is_object(operations) {
-        let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
+        let mut budget = Budget { configurations: configurations_max, bytes: DEFAULT_MEMORY_LIMIT };
         let (result, _) = objects::search(None, operations, &mut budget, &mut |_, _| true);
         return result == SearchResult::No;
     }
-    solver::is_broken(None, operations, u64::MAX, configurations_max)
+    solver::has_violation(None, operations, u64::MAX, configurations_max)
 }
 
 /// A key whose operations are not linearizable.
@@ -176,7 +176,7 @@ struct FailedKey<'a> {
 /// key.
 fn check_keys<'a>(
     history: &'a History,
-    limits: Limits,
+    limits: SearchLimits,
     first_only: bool,
     progress: &mut Progress<'_>,
 ) -> (Vec<FailedKey<'a>>, Option<String>) {
@@ -208,7 +208,7 @@ fn check_keys<'a>(
             KeyDecision::Yes => continue,
             KeyDecision::No(..) => SearchResult::No,
             KeyDecision::Undecided
-                if limits.witness && log_order::confirms(initial, &operations) =>
+                if limits.use_log_order && log_order::confirms(initial, &operations) =>
             {
                 continue;
             }

@@ -30,7 +30,7 @@
 //! searches treat the state as [`UNOBSERVED`], which merges configurations that differ only in
 //! obsolete values.
 
-use squall_system::{Change, Output};
+use squall_system::{Output, ValueChange};
 
 use super::effects::{Content, expected_by, seen_by};
 use super::intern::Interner;
@@ -179,7 +179,7 @@ impl KeyModel {
             for value in [seen, expected_by(&operation.op)].into_iter().flatten() {
                 values.add(value);
             }
-            if let Change::Append(end) = operation.op.change() {
+            if let ValueChange::Append(end) = operation.op.change() {
                 values.suffixes.add(VALUES, Some(end));
             }
         }
@@ -364,12 +364,12 @@ impl KeyModel {
 fn action(operation: &Operation, answer: Status, values: &Values<'_>) -> Option<Action> {
     let expected = expected_by(&operation.op);
     let to = match operation.op.change() {
-        Change::Keep if answer == Status::Done => {
+        ValueChange::Keep if answer == Status::Done => {
             return Some(Action::Read(values.state(seen_by(operation)?)));
         }
-        Change::Keep => return None,
-        Change::Append(end) => return Some(Action::Append(values.suffix(end))),
-        Change::Set(value) => value.map(|value| &value[..]),
+        ValueChange::Keep => return None,
+        ValueChange::Append(end) => return Some(Action::Append(values.suffix(end))),
+        ValueChange::Set(value) => value.map(|value| &value[..]),
     };
     let Some(from) = expected else { return Some(Action::Write(values.state(to))) };
     match answer {

@@ -27,7 +27,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_system::{Change, Output};
+use squall_system::{Output, ValueChange};
 
 use super::claim::Claim;
 use super::effects::{contains, expected_by, made};
@@ -62,7 +62,7 @@ pub(super) fn counterexample<'a>(
         part = guess;
     } else if let Some(operations) = zones::conflict(initial, &part.operations, part.horizon) {
         let smaller = Subhistory { operations, ..part.clone() };
-        if smaller.is_broken() {
+        if smaller.has_violation() {
             part = smaller;
         }
     }
@@ -101,7 +101,7 @@ fn with_witnesses<'a>(
     let seed = whole.operations.iter().filter(named).copied().chain([part.last()]).collect();
     let with_witnesses = with_dependencies(&whole, seed)?;
     let mut other = Subhistory { operations: with_witnesses, ..whole };
-    if !other.is_broken() {
+    if !other.has_violation() {
         return None;
     }
     minimize(&mut other);
@@ -147,7 +147,7 @@ fn guess<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a>> {
         let seed = vec![*last, *suspect];
         let Some(operations) = with_dependencies(part, seed) else { continue };
         let guess = Subhistory { operations, ..*part };
-        if guess.is_broken() {
+        if guess.has_violation() {
             return Some(guess);
         }
     }
@@ -189,7 +189,7 @@ fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
         let middle = usize::midpoint(low, high);
         let earlier =
             Subhistory { operations: part.operations.clone(), horizon: returns[middle], ..*part };
-        if earlier.is_broken() {
+        if earlier.has_violation() {
             high = middle;
         } else {
             low = middle + 1;
@@ -207,7 +207,7 @@ fn with_dependents(part: &Subhistory<'_>, pos: usize) -> Vec<usize> {
     let mut chosen: BTreeSet<usize> = [pos].into();
     let mut left = vec![pos];
     while let Some(pos) = left.pop() {
-        let Change::Set(made) = part.operations[pos].op.change() else { continue };
+        let ValueChange::Set(made) = part.operations[pos].op.change() else { continue };
         let made = made.map(|value| &value[..]);
         for (other, operation) in part.operations.iter().enumerate() {
             let observes = matches!(
@@ -276,9 +276,9 @@ impl<'a> Observations<'a> {
         };
         for operation in operations {
             match operation.op.change() {
-                Change::Keep => {}
-                Change::Append(_) => observations.appends = true,
-                Change::Set(value) => {
+                ValueChange::Keep => {}
+                ValueChange::Append(_) => observations.appends = true,
+                ValueChange::Set(value) => {
                     observations.written.insert(value.map(|value| &value[..]));
                 }
             }
@@ -311,17 +311,17 @@ impl<'a> Observations<'a> {
             return true;
         }
         match operation.op.change() {
-            Change::Keep => false,
-            Change::Append(end) => {
+            ValueChange::Keep => false,
+            ValueChange::Append(end) => {
                 let shows = |seen: &Option<&[u8]>| seen.is_some_and(|seen| contains(seen, end));
                 self.values.len() > DISTINCT_VALUES_MAX || self.values.keys().any(shows)
             }
-            Change::Set(None) if self.appends => !self.values.is_empty(),
-            Change::Set(Some(value)) if self.appends => {
+            ValueChange::Set(None) if self.appends => !self.values.is_empty(),
+            ValueChange::Set(Some(value)) if self.appends => {
                 let longer = self.values.range(Some(value.as_ref())..).next();
                 longer.is_some_and(|(seen, _)| seen.is_some_and(|seen| seen.starts_with(value)))
             }
-            Change::Set(value) => self.may_have_seen(value.map(|value| &value[..]), operation),
+            ValueChange::Set(value) => self.may_have_seen(value.map(|value| &value[..]), operation),
         }
     }
 }
@@ -343,7 +343,7 @@ impl<'a> Overwrites<'a> {
         let mut writes: Vec<(u64, u64, Option<&[u8]>)> = operations
             .iter()
             .filter(|o| matches!(o.outcome, Outcome::Ok { .. }) && o.returned_seq <= horizon)
-            .filter(|o| o.op.expect().is_none())
+            .filter(|o| o.op.expected().is_none())
             .filter_map(|o| Some((o.returned_seq, o.invoked_seq + 1, made(o)?)))
             .collect();
         writes.sort_unstable();
@@ -409,7 +409,7 @@ fn observation(operation: &Operation, horizon: u64) -> Observation<'_> {
 fn try_remove(part: &mut Subhistory<'_>, positions: &[usize]) -> bool {
     let smaller = without(part, positions);
     let is_shorter = smaller.operations.len() < part.operations.len();
-    let is_removable = is_shorter && smaller.is_broken();
+    let is_removable = is_shorter && smaller.has_violation();
     if is_removable {
         *part = smaller;
     }

@@ -12,7 +12,7 @@
 
 use super::depth::DepthFirstSearch;
 use super::frontier::FrontierSearch;
-use super::limits::{BYTES_MAX, Bounds, Budget, Method, Progress, SearchResult};
+use super::limits::{Bounds, Budget, DEFAULT_MEMORY_LIMIT, Progress, SearchMethod, SearchResult};
 use super::model::KeyModel;
 use super::zones::{self, KeyDecision};
 use crate::Operation;
@@ -26,7 +26,7 @@ const FIRST_TURN_PER_ENDPOINT: u64 = 128;
 fn search(
     model: &KeyModel,
     budget: &mut Budget,
-    method: Method,
+    method: SearchMethod,
     progress: &mut Progress<'_>,
 ) -> SearchResult {
     if !progress(0, model.endpoints.len() as u64) {
@@ -96,7 +96,7 @@ fn take_turn(
 pub(super) fn decide_model(
     model: &KeyModel,
     budget: &mut Budget,
-    method: Method,
+    method: SearchMethod,
     progress: &mut Progress<'_>,
 ) -> SearchResult {
     let by_zones = if method.has_zones() { zones::of_model(model) } else { KeyDecision::Undecided };
@@ -109,7 +109,7 @@ pub(super) fn decide_model(
 
 /// Returns whether the operations on one key, cut off at `horizon`, can be proved non-linearizable
 /// within `configurations_max` configurations.
-pub(super) fn is_broken(
+pub(super) fn has_violation(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     horizon: u64,
@@ -120,8 +120,10 @@ pub(super) fn is_broken(
         KeyDecision::No(..) => true,
         KeyDecision::Undecided => {
             let model = KeyModel::new(initial, operations, horizon);
-            let mut budget = Budget { configurations: configurations_max, bytes: BYTES_MAX };
-            decide_model(&model, &mut budget, Method::Both, &mut |_, _| true) == SearchResult::No
+            let mut budget =
+                Budget { configurations: configurations_max, bytes: DEFAULT_MEMORY_LIMIT };
+            decide_model(&model, &mut budget, SearchMethod::All, &mut |_, _| true)
+                == SearchResult::No
         }
     }
 }

@@ -19,9 +19,9 @@
 
 use std::collections::BTreeSet;
 
-use squall_system::{Change, Output, Value};
+use squall_system::{Output, Value, ValueChange};
 
-use super::solver::is_broken;
+use super::solver::has_violation;
 use crate::{Operation, Outcome};
 
 /// The maximum number of returns in a window.
@@ -64,15 +64,15 @@ impl<'a> Subhistory<'a> {
 
     /// Returns whether the subhistory is provably not linearizable. A window must fail for every
     /// possible initial value.
-    pub(super) fn is_broken(&self) -> bool {
+    pub(super) fn has_violation(&self) -> bool {
         if self.start == 0 {
-            return is_broken(self.initial, &self.operations, self.horizon, CHECK_BUDGET);
+            return has_violation(self.initial, &self.operations, self.horizon, CHECK_BUDGET);
         }
         let operations = operations(self);
         let Some(initial_values) = initial_values(&operations) else { return false };
         let operations: Vec<&Operation> = operations.iter().collect();
         let is_broken_from = |initial: &Option<Value>| {
-            is_broken(initial.as_deref(), &operations, self.horizon, CHECK_BUDGET)
+            has_violation(initial.as_deref(), &operations, self.horizon, CHECK_BUDGET)
         };
         initial_values.iter().all(is_broken_from)
     }
@@ -92,7 +92,7 @@ pub(super) fn shortest_window<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a
     };
     let size_max = RETURNS_MAX.min(returns.len().saturating_sub(1));
     let mut size = 2;
-    while size <= size_max && !window(size).is_broken() {
+    while size <= size_max && !window(size).has_violation() {
         size *= 2;
     }
     if size > size_max {
@@ -101,7 +101,7 @@ pub(super) fn shortest_window<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a
     let (mut low, mut high) = (size / 2, size);
     while low + 1 < high {
         let middle = usize::midpoint(low, high);
-        if window(middle).is_broken() {
+        if window(middle).has_violation() {
             high = middle;
         } else {
             low = middle;
@@ -144,11 +144,11 @@ pub(super) fn initial_values(operations: &[Operation]) -> Option<Vec<Option<Valu
             _ => None,
         };
         let made = match operation.op.change() {
-            Change::Append(_) => return None,
-            Change::Set(value) => value,
-            Change::Keep => None,
+            ValueChange::Append(_) => return None,
+            ValueChange::Set(value) => value,
+            ValueChange::Keep => None,
         };
-        for value in [seen, made, operation.op.expect().flatten()] {
+        for value in [seen, made, operation.op.expected().flatten()] {
             longest = longest.max(value.map_or(0, Value::len));
             values.insert(value.cloned());
         }

@@ -41,7 +41,7 @@
 //! expected value. In other cases, and for keys with appends or with several writers of an observed
 //! value, the result is [`KeyDecision::Undecided`].
 
-use squall_system::{Change, Op, Output};
+use squall_system::{Op, Output, ValueChange};
 
 use super::effects::{expected_by, seen_by};
 use super::intern::Interner;
@@ -588,9 +588,9 @@ pub(super) fn conflict<'a>(
     };
     let belongs = |operation: &&&Operation| {
         let made = match operation.op.change() {
-            Change::Keep => seen_by(operation),
-            Change::Set(value) => Some(value.map(|value| &value[..])),
-            Change::Append(end) => Some(Some(&end[..])),
+            ValueChange::Keep => seen_by(operation),
+            ValueChange::Set(value) => Some(value.map(|value| &value[..])),
+            ValueChange::Append(end) => Some(Some(&end[..])),
         };
         [made, expected_by(&operation.op)].into_iter().flatten().any(chosen)
     };
@@ -638,7 +638,7 @@ impl<'a> ClusterBuilder<'a> {
             Some(_) => operation.returned_seq.saturating_add(1),
         };
         match (operation.op.change(), expected_by(&operation.op)) {
-            (Change::Keep, _) => {
+            (ValueChange::Keep, _) => {
                 if let Some(Output::Value(value)) = output {
                     let value = value.as_deref();
                     let latest = self.latest[key as usize];
@@ -652,12 +652,12 @@ impl<'a> ClusterBuilder<'a> {
                     self.clusters.read(cluster, call, returned);
                 }
             }
-            (Change::Set(value), None) => {
+            (ValueChange::Set(value), None) => {
                 let cluster = self.cluster(key, value.map(|value| &value[..]));
                 self.latest[key as usize] = cluster;
                 self.clusters.write(cluster, NONE, call, returned);
             }
-            (Change::Set(value), Some(expected)) => {
+            (ValueChange::Set(value), Some(expected)) => {
                 let value = value.map(|value| &value[..]);
                 let from = self.cluster(key, expected);
                 let is_same = expected == value;
@@ -671,7 +671,7 @@ impl<'a> ClusterBuilder<'a> {
                     }
                 }
             }
-            (Change::Append(_), _) => self.clusters.undecided[key as usize] = true,
+            (ValueChange::Append(_), _) => self.clusters.undecided[key as usize] = true,
         }
     }
 

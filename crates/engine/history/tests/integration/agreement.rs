@@ -3,17 +3,17 @@
 
 use crate::reference::{brute_force, corrupt_responses, wing_gong_lowe};
 use crate::scale;
-use crate::synthetic::{Mix, Shape, SplitMix64, history};
+use crate::synthetic::{Mix, Shape, SplitMix64, generate};
 use bytes::Bytes;
-use squall_history::linearizability::{Decision, Limits, Method, decide};
+use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, decide};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
 /// The largest history for which all orders are enumerated.
 const BRUTE_MAX: usize = 7;
 
-fn verdict(history: &History, method: Method) -> Option<bool> {
-    match decide(history, Limits { method, ..Limits::new(10_000_000) }) {
+fn verdict(history: &History, method: SearchMethod) -> Option<bool> {
+    match decide(history, SearchLimits { method, ..SearchLimits::new(10_000_000) }) {
         Decision::Yes => Some(true),
         Decision::No(_) => Some(false),
         Decision::Unknown(_) => None,
@@ -39,11 +39,16 @@ fn compare(history: &History, tally: &mut Tally) {
             describe()
         );
     }
-    assert_eq!(verdict(history, Method::Search), Some(expected), "search: {}", describe());
-    assert_eq!(verdict(history, Method::Both), Some(expected), "both: {}", describe());
-    assert_eq!(verdict(history, Method::Frontier), Some(expected), "frontier: {}", describe());
-    assert_eq!(verdict(history, Method::Depth), Some(expected), "depth: {}", describe());
-    if let Some(by_zones) = verdict(history, Method::Zones) {
+    assert_eq!(verdict(history, SearchMethod::Searches), Some(expected), "search: {}", describe());
+    assert_eq!(verdict(history, SearchMethod::All), Some(expected), "both: {}", describe());
+    assert_eq!(
+        verdict(history, SearchMethod::Frontier),
+        Some(expected),
+        "frontier: {}",
+        describe()
+    );
+    assert_eq!(verdict(history, SearchMethod::DepthFirst), Some(expected), "depth: {}", describe());
+    if let Some(by_zones) = verdict(history, SearchMethod::Zones) {
         assert_eq!(by_zones, expected, "zones: {}", describe());
         tally.by_zones += 1;
     }
@@ -56,7 +61,7 @@ fn run(histories: u64, salt: u64, shape: impl Fn(&mut SplitMix64) -> Shape) -> T
     for seed in 0..histories {
         let mut draw = SplitMix64::new(seed ^ salt << 32);
         let shape = Shape { seed: seed ^ salt << 32, ..shape(&mut draw) };
-        let mut history = history(&shape);
+        let mut history = generate(&shape);
         if draw.chance(200_000) {
             history.initial = Some(Bytes::from_static(b"0000001"));
         }
@@ -196,10 +201,10 @@ fn pooled_write_is_used_at_most_once() {
         ],
     };
     compare(&history, &mut Tally::default());
-    assert_eq!(verdict(&history, Method::Search), Some(true));
+    assert_eq!(verdict(&history, SearchMethod::Searches), Some(true));
     history.operations.push(mismatch("y", 15, 16));
     compare(&history, &mut Tally::default());
-    assert_eq!(verdict(&history, Method::Search), Some(false));
+    assert_eq!(verdict(&history, SearchMethod::Searches), Some(false));
 }
 
 /// With this many equivalent optional operations, the frontier search defers some. The result may
@@ -210,7 +215,7 @@ fn many_identical_optional_operations() {
     let (mut right, mut wrong, mut unknown) = (0, 0, 0);
     for seed in 0..histories {
         let mut draw = SplitMix64::new(seed ^ 7 << 32);
-        let mut history = history(&Shape {
+        let mut history = generate(&Shape {
             operations: 16 + draw.below(14),
             clients: 2 + draw.below(6),
             keys: 1,
@@ -221,7 +226,7 @@ fn many_identical_optional_operations() {
         });
         corrupt_responses(&mut history, &mut draw, 300_000);
         let expected = wing_gong_lowe(&history);
-        match verdict(&history, Method::Search) {
+        match verdict(&history, SearchMethod::Searches) {
             Some(verdict) => assert_eq!(verdict, expected, "{:#?}", history.operations),
             None => unknown += 1,
         }
@@ -249,6 +254,6 @@ fn deferred_operations_are_promoted_when_needed() {
             operations.push(operation(get, at + pos, Some(at + pos + 1), Output::Value(seen)));
         }
         let history = History { initial: None, operations: operations.clone() };
-        assert_eq!(verdict(&history, Method::Search), Some(turn < 12), "{turn}");
+        assert_eq!(verdict(&history, SearchMethod::Searches), Some(turn < 12), "{turn}");
     }
 }

@@ -13,9 +13,9 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value};
-use squall_history::foreign::{self, Format, FormatHints, Model};
-use squall_history::json::Fields;
-use squall_history::linearizability::{Decision, Limits, Method, decide};
+use squall_history::formats::{self, FormatHints, HistoryFormat, HistoryModel};
+use squall_history::json::JsonFields;
+use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, decide};
 
 #[test]
 #[ignore = "needs a directory of third-party histories in SQUALL_HISTORIES"]
@@ -29,7 +29,7 @@ fn conformance() {
 
     let mut failures = Vec::new();
     for entry in &entries {
-        if let Err(error) = check(&dir, Fields(entry)) {
+        if let Err(error) = check(&dir, JsonFields(entry)) {
             failures.push(format!("{}: {error}", entry["file"]));
         }
     }
@@ -38,17 +38,17 @@ fn conformance() {
 }
 
 /// Checks format detection, and the verdict with and without the zone test, for one manifest entry.
-fn check(dir: &Path, entry: Fields<'_>) -> Result<(), Box<dyn Error>> {
+fn check(dir: &Path, entry: JsonFields<'_>) -> Result<(), Box<dyn Error>> {
     let format = match entry.text("format")? {
-        "jepsen-log" => Format::JepsenLog,
-        "edn" => Format::JepsenEdn,
-        "kv-edn-lines" => Format::PorcupineKv,
+        "jepsen-log" => HistoryFormat::JepsenLog,
+        "edn" => HistoryFormat::JepsenEdn,
+        "kv-edn-lines" => HistoryFormat::PorcupineKv,
         other => return Err(format!("unknown format `{other}`").into()),
     };
     let (model, initial) = match entry.text("model")? {
-        model if model.starts_with("mutex") => (Some(Model::Mutex), None),
+        model if model.starts_with("mutex") => (Some(HistoryModel::Mutex), None),
         model if model.starts_with("cas-register init 0") => {
-            (Some(Model::CasRegister), Some("0".to_owned()))
+            (Some(HistoryModel::CasRegister), Some("0".to_owned()))
         }
         _ => (None, None),
     };
@@ -56,12 +56,12 @@ fn check(dir: &Path, entry: Fields<'_>) -> Result<(), Box<dyn Error>> {
 
     let bytes = std::fs::read(dir.join(entry.text("file")?))?;
     let imported =
-        foreign::read(&bytes, &FormatHints { model, initial, ..FormatHints::default() })?;
+        formats::read(&bytes, &FormatHints { model, initial, ..FormatHints::default() })?;
     if imported.format != format {
         return Err(format!("detected as {}", imported.format.name()).into());
     }
-    for method in [Method::Both, Method::Search] {
-        let limits = Limits { method, ..Limits::new(50_000_000) };
+    for method in [SearchMethod::All, SearchMethod::Searches] {
+        let limits = SearchLimits { method, ..SearchLimits::new(50_000_000) };
         match (decide(&imported.history, limits), expected) {
             (Decision::Yes, true) | (Decision::No(_), false) => {}
             (verdict, _) => {

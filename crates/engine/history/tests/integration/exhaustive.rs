@@ -10,7 +10,7 @@
 use crate::reference::wing_gong_lowe;
 use crate::scale;
 use crate::synthetic::SplitMix64;
-use squall_history::linearizability::{Decision, Limits, Method, decide};
+use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, decide};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
@@ -194,12 +194,12 @@ impl Enumerator {
     fn check(&mut self) {
         let history = self.history();
         let expected = wing_gong_lowe(&history);
-        for method in [Method::Both, Method::Search, Method::Zones] {
-            let limits = Limits { method, ..Limits::new(1_000_000) };
+        for method in [SearchMethod::All, SearchMethod::Searches, SearchMethod::Zones] {
+            let limits = SearchLimits { method, ..SearchLimits::new(1_000_000) };
             let answer = match decide(&history, limits) {
                 Decision::Yes => expected,
                 Decision::No(_) => !expected,
-                Decision::Unknown(_) => method == Method::Zones,
+                Decision::Unknown(_) => method == SearchMethod::Zones,
             };
             assert!(answer, "{method:?}, expected {expected}: {:#?}", history.operations);
         }

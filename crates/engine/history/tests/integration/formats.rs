@@ -1,9 +1,9 @@
 //! Tests for reading and writing history files, and for the line numbers and messages of parse
 //! errors.
 
-use squall_history::foreign::{
-    self, Foreign, Format, FormatHints, Model, write_history_lines, write_jepsen_edn,
-    write_porcupine_json,
+use squall_history::formats::{
+    self, FormatHints, HistoryFormat, HistoryModel, ImportedHistory, write_history_lines,
+    write_jepsen_edn, write_porcupine_json,
 };
 use squall_history::{Operation, Outcome};
 use squall_system::{Op, Output};
@@ -59,12 +59,12 @@ const JSON: &str = r#"[
 ]"#;
 
 #[track_caller]
-fn read(text: &str) -> Foreign {
-    foreign::read(text.as_bytes(), &FormatHints::default())
-        .unwrap_or_else(|problem| panic!("{problem}"))
+fn read(text: &str) -> ImportedHistory {
+    formats::read(text.as_bytes(), &FormatHints::default())
+        .unwrap_or_else(|error| panic!("{error}"))
 }
 
-fn outcomes(found: &Foreign) -> Vec<String> {
+fn outcomes(found: &ImportedHistory) -> Vec<String> {
     let describe = |operation: &Operation| match &operation.outcome {
         Outcome::Ok { output: Output::Value(Some(value)), .. } => {
             format!("{} {}", operation.op.name(), String::from_utf8_lossy(value))
@@ -80,21 +80,40 @@ fn outcomes(found: &Foreign) -> Vec<String> {
 
 #[test]
 fn every_format_is_detected_and_parsed() {
-    type Case = (&'static str, Format, Model, Option<&'static str>, &'static [&'static str]);
+    type Case =
+        (&'static str, HistoryFormat, HistoryModel, Option<&'static str>, &'static [&'static str]);
     let cases: [Case; 7] = [
         (
             LINES,
-            Format::History,
-            Model::Kv,
+            HistoryFormat::History,
+            HistoryModel::Kv,
             Some("0"),
             &["put done", "get 7", "cas unknown", "append failed"],
         ),
-        (EDN, Format::JepsenEdn, Model::CasRegister, None, &["put done", "get 3", "cas failed"]),
-        (INDEPENDENT, Format::JepsenEdn, Model::Kv, None, &["put done", "get 2"]),
-        (MUTEX, Format::JepsenEdn, Model::Mutex, Some("free"), &["cas true"]),
-        (LOG, Format::JepsenLog, Model::CasRegister, None, &["get -", "cas false", "put unknown"]),
-        (KV, Format::PorcupineKv, Model::Kv, Some(""), &["append done", "get "]),
-        (JSON, Format::PorcupineJson, Model::Kv, None, &["get -", "put done", "delete unknown"]),
+        (
+            EDN,
+            HistoryFormat::JepsenEdn,
+            HistoryModel::CasRegister,
+            None,
+            &["put done", "get 3", "cas failed"],
+        ),
+        (INDEPENDENT, HistoryFormat::JepsenEdn, HistoryModel::Kv, None, &["put done", "get 2"]),
+        (MUTEX, HistoryFormat::JepsenEdn, HistoryModel::Mutex, Some("free"), &["cas true"]),
+        (
+            LOG,
+            HistoryFormat::JepsenLog,
+            HistoryModel::CasRegister,
+            None,
+            &["get -", "cas false", "put unknown"],
+        ),
+        (KV, HistoryFormat::PorcupineKv, HistoryModel::Kv, Some(""), &["append done", "get "]),
+        (
+            JSON,
+            HistoryFormat::PorcupineJson,
+            HistoryModel::Kv,
+            None,
+            &["get -", "put done", "delete unknown"],
+        ),
     ];
     for (text, format, model, initial, expected) in cases {
         let found = read(text);
@@ -131,14 +150,14 @@ const UNREAD: &str = "{:process 0, :type :invoke, :f :cas, :value [\"a\" [nil 1]
 
 #[test]
 fn keys_are_detected_despite_nil_values_or_missing_reads() {
-    let keys = |found: &Foreign| -> Vec<String> {
+    let keys = |found: &ImportedHistory| -> Vec<String> {
         let operations = found.history.operations.iter();
         operations.map(|o| String::from_utf8_lossy(o.op.key()).into_owned()).collect()
     };
     for end in ["info", "fail", "ok"] {
         let found = read(&TIMED_OUT.replace("info", end));
         assert_eq!((found.model, found.keyed, keys(&found)), {
-            (Model::Kv, true, ["0", "1", "0", "1"].map(str::to_owned).to_vec())
+            (HistoryModel::Kv, true, ["0", "1", "0", "1"].map(str::to_owned).to_vec())
         });
         assert_eq!(outcomes(&found)[..3], ["put done", "put done", "get 1"]);
     }
@@ -150,16 +169,15 @@ fn keys_are_detected_despite_nil_values_or_missing_reads() {
 #[test]
 fn keyed_hint_overrides_inference() {
     let known = |keyed| FormatHints { keyed: Some(keyed), ..FormatHints::default() };
-    let found = foreign::read(TIMED_OUT.as_bytes(), &known(false))
+    let found = formats::read(TIMED_OUT.as_bytes(), &known(false))
         .expect("pairs are valid values of a single register");
     assert!(!found.keyed && found.history.operations.iter().all(|o| *o.op.key() == "x"));
-    let problem =
-        foreign::read(EDN.as_bytes(), &known(true)).expect_err("the values are not pairs");
-    assert_eq!((problem.line, problem.message.contains("should be a [key value] pair")), (2, true));
+    let error = formats::read(EDN.as_bytes(), &known(true)).expect_err("the values are not pairs");
+    assert_eq!((error.line, error.message.contains("should be a [key value] pair")), (2, true));
     for (text, keyed) in [(LINES, false), (JSON, false), (KV, false), (LOG, true)] {
-        let problem = foreign::read(text.as_bytes(), &known(keyed)).expect_err(text);
+        let error = formats::read(text.as_bytes(), &known(keyed)).expect_err(text);
         let flag = if keyed { "remove --keyed" } else { "remove --plain" };
-        assert!(problem.message.contains(flag), "{text}: {problem}");
+        assert!(error.message.contains(flag), "{text}: {error}");
     }
 }
 
@@ -193,7 +211,10 @@ fn log(front: &str) -> String {
 #[test]
 fn text_and_log_formats_parse_identically() {
     let txt = read(&FIELDS.map(|fields| format!("{fields}\n")).concat());
-    assert_eq!((txt.format, txt.model, txt.keyed), (Format::JepsenText, Model::Kv, true));
+    assert_eq!(
+        (txt.format, txt.model, txt.keyed),
+        (HistoryFormat::JepsenText, HistoryModel::Kv, true)
+    );
     assert_eq!(outcomes(&txt), ["put done", "get 3", "cas unknown", "get failed"]);
     for front in [
         "2024-05-01 12:00:00,000{GMT}\tINFO\t[jepsen worker 3] jepsen.util: ",
@@ -203,18 +224,23 @@ fn text_and_log_formats_parse_identically() {
         "07:00:57.636 [jepsen worker 3] INFO  jepsen.util - ",
     ] {
         let found = read(&log(front));
-        assert_eq!((found.format, found.model), (Format::JepsenLog, Model::Kv), "{front}");
+        assert_eq!(
+            (found.format, found.model),
+            (HistoryFormat::JepsenLog, HistoryModel::Kv),
+            "{front}"
+        );
         assert_eq!(found.history, txt.history, "{front}");
     }
     // The model is inferred as for EDN, depending on whether there is a compare-and-swap.
-    for (values, model) in
-        [(["3", "nil", "[3 4]"], Model::CasRegister), (["3", "nil", "3"], { Model::Register })]
-    {
+    for (values, model) in [
+        (["3", "nil", "[3 4]"], HistoryModel::CasRegister),
+        (["3", "nil", "3"], { HistoryModel::Register }),
+    ] {
         let text = format!(
             "0\t:invoke\t:write\t{}\r\n1\t:invoke\t:read\t{}\r\n2\t:invoke\t:{}\t{}\r\n",
             values[0],
             values[1],
-            if model == Model::Register { "write" } else { "cas" },
+            if model == HistoryModel::Register { "write" } else { "cas" },
             values[2],
         );
         let found = read(&text);
@@ -242,13 +268,13 @@ fn malformed_text_line_is_reported_with_line_number() {
         for front in ["", entry] {
             let is_plain_word = !front.is_empty() && line == "hello\n";
             let text = format!("{front}{begin}{front}{line}");
-            let found = foreign::read(text.as_bytes(), &FormatHints::default());
+            let found = formats::read(text.as_bytes(), &FormatHints::default());
             match found {
                 // Logs may contain unrelated entries.
                 Ok(found) => assert!(is_plain_word && outcomes(&found) == ["put unknown"]),
-                Err(problem) => {
-                    assert!(problem.message.contains(reason), "{text}: {problem}");
-                    assert_eq!(problem.line, 2, "{text}: {problem}");
+                Err(error) => {
+                    assert!(error.message.contains(reason), "{text}: {error}");
+                    assert_eq!(error.line, 2, "{text}: {error}");
                 }
             }
         }
@@ -256,13 +282,13 @@ fn malformed_text_line_is_reported_with_line_number() {
     // A continuation line is allowed only after an error text, and must not look like an operation.
     let failed = format!("{begin}0\t:info\t:write\t3");
     for (end, line) in [("\n", "hello"), ("\ttimeout\n", "1\t:inv"), ("\ttimeout\n", "1")] {
-        let problem =
-            foreign::read(format!("{failed}{end}{line}").as_bytes(), &FormatHints::default());
-        assert_eq!(problem.expect_err(line).line, 3, "{line}");
+        let error =
+            formats::read(format!("{failed}{end}{line}").as_bytes(), &FormatHints::default());
+        assert_eq!(error.expect_err(line).line, 3, "{line}");
     }
     let nothing = "2024-05-01 12:00:00,000{GMT}\tINFO\t[main] jepsen.cli: Test options:\n{:a 1}\n";
-    let problem = foreign::read(nothing.as_bytes(), &FormatHints::default()).expect_err(nothing);
-    assert!(problem.message.contains("the log contains no operations"), "{problem}");
+    let error = formats::read(nothing.as_bytes(), &FormatHints::default()).expect_err(nothing);
+    assert!(error.message.contains("the log contains no operations"), "{error}");
 }
 
 #[test]
@@ -270,7 +296,7 @@ fn truncated_input_never_panics() {
     let entry = "2024-05-01 12:00:00,000{GMT}\tINFO\t[jepsen worker 3] jepsen.util: ";
     for text in [log(entry), FIELDS.join("\n"), EDN.to_owned(), LOG.to_owned(), JSON.to_owned()] {
         for end in (0..text.len()).filter(|end| text.is_char_boundary(*end)) {
-            let _ = foreign::read(&text.as_bytes()[..end], &FormatHints::default());
+            let _ = formats::read(&text.as_bytes()[..end], &FormatHints::default());
         }
     }
 }
@@ -296,8 +322,8 @@ fn return_time_is_ignored_for_unknown_outcome() {
         (r#""Return":99"#, "but no `Output`"),
     ] {
         let text = JSON.replace(r#""Output":null,"Return":99"#, end);
-        let problem = foreign::read(text.as_bytes(), &FormatHints::default()).expect_err(end);
-        assert!(problem.line == 4 && problem.message.contains(reason), "{problem}");
+        let error = formats::read(text.as_bytes(), &FormatHints::default()).expect_err(end);
+        assert!(error.line == 4 && error.message.contains(reason), "{error}");
     }
 }
 
@@ -337,16 +363,16 @@ fn parse_errors_have_line_number_and_reason() {
         (&JSON.replace("\"Call\":12", "\"Call\":\"x\""), 4, "`Call` should be an unsigned integer"),
     ];
     for (text, line, reason) in cases {
-        let problem = foreign::read(text.as_bytes(), &FormatHints::default()).expect_err(text);
-        assert!(problem.message.contains(reason), "{text}: {problem}");
-        assert_eq!(problem.line, line, "{text}: {problem}");
+        let error = formats::read(text.as_bytes(), &FormatHints::default()).expect_err(text);
+        assert!(error.message.contains(reason), "{text}: {error}");
+        assert_eq!(error.line, line, "{text}: {error}");
     }
     let deep = format!("[{}", "[".repeat(10_000));
-    let problem = foreign::read(deep.as_bytes(), &FormatHints::default()).expect_err("too deep");
-    assert!(problem.message.contains("deep"), "{problem}");
-    let known = FormatHints { model: Some(Model::Register), ..FormatHints::default() };
-    let problem = foreign::read(EDN.as_bytes(), &known).expect_err("a register has no cas");
-    assert_eq!((problem.line, problem.message.contains("does not support")), (8, true));
+    let error = formats::read(deep.as_bytes(), &FormatHints::default()).expect_err("too deep");
+    assert!(error.message.contains("deep"), "{error}");
+    let known = FormatHints { model: Some(HistoryModel::Register), ..FormatHints::default() };
+    let error = formats::read(EDN.as_bytes(), &known).expect_err("a register has no cas");
+    assert_eq!((error.line, error.message.contains("does not support")), (8, true));
 }
 
 #[test]
@@ -355,10 +381,10 @@ fn exported_histories_round_trip() {
     let mut text = Vec::new();
     write_history_lines(&history, &mut text).expect("memory");
     let again =
-        foreign::read(&text, &FormatHints::default()).expect("the exported history should parse");
+        formats::read(&text, &FormatHints::default()).expect("the exported history should parse");
     assert_eq!(outcomes(&again), outcomes(&read(LINES)));
     assert_eq!(again.history.initial, history.initial);
-    let times = |found: &Foreign| -> Vec<(u64, u64, u64)> {
+    let times = |found: &ImportedHistory| -> Vec<(u64, u64, u64)> {
         let operations = found.history.operations.iter();
         operations.map(|o| (o.invoked_at, o.returned_at, o.invoked_seq)).collect()
     };
@@ -367,12 +393,12 @@ fn exported_histories_round_trip() {
     text.clear();
     write_jepsen_edn(&history, &mut text).expect("memory");
     let again =
-        foreign::read(&text, &FormatHints::default()).expect("the exported EDN should parse");
+        formats::read(&text, &FormatHints::default()).expect("the exported EDN should parse");
     assert_eq!(outcomes(&again), ["put done", "get 7", "cas unknown", "append failed"]);
 
     text.clear();
     write_porcupine_json(&history, &mut text).expect("memory");
     let again =
-        foreign::read(&text, &FormatHints::default()).expect("the exported JSON should parse");
+        formats::read(&text, &FormatHints::default()).expect("the exported JSON should parse");
     assert_eq!(outcomes(&again), ["put done", "get 7", "cas unknown"]);
 }

@@ -3,13 +3,13 @@
 use std::io::{self, Write};
 use std::panic::catch_unwind;
 
-use squall_history::foreign::{self, FormatHints};
-use squall_history::linearizability::{Decision, Limits, Method, decide};
+use squall_history::formats::{self, FormatHints};
+use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, decide};
 use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output};
 
 use crate::scale;
-use crate::synthetic::{Mix, Shape, SplitMix64, history};
+use crate::synthetic::{Mix, Shape, SplitMix64, generate};
 
 #[test]
 fn corrupted_files_are_rejected_or_checked_consistently() {
@@ -25,15 +25,15 @@ fn corrupted_files_are_rejected_or_checked_consistently() {
 
 /// Returns whether the file parses. If it does, asserts that the search methods agree.
 fn parse_and_check(bytes: &[u8]) -> bool {
-    let history = match foreign::read(bytes, &FormatHints::default()) {
+    let history = match formats::read(bytes, &FormatHints::default()) {
         Ok(imported) => imported.history,
         Err(error) => {
             assert!(!error.message.is_empty(), "the error has no message");
             return false;
         }
     };
-    let verdicts = [Method::Both, Method::Search]
-        .map(|method| decide(&history, Limits { method, ..Limits::new(2_000_000) }));
+    let verdicts = [SearchMethod::All, SearchMethod::Searches]
+        .map(|method| decide(&history, SearchLimits { method, ..SearchLimits::new(2_000_000) }));
     let disagree =
         matches!(verdicts, [Decision::Yes, Decision::No(_)] | [Decision::No(_), Decision::Yes]);
     assert!(!disagree, "the methods disagree: {verdicts:?}");
@@ -53,12 +53,12 @@ fn corrupted_file(seed: u64) -> Vec<u8> {
         mix: if draw.chance(500_000) { Mix::STORE } else { Mix::REGISTER },
         seed,
     };
-    let history = history(&shape);
+    let history = generate(&shape);
     let mut bytes = Vec::new();
     let written = match seed % 5 {
-        0 => foreign::write_history_lines(&history, &mut bytes),
-        1 => foreign::write_jepsen_edn(&history, &mut bytes),
-        2 => foreign::write_porcupine_json(&history, &mut bytes),
+        0 => formats::write_history_lines(&history, &mut bytes),
+        1 => formats::write_jepsen_edn(&history, &mut bytes),
+        2 => formats::write_porcupine_json(&history, &mut bytes),
         3 => write_jepsen_log(&history, &mut bytes),
         _ => write_porcupine_kv(&history, &mut bytes),
     };

@@ -1,9 +1,11 @@
 //! Histories that defeat one of the two searches, but that the combination decides.
 
 use crate::scale;
-use crate::synthetic::{Mix, Shape, SplitMix64, history};
-use squall_history::foreign::{self, FormatHints};
-use squall_history::linearizability::{Decision, Explained, Limits, Method, decide, explain};
+use crate::synthetic::{Mix, Shape, SplitMix64, generate};
+use squall_history::formats::{self, FormatHints};
+use squall_history::linearizability::{
+    Decision, ExplainedVerdict, SearchLimits, SearchMethod, decide, explain,
+};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
@@ -14,8 +16,8 @@ fn shape(operations: u64, unknown: u64, mix: Mix, values: u64, seed: u64) -> Sha
     Shape { operations, clients: 10, keys: 1, values, unknown, mix, seed }
 }
 
-fn by(method: Method, configurations_max: u64, history: &History) -> Decision {
-    decide(history, Limits { method, ..Limits::new(configurations_max) })
+fn by(method: SearchMethod, configurations_max: u64, history: &History) -> Decision {
+    decide(history, SearchLimits { method, ..SearchLimits::new(configurations_max) })
 }
 
 #[test]
@@ -23,13 +25,13 @@ fn decides_register_with_many_unknown_outcomes() {
     let mut undecided = 0;
     for seed in 1..=scale() {
         for (operations, unknown) in [(500, 100_000), (1_000, 50_000), (1_000, 100_000)] {
-            let history = history(&shape(operations, unknown, REGISTER, 5, seed));
+            let history = generate(&shape(operations, unknown, REGISTER, 5, seed));
             assert_eq!(
-                by(Method::Both, 30_000_000, &history),
+                by(SearchMethod::All, 30_000_000, &history),
                 Decision::Yes,
                 "{operations} {seed}"
             );
-            let frontier = by(Method::Frontier, 3_000_000, &history);
+            let frontier = by(SearchMethod::Frontier, 3_000_000, &history);
             undecided += u64::from(matches!(frontier, Decision::Unknown(_)));
         }
     }
@@ -41,16 +43,16 @@ fn decides_register_with_many_unknown_outcomes() {
 
 #[test]
 fn decides_store_with_many_unknown_outcomes() {
-    let history = history(&shape(10_000, 50_000, Mix::STORE, 3, 3));
-    assert_eq!(by(Method::Both, 200_000_000, &history), Decision::Yes);
+    let history = generate(&shape(10_000, 50_000, Mix::STORE, 3, 3));
+    assert_eq!(by(SearchMethod::All, 200_000_000, &history), Decision::Yes);
 }
 
 #[test]
 fn decides_history_that_defeats_depth_first_search() {
     let many = Shape { clients: 50, ..shape(3_000, 10_000, Mix::STORE, 0, 3) };
-    let history = history(&many);
-    assert!(matches!(by(Method::Depth, 20_000_000, &history), Decision::Unknown(_)));
-    assert_eq!(by(Method::Both, 100_000_000, &history), Decision::Yes);
+    let history = generate(&many);
+    assert!(matches!(by(SearchMethod::DepthFirst, 20_000_000, &history), Decision::Unknown(_)));
+    assert_eq!(by(SearchMethod::All, 100_000_000, &history), Decision::Yes);
 }
 
 /// Builds `count` writes that never return, followed by `count` reads. Read `i` returns `seen(i)`.
@@ -89,12 +91,12 @@ fn open_writes(count: u64, seen: impl Fn(u64) -> u64) -> History {
 fn open_operations_are_unlimited() {
     for count in [150, 200, 1_000] {
         let possible = open_writes(count, |read| read % 5);
-        assert_eq!(by(Method::Both, 50_000_000, &possible), Decision::Yes, "{count}");
+        assert_eq!(by(SearchMethod::All, 50_000_000, &possible), Decision::Yes, "{count}");
         // Without the first write, there are too few writes of 0 to explain the reads.
         let mut impossible = open_writes(count, |read| read % 5);
         let pos = impossible.operations.iter().position(|o| o.id.client == 10);
         impossible.operations.remove(pos.expect("the first write exists"));
-        let verdict = by(Method::Both, 50_000_000, &impossible);
+        let verdict = by(SearchMethod::All, 50_000_000, &impossible);
         assert!(matches!(verdict, Decision::No(_)), "{count}: {verdict:?}");
     }
 }
@@ -115,7 +117,7 @@ fn open_comparisons(seed: u64) -> History {
         text += &line(0, "invoke", "read", "nil".to_owned());
         text += &line(0, "ok", "read", draw.below(8).to_string());
     }
-    foreign::read(text.as_bytes(), &FormatHints::default())
+    formats::read(text.as_bytes(), &FormatHints::default())
         .expect("the history should parse")
         .history
 }
@@ -125,20 +127,20 @@ fn explanation_terminates_with_many_optional_swaps() {
     let mut shown = 0;
     for seed in 1..=scale() {
         let history = open_comparisons(seed);
-        let explained = explain(&history, Limits::new(10_000_000), &mut |_, _| true);
-        shown += u64::from(matches!(explained, Explained::No(_)));
+        let explained = explain(&history, SearchLimits::new(10_000_000), &mut |_, _| true);
+        shown += u64::from(matches!(explained, ExplainedVerdict::No(_)));
     }
     assert!(shown > scale() / 4, "only {shown} histories have a violation");
 }
 
 #[test]
 fn exhausted_limits_give_unknown_with_reason() {
-    let history = history(&shape(1_000, 100_000, REGISTER, 5, 1));
-    let Decision::Unknown(why) = by(Method::Both, 10_000, &history) else {
+    let history = generate(&shape(1_000, 100_000, REGISTER, 5, 1));
+    let Decision::Unknown(why) = by(SearchMethod::All, 10_000, &history) else {
         panic!("expected an unknown result")
     };
     assert!(why.contains("undecided after exploring 10000 configurations"), "{why}");
-    let limits = Limits { bytes_max: 1_000, ..Limits::new(u64::MAX) };
+    let limits = SearchLimits { bytes_max: 1_000, ..SearchLimits::new(u64::MAX) };
     let Decision::Unknown(why) = decide(&history, limits) else {
         panic!("expected an unknown result")
     };

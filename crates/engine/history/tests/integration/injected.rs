@@ -3,9 +3,9 @@
 
 use crate::reference::wing_gong_lowe;
 use crate::scale;
-use crate::synthetic::{Anomaly, Mix, Shape, SplitMix64, history, inject};
+use crate::synthetic::{Anomaly, Mix, Shape, SplitMix64, generate, inject};
 use squall_history::History;
-use squall_history::linearizability::{Explained, Limits, explain};
+use squall_history::linearizability::{ExplainedVerdict, SearchLimits, explain};
 
 /// The number of anomalies to inject per unit of test scale.
 const ANOMALIES: usize = 40;
@@ -32,8 +32,8 @@ fn shape(anomaly: Anomaly, seed: u64) -> Shape {
     }
 }
 
-fn limits() -> Limits {
-    Limits::new(20_000_000)
+fn limits() -> SearchLimits {
+    SearchLimits::new(20_000_000)
 }
 
 /// Asserts that the reference checker rejects the counterexample, if that is small enough to check.
@@ -60,17 +60,17 @@ fn injected_anomalies_are_detected_and_classified() {
     for (number, seed) in (0..ANOMALIES * scale() as usize).zip(1..) {
         let anomaly = Anomaly::ALL[number % Anomaly::ALL.len()];
         let found = (0..50).find_map(|more| {
-            let mut history = history(&shape(anomaly, seed + 1000 * more));
+            let mut history = generate(&shape(anomaly, seed + 1000 * more));
             inject(&mut history, anomaly).then_some(history)
         });
         let history = found.unwrap_or_else(|| panic!("could not inject {anomaly:?}, seed {seed}"));
-        let Explained::No(proof) = explain(&history, limits(), &mut |_, _| true) else {
+        let ExplainedVerdict::No(proof) = explain(&history, limits(), &mut |_, _| true) else {
             panic!("{anomaly:?}, seed {seed}: not detected");
         };
         let violation = &proof.violation;
         sizes.push(violation.ops.len());
         let horizon = *violation.core.last().expect("the violation has evidence");
-        assert_minimal(&history, &proof.part, horizon);
+        assert_minimal(&history, &proof.operations, horizon);
         if violation.kind != anomaly.kind() {
             misnamed.push(format!(
                 "{anomaly:?}, seed {seed}: {} {}",

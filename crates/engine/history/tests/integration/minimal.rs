@@ -6,8 +6,8 @@
 
 use crate::reference::{corrupt_responses, wing_gong_lowe};
 use crate::scale;
-use crate::synthetic::{Anomaly, Mix, Shape, SplitMix64, history, inject};
-use squall_history::linearizability::{Explained, Limits, explain};
+use crate::synthetic::{Anomaly, Mix, Shape, SplitMix64, generate, inject};
+use squall_history::linearizability::{ExplainedVerdict, SearchLimits, explain};
 use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output, Value};
 
@@ -78,19 +78,21 @@ fn without(part: &History, pos: usize) -> History {
 
 /// Returns the checker's counterexample as a history, or `None` if there is no violation.
 fn shown(history: &History) -> Option<History> {
-    let Explained::No(proof) = explain(history, Limits::new(20_000_000), &mut |_, _| true) else {
+    let ExplainedVerdict::No(proof) =
+        explain(history, SearchLimits::new(20_000_000), &mut |_, _| true)
+    else {
         return None;
     };
     let violation = &proof.violation;
     let horizon = *violation.core.last().expect("the violation has evidence");
-    let is_shown = |o: &&Operation| proof.part.contains(&o.id);
+    let is_shown = |o: &&Operation| proof.operations.contains(&o.id);
     let mut operations: Vec<Operation> =
         history.operations.iter().filter(is_shown).cloned().collect();
     let witnesses = proof.claim.witnesses();
     for id in &violation.ops {
         let is_witness = witnesses.iter().any(|witness| witness.id == *id);
         assert!(
-            is_witness || proof.part.contains(id),
+            is_witness || proof.operations.contains(id),
             "the violation lists an unrelated operation"
         );
     }
@@ -176,7 +178,7 @@ fn counterexample_is_minimal_for_injected_anomaly() {
             Anomaly::SwappedTwice => Mix { get: 40, put: 20, append: 0, cas: 40, delete: 0 },
             _ => [Mix::REGISTER, Mix::STORE][draw.below(2) as usize],
         };
-        let mut history = history(&Shape {
+        let mut history = generate(&Shape {
             operations: 30 + draw.below(200),
             clients: 2 + draw.below(8),
             keys: 1,
@@ -202,7 +204,7 @@ fn counterexample_is_minimal_for_repeated_values() {
     let mut sizes = Vec::new();
     for seed in 0.. {
         let mut draw = SplitMix64::new(seed);
-        let mut history = history(&Shape {
+        let mut history = generate(&Shape {
             operations: 30 + draw.below(100),
             clients: 2 + draw.below(5),
             keys: 1,
@@ -227,7 +229,7 @@ fn counterexample_is_minimal_for_multiple_anomalies() {
     let mut examined = 0;
     for seed in 0.. {
         let mut draw = SplitMix64::new(seed);
-        let mut history = history(&Shape {
+        let mut history = generate(&Shape {
             operations: 6 + draw.below(30),
             clients: 2 + draw.below(4),
             keys: 1,

@@ -4,10 +4,10 @@
 use crate::scale;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use squall_history::foreign::{self, FormatHints};
-use squall_history::linearizability::{Decision, Explained, Limits, decide, explain};
+use squall_history::formats::{self, FormatHints};
+use squall_history::linearizability::{Decision, ExplainedVerdict, SearchLimits, decide, explain};
 use squall_history::{History, OpId, Operation, Outcome};
-use squall_system::{Call, Op, Output, Random, ReadPath, model};
+use squall_system::{ModelCall, Op, Output, Random, ReadPath, model};
 
 /// A SplitMix64 generator.
 struct SplitMix64(u64);
@@ -145,17 +145,17 @@ fn drawn(model: &'static dyn squall_system::Model, draw: &mut SplitMix64) -> His
         seq += draw.below(2);
         let asked = match draw.below(5) {
             0 => "read".to_owned(),
-            _ => model.draw(draw, client, number),
+            _ => model.generate(draw, client, number),
         };
-        let text = Call::text(model, &asked);
-        let call = Call::parse(&text).expect("the operation is a call");
+        let text = ModelCall::encode(model, &asked);
+        let call = ModelCall::parse(&text).expect("the operation is a call");
         // Calls execute in loop order. That may contradict real-time order, which yields further
         // violations.
         let mut answer = state.call(call.kind.name, call.argument);
         if draw.below(8) == 0 {
             answer = ["", "1", "true", "2.1", "r0="][draw.below(5) as usize].to_owned();
         }
-        let output = match call.kind.answers {
+        let output = match call.kind.returns_value {
             true => Output::Value((!answer.is_empty()).then(|| answer.into())),
             false => Output::Done,
         };
@@ -186,7 +186,7 @@ fn every_model_agrees_with_the_definition() {
             let history = drawn(model, &mut draw);
             let right =
                 has_order(&State::of(model.name()), &history.operations.iter().collect::<Vec<_>>());
-            let found = decide(&history, Limits::new(1_000_000));
+            let found = decide(&history, SearchLimits::new(1_000_000));
             let is_yes = found == Decision::Yes;
             assert!(is_yes || matches!(found, Decision::No(_)), "{found:?}");
             assert_eq!(is_yes, right, "{model:?}: {history:#?}");
@@ -211,11 +211,11 @@ fn calls_round_trip_through_edn() {
                 continue;
             }
             let mut text = Vec::new();
-            foreign::write_jepsen_edn(&history, &mut text).expect("memory");
-            let model = Some(foreign::Model::Object(model));
+            formats::write_jepsen_edn(&history, &mut text).expect("memory");
+            let model = Some(formats::HistoryModel::Object(model));
             let hints = FormatHints { model, ..FormatHints::default() };
             let again =
-                foreign::read(&text, &hints).expect("the exported EDN should parse").history;
+                formats::read(&text, &hints).expect("the exported EDN should parse").history;
             let known = |history: &History| -> Vec<(Op, Option<Outcome>)> {
                 let is_known = |o: &Operation| matches!(o.outcome, Outcome::Ok { .. });
                 let known = |o: &Operation| is_known(o).then(|| o.outcome.clone());
@@ -248,7 +248,8 @@ fn counterexample_shows_object_state() {
         },
     });
     let history = History { initial: None, operations: operations.collect() };
-    let Explained::No(proof) = explain(&history, Limits::new(1_000), &mut |_, _| true) else {
+    let ExplainedVerdict::No(proof) = explain(&history, SearchLimits::new(1_000), &mut |_, _| true)
+    else {
         panic!("dequeuing out of order should be a violation");
     };
     assert_eq!(
@@ -256,6 +257,6 @@ fn counterexample_shows_object_state() {
         "c1.3's dequeue on q returned 2 at 3.001s, which no order of the calls explains; \
              after the longest valid order, the object holds 1 2"
     );
-    assert_eq!((proof.explained, proof.answers, proof.next.number), (2, 4, 3));
-    assert_eq!(proof.order.last().and_then(|last| last.held.clone()), Some(b"1 2".to_vec()));
+    assert_eq!((proof.explained, proof.responses, proof.failing_op.number), (2, 4, 3));
+    assert_eq!(proof.order.last().and_then(|last| last.value.clone()), Some(b"1 2".to_vec()));
 }

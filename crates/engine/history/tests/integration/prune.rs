@@ -1,13 +1,13 @@
 //! Tests that pruning bounds a history's size and never hides a violation.
 
 use crate::scale;
-use crate::synthetic::{Mix, Shape, SplitMix64, history};
-use squall_history::linearizability::{Decision, Limits, decide};
+use crate::synthetic::{Mix, Shape, SplitMix64, generate};
+use squall_history::linearizability::{Decision, SearchLimits, decide};
 use squall_history::{History, HistoryBuilder, Outcome};
 use squall_system::Output;
 
 fn passes(history: &History) -> bool {
-    decide(history, Limits::new(1_000_000)) == Decision::Yes
+    decide(history, SearchLimits::new(1_000_000)) == Decision::Yes
 }
 
 /// Replays `whole`, pruning after every `every` events. Returns the remaining history and the peak
@@ -24,8 +24,9 @@ fn folded(whole: &History, every: u64, recent: usize) -> (History, usize) {
         }
         most = most.max(builder.retained());
         if seq % every == 0 {
-            builder
-                .fold(recent, Limits::new(1_000_000), &mut |part| dropped += part.operations.len());
+            builder.prune(recent, SearchLimits::new(1_000_000), &mut |part| {
+                dropped += part.operations.len()
+            });
         }
     }
     assert_eq!(dropped + builder.retained(), whole.operations.len());
@@ -38,7 +39,7 @@ fn shape(operations: u64, keys: u64, seed: u64) -> Shape {
 
 #[test]
 fn pruning_bounds_retained_operations() {
-    let (rest, most) = folded(&history(&shape(20_000, 5, 1)), 400, 200);
+    let (rest, most) = folded(&generate(&shape(20_000, 5, 1)), 400, 200);
     assert!(passes(&rest));
     assert!(most < 1000, "{most} operations were retained");
 }
@@ -48,7 +49,7 @@ fn pruning_hides_no_violation_even_with_wrong_indexes() {
     let (mut wrong, mut confirmed) = (0, 0);
     for seed in 0..1_000 * scale() {
         let mut draw = SplitMix64::new(seed);
-        let mut whole = history(&Shape { values: 3, ..shape(30, 1, seed) });
+        let mut whole = generate(&Shape { values: 3, ..shape(30, 1, seed) });
         let values: Vec<_> = whole.operations.iter().map(|o| o.op.value().cloned()).collect();
         for operation in &mut whole.operations {
             let Outcome::Ok { output, index, .. } = &mut operation.outcome else { continue };

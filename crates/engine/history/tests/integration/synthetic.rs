@@ -109,7 +109,7 @@ struct Generator<'a> {
 /// # Panics
 ///
 /// Panics if `operations`, `clients` or `keys` is 0.
-pub(crate) fn history(shape: &Shape) -> History {
+pub(crate) fn generate(shape: &Shape) -> History {
     assert!(
         shape.operations > 0 && shape.clients > 0 && shape.keys > 0,
         "operations, clients and keys must be positive"

@@ -1,12 +1,12 @@
 //! Parameters of the clock faults `drift` and `jump`.
 
 use serde_json::Value as Json;
-use squall_sim::Stream;
+use squall_sim::RngStream;
 use squall_system::Nanos;
 use squall_system::options::Ppm;
 
-use super::part::{NodeRange, Part};
-use crate::parse::form::{Choice, Form};
+use super::field::{FaultField, PerNodeRange};
+use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
@@ -20,7 +20,7 @@ const JUMP_MAX: Nanos = 3_600 * squall_system::options::SECOND;
 /// The `rate` field of a `drift` fault.
 pub(crate) struct Rate;
 
-impl NodeRange for Rate {
+impl PerNodeRange for Rate {
     type Value = Ppm;
     const KEY: &'static str = "rate";
     const ABOUT: &'static str = "The fraction by which the clock runs fast or slow, at most 0.9.";
@@ -33,7 +33,7 @@ impl NodeRange for Rate {
         let range = reader.range(node, Reader::ppm)?;
         if range.1 > RATE_MAX {
             let message = "clock drift rate is too high".to_owned();
-            reader.problem("S018", message, node.span, "expected at most 0.9");
+            reader.error("S018", message, node.span, "expected at most 0.9");
             return None;
         }
         Some(range)
@@ -47,7 +47,7 @@ impl NodeRange for Rate {
 /// The `by` field of a `jump` fault.
 pub(crate) struct Distance;
 
-impl NodeRange for Distance {
+impl PerNodeRange for Distance {
     type Value = Nanos;
     const KEY: &'static str = "by";
     const ABOUT: &'static str = "The size of the clock jump, at most one hour.";
@@ -60,7 +60,7 @@ impl NodeRange for Distance {
         let range = reader.range(node, Reader::duration)?;
         if range.1 > JUMP_MAX {
             let message = format!("clock jump of {} is too large", write_duration(range.1));
-            reader.problem("S018", message, node.span, "expected at most \"60m\"");
+            reader.error("S018", message, node.span, "expected at most \"60m\"");
             return None;
         }
         Some(range)
@@ -85,7 +85,7 @@ const DIRECTION: Choice<Direction> = Choice::new("direction");
 
 /// The `direction` field. The list is not sampled at planning time, because each affected clock
 /// picks its own direction.
-impl Part for Vec<Direction> {
+impl FaultField for Vec<Direction> {
     type Range = Vec<Direction>;
     type One = Vec<Direction>;
 
@@ -98,7 +98,7 @@ impl Part for Vec<Direction> {
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Direction>> {
-        let read = |r: &mut Reader, n: &_| r.some(n, |r, n| DIRECTION.read(r, n));
+        let read = |r: &mut Reader, n: &_| r.nonempty_list(n, |r, n| DIRECTION.read(r, n));
         let found = reader.optional(table, "direction", read);
         Some(found.unwrap_or_else(|| Direction::ALL.to_vec()))
     }
@@ -115,7 +115,7 @@ impl Part for Vec<Direction> {
         Self::write_range(directions, table);
     }
 
-    fn draw(directions: &Vec<Direction>, _: &mut Stream) -> Vec<Direction> {
+    fn draw(directions: &Vec<Direction>, _: &mut RngStream) -> Vec<Direction> {
         directions.clone()
     }
 }

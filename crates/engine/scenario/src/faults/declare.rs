@@ -18,7 +18,7 @@ pub enum Timing {
 
 impl Timing {
     /// Returns the description of `for` that appears in the schema.
-    pub(super) fn about(self) -> &'static str {
+    pub(super) fn description(self) -> &'static str {
         match self {
             Timing::Lasting => "How long the fault stays active.",
             Timing::Downtime => "How long the node stays down before it restarts.",
@@ -30,11 +30,11 @@ impl Timing {
     }
 
     /// Returns the default value of `for`, or `None` if the key is required.
-    pub(super) fn default_duration(self, is_drawn: bool) -> Option<Nanos> {
+    pub(super) fn default_duration(self, is_swarm: bool) -> Option<Nanos> {
         match self {
             Timing::Lasting | Timing::Downtime => None,
             Timing::Instant => Some(0),
-            Timing::Deadline => (!is_drawn).then_some(3 * squall_system::options::SECOND),
+            Timing::Deadline => (!is_swarm).then_some(3 * squall_system::options::SECOND),
         }
     }
 }
@@ -82,15 +82,15 @@ macro_rules! faults {
         /// Metadata for every kind of fault, in declaration order.
         pub const FAULTS: &[FaultKind] = &[$(FaultKind {
             name: $key,
-            about: $about.trim_ascii(),
-            is_drawn: true $(&& <part!($one $(, $part)?)>::IS_DRAWN)+,
+            description: $about.trim_ascii(),
+            supports_swarm: true $(&& <part!($one $(, $part)?)>::SUPPORTS_SWARM)+,
             variants: || [$(<part!($one $(, $part)?)>::variants()),+].concat(),
             timing: $timing,
-            needs: [
-                &[$(<part!($one $(, $part)?)>::NEEDS[0]),+],
-                &[$(<part!($one $(, $part)?)>::NEEDS[1]),+],
+            required_keys: [
+                &[$(<part!($one $(, $part)?)>::REQUIRED_KEYS[0]),+],
+                &[$(<part!($one $(, $part)?)>::REQUIRED_KEYS[1]),+],
             ],
-            keys: |is_drawn| [$(<part!($one $(, $part)?)>::keys(is_drawn)),+].concat(),
+            keys: |supports_swarm| [$(<part!($one $(, $part)?)>::keys(supports_swarm)),+].concat(),
             read_range: |reader, table| {
                 $(let $field = <part!($one $(, $part)?)>::read_range(reader, table);)+
                 Some(FaultRange::$name { $($field: $field?),+ })
@@ -130,10 +130,10 @@ macro_rules! faults {
             }
 
             /// Replaces a symbolic target, such as the leader, with `node`.
-            pub fn aim(&mut self, node: NodeId) {
+            pub fn pin_target(&mut self, node: NodeId) {
                 match self {
                     $(Fault::$name($name { $($field),+ }) => {
-                        $(<part!($one $(, $part)?)>::aim($field, node);)+
+                        $(<part!($one $(, $part)?)>::pin_target($field, node);)+
                     })+
                 }
             }
@@ -158,27 +158,27 @@ macro_rules! faults {
             }
 
             /// Returns the name and inclusive range of each knob.
-            fn strengths(&self) -> Vec<(&'static str, (u64, u64))> {
+            fn knob_ranges(&self) -> Vec<(&'static str, (u64, u64))> {
                 match self {
                     $(FaultRange::$name { $($field),+ } => {
-                        [$(<part!($one $(, $part)?)>::strengths($field)),+].concat()
+                        [$(<part!($one $(, $part)?)>::knob_ranges($field)),+].concat()
                     })+
                 }
             }
 
             /// Samples the knobs for one seed, narrows the ranges accordingly, and appends the
             /// sampled values to the given list.
-            pub fn settle(&mut self, knobs: &mut Stream, strengths: &mut Strengths) {
+            pub fn sample_knobs(&mut self, knobs: &mut RngStream, strengths: &mut KnobValues) {
                 match self {
                     $(FaultRange::$name { $($field),+ } => {
-                        $(<part!($one $(, $part)?)>::settle($field, knobs, strengths);)+
+                        $(<part!($one $(, $part)?)>::sample_knobs($field, knobs, strengths);)+
                     })+
                 }
             }
 
             /// Samples one occurrence of the fault.
             #[must_use]
-            pub fn draw(&self, stream: &mut Stream) -> Fault {
+            pub fn draw(&self, stream: &mut RngStream) -> Fault {
                 match self {
                     $(FaultRange::$name { $($field),+ } => {
                         Fault::$name($name {

@@ -1,12 +1,12 @@
 //! Kinds and parameters of disk faults.
 
 use serde_json::{Value as Json, json};
-use squall_sim::{PathPrefix, Stream};
+use squall_sim::{PathPrefix, RngStream};
 use squall_system::options::Ppm;
 use squall_system::{Nanos, NodeId};
 
-use super::part::Part;
-use crate::parse::form::{Choice, Form};
+use super::field::FaultField;
+use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::schema::build::{described, flag, int, one_or_more, reference};
@@ -45,11 +45,11 @@ squall_system::named! {
 
 /// The worst data loss that a disk fault can cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Loss {
+pub enum DataLoss {
     /// No durable data is lost, although the node may be temporarily unavailable.
     Nothing,
     /// Durable data may be lost, and the node can detect the loss.
-    Noticed,
+    Detectable,
     /// Durable data may be lost without the node being able to detect it.
     Silent,
 }
@@ -65,7 +65,7 @@ impl DiskFaultKind {
 
     /// Returns a short description of the fault, as a phrase whose subject is the disk.
     #[must_use]
-    pub fn about(self) -> &'static str {
+    pub fn description(self) -> &'static str {
         match self {
             DiskFaultKind::Stall => "stalls",
             DiskFaultKind::IoError => "fails reads, writes and syncs with EIO",
@@ -86,21 +86,21 @@ impl DiskFaultKind {
 
     /// Returns the worst data loss that this kind of fault can cause.
     #[must_use]
-    pub fn loss(self) -> Loss {
+    pub fn loss(self) -> DataLoss {
         match self {
             DiskFaultKind::LyingSync | DiskFaultKind::Misdirect | DiskFaultKind::Restore => {
-                Loss::Silent
+                DataLoss::Silent
             }
             DiskFaultKind::BitRot | DiskFaultKind::Unreadable | DiskFaultKind::Wipe => {
-                Loss::Noticed
+                DataLoss::Detectable
             }
-            _ => Loss::Nothing,
+            _ => DataLoss::Nothing,
         }
     }
 
     /// Returns the default probability that the fault affects a disk operation.
     #[must_use]
-    pub fn usual_chance(self) -> Ppm {
+    pub fn default_chance(self) -> Ppm {
         if self == DiskFaultKind::Misdirect { 50_000 } else { 1_000_000 }
     }
 }
@@ -137,10 +137,10 @@ pub struct DiskFaultOptions {
 impl DiskFaultOptions {
     /// Creates a fault of the given kind with default parameters.
     #[must_use]
-    pub fn of(kind: DiskFaultKind) -> Self {
+    pub fn new(kind: DiskFaultKind) -> Self {
         DiskFaultOptions {
             kind,
-            chance: kind.usual_chance(),
+            chance: kind.default_chance(),
             room: 0,
             count: 1,
             unnoticed: false,
@@ -154,8 +154,8 @@ impl DiskFaultOptions {
 
     /// Returns the worst data loss that this fault can cause.
     #[must_use]
-    pub fn loss(&self) -> Loss {
-        if self.unnoticed { Loss::Silent } else { self.kind.loss() }
+    pub fn loss(&self) -> DataLoss {
+        if self.unnoticed { DataLoss::Silent } else { self.kind.loss() }
     }
 }
 
@@ -166,12 +166,12 @@ const OPTIONS: [&str; 9] =
     ["chance", "room", "count", "unnoticed", "times", "sync", "age", "from", "files"];
 
 /// The `what` key of a disk fault, and the parameters of the selected kinds.
-impl Part for DiskFaultOptions {
+impl FaultField for DiskFaultOptions {
     type Range = Vec<DiskFaultOptions>;
     type One = DiskFaultOptions;
-    const NEEDS: [&'static [&'static str]; 2] = [&[], &["what"]];
+    const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&[], &["what"]];
 
-    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         let chance = "The probability that a disk operation is affected. Applies to io-error, \
              sync-drops, sync-keeps, lying-sync and misdirect.";
         let unnoticed = "For wipe: start the node as if it were new. By default, the node detects the data \
@@ -182,7 +182,7 @@ impl Part for DiskFaultOptions {
         let files = "Restricts the fault to files whose path starts with this prefix; `*` matches any \
              characters. Does not apply to stall, full, wipe and restore. Default: all files.";
         vec![
-            ("what", if is_drawn { one_or_more(KIND.schema()) } else { KIND.schema() }),
+            ("what", if is_swarm { one_or_more(KIND.schema()) } else { KIND.schema() }),
             ("chance", described(reference("chance"), chance)),
             (
                 "room",
@@ -205,7 +205,8 @@ impl Part for DiskFaultOptions {
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<DiskFaultOptions>> {
-        let kinds = reader.optional(table, "what", |r, n| r.some(n, |r, n| KIND.read(r, n)));
+        let kinds =
+            reader.optional(table, "what", |r, n| r.nonempty_list(n, |r, n| KIND.read(r, n)));
         let kinds = kinds.unwrap_or_else(|| DiskFaultKind::ALL.to_vec());
         let options = options(reader, table, &kinds);
         Some(kinds.into_iter().map(|kind| options.fault(kind)).collect())
@@ -226,18 +227,18 @@ impl Part for DiskFaultOptions {
         table["what"] = fault.kind.name().into();
     }
 
-    fn draw(faults: &Vec<DiskFaultOptions>, stream: &mut Stream) -> DiskFaultOptions {
+    fn draw(faults: &Vec<DiskFaultOptions>, stream: &mut RngStream) -> DiskFaultOptions {
         stream.pick(faults).clone()
     }
 }
 
 /// Serializes the parameters that apply to at least one of `faults`.
 fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
-    let of = |key| faults.iter().find(|fault| belongs(key, fault.kind));
+    let of = |key| faults.iter().find(|fault| applies_to(key, fault.kind));
     // The default probability differs between kinds, so writing a default explicitly would change
     // the meaning of a mixed list.
-    let usual = faults.iter().all(|fault| fault.chance == fault.kind.usual_chance());
-    if let (Some(fault), false) = (of("chance"), usual) {
+    let default = faults.iter().all(|fault| fault.chance == fault.kind.default_chance());
+    if let (Some(fault), false) = (of("chance"), default) {
         table["chance"] = write_ppm(fault.chance).into();
     }
     if let Some(fault) = of("room") {
@@ -266,7 +267,7 @@ fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
 }
 
 /// The parameters that were given explicitly in the file.
-struct Options {
+struct ExplicitOptions {
     chance: Option<u32>,
     room: Option<u64>,
     count: Option<u32>,
@@ -278,47 +279,47 @@ struct Options {
     files: Option<PathPrefix>,
 }
 
-impl Options {
+impl ExplicitOptions {
     /// Builds a fault of the given kind from the parameters that apply to it.
     fn fault(&self, kind: DiskFaultKind) -> DiskFaultOptions {
-        let usual = DiskFaultOptions::of(kind);
-        let pick = |key| belongs(key, kind);
+        let default = DiskFaultOptions::new(kind);
+        let pick = |key| applies_to(key, kind);
         DiskFaultOptions {
             kind,
-            chance: self.chance.filter(|_| pick("chance")).unwrap_or(usual.chance),
-            room: self.room.filter(|_| pick("room")).unwrap_or(usual.room),
-            count: self.count.filter(|_| pick("count")).unwrap_or(usual.count),
-            unnoticed: self.unnoticed.filter(|_| pick("unnoticed")).unwrap_or(usual.unnoticed),
+            chance: self.chance.filter(|_| pick("chance")).unwrap_or(default.chance),
+            room: self.room.filter(|_| pick("room")).unwrap_or(default.room),
+            count: self.count.filter(|_| pick("count")).unwrap_or(default.count),
+            unnoticed: self.unnoticed.filter(|_| pick("unnoticed")).unwrap_or(default.unnoticed),
             times: match self.sync {
                 Some(_) if kind == DiskFaultKind::Slow => self.times.unwrap_or(1),
-                _ => self.times.filter(|_| pick("times")).unwrap_or(usual.times),
+                _ => self.times.filter(|_| pick("times")).unwrap_or(default.times),
             },
-            sync: self.sync.filter(|_| pick("sync")).unwrap_or(usual.sync),
-            age: self.age.filter(|_| pick("age")).unwrap_or(usual.age),
+            sync: self.sync.filter(|_| pick("sync")).unwrap_or(default.sync),
+            age: self.age.filter(|_| pick("age")).unwrap_or(default.age),
             from: self.from.filter(|_| pick("from")),
             files: self.files.clone().filter(|_| pick("files")),
         }
     }
 }
 
-fn options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) -> Options {
+fn options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) -> ExplicitOptions {
     for key in OPTIONS {
-        let fits = kinds.iter().any(|&kind| belongs(key, kind));
+        let fits = kinds.iter().any(|&kind| applies_to(key, kind));
         if let (Some(span), false) = (table.key_span(key), fits) {
-            let owners = DiskFaultKind::ALL.into_iter().filter(|&kind| belongs(key, kind));
+            let owners = DiskFaultKind::ALL.into_iter().filter(|&kind| applies_to(key, kind));
             let names: Vec<&str> = owners.map(DiskFaultKind::name).collect();
             let message = format!("`{key}` does not apply to this kind of disk fault");
-            reader.problem("S014", message, span, format!("only applies to {}", names.join(", ")));
+            reader.error("S014", message, span, format!("only applies to {}", names.join(", ")));
         }
     }
-    let read = Options {
+    let read = ExplicitOptions {
         chance: reader.optional(table, "chance", Reader::ppm),
         room: reader.optional(table, "room", |r, n| r.int(n, 0..=1 << 40)),
         count: reader.optional(table, "count", |r, n| r.int32(n, 1..=1_000)),
         unnoticed: reader.optional(table, "unnoticed", Reader::flag),
         times: reader.optional(table, "times", |r, n| r.int32(n, 2..=1_000_000)),
-        sync: reader.optional(table, "sync", |r, n| r.duration_from(n, 1)),
-        age: reader.optional(table, "age", |r, n| r.duration_from(n, 1)),
+        sync: reader.optional(table, "sync", |r, n| r.duration_at_least(n, 1)),
+        age: reader.optional(table, "age", |r, n| r.duration_at_least(n, 1)),
         from: reader.optional(table, "from", Reader::node_id),
         files: reader
             .optional(table, "files", |r, n| r.nonempty(n).map(|text| PathPrefix::new(&text))),
@@ -326,13 +327,13 @@ fn options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) -> Op
     let is_given = |key| table.get(key).is_some();
     if kinds.contains(&DiskFaultKind::Restore) && !is_given("age") && !is_given("from") {
         let message = "`restore` does not specify which backup to use".to_owned();
-        reader.problem("S014", message, table.span(), "expected `age` or `from`");
+        reader.error("S014", message, table.span(), "expected `age` or `from`");
     }
     read
 }
 
 /// Returns `true` if the parameter `key` applies to this kind of fault.
-fn belongs(key: &str, kind: DiskFaultKind) -> bool {
+fn applies_to(key: &str, kind: DiskFaultKind) -> bool {
     use DiskFaultKind::{
         BitRot, Full, IoError, LyingSync, Misdirect, Restore, Slow, Stall, SyncDrops, SyncKeeps,
         Unreadable, Wipe,

@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 use squall_system::{NodeId, NodeSet};
 
-use super::{Shape, Target};
+use super::{LinkShape, Target};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, one_or_more, reference};
@@ -14,7 +14,7 @@ pub(crate) const KEYS: [&str; 4] = ["groups", "pairs", "from", "to"];
 
 /// Returns the schemas of the endpoint keys.
 pub(crate) fn schemas() -> [(&'static str, Json); 4] {
-    let ends = |about| described(one_or_more(reference("target")), about);
+    let ends = |description| described(one_or_more(reference("target")), description);
     let from = "The sending ends of the selected links. Default: all nodes.";
     [
         ("groups", reference("groups")),
@@ -37,33 +37,33 @@ pub(super) fn key(
 }
 
 /// Parses the shape under `key`, which must be an endpoint key.
-pub(super) fn read(reader: &mut Reader, table: Table<'_>, key: &str) -> Option<Shape> {
+pub(super) fn read(reader: &mut Reader, table: Table<'_>, key: &str) -> Option<LinkShape> {
     match key {
         "groups" => reader.optional(table, "groups", groups),
         "pairs" => reader.optional(table, "pairs", pairs),
         _ => {
             let mut ends = |key| match table.get(key) {
-                Some(node) => reader.some(node, Target::read_one),
+                Some(node) => reader.nonempty_list(node, Target::read_one),
                 None => Some(vec![Target::All]),
             };
             let (from, to) = (ends("from"), ends("to"));
-            Some(Shape::FromTo(from?, to?))
+            Some(LinkShape::FromTo(from?, to?))
         }
     }
 }
 
 /// Serializes a shape that names its endpoints. Returns `false` for any other shape.
-pub(super) fn write(shape: &Shape, table: &mut Json) -> bool {
+pub(super) fn write(shape: &LinkShape, table: &mut Json) -> bool {
     let name = |id: &NodeId| format!("n{id}");
     match shape {
-        Shape::Groups(groups) => {
+        LinkShape::Groups(groups) => {
             let group = |group: &NodeSet| group.iter().map(|id| name(&id)).collect::<Vec<_>>();
             table["groups"] = groups.iter().map(group).collect();
         }
-        Shape::Pairs(pairs) => {
+        LinkShape::Pairs(pairs) => {
             table["pairs"] = pairs.iter().map(|(a, b)| json!([name(a), name(b)])).collect();
         }
-        Shape::FromTo(from, to) => {
+        LinkShape::FromTo(from, to) => {
             table["from"] = from.iter().map(Target::to_string).collect();
             table["to"] = to.iter().map(Target::to_string).collect();
         }
@@ -73,13 +73,13 @@ pub(super) fn write(shape: &Shape, table: &mut Json) -> bool {
 }
 
 /// Parses a list of disjoint groups of nodes.
-fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
+fn groups(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
     let Value::List(lists) = &node.value else {
         reader.wrong_type(node, "a list of groups, such as [[\"n1\", \"n2\"], [\"n3\"]]");
         return None;
     };
     if lists.is_empty() {
-        reader.problem(
+        reader.error(
             "S024",
             "`groups` is empty".to_owned(),
             node.span,
@@ -90,11 +90,11 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
     let mut groups = Vec::new();
     for list in lists {
         let mut group = NodeSet::EMPTY;
-        reader.some(list, |reader, node| {
+        reader.nonempty_list(list, |reader, node| {
             let id = reader.node_id(node)?;
             if seen.contains(id) {
                 let message = format!("node `n{id}` appears more than once in `groups`");
-                reader.problem("S027", message, node.span, "again");
+                reader.error("S027", message, node.span, "again");
             }
             seen.insert(id);
             group.insert(id);
@@ -102,17 +102,17 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<Shape> {
         })?;
         groups.push(group);
     }
-    Some(Shape::Groups(groups))
+    Some(LinkShape::Groups(groups))
 }
 
 /// Parses a list of node pairs.
-fn pairs(reader: &mut Reader, node: &Node) -> Option<Shape> {
+fn pairs(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
     let Value::List(lists) = &node.value else {
         reader.wrong_type(node, "a list of pairs, such as [[\"n1\", \"n2\"]]");
         return None;
     };
     if lists.is_empty() {
-        reader.problem(
+        reader.error(
             "S024",
             "`pairs` is empty".to_owned(),
             node.span,
@@ -129,11 +129,11 @@ fn pairs(reader: &mut Reader, node: &Node) -> Option<Shape> {
             [a, b] if a != b => Some((a, b)),
             _ => {
                 let message = "invalid pair of nodes".to_owned();
-                reader.problem("S027", message, list.span, "expected two different nodes");
+                reader.error("S027", message, list.span, "expected two different nodes");
                 None
             }
         }
     };
     let pairs: Option<Vec<_>> = lists.iter().map(|list| pair(reader, list)).collect();
-    pairs.map(Shape::Pairs)
+    pairs.map(LinkShape::Pairs)
 }

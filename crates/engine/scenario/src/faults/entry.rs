@@ -21,12 +21,12 @@ use crate::schema::build::{described, flag, one_kind, one_or_more, reference, ta
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swarm {
     /// The probability that a seed enables this entry.
-    pub on: Ppm,
+    pub probability: Ppm,
     /// The range of the mean gap between the end of one occurrence and the start of the next, in
     /// nanoseconds. Each seed samples its own mean from this range.
     pub every: (Nanos, Nanos),
     /// The minimum and maximum duration of an occurrence, in nanoseconds.
-    pub lasts: (Nanos, Nanos),
+    pub duration: (Nanos, Nanos),
     /// Trigger conditions. Each occurrence picks one at random and waits for it. If the list is
     /// empty, occurrences start at their sampled time.
     pub when: Vec<When>,
@@ -47,7 +47,7 @@ pub struct ScriptedFault {
     pub when: Option<When>,
     /// The duration in nanoseconds. For a crash, this is the time until the restart. Instantaneous
     /// faults use 0.
-    pub lasts: Nanos,
+    pub duration: Nanos,
     /// Whether the run can pass even if this fault has no effect. Always `true` for sampled faults.
     pub optional: bool,
     /// The fault to inject.
@@ -61,9 +61,9 @@ impl ScriptedFault {
     /// Keying the stream by id keeps a fault's random choices stable when the shrinker removes
     /// earlier faults.
     #[must_use]
-    pub fn stream_number(&self, place: u32) -> u64 {
+    pub fn stream_number(&self, index: u32) -> u64 {
         let number = self.id.strip_prefix('f').and_then(|number| number.parse().ok());
-        number.unwrap_or_else(|| place.into())
+        number.unwrap_or_else(|| index.into())
     }
 }
 
@@ -74,8 +74,8 @@ impl Swarm {
     /// Probabilities and rates are in parts per million, durations in nanoseconds, and bandwidth in
     /// bytes per second.
     #[must_use]
-    pub fn strengths(&self) -> Vec<(&'static str, (u64, u64))> {
-        [vec![("every", self.every)], self.fault.strengths()].concat()
+    pub fn knob_ranges(&self) -> Vec<(&'static str, (u64, u64))> {
+        [vec![("every", self.every)], self.fault.knob_ranges()].concat()
     }
 }
 
@@ -83,19 +83,21 @@ impl Swarm {
 pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<Swarm> {
     let kinds = FaultKind::names(true);
     let entry = reader.table_of(node, "[[swarm]]", &kinds, ("S012", "fault"));
-    let kind = FaultKind::named(reader.exactly_one(entry, &kinds)?);
-    let table = own_table(reader, entry, kind, "this swarm entry", &["on", "every", "when", "for"]);
+    let kind = FaultKind::from_name(reader.exactly_one(entry, &kinds)?);
+    let table =
+        kind_table(reader, entry, kind, "this swarm entry", &["on", "every", "when", "for"]);
     let on = reader.optional(table, "on", Reader::ppm).unwrap_or(1_000_000);
-    let every = |r: &mut Reader, n: &_| r.range(n, |r, n| r.duration_from(n, MILLI));
+    let every = |r: &mut Reader, n: &_| r.range(n, |r, n| r.duration_at_least(n, MILLI));
     let every = reader.required(table, "every", every);
-    let lasts = |r: &mut Reader, n: &_| r.range(n, Reader::duration);
-    let lasts = match kind.timing.default_duration(true) {
-        Some(usual) => reader.optional(table, "for", lasts).or(Some((usual, usual))),
-        None => reader.required(table, "for", lasts),
+    let duration = |r: &mut Reader, n: &_| r.range(n, Reader::duration);
+    let duration = match kind.timing.default_duration(true) {
+        Some(default) => reader.optional(table, "for", duration).or(Some((default, default))),
+        None => reader.required(table, "for", duration),
     };
-    let when = reader.optional(table, "when", |r, n| r.some(n, When::read)).unwrap_or_default();
+    let when =
+        reader.optional(table, "when", |r, n| r.nonempty_list(n, When::read)).unwrap_or_default();
     let fault = (kind.read_range)(reader, table);
-    Some(Swarm { on, every: every?, lasts: lasts?, when, fault: fault? })
+    Some(Swarm { probability: on, every: every?, duration: duration?, when, fault: fault? })
 }
 
 /// Parses one `[[fault]]` entry. `number` is its 1-based position, from which the default id is
@@ -106,25 +108,25 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
     let entry = reader.table_of(node, "[[fault]]", &known, ("S012", "fault"));
     let id = reader.optional(entry, "id", Reader::nonempty);
     let optional = reader.optional(entry, "optional", Reader::flag).unwrap_or(false);
-    let kind = FaultKind::named(reader.exactly_one(entry, &kinds)?);
-    let table = own_table(reader, entry, kind, "this fault", &["at", "when", "for"]);
+    let kind = FaultKind::from_name(reader.exactly_one(entry, &kinds)?);
+    let table = kind_table(reader, entry, kind, "this fault", &["at", "when", "for"]);
     let when = reader.optional(table, "when", When::read);
     // A triggered fault starts waiting at time 0 by default.
     let at = match table.get("when") {
         Some(_) => reader.optional(table, "at", Reader::duration).or(Some(0)),
         None => reader.required(table, "at", Reader::duration),
     };
-    let lasts = match kind.timing.default_duration(false) {
-        Some(usual) => reader.optional(table, "for", Reader::duration).or(Some(usual)),
+    let duration = match kind.timing.default_duration(false) {
+        Some(default) => reader.optional(table, "for", Reader::duration).or(Some(default)),
         None => reader.required(table, "for", Reader::duration),
     };
     let fault = (kind.read)(reader, table);
     let id = id.unwrap_or_else(|| format!("f{number}"));
-    Some(ScriptedFault { id, at: at?, when, lasts: lasts?, optional, fault: fault? })
+    Some(ScriptedFault { id, at: at?, when, duration: duration?, optional, fault: fault? })
 }
 
 /// Opens the inner table of an entry, which accepts the timing keys and the keys of its kind.
-fn own_table<'a>(
+fn kind_table<'a>(
     reader: &mut Reader,
     entry: Table<'a>,
     kind: &FaultKind,
@@ -147,7 +149,7 @@ fn own_table<'a>(
 pub fn fault_document(fault: &ScriptedFault) -> Json {
     let mut fields = fault.fault.write();
     fields["at"] = write_duration(fault.at).into();
-    fields["for"] = write_duration(fault.lasts).into();
+    fields["for"] = write_duration(fault.duration).into();
     if let Some(when) = &fault.when {
         fields["when"] = when.document();
     }
@@ -163,9 +165,9 @@ pub(crate) fn swarm_document(swarm: &Swarm) -> Json {
     let durations =
         |range: (Nanos, Nanos)| json!([write_duration(range.0), write_duration(range.1)]);
     let mut fields = swarm.fault.write();
-    fields["on"] = write_ppm(swarm.on).into();
+    fields["on"] = write_ppm(swarm.probability).into();
     fields["every"] = durations(swarm.every);
-    fields["for"] = durations(swarm.lasts);
+    fields["for"] = durations(swarm.duration);
     if !swarm.when.is_empty() {
         fields["when"] = swarm.when.iter().map(When::document).collect();
     }
@@ -206,20 +208,20 @@ pub(crate) fn fault_schema() -> Json {
 
 /// Returns the name and table schema of each kind of fault.
 fn kinds(
-    is_drawn: bool,
+    is_swarm: bool,
     duration: &str,
     times: &[(&'static str, Json)],
 ) -> Vec<(&'static str, Json)> {
-    let kinds = FAULTS.iter().filter(|kind| kind.is_drawn || !is_drawn);
+    let kinds = FAULTS.iter().filter(|kind| kind.supports_swarm || !is_swarm);
     let kinds = kinds.map(|kind| {
-        let lasts = kind.timing.default_duration(is_drawn).is_none().then_some("for");
-        let own = kind.needs[usize::from(!is_drawn)].concat();
-        let needed = if is_drawn { Some("every") } else { None };
+        let lasts = kind.timing.default_duration(is_swarm).is_none().then_some("for");
+        let own = kind.required_keys[usize::from(!is_swarm)].concat();
+        let needed = if is_swarm { Some("every") } else { None };
         let needs: Vec<&str> = needed.into_iter().chain(lasts).chain(own).collect();
-        let lasts = ("for", described(reference(duration), kind.timing.about()));
-        let fields = times.iter().cloned().chain([lasts]).chain((kind.keys)(is_drawn));
-        let mut schema = described(table(&needs, fields), kind.about);
-        if !is_drawn {
+        let lasts = ("for", described(reference(duration), kind.timing.description()));
+        let fields = times.iter().cloned().chain([lasts]).chain((kind.keys)(is_swarm));
+        let mut schema = described(table(&needs, fields), kind.description);
+        if !is_swarm {
             schema["anyOf"] = json!([{ "required": ["at"] }, { "required": ["when"] }]);
         }
         (kind.name, schema)

@@ -2,13 +2,13 @@
 
 use serde_json::{Value as Json, json};
 use squall_sim::network::BANDWIDTH_MAX;
-use squall_sim::{NetworkOptions, Quality, Stream};
+use squall_sim::{LinkConditions, NetworkOptions, RngStream};
 use squall_system::Nanos;
-use squall_system::options::{Delay, Kind, MILLI, Options as _, Ppm, Value};
+use squall_system::options::{Delay, MILLI, OptionKind, OptionValue, Options as _, Ppm};
 
-use super::part::{Part, Strengths};
+use super::field::{FaultField, KnobValues};
+use crate::parse::codec::ValueCodec;
 use crate::parse::delay::{delay, write_delay};
-use crate::parse::form::Form;
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::schema::build::{described, one_or_range, reference};
@@ -38,9 +38,9 @@ const KEYS: [&str; 7] =
     ["delay", "loss", "duplicate", "reorder", "corrupt", "bandwidth", "in-order"];
 
 impl LinkRange {
-    fn read(reader: &mut Reader, table: Table<'_>, is_drawn: bool) -> LinkRange {
+    fn read(reader: &mut Reader, table: Table<'_>, is_swarm: bool) -> LinkRange {
         let mut chance = |key| {
-            reader.optional(table, key, |r, n| match is_drawn {
+            reader.optional(table, key, |r, n| match is_swarm {
                 true => r.range(n, Reader::ppm),
                 false => r.ppm(n).map(|parts| (parts, parts)),
             })
@@ -54,7 +54,7 @@ impl LinkRange {
             duplicate,
             reorder,
             corrupt,
-            bandwidth: reader.optional(table, "bandwidth", |r, n| match is_drawn {
+            bandwidth: reader.optional(table, "bandwidth", |r, n| match is_swarm {
                 true => r.range(n, bytes),
                 false => bytes(r, n).map(|bytes| (bytes, bytes)),
             }),
@@ -73,57 +73,60 @@ impl LinkRange {
 
     /// Returns the conditions at the lower end of every range. Once the knobs have been sampled,
     /// each range holds only that value.
-    fn least(&self) -> Quality {
-        let least = |range: Option<(Ppm, Ppm)>| range.map(|range| range.0);
-        Quality {
+    fn lower_bounds(&self) -> LinkConditions {
+        let min = |range: Option<(Ppm, Ppm)>| range.map(|range| range.0);
+        LinkConditions {
             delay: self.delay,
-            loss: least(self.loss),
-            duplicate: least(self.duplicate),
-            reorder: least(self.reorder),
-            corrupt: least(self.corrupt),
+            loss: min(self.loss),
+            duplicate: min(self.duplicate),
+            reorder: min(self.reorder),
+            corrupt: min(self.corrupt),
             bandwidth: self.bandwidth.map(|range| range.0),
             in_order: self.in_order,
         }
     }
 }
 
-impl From<Quality> for LinkRange {
+impl From<LinkConditions> for LinkRange {
     /// Creates ranges that each contain a single value.
-    fn from(quality: Quality) -> Self {
+    fn from(conditions: LinkConditions) -> Self {
         let only = |value: Option<Ppm>| value.map(|value| (value, value));
         LinkRange {
-            delay: quality.delay,
-            loss: only(quality.loss),
-            duplicate: only(quality.duplicate),
-            reorder: only(quality.reorder),
-            corrupt: only(quality.corrupt),
-            bandwidth: quality.bandwidth.map(|value| (value, value)),
-            in_order: quality.in_order,
+            delay: conditions.delay,
+            loss: only(conditions.loss),
+            duplicate: only(conditions.duplicate),
+            reorder: only(conditions.reorder),
+            corrupt: only(conditions.corrupt),
+            bandwidth: conditions.bandwidth.map(|value| (value, value)),
+            in_order: conditions.in_order,
         }
     }
 }
 
 /// The link conditions of a fault, written with the same keys as in `[net]`.
-impl Part for Quality {
+impl FaultField for LinkConditions {
     type Range = LinkRange;
-    type One = Quality;
+    type One = LinkConditions;
 
     fn variants() -> Vec<&'static str> {
         KEYS.to_vec()
     }
 
-    fn variants_of(quality: &Quality) -> Vec<&'static str> {
+    fn variants_of(conditions: &LinkConditions) -> Vec<&'static str> {
         let mut table = json!({});
-        Quality::write(quality, &mut table);
+        LinkConditions::write(conditions, &mut table);
         KEYS.into_iter().filter(|key| table.get(key).is_some()).collect()
     }
 
-    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         let options = NetworkOptions::FIELDS.iter().filter(|field| KEYS.contains(&field.key));
-        let key = |field: &'static squall_system::options::Field<NetworkOptions>| {
-            let one = Form::<Value>::schema(&field.kind);
-            let has_range = is_drawn && !matches!(field.kind, Kind::Delay | Kind::Flag);
-            (field.key, described(if has_range { one_or_range(one) } else { one }, field.about))
+        let key = |field: &'static squall_system::options::OptionField<NetworkOptions>| {
+            let one = ValueCodec::<OptionValue>::schema(&field.kind);
+            let has_range = is_swarm && !matches!(field.kind, OptionKind::Delay | OptionKind::Flag);
+            (
+                field.key,
+                described(if has_range { one_or_range(one) } else { one }, field.description),
+            )
         };
         options.map(key).collect()
     }
@@ -132,8 +135,8 @@ impl Part for Quality {
         Some(LinkRange::read(reader, table, true))
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Quality> {
-        Some(LinkRange::read(reader, table, false).least())
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<LinkConditions> {
+        Some(LinkRange::read(reader, table, false).lower_bounds())
     }
 
     fn write_range(links: &LinkRange, table: &mut Json) {
@@ -142,14 +145,14 @@ impl Part for Quality {
         }
         for (key, chance) in links.chances() {
             match chance {
-                Some((least, most)) if least == most => table[key] = write_ppm(least).into(),
-                Some((least, most)) => table[key] = json!([write_ppm(least), write_ppm(most)]),
+                Some((min, max)) if min == max => table[key] = write_ppm(min).into(),
+                Some((min, max)) => table[key] = json!([write_ppm(min), write_ppm(max)]),
                 None => {}
             }
         }
         match links.bandwidth {
-            Some((least, most)) if least == most => table["bandwidth"] = least.into(),
-            Some((least, most)) => table["bandwidth"] = json!([least, most]),
+            Some((min, max)) if min == max => table["bandwidth"] = min.into(),
+            Some((min, max)) => table["bandwidth"] = json!([min, max]),
             None => {}
         }
         if let Some(in_order) = links.in_order {
@@ -157,55 +160,55 @@ impl Part for Quality {
         }
     }
 
-    fn write(quality: &Quality, table: &mut Json) {
-        Quality::write_range(&LinkRange::from(*quality), table);
+    fn write(conditions: &LinkConditions, table: &mut Json) {
+        LinkConditions::write_range(&LinkRange::from(*conditions), table);
     }
 
-    fn strengths(links: &LinkRange) -> Vec<(&'static str, (u64, u64))> {
+    fn knob_ranges(links: &LinkRange) -> Vec<(&'static str, (u64, u64))> {
         let chances = links.chances().into_iter().filter_map(|(name, range)| {
-            let (least, most) = range?;
-            Some((name, (least.into(), most.into())))
+            let (min, max) = range?;
+            Some((name, (min.into(), max.into())))
         });
         chances.chain(links.bandwidth.map(|range| ("bandwidth", range))).collect()
     }
 
     /// Consumes a random number for every condition, even an absent one, so that adding or removing
     /// a condition doesn't change the others.
-    fn settle(links: &mut LinkRange, knobs: &mut Stream, strengths: &mut Strengths) {
+    fn sample_knobs(links: &mut LinkRange, knobs: &mut RngStream, knob_values: &mut KnobValues) {
         let LinkRange { loss, duplicate, reorder, corrupt, bandwidth, .. } = links;
         let chances =
             [("loss", loss), ("duplicate", duplicate), ("reorder", reorder), ("corrupt", corrupt)];
         for (name, range) in chances {
-            let (least, most) = range.unwrap_or_default();
-            let value = knobs.between(least.into(), most.into());
+            let (min, max) = range.unwrap_or_default();
+            let value = knobs.between(min.into(), max.into());
             if let Some(range) = range {
                 *range = (value as u32, value as u32);
-                strengths.push((name, value));
+                knob_values.push((name, value));
             }
         }
-        let (least, most) = bandwidth.unwrap_or_default();
-        let value = knobs.between(least, most);
+        let (min, max) = bandwidth.unwrap_or_default();
+        let value = knobs.between(min, max);
         if let Some(range) = bandwidth {
             *range = (value, value);
-            strengths.push(("bandwidth", value));
+            knob_values.push(("bandwidth", value));
         }
     }
 
-    fn draw(range: &LinkRange, _: &mut Stream) -> Quality {
-        range.least()
+    fn draw(range: &LinkRange, _: &mut RngStream) -> LinkConditions {
+        range.lower_bounds()
     }
 }
 
 /// The `period` field of a `flap` fault.
 pub(crate) struct Period;
 
-impl Part for Period {
+impl FaultField for Period {
     type Range = (Nanos, Nanos);
     type One = Nanos;
-    const NEEDS: [&'static [&'static str]; 2] = [&["period"], &["period"]];
+    const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&["period"], &["period"]];
 
-    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
-        let kind = if is_drawn { "durations" } else { "duration" };
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        let kind = if is_swarm { "durations" } else { "duration" };
         vec![(
             "period",
             described(
@@ -216,11 +219,11 @@ impl Part for Period {
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<(Nanos, Nanos)> {
-        reader.required(table, "period", |r, n| r.range(n, |r, n| r.duration_from(n, MILLI)))
+        reader.required(table, "period", |r, n| r.range(n, |r, n| r.duration_at_least(n, MILLI)))
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<Nanos> {
-        reader.required(table, "period", |r, n| r.duration_from(n, MILLI))
+        reader.required(table, "period", |r, n| r.duration_at_least(n, MILLI))
     }
 
     fn write_range(period: &(Nanos, Nanos), table: &mut Json) {
@@ -231,16 +234,20 @@ impl Part for Period {
         table["period"] = write_duration(*period).into();
     }
 
-    fn strengths(period: &(Nanos, Nanos)) -> Vec<(&'static str, (u64, u64))> {
+    fn knob_ranges(period: &(Nanos, Nanos)) -> Vec<(&'static str, (u64, u64))> {
         vec![("period", *period)]
     }
 
-    fn settle(period: &mut (Nanos, Nanos), knobs: &mut Stream, strengths: &mut Strengths) {
+    fn sample_knobs(
+        period: &mut (Nanos, Nanos),
+        knobs: &mut RngStream,
+        knob_values: &mut KnobValues,
+    ) {
         period.1 = knobs.between(period.0, period.1);
-        strengths.push(("period", period.1));
+        knob_values.push(("period", period.1));
     }
 
-    fn draw(period: &(Nanos, Nanos), stream: &mut Stream) -> Nanos {
+    fn draw(period: &(Nanos, Nanos), stream: &mut RngStream) -> Nanos {
         stream.between(period.0, period.1)
     }
 }

@@ -1,44 +1,44 @@
 //! Parameters of the `load` fault, which temporarily changes the behavior of clients.
 
 use serde_json::{Value as Json, json};
-use squall_sim::Stream;
+use squall_sim::RngStream;
 use squall_system::{ClientId, NodeId};
 
-use super::part::{Part, never_drawn};
-use crate::parse::form::Form;
+use super::field::{FaultField, never_drawn};
+use crate::parse::codec::ValueCodec;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, one_of, one_or_more, reference, text};
-use crate::workload::{Pace, PaceForm, client};
+use crate::workload::{Pace, PaceCodec, client};
 
 /// The pace of clients while a `load` fault is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NewPace {
+pub enum PaceOverride {
     /// Clients keep the workload's pace.
-    Same,
+    Unchanged,
     /// Clients start no new operations. Operations in flight continue.
-    Lull,
+    Paused,
     /// Clients use this pace instead of the workload's.
-    Other(Pace),
+    Custom(Pace),
 }
 
 /// The value of `pace` that pauses clients.
-const LULL: &str = "none";
+const PAUSED: &str = "none";
 
 /// A temporary change to the behavior of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Orders {
+pub struct LoadChange {
     /// The affected clients. An empty list selects all of them.
     pub clients: Vec<ClientId>,
     /// The pace at which the clients start operations.
-    pub pace: NewPace,
+    pub pace: PaceOverride,
     /// The node that receives the first attempt of each operation. By default, clients use the node
     /// that responded last.
     pub to: Option<NodeId>,
 }
 
-impl Part for Orders {
-    type One = Orders;
+impl FaultField for LoadChange {
+    type One = LoadChange;
     never_drawn!();
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
@@ -47,7 +47,7 @@ impl Part for Orders {
              them.";
         vec![
             ("clients", described(one_or_more(text()), clients)),
-            ("pace", described(json!({ "anyOf": [one_of(&[LULL]), PaceForm.schema()] }), pace)),
+            ("pace", described(json!({ "anyOf": [one_of(&[PAUSED]), PaceCodec.schema()] }), pace)),
             (
                 "to",
                 described(
@@ -58,29 +58,29 @@ impl Part for Orders {
         ]
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Orders> {
-        let clients = reader.optional(table, "clients", |r, n| r.some(n, client));
-        let pace = reader.optional(table, "pace", new_pace);
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<LoadChange> {
+        let clients = reader.optional(table, "clients", |r, n| r.nonempty_list(n, client));
+        let pace = reader.optional(table, "pace", pace_override);
         let to = reader.optional(table, "to", Reader::node_id);
         if table.get("pace").is_none() && table.get("to").is_none() {
             let message = "this `load` fault changes nothing".to_owned();
-            reader.problem("S014", message, table.span(), "expected `pace` or `to`");
+            reader.error("S014", message, table.span(), "expected `pace` or `to`");
         }
-        Some(Orders {
+        Some(LoadChange {
             clients: clients.unwrap_or_default(),
-            pace: pace.unwrap_or(NewPace::Same),
+            pace: pace.unwrap_or(PaceOverride::Unchanged),
             to,
         })
     }
 
-    fn write(orders: &Orders, table: &mut Json) {
+    fn write(orders: &LoadChange, table: &mut Json) {
         if !orders.clients.is_empty() {
             table["clients"] = orders.clients.iter().map(|id| format!("c{id}")).collect();
         }
         match &orders.pace {
-            NewPace::Same => {}
-            NewPace::Lull => table["pace"] = LULL.into(),
-            NewPace::Other(pace) => table["pace"] = PaceForm.write(pace).unwrap_or_default(),
+            PaceOverride::Unchanged => {}
+            PaceOverride::Paused => table["pace"] = PAUSED.into(),
+            PaceOverride::Custom(pace) => table["pace"] = PaceCodec.write(pace).unwrap_or_default(),
         }
         if let Some(to) = orders.to {
             table["to"] = format!("n{to}").into();
@@ -88,9 +88,9 @@ impl Part for Orders {
     }
 }
 
-fn new_pace(reader: &mut Reader, node: &Node) -> Option<NewPace> {
+fn pace_override(reader: &mut Reader, node: &Node) -> Option<PaceOverride> {
     match &node.value {
-        Value::Text(word) if word == LULL => Some(NewPace::Lull),
-        _ => PaceForm.read(reader, node).map(NewPace::Other),
+        Value::String(word) if word == PAUSED => Some(PaceOverride::Paused),
+        _ => PaceCodec.read(reader, node).map(PaceOverride::Custom),
     }
 }

@@ -5,11 +5,11 @@
 //! the leader's configuration at that time.
 
 use serde_json::{Value as Json, json};
-use squall_sim::Stream;
+use squall_sim::RngStream;
 use squall_system::options::Ppm;
 
-use super::part::Part;
-use crate::parse::form::{Choice, Form};
+use super::field::FaultField;
+use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::write_ppm;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
@@ -19,7 +19,7 @@ squall_system::named! {
     /// A kind of random membership change.
     ///
     /// A non-member is a node that has never joined the cluster or has been removed from it.
-    pub enum MemberKind {
+    pub enum MemberChangeKind {
         /// Adds a non-member directly as a voter.
         Add = "add",
         /// Adds a non-member as a learner.
@@ -51,14 +51,14 @@ squall_system::named! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterBounds {
     /// The minimum number of voters, at least 1.
-    pub least: u64,
+    pub min: u64,
     /// The maximum number of voters. Must not be less than the minimum.
-    pub most: u64,
+    pub max: u64,
 }
 
 impl Default for VoterBounds {
     fn default() -> Self {
-        VoterBounds { least: 3, most: 7 }
+        VoterBounds { min: 3, max: 7 }
     }
 }
 
@@ -66,7 +66,7 @@ impl Default for VoterBounds {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRange {
     /// The kinds of change, sampled uniformly. Must not be empty.
-    pub kinds: Vec<MemberKind>,
+    pub kinds: Vec<MemberChangeKind>,
     /// The probability that a single-node change also uses joint consensus.
     pub joint: Ppm,
     /// The bounds on the number of voters.
@@ -77,31 +77,31 @@ pub struct MemberRange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberChange {
     /// The kind of change.
-    pub kind: MemberKind,
+    pub kind: MemberChangeKind,
     /// The seed for choosing among the eligible nodes.
-    pub draw: u64,
+    pub seed: u64,
     /// Whether to use joint consensus even for a single-node change.
     pub joint: bool,
     /// The bounds on the number of voters.
     pub voters: VoterBounds,
 }
 
-const KIND: Choice<MemberKind> = Choice::new("change");
+const KIND: Choice<MemberChangeKind> = Choice::new("change");
 
-impl Part for MemberChange {
+impl FaultField for MemberChange {
     type Range = MemberRange;
     type One = MemberChange;
-    const NEEDS: [&'static [&'static str]; 2] = [&[], &["kind"]];
+    const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&[], &["kind"]];
 
     fn variants() -> Vec<&'static str> {
-        MemberKind::ALL.map(MemberKind::name).to_vec()
+        MemberChangeKind::ALL.map(MemberChangeKind::name).to_vec()
     }
 
     fn variants_of(change: &MemberChange) -> Vec<&'static str> {
         vec![change.kind.name()]
     }
 
-    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         let kind = KIND.schema();
         let voters = json!({
             "type": "array",
@@ -111,7 +111,7 @@ impl Part for MemberChange {
         });
         let voters =
             described(voters, "The minimum and maximum number of voters. Default: [3, 7].");
-        if is_drawn {
+        if is_swarm {
             let joint = "The probability that a single-node change also uses joint consensus.";
             return vec![
                 (
@@ -141,9 +141,10 @@ impl Part for MemberChange {
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<MemberRange> {
-        let kinds = reader.optional(table, "kind", |r, n| r.some(n, |r, n| KIND.read(r, n)));
+        let kinds =
+            reader.optional(table, "kind", |r, n| r.nonempty_list(n, |r, n| KIND.read(r, n)));
         Some(MemberRange {
-            kinds: kinds.unwrap_or_else(|| MemberKind::ALL.to_vec()),
+            kinds: kinds.unwrap_or_else(|| MemberChangeKind::ALL.to_vec()),
             joint: reader.optional(table, "joint", Reader::ppm).unwrap_or(0),
             voters: reader.optional(table, "voters", voters).unwrap_or_default(),
         })
@@ -154,30 +155,30 @@ impl Part for MemberChange {
         let draw = reader.optional(table, "draw", draw).unwrap_or(0);
         let joint = reader.optional(table, "joint", Reader::flag).unwrap_or(false);
         let voters = reader.optional(table, "voters", voters).unwrap_or_default();
-        Some(MemberChange { kind: kind?, draw, joint, voters })
+        Some(MemberChange { kind: kind?, seed: draw, joint, voters })
     }
 
     fn write_range(swarm: &MemberRange, table: &mut Json) {
         table["kind"] = swarm.kinds.iter().map(|kind| kind.name()).collect();
         table["joint"] = write_ppm(swarm.joint).into();
-        table["voters"] = json!([swarm.voters.least, swarm.voters.most]);
+        table["voters"] = json!([swarm.voters.min, swarm.voters.max]);
     }
 
     fn write(change: &MemberChange, table: &mut Json) {
         table["kind"] = change.kind.name().into();
         // TOML integers are signed, so larger values are written as strings.
-        table["draw"] = match i64::try_from(change.draw) {
+        table["draw"] = match i64::try_from(change.seed) {
             Ok(draw) => json!(draw),
-            Err(_) => json!(change.draw.to_string()),
+            Err(_) => json!(change.seed.to_string()),
         };
         table["joint"] = change.joint.into();
-        table["voters"] = json!([change.voters.least, change.voters.most]);
+        table["voters"] = json!([change.voters.min, change.voters.max]);
     }
 
-    fn draw(swarm: &MemberRange, stream: &mut Stream) -> MemberChange {
+    fn draw(swarm: &MemberRange, stream: &mut RngStream) -> MemberChange {
         MemberChange {
             kind: *stream.pick(&swarm.kinds),
-            draw: stream.next_u64() >> 16,
+            seed: stream.next_u64() >> 16,
             joint: stream.chance(swarm.joint),
             voters: swarm.voters,
         }
@@ -188,7 +189,7 @@ impl Part for MemberChange {
 /// `i64::MAX`.
 fn draw(reader: &mut Reader, node: &Node) -> Option<u64> {
     match &node.value {
-        Value::Text(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),
+        Value::String(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),
         _ => reader.int(node, 0..=u64::MAX),
     }
 }
@@ -199,16 +200,16 @@ fn voters(reader: &mut Reader, node: &Node) -> Option<VoterBounds> {
         Value::List(items) => &items[..],
         _ => &[],
     };
-    let [least, most] = items else {
+    let [min, max] = items else {
         reader.wrong_type(node, "the minimum and maximum number of voters, such as [3, 7]");
         return None;
     };
-    let (least, most) = (reader.int(least, 1..=63), reader.int(most, 1..=63));
-    let (least, most) = (least?, most?);
-    if least > most {
+    let (min, max) = (reader.int(min, 1..=63), reader.int(max, 1..=63));
+    let (min, max) = (min?, max?);
+    if min > max {
         let message = "the minimum of this range exceeds its maximum".to_owned();
-        reader.problem("S019", message, node.span, "expected the smaller value first");
+        reader.error("S019", message, node.span, "expected the smaller value first");
         return None;
     }
-    Some(VoterBounds { least, most })
+    Some(VoterBounds { min, max })
 }

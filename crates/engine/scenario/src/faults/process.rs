@@ -1,12 +1,12 @@
 //! Parameters of the faults that terminate a process: `crash`, `crash-loop` and `restart`.
 
 use serde_json::Value as Json;
-use squall_sim::Stream;
+use squall_sim::RngStream;
 use squall_system::Nanos;
 use squall_system::options::MILLI;
 
-use super::part::{NodeRange, Part};
-use crate::parse::form::{Choice, Form};
+use super::field::{FaultField, PerNodeRange};
+use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
@@ -16,14 +16,14 @@ use crate::schema::build::{described, int, one_or_more, reference};
 pub const CRASH_EFFECTS: u64 = 40;
 
 /// Replaces [`CRASH_EFFECTS`] when only one class of effect is counted.
-const CRASH_EFFECTS_OF: u64 = 10;
+const CRASH_EFFECTS_PER_CLASS: u64 = 10;
 
 /// The largest power failure outcome that a scenario can specify.
 const OUTCOME_MAX: u64 = 1 << 52;
 
 squall_system::named! {
     /// The way in which a fault terminates a node.
-    pub enum CrashHow {
+    pub enum CrashMode {
         /// A power failure. Data that has not been synced may be lost or torn.
         Power = "power",
         /// The process is killed, as by SIGKILL. Written data survives in the page cache.
@@ -34,43 +34,43 @@ squall_system::named! {
     }
 }
 
-const HOW: Choice<CrashHow> = Choice::new("crash");
+const HOW: Choice<CrashMode> = Choice::new("crash");
 
-impl Part for CrashHow {
-    type Range = Vec<CrashHow>;
-    type One = CrashHow;
+impl FaultField for CrashMode {
+    type Range = Vec<CrashMode>;
+    type One = CrashMode;
 
     fn variants() -> Vec<&'static str> {
-        CrashHow::ALL.map(CrashHow::name).to_vec()
+        CrashMode::ALL.map(CrashMode::name).to_vec()
     }
 
-    fn variants_of(how: &CrashHow) -> Vec<&'static str> {
+    fn variants_of(how: &CrashMode) -> Vec<&'static str> {
         vec![how.name()]
     }
 
-    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
-        vec![("how", if is_drawn { one_or_more(HOW.schema()) } else { HOW.schema() })]
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        vec![("how", if is_swarm { one_or_more(HOW.schema()) } else { HOW.schema() })]
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<CrashHow>> {
-        let how = reader.optional(table, "how", |r, n| r.some(n, |r, n| HOW.read(r, n)));
-        Some(how.unwrap_or_else(|| vec![CrashHow::Power]))
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<CrashMode>> {
+        let how = reader.optional(table, "how", |r, n| r.nonempty_list(n, |r, n| HOW.read(r, n)));
+        Some(how.unwrap_or_else(|| vec![CrashMode::Power]))
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<CrashHow> {
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<CrashMode> {
         let how = reader.optional(table, "how", |r, n| HOW.read(r, n));
-        Some(how.unwrap_or(CrashHow::Power))
+        Some(how.unwrap_or(CrashMode::Power))
     }
 
-    fn write_range(how: &Vec<CrashHow>, table: &mut Json) {
+    fn write_range(how: &Vec<CrashMode>, table: &mut Json) {
         table["how"] = how.iter().map(|how| how.name()).collect();
     }
 
-    fn write(how: &CrashHow, table: &mut Json) {
+    fn write(how: &CrashMode, table: &mut Json) {
         table["how"] = how.name().into();
     }
 
-    fn draw(how: &Vec<CrashHow>, stream: &mut Stream) -> CrashHow {
+    fn draw(how: &Vec<CrashMode>, stream: &mut RngStream) -> CrashMode {
         *stream.pick(how)
     }
 }
@@ -87,9 +87,9 @@ pub enum CrashPoint {
         /// The 1-based number of the effect.
         n: u32,
         /// The class of effects to count.
-        of: EffectClass,
+        class: EffectClass,
         /// Whether the crash happens before, during or after the effect.
-        place: EffectStage,
+        stage: EffectStage,
         /// The index of the power failure outcome, which determines what survives of the unsynced
         /// data. `None` picks an outcome at random.
         outcome: Option<u64>,
@@ -98,13 +98,13 @@ pub enum CrashPoint {
 
 /// The distribution from which crash points are sampled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EffectRange {
+pub struct CrashPointRange {
     /// The probability that a crash waits for an effect instead of happening immediately. Ignored
     /// for graceful stops.
     pub chance: squall_system::options::Ppm,
     /// The classes of effect to wait for. Each occurrence picks one; an empty list allows any
     /// effect.
-    pub of: Vec<EffectClass>,
+    pub classes: Vec<EffectClass>,
 }
 
 squall_system::named! {
@@ -140,8 +140,8 @@ squall_system::named! {
 const EFFECT: Choice<EffectClass> = Choice::new("effect");
 const PLACE: Choice<EffectStage> = Choice::new("place");
 
-impl Part for CrashPoint {
-    type Range = EffectRange;
+impl FaultField for CrashPoint {
+    type Range = CrashPointRange;
     type One = CrashPoint;
 
     fn variants() -> Vec<&'static str> {
@@ -151,16 +151,16 @@ impl Part for CrashPoint {
     fn variants_of(point: &CrashPoint) -> Vec<&'static str> {
         match point {
             CrashPoint::Now => Vec::new(),
-            CrashPoint::Effect { place: EffectStage::Inside, .. } => vec!["inside an effect"],
+            CrashPoint::Effect { stage: EffectStage::Inside, .. } => vec!["inside an effect"],
             CrashPoint::Effect { .. } => vec!["at an effect"],
         }
     }
 
-    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
-        if is_drawn {
-            let about = "The probability that the crash waits for an effect (a write, sync, send and so \
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        if is_swarm {
+            let description = "The probability that the crash waits for an effect (a write, sync, send and so \
                  on) and happens before, during or after it.";
-            let chance = described(reference("chance"), about);
+            let chance = described(reference("chance"), description);
             return vec![("at-effect", chance), ("of", one_or_more(EFFECT.schema()))];
         }
         let effect = int(
@@ -168,9 +168,9 @@ impl Part for CrashPoint {
             u32::MAX.into(),
             "Delays the crash until the node's n-th effect after the fault starts.",
         );
-        let about = "For power failures: selects which unsynced data survives, where 0 loses all of it. \
+        let description = "For power failures: selects which unsynced data survives, where 0 loses all of it. \
              Default: random. See `squall crash-test`.";
-        let outcome = int(0, OUTCOME_MAX, about);
+        let outcome = int(0, OUTCOME_MAX, description);
         vec![
             ("effect", effect),
             ("of", EFFECT.schema()),
@@ -179,76 +179,75 @@ impl Part for CrashPoint {
         ]
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<EffectRange> {
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<CrashPointRange> {
         let chance = reader.optional(table, "at-effect", Reader::ppm);
-        let of = reader.optional(table, "of", |r, n| r.some(n, |r, n| EFFECT.read(r, n)));
-        Some(EffectRange { chance: chance.unwrap_or(0), of: of.unwrap_or_default() })
+        let of = reader.optional(table, "of", |r, n| r.nonempty_list(n, |r, n| EFFECT.read(r, n)));
+        Some(CrashPointRange { chance: chance.unwrap_or(0), classes: of.unwrap_or_default() })
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<CrashPoint> {
-        let place = reader.optional(table, "place", |r, n| PLACE.read(r, n));
+        let stage = reader.optional(table, "place", |r, n| PLACE.read(r, n));
         let effect = reader.optional(table, "effect", |r, n| r.int32(n, 1..=u32::MAX));
         let of = reader.optional(table, "of", |r, n| EFFECT.read(r, n)).unwrap_or_default();
         let outcome = reader.optional(table, "outcome", |r, n| r.int(n, 0..=OUTCOME_MAX));
         for key in ["place", "of", "outcome"] {
             if let (Some(span), None) = (table.key_span(key), table.get("effect")) {
                 let message = format!("`{key}` requires `effect`");
-                reader.problem("S014", message, span, "add `effect` to this fault");
+                reader.error("S014", message, span, "add `effect` to this fault");
             }
         }
-        let is_stop =
-            |node: &Node| matches!(&node.value, Value::Text(how) if how == CrashHow::Stop.name());
+        let is_stop = |node: &Node| matches!(&node.value, Value::String(how) if how == CrashMode::Stop.name());
         if let (Some(span), Some(true)) = (table.key_span("effect"), table.get("how").map(is_stop))
         {
             let message = "`effect` cannot be combined with `how = \"stop\"`".to_owned();
-            reader.problem("S014", message, span, "a graceful stop does not interrupt effects");
+            reader.error("S014", message, span, "a graceful stop does not interrupt effects");
         }
         Some(match effect {
             Some(n) => {
-                let place = place.unwrap_or(EffectStage::Inside);
-                CrashPoint::Effect { n, of, place, outcome }
+                let stage = stage.unwrap_or(EffectStage::Inside);
+                CrashPoint::Effect { n, class: of, stage, outcome }
             }
             None => CrashPoint::Now,
         })
     }
 
-    fn write_range(range: &EffectRange, table: &mut Json) {
+    fn write_range(range: &CrashPointRange, table: &mut Json) {
         table["at-effect"] = write_ppm(range.chance).into();
-        if !range.of.is_empty() {
-            table["of"] = range.of.iter().map(|class| class.name()).collect();
+        if !range.classes.is_empty() {
+            table["of"] = range.classes.iter().map(|class| class.name()).collect();
         }
     }
 
     fn write(point: &CrashPoint, table: &mut Json) {
-        if let CrashPoint::Effect { n, of, place, outcome } = point {
+        if let CrashPoint::Effect { n, class: of, stage, outcome } = point {
             table["effect"] = (*n).into();
             if *of != EffectClass::Any {
                 table["of"] = of.name().into();
             }
-            table["place"] = place.name().into();
+            table["place"] = stage.name().into();
             if let Some(outcome) = outcome {
                 table["outcome"] = (*outcome).into();
             }
         }
     }
 
-    fn draw(range: &EffectRange, stream: &mut Stream) -> CrashPoint {
-        let EffectRange { chance, of } = range;
+    fn draw(range: &CrashPointRange, stream: &mut RngStream) -> CrashPoint {
+        let CrashPointRange { chance, classes: of } = range;
         if !stream.chance(*chance) {
             return CrashPoint::Now;
         }
-        let among = if of.is_empty() { CRASH_EFFECTS } else { CRASH_EFFECTS_OF };
+        let among = if of.is_empty() { CRASH_EFFECTS } else { CRASH_EFFECTS_PER_CLASS };
         let n = 1 + stream.below(among) as u32;
-        let place = *stream.pick(&EffectStage::ALL);
+        let stage = *stream.pick(&EffectStage::ALL);
         let of = if of.is_empty() { EffectClass::Any } else { *stream.pick(of) };
-        CrashPoint::Effect { n, of, place, outcome: None }
+        CrashPoint::Effect { n, class: of, stage, outcome: None }
     }
 }
 
 /// The `up` field of a `crash-loop` fault.
 pub(crate) struct UpTime;
 
-impl NodeRange for UpTime {
+impl PerNodeRange for UpTime {
     type Value = Nanos;
     const KEY: &'static str = "up";
     const ABOUT: &'static str = "The range from which each uptime and each downtime is sampled.";
@@ -258,7 +257,7 @@ impl NodeRange for UpTime {
     }
 
     fn read(reader: &mut Reader, node: &Node) -> Option<(Nanos, Nanos)> {
-        reader.range(node, |r, n| r.duration_from(n, MILLI))
+        reader.range(node, |r, n| r.duration_at_least(n, MILLI))
     }
 
     fn write(nanos: Nanos) -> String {

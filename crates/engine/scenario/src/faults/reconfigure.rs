@@ -1,8 +1,8 @@
 use serde_json::{Value as Json, json};
-use squall_sim::Stream;
+use squall_sim::RngStream;
 use squall_system::{ConfChange, NodeId, Transition};
 
-use super::part::{Part, never_drawn};
+use super::field::{FaultField, never_drawn};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, flag, one_or_more, reference};
@@ -18,7 +18,7 @@ const LISTS: [List; 3] = [
     ("remove", ConfChange::Remove),
 ];
 
-impl Part for Vec<ConfChange> {
+impl FaultField for Vec<ConfChange> {
     type One = Vec<ConfChange>;
     never_drawn!();
 
@@ -47,7 +47,7 @@ impl Part for Vec<ConfChange> {
         if changes.is_empty() && !unread {
             let message = "this `reconfigure` fault lists no changes".to_owned();
             let label = "expected `add`, `learner` or `remove`";
-            reader.problem("S024", message, table.span(), label);
+            reader.error("S024", message, table.span(), label);
         }
         Some(changes)
     }
@@ -85,14 +85,14 @@ fn change(reader: &mut Reader, node: &Node) -> Option<ConfChange> {
     let (verb, name) = text.split_once(' ').unwrap_or((&text, ""));
     let Some((_, make)) = LISTS.iter().find(|(known, _)| *known == verb) else {
         let label = "expected \"add n4\", \"learner n4\" or \"remove n4\"";
-        reader.problem("S017", format!("invalid membership change `{text}`"), node.span, label);
+        reader.error("S017", format!("invalid membership change `{text}`"), node.span, label);
         return None;
     };
-    let name = Node { span: node.span, value: Value::Text(name.to_owned()) };
+    let name = Node { span: node.span, value: Value::String(name.to_owned()) };
     reader.node_id(&name).map(make)
 }
 
-impl Part for Transition {
+impl FaultField for Transition {
     type One = Transition;
     never_drawn!();
 
@@ -111,12 +111,12 @@ impl Part for Transition {
 }
 
 /// The `to` field of a `transfer` fault.
-pub(crate) struct NextLeader;
+pub(crate) struct TransferTarget;
 
-impl Part for NextLeader {
+impl FaultField for TransferTarget {
     type One = NodeId;
     never_drawn!();
-    const NEEDS: [&'static [&'static str]; 2] = [&[], &["to"]];
+    const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&[], &["to"]];
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         vec![("to", reference("node"))]

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 
 use serde_json::{Value as Json, json};
-use squall_sim::Stream;
-use squall_system::options::{Field, Options as _, Value};
-use squall_system::{NodeSet, PortableSettings, ReadMode, Setup};
+use squall_sim::RngStream;
+use squall_system::options::{OptionField, OptionValue, Options as _};
+use squall_system::{ConfigOverrides, NodeSet, PortableSettings, ReadMode};
 
-use super::part::Part;
-use crate::parse::form::Form;
+use super::field::FaultField;
+use crate::parse::codec::ValueCodec;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::settings::{cannot_change, open_table, read_option, write_option};
 use crate::parse::source::Span;
@@ -18,7 +18,7 @@ use crate::schema::build::{described, int, one_or_more, reference, table as tabl
 /// Candidate values for each setting that a `restart` fault changes. Every occurrence picks one
 /// value per setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SetupChoices(pub Vec<(Cow<'static, str>, Vec<Value>)>);
+pub struct SetupChoices(pub Vec<(Cow<'static, str>, Vec<OptionValue>)>);
 
 /// The order in which these keys are sampled and recorded; any others follow alphabetically. This is
 /// part of the trace format: changing it would change the run that an existing seed produces.
@@ -42,15 +42,15 @@ const MEMBERS: &str = "Forces this set of voters for one start, overriding the l
 const TICK: &str = "tick";
 
 /// Returns the portable settings that a restart can change.
-fn fields() -> impl Iterator<Item = &'static Field<PortableSettings>> {
+fn fields() -> impl Iterator<Item = &'static OptionField<PortableSettings>> {
     PortableSettings::FIELDS.iter().filter(|field| field.key != TICK)
 }
 
 impl SetupChoices {
     /// Picks one value per setting. `choose` receives the number of candidates and returns an
     /// index.
-    pub fn choose(&self, mut choose: impl FnMut(usize) -> usize) -> Setup {
-        Setup(
+    pub fn choose(&self, mut choose: impl FnMut(usize) -> usize) -> ConfigOverrides {
+        ConfigOverrides(
             self.0
                 .iter()
                 .map(|(key, values)| (key.clone(), values[choose(values.len())]))
@@ -61,13 +61,13 @@ impl SetupChoices {
     /// Reports an error if some combination of the candidate values is invalid.
     pub(crate) fn check(&self, reader: &mut Reader, scenario: &Scenario, span: Span) {
         let of = |key: &'static str| self.0.iter().filter(move |(known, _)| known == key);
-        let ticks = |key, usual: u32| {
+        let ticks = |key, default: u32| {
             let values = of(key).flat_map(|(_, values)| values).map(|value| match value {
-                Value::Int(ticks) => *ticks,
-                _ => u64::from(usual),
+                OptionValue::Int(ticks) => *ticks,
+                _ => u64::from(default),
             });
             let values: Vec<u64> = values.collect();
-            if values.is_empty() { vec![usual.into()] } else { values }
+            if values.is_empty() { vec![default.into()] } else { values }
         };
         let elections = ticks("election-ticks", scenario.node.election_ticks).into_iter().min();
         let heartbeats = ticks("heartbeat-ticks", scenario.node.heartbeat_ticks).into_iter().max();
@@ -78,7 +78,7 @@ impl SetupChoices {
                 "the election timeout ({election} ticks) is not longer than the heartbeat \
                      interval ({heartbeat} ticks)"
             );
-            reader.problem(
+            reader.error(
                 "S018",
                 message,
                 span,
@@ -87,26 +87,32 @@ impl SetupChoices {
         }
         if scenario.workload.read == ReadMode::Lease && of("election-ticks").next().is_some() {
             let message = "lease reads require the same `election-ticks` on all nodes".to_owned();
-            reader.problem("S018", message, span, "this restart changes it on some nodes");
+            reader.error("S018", message, span, "this restart changes it on some nodes");
         }
     }
 }
 
-impl From<&Setup> for SetupChoices {
+impl From<&ConfigOverrides> for SetupChoices {
     /// Creates choices with a single candidate per setting.
-    fn from(setup: &Setup) -> Self {
+    fn from(setup: &ConfigOverrides) -> Self {
         SetupChoices(setup.0.iter().map(|(key, value)| (key.clone(), vec![*value])).collect())
     }
 }
 
-impl Part for Setup {
+impl FaultField for ConfigOverrides {
     type Range = SetupChoices;
-    type One = Setup;
-    const NEEDS: [&'static [&'static str]; 2] = [&["setup"], &["setup"]];
+    type One = ConfigOverrides;
+    const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&["setup"], &["setup"]];
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let options = fields().map(|field| {
-            (field.key, described(one_or_more(Form::<Value>::schema(&field.kind)), field.about))
+            (
+                field.key,
+                described(
+                    one_or_more(ValueCodec::<OptionValue>::schema(&field.kind)),
+                    field.description,
+                ),
+            )
         });
         let members = described(one_or_more(reference("node")), MEMBERS);
         let release = int(
@@ -115,44 +121,50 @@ impl Part for Setup {
             "For a system with two releases, the one to run: 1 for the old release, 2 for \
                  the new one.",
         );
-        let options = options.chain([(Setup::RELEASE, release), (Setup::MEMBERS, members)]);
-        let about = "The settings that apply after the restart. Given a list of values, one is chosen \
+        let options = options
+            .chain([(ConfigOverrides::RELEASE, release), (ConfigOverrides::MEMBERS, members)]);
+        let description = "The settings that apply after the restart. Given a list of values, one is chosen \
              at random.";
-        vec![("setup", described(table_of(&[], options), about))]
+        vec![("setup", described(table_of(&[], options), description))]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<SetupChoices> {
         let node = reader.required(table, "setup", |_, node| Some(node.clone()))?;
-        let known = fields().map(|field| field.key).chain([Setup::RELEASE, Setup::MEMBERS]);
+        let known = fields()
+            .map(|field| field.key)
+            .chain([ConfigOverrides::RELEASE, ConfigOverrides::MEMBERS]);
         let (table, others) = open_table(reader, &node, "`setup`", &known.collect::<Vec<_>>());
         let choices = fields().filter_map(|field| {
-            let values = |r: &mut Reader, n: &_| r.some(n, |r, n| field.kind.read(r, n));
+            let values = |r: &mut Reader, n: &_| r.nonempty_list(n, |r, n| field.kind.read(r, n));
             Some((Cow::from(field.key), reader.optional(table, field.key, values)?))
         });
         let mut choices: Vec<_> = choices.collect();
         for field in others {
             if field.name == TICK {
                 cannot_change(reader, field);
-            } else if let Some(values) = reader.some(&field.node, read_option) {
+            } else if let Some(values) = reader.nonempty_list(&field.node, read_option) {
                 choices.push((field.name.clone().into(), values));
             }
         }
         choices.sort_by_key(|(key, _)| {
             SAMPLING_ORDER.iter().position(|known| known == key).unwrap_or(usize::MAX)
         });
-        if let Some(release) = reader.optional(table, Setup::RELEASE, |r, n| r.int(n, 1..=2)) {
-            choices.push((Setup::RELEASE.into(), vec![Value::Int(release)]));
+        if let Some(release) =
+            reader.optional(table, ConfigOverrides::RELEASE, |r, n| r.int(n, 1..=2))
+        {
+            choices.push((ConfigOverrides::RELEASE.into(), vec![OptionValue::Int(release)]));
         }
-        if let Some(ids) = reader.optional(table, Setup::MEMBERS, |r, n| r.some(n, Reader::node_id))
+        if let Some(ids) = reader
+            .optional(table, ConfigOverrides::MEMBERS, |r, n| r.nonempty_list(n, Reader::node_id))
         {
             let members: NodeSet = ids.into_iter().collect();
-            choices.push((Setup::MEMBERS.into(), vec![Value::Int(members.bits())]));
+            choices.push((ConfigOverrides::MEMBERS.into(), vec![OptionValue::Int(members.bits())]));
         }
         Some(SetupChoices(choices))
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Setup> {
-        let choices = Setup::read_range(reader, table)?;
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<ConfigOverrides> {
+        let choices = ConfigOverrides::read_range(reader, table)?;
         choices.0.iter().all(|(_, values)| !values.is_empty()).then(|| choices.choose(|_| 0))
     }
 
@@ -160,12 +172,12 @@ impl Part for Setup {
         table["setup"] = json!({});
         for (key, values) in &setup.0 {
             let key = key.as_ref();
-            if let (Setup::MEMBERS, [Value::Int(bits)]) = (key, &values[..]) {
+            if let (ConfigOverrides::MEMBERS, [OptionValue::Int(bits)]) = (key, &values[..]) {
                 let members = NodeSet::from_bits(*bits);
                 table["setup"][key] = members.iter().map(|id| format!("n{id}")).collect();
                 continue;
             }
-            if let (Setup::RELEASE, [Value::Int(release)]) = (key, &values[..]) {
+            if let (ConfigOverrides::RELEASE, [OptionValue::Int(release)]) = (key, &values[..]) {
                 table["setup"][key] = (*release).into();
                 continue;
             }
@@ -173,11 +185,11 @@ impl Part for Setup {
         }
     }
 
-    fn write(setup: &Setup, table: &mut Json) {
-        Setup::write_range(&SetupChoices::from(setup), table);
+    fn write(setup: &ConfigOverrides, table: &mut Json) {
+        ConfigOverrides::write_range(&SetupChoices::from(setup), table);
     }
 
-    fn draw(setup: &SetupChoices, stream: &mut Stream) -> Setup {
+    fn draw(setup: &SetupChoices, stream: &mut RngStream) -> ConfigOverrides {
         setup.choose(|count| stream.below(count as u64) as usize)
     }
 }

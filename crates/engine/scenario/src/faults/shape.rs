@@ -1,11 +1,11 @@
 //! Selection of the links and nodes that a fault affects.
 
 use serde_json::{Value as Json, json};
-use squall_sim::Stream;
+use squall_sim::RngStream;
 use squall_system::{NodeId, NodeSet};
-use squall_trace::nearest;
+use squall_trace::closest_match;
 
-use super::part::Part;
+use super::field::FaultField;
 use super::{Target, ends};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
@@ -16,7 +16,7 @@ use crate::schema::build::{one_or_more, reference};
 ///
 /// Targets and random nodes are resolved when the fault starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum LinkShape {
     /// Nodes can communicate only within their group. A node that is in no group is isolated.
     Groups(Vec<NodeSet>),
     /// The nodes are split randomly into two groups, the smaller of which is not a majority.
@@ -42,46 +42,52 @@ pub enum Shape {
 }
 
 /// The shapes that take no parameters.
-const PLAIN: [Shape; 5] =
-    [Shape::Halves, Shape::MajorityRing, Shape::Bridge, Shape::Pair, Shape::OneWay];
+const PLAIN: [LinkShape; 5] = [
+    LinkShape::Halves,
+    LinkShape::MajorityRing,
+    LinkShape::Bridge,
+    LinkShape::Pair,
+    LinkShape::OneWay,
+];
 
 /// The shapes that take a target, written as a suffix: `isolate-leader`, `mute-n2`.
-const AIMED: [fn(Target) -> Shape; 3] = [Shape::Isolate, Shape::Mute, Shape::Deaf];
+const TARGETED: [fn(Target) -> LinkShape; 3] =
+    [LinkShape::Isolate, LinkShape::Mute, LinkShape::Deaf];
 
-impl Shape {
+impl LinkShape {
     /// Returns the shape's name in scenario files, without its target.
     fn name(&self) -> &'static str {
         match self {
-            Shape::Groups(_) => "groups",
-            Shape::Halves => "halves",
-            Shape::Isolate(_) => "isolate",
-            Shape::MajorityRing => "majority-ring",
-            Shape::Bridge => "bridge",
-            Shape::Mute(_) => "mute",
-            Shape::Deaf(_) => "deaf",
-            Shape::Pair => "pair",
-            Shape::OneWay => "one-way",
-            Shape::Pairs(_) => "pairs",
-            Shape::FromTo(..) => "from-to",
+            LinkShape::Groups(_) => "groups",
+            LinkShape::Halves => "halves",
+            LinkShape::Isolate(_) => "isolate",
+            LinkShape::MajorityRing => "majority-ring",
+            LinkShape::Bridge => "bridge",
+            LinkShape::Mute(_) => "mute",
+            LinkShape::Deaf(_) => "deaf",
+            LinkShape::Pair => "pair",
+            LinkShape::OneWay => "one-way",
+            LinkShape::Pairs(_) => "pairs",
+            LinkShape::FromTo(..) => "from-to",
         }
     }
 
     /// Returns the shapes that a random partition chooses from by default.
-    fn defaults() -> Vec<Shape> {
+    fn defaults() -> Vec<LinkShape> {
         vec![
-            Shape::Halves,
-            Shape::Isolate(Target::Leader),
-            Shape::Isolate(Target::Any),
-            Shape::MajorityRing,
-            Shape::Bridge,
-            Shape::Mute(Target::Leader),
-            Shape::Deaf(Target::Leader),
-            Shape::Pair,
+            LinkShape::Halves,
+            LinkShape::Isolate(Target::Leader),
+            LinkShape::Isolate(Target::Any),
+            LinkShape::MajorityRing,
+            LinkShape::Bridge,
+            LinkShape::Mute(Target::Leader),
+            LinkShape::Deaf(Target::Leader),
+            LinkShape::Pair,
         ]
     }
 
     /// Parses a shape given either by name or as a table of endpoints.
-    pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<Shape> {
+    pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
         if matches!(node.value, Value::Table(_)) {
             let table = reader.table(node, "this shape", &ends::KEYS);
             let key = ends::key(reader, table, &[])?;
@@ -91,20 +97,20 @@ impl Shape {
         if let Some(shape) = PLAIN.into_iter().find(|shape| shape.name() == text) {
             return Some(shape);
         }
-        for aimed in AIMED {
+        for aimed in TARGETED {
             let rest = text.strip_prefix(aimed(Target::Any).name());
             if let Some(target) = rest.and_then(|rest| rest.strip_prefix('-')) {
                 return Target::parse(reader, target, node.span).map(aimed);
             }
         }
-        let names = PLAIN.iter().map(Shape::name).chain(["isolate-leader", "isolate-any"]);
-        let help = match nearest(&text, &names.collect::<Vec<_>>()) {
+        let names = PLAIN.iter().map(LinkShape::name).chain(["isolate-leader", "isolate-any"]);
+        let help = match closest_match(&text, &names.collect::<Vec<_>>()) {
             Some(near) => format!("there is a shape named `{near}`"),
             None => "expected halves, majority-ring, bridge, pair, one-way, isolate-<target>, \
                  mute-<target> or deaf-<target> (for example, isolate-leader)"
                 .to_owned(),
         };
-        reader.problem("S017", format!("unknown shape `{text}`"), node.span, "").help = Some(help);
+        reader.error("S017", format!("unknown shape `{text}`"), node.span, "").help = Some(help);
         None
     }
 
@@ -112,7 +118,7 @@ impl Shape {
         let mut table = json!({});
         match self {
             named if ends::write(named, &mut table) => table,
-            Shape::Isolate(target) | Shape::Mute(target) | Shape::Deaf(target) => {
+            LinkShape::Isolate(target) | LinkShape::Mute(target) | LinkShape::Deaf(target) => {
                 format!("{}-{target}", self.name()).into()
             }
             plain => plain.name().into(),
@@ -120,9 +126,9 @@ impl Shape {
     }
 
     /// Parses a fault's link selection, given by `shape` or by the endpoint keys.
-    pub(super) fn read(reader: &mut Reader, table: Table<'_>) -> Option<Shape> {
+    pub(super) fn read(reader: &mut Reader, table: Table<'_>) -> Option<LinkShape> {
         match ends::key(reader, table, &["shape"])? {
-            "shape" => reader.optional(table, "shape", Shape::read_one),
+            "shape" => reader.optional(table, "shape", LinkShape::read_one),
             key => ends::read(reader, table, key),
         }
     }
@@ -135,8 +141,9 @@ impl Shape {
     }
 
     /// Replaces the shape's target, if it has one, with `node`.
-    pub(super) fn aim(&mut self, node: NodeId) {
-        if let Shape::Isolate(target) | Shape::Mute(target) | Shape::Deaf(target) = self {
+    pub(super) fn pin_target(&mut self, node: NodeId) {
+        if let LinkShape::Isolate(target) | LinkShape::Mute(target) | LinkShape::Deaf(target) = self
+        {
             *target = Target::Node(node);
         }
     }
@@ -145,55 +152,60 @@ impl Shape {
 /// The `shape` field of a fault. With `HAS_DEFAULTS`, a `[[swarm]]` entry may omit it.
 pub(crate) struct Shapes<const HAS_DEFAULTS: bool>;
 
-impl<const HAS_DEFAULTS: bool> Part for Shapes<HAS_DEFAULTS> {
-    type Range = Vec<Shape>;
-    type One = Shape;
-    const NEEDS: [&'static [&'static str]; 2] = [if HAS_DEFAULTS { &[] } else { &["shape"] }, &[]];
+impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
+    type Range = Vec<LinkShape>;
+    type One = LinkShape;
+    const REQUIRED_KEYS: [&'static [&'static str]; 2] =
+        [if HAS_DEFAULTS { &[] } else { &["shape"] }, &[]];
 
     /// Only partitions track their shapes as variants. Covering each shape again for clogs and
     /// flaps would add little.
     fn variants() -> Vec<&'static str> {
-        let aimed = AIMED.map(|aimed| aimed(Target::Any));
-        let named = [Shape::Groups(vec![]), Shape::Pairs(vec![]), Shape::FromTo(vec![], vec![])];
+        let aimed = TARGETED.map(|aimed| aimed(Target::Any));
+        let named = [
+            LinkShape::Groups(vec![]),
+            LinkShape::Pairs(vec![]),
+            LinkShape::FromTo(vec![], vec![]),
+        ];
         let all = [&named[..], &PLAIN, &aimed].concat();
-        all.iter().filter(|_| HAS_DEFAULTS).map(Shape::name).collect()
+        all.iter().filter(|_| HAS_DEFAULTS).map(LinkShape::name).collect()
     }
 
-    fn variants_of(shape: &Shape) -> Vec<&'static str> {
+    fn variants_of(shape: &LinkShape) -> Vec<&'static str> {
         if HAS_DEFAULTS { vec![shape.name()] } else { Vec::new() }
     }
 
-    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
-        match is_drawn {
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        match is_swarm {
             true => vec![("shape", one_or_more(reference("shape")))],
             false => [ends::schemas().to_vec(), vec![("shape", reference("shape"))]].concat(),
         }
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Shape>> {
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<LinkShape>> {
         if HAS_DEFAULTS && table.get("shape").is_none() {
-            return Some(Shape::defaults());
+            return Some(LinkShape::defaults());
         }
-        reader.required(table, "shape", |r, n| r.some(n, Shape::read_one))
+        reader.required(table, "shape", |r, n| r.nonempty_list(n, LinkShape::read_one))
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Shape> {
-        Shape::read(reader, table)
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<LinkShape> {
+        LinkShape::read(reader, table)
     }
 
-    fn write_range(shapes: &Vec<Shape>, table: &mut Json) {
-        table["shape"] = shapes.iter().map(Shape::write_one).collect();
+    fn write_range(shapes: &Vec<LinkShape>, table: &mut Json) {
+        table["shape"] = shapes.iter().map(LinkShape::write_one).collect();
     }
 
-    fn write(shape: &Shape, table: &mut Json) {
+    fn write(shape: &LinkShape, table: &mut Json) {
         shape.write(table);
     }
 
-    fn draw(shapes: &Vec<Shape>, stream: &mut Stream) -> Shape {
+    fn draw(shapes: &Vec<LinkShape>, stream: &mut RngStream) -> LinkShape {
         stream.pick(shapes).clone()
     }
 
-    fn aim(shape: &mut Shape, node: NodeId) {
-        shape.aim(node);
+    fn pin_target(shape: &mut LinkShape, node: NodeId) {
+        shape.pin_target(node);
     }
 }

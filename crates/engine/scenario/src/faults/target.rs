@@ -1,10 +1,10 @@
 use std::fmt;
 
 use serde_json::Value as Json;
-use squall_sim::Stream;
+use squall_sim::RngStream;
 use squall_system::NodeId;
 
-use super::part::Part;
+use super::field::FaultField;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Span};
 use crate::parse::values::parse_node;
@@ -48,7 +48,7 @@ impl Target {
         if found.is_none() {
             let label =
                 "expected a node such as \"n2\", or \"leader\", \"follower\", \"any\" or \"all\"";
-            reader.problem("S023", format!("invalid target `{text}`"), span, label);
+            reader.error("S023", format!("invalid target `{text}`"), span, label);
         }
         found
     }
@@ -60,19 +60,19 @@ impl Target {
 }
 
 /// The `target` key. A scripted fault can use `node` instead.
-impl Part for Target {
+impl FaultField for Target {
     type Range = Vec<Target>;
     type One = Target;
 
-    fn keys(is_drawn: bool) -> Vec<(&'static str, Json)> {
-        match is_drawn {
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        match is_swarm {
             true => vec![("target", one_or_more(reference("target")))],
             false => vec![("node", reference("node")), ("target", reference("target"))],
         }
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Target>> {
-        let targets = reader.optional(table, "target", |r, n| r.some(n, Target::read_one));
+        let targets = reader.optional(table, "target", |r, n| r.nonempty_list(n, Target::read_one));
         Some(targets.unwrap_or_else(|| vec![Target::Any]))
     }
 
@@ -92,11 +92,11 @@ impl Part for Target {
         table[key] = target.to_string().into();
     }
 
-    fn draw(targets: &Vec<Target>, stream: &mut Stream) -> Target {
+    fn draw(targets: &Vec<Target>, stream: &mut RngStream) -> Target {
         *stream.pick(targets)
     }
 
-    fn aim(target: &mut Target, node: NodeId) {
+    fn pin_target(target: &mut Target, node: NodeId) {
         *target = Target::Node(node);
     }
 }

@@ -2,11 +2,11 @@
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
-use squall_trace::{Query, Situation};
+use squall_trace::{CoveragePoint, Query};
 
 use crate::parse::quantity::write_duration;
 use crate::parse::reader::Reader;
-use crate::parse::sections::situation;
+use crate::parse::sections::coverage_point;
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, int, reference, table, text};
 
@@ -14,7 +14,7 @@ use crate::schema::build::{described, int, reference, table, text};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct When {
     /// The event or coverage point to wait for.
-    pub what: Trigger,
+    pub trigger: Trigger,
     /// The number of matches to wait for, at least 1.
     pub nth: u32,
     /// The delay between the triggering match and the start of the fault, in nanoseconds.
@@ -23,7 +23,7 @@ pub struct When {
     pub times: u32,
     /// The cooldown in nanoseconds. Matches within this time after a trigger don't count toward the
     /// next repetition.
-    pub every: Nanos,
+    pub cooldown: Nanos,
 }
 
 /// The occurrence that a [`When`] condition counts.
@@ -32,7 +32,7 @@ pub enum Trigger {
     /// An event matches this filter.
     Event(Query),
     /// The run hits this coverage point.
-    Situation(Situation),
+    Coverage(CoveragePoint),
 }
 
 const TIMES_MAX: u32 = 1_000;
@@ -43,8 +43,8 @@ impl When {
     /// Without a cooldown, repetition `k` waits for `k * nth` matches. With one, the count restarts
     /// after each trigger.
     #[must_use]
-    pub fn of_time(&self, time: u32) -> When {
-        let times = if self.every > 0 { 1 } else { time };
+    pub fn for_repetition(&self, time: u32) -> When {
+        let times = if self.cooldown > 0 { 1 } else { time };
         When { nth: self.nth.saturating_mul(times), times: 1, ..self.clone() }
     }
 
@@ -52,33 +52,33 @@ impl When {
     pub(super) fn read(reader: &mut Reader, node: &Node) -> Option<When> {
         if !matches!(node.value, Value::Table(_)) {
             let what = query(reader, node).map(Trigger::Event)?;
-            return Some(When { what, nth: 1, after: 0, times: 1, every: 0 });
+            return Some(When { trigger: what, nth: 1, after: 0, times: 1, cooldown: 0 });
         }
         let known = ["event", "situation", "nth", "after", "times", "every"];
         let table = reader.table(node, "`when`", &known);
         let what = match reader.exactly_one(table, &["event", "situation"])? {
             "event" => reader.optional(table, "event", query).map(Trigger::Event),
-            _ => reader.optional(table, "situation", situation).map(Trigger::Situation),
+            _ => reader.optional(table, "situation", coverage_point).map(Trigger::Coverage),
         };
         let nth = reader.optional(table, "nth", |r, n| r.int32(n, 1..=u32::MAX));
         let after = reader.optional(table, "after", Reader::duration);
         let times = reader.optional(table, "times", |r, n| r.int32(n, 1..=TIMES_MAX));
         let every = reader.optional(table, "every", Reader::duration).unwrap_or(0);
         let (nth, after, times) = (nth.unwrap_or(1), after.unwrap_or(0), times.unwrap_or(1));
-        Some(When { what: what?, nth, after, times, every })
+        Some(When { trigger: what?, nth, after, times, cooldown: every })
     }
 
     /// Serializes the condition in scenario syntax.
     pub(super) fn document(&self) -> Json {
-        let mut table = match &self.what {
+        let mut table = match &self.trigger {
             Trigger::Event(query) => json!({ "event": query.text() }),
-            Trigger::Situation(situation) => json!({ "situation": situation.name() }),
+            Trigger::Coverage(point) => json!({ "situation": point.name() }),
         };
         table["nth"] = self.nth.into();
         table["after"] = write_duration(self.after).into();
         table["times"] = self.times.into();
-        if self.every > 0 {
-            table["every"] = write_duration(self.every).into();
+        if self.cooldown > 0 {
+            table["every"] = write_duration(self.cooldown).into();
         }
         table
     }
@@ -87,7 +87,7 @@ impl When {
     pub(super) fn schema() -> Json {
         let event = "An event filter, in the syntax of `squall inspect`: \"k:raft.role node:n2 \
              candidate\".";
-        let situation = "The name of a coverage point. See `squall list coverage`.";
+        let point = "The name of a coverage point. See `squall list coverage`.";
         let times = "How many times to inject the fault. Each repetition waits for `nth` further \
                  matches.";
         let after = described(
@@ -98,15 +98,15 @@ impl When {
              fault is injected at most once per second.";
         let fields = [
             ("event", described(text(), event)),
-            ("situation", described(text(), situation)),
+            ("situation", described(text(), point)),
             ("nth", int(1, u32::MAX.into(), "The number of matches to wait for. Default: 1.")),
             ("after", after),
             ("times", int(1, TIMES_MAX.into(), times)),
             ("every", described(reference("duration"), every)),
         ];
-        let about = "The condition that triggers the fault: an event filter or a table. Matches before \
+        let description = "The condition that triggers the fault: an event filter or a table. Matches before \
              `at` are ignored.";
-        described(json!({ "anyOf": [text(), table(&[], fields)] }), about)
+        described(json!({ "anyOf": [text(), table(&[], fields)] }), description)
     }
 }
 
@@ -115,9 +115,9 @@ fn query(reader: &mut Reader, node: &Node) -> Option<Query> {
     let text = reader.nonempty(node)?;
     match Query::parse(&text) {
         Ok(query) => Some(query),
-        Err(problem) => {
+        Err(diagnostic) => {
             let label = "expected an event filter, such as \"k:msg.recv type:Snapshot to:n3\"";
-            reader.problem("S032", problem.to_string(), node.span, label);
+            reader.error("S032", diagnostic.to_string(), node.span, label);
             None
         }
     }

@@ -5,12 +5,12 @@ use super::reader::Reader;
 use super::sections::{TOP_KEYS, scenario};
 use super::source::{Field, Node, Origin, Span, Value};
 use super::{
-    SCENARIO_BYTES_MAX, finish, only, parse_scenario_bytes, parse_tree, parse_tree_of, set,
+    SCENARIO_BYTES_MAX, finish, parse_scenario_bytes, parse_tree, parse_tree_of, set, single_error,
     text_of, too_large,
 };
-use crate::case::{CASE_VERSION, Case, CaseExpect, Recorded, scenario_expect};
+use crate::case::{CASE_VERSION, Case, CaseExpect, CaseOrigin, scenario_expect};
+use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
-use crate::problem::Problems;
 
 /// The keys that are specific to cases. `expect` also exists in scenarios, but with a different
 /// syntax.
@@ -45,7 +45,7 @@ pub fn parse_case_bytes(
     bytes: &[u8],
     overrides: &[(String, String)],
     find: FindScenario<'_>,
-) -> Result<Case, Problems> {
+) -> Result<Case, Diagnostics> {
     parse_case(file_name, text_of(file_name, bytes)?, overrides, find)
 }
 
@@ -62,11 +62,11 @@ pub fn parse_case(
     text: &str,
     overrides: &[(String, String)],
     find: FindScenario<'_>,
-) -> Result<Case, Problems> {
+) -> Result<Case, Diagnostics> {
     if text.len() > SCENARIO_BYTES_MAX {
         return Err(too_large(file_name, text.len()));
     }
-    let root = parse_tree(text).map_err(|problem| only(file_name, text, *problem))?;
+    let root = parse_tree(text).map_err(|diagnostic| single_error(file_name, text, *diagnostic))?;
     let mut reader = Reader::new();
     let case = case(&mut reader, &root, overrides, find, stem(file_name));
     finish(reader, case, file_name, text, overrides)
@@ -96,9 +96,9 @@ fn case(
 
     // Spans in the base scenario use a source number that no `--set` flag has.
     let elsewhere = overrides.len() + 1;
-    let place = top.key_span("scenario").unwrap_or(top.span());
+    let span = top.key_span("scenario").unwrap_or(top.span());
     let mut tree = match &based_on {
-        Some(name) => base(reader, name, place, elsewhere, find)?,
+        Some(name) => base(reader, name, span, elsewhere, find)?,
         None => Node { span: top.span(), value: Value::Table(Vec::new()) },
     };
     let Value::Table(fields) = &root.value else { return None };
@@ -123,36 +123,39 @@ fn case(
     }
     let name = based_on.as_deref().map_or(stem, super::stem);
     let mut scenario = scenario(reader, &tree, name);
-    if let (Some(scenario), true) = (&mut scenario, reader.problems.is_empty() && !pinned) {
+    if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty() && !pinned) {
         scenario.draws = draws(reader, &tree, name, overrides);
     }
     // The base scenario is valid by itself, so errors located in it are caused by the overrides.
     // Report them at the `scenario` key.
-    for problem in reader.problems.iter_mut().filter(|problem| problem.source == elsewhere) {
-        problem.source = place.source;
-        problem.span = place.start..place.end;
-        problem.label = format!("in the base scenario: {}", problem.label);
-        problem.also = None;
+    for diagnostic in
+        reader.diagnostics.iter_mut().filter(|diagnostic| diagnostic.source == elsewhere)
+    {
+        diagnostic.source = span.source;
+        diagnostic.span = span.start..span.end;
+        diagnostic.label = format!("in the base scenario: {}", diagnostic.label);
+        diagnostic.related = None;
     }
     let (mut scenario, expect) = (scenario?, expect?);
     if pinned {
         scenario.swarm = Vec::new();
     }
     scenario.expect = scenario_expect(&expect);
-    Some(Case { title: title?, expect, based_on, scenario, seed: seed?, recorded })
+    Some(Case { title: title?, expect, base_scenario: based_on, scenario, seed: seed?, recorded })
 }
 
 /// Loads and validates the base scenario, and returns its tree.
 fn base(
     reader: &mut Reader,
     name: &str,
-    place: Span,
+    span: Span,
     source: usize,
     find: FindScenario<'_>,
 ) -> Option<Node> {
     let read = find(name).and_then(|(file, bytes)| {
-        let first = |problems: Problems| {
-            let first = problems.list.first().map_or("", |problem| &problem.message).to_owned();
+        let first = |diagnostics: Diagnostics| {
+            let first =
+                diagnostics.list.first().map_or("", |diagnostic| &diagnostic.message).to_owned();
             format!("base scenario {file} is invalid: {first}")
         };
         parse_scenario_bytes(&file, &bytes, &[]).map_err(first)?;
@@ -163,7 +166,7 @@ fn base(
     match read {
         Ok(tree) => Some(tree),
         Err(message) => {
-            reader.problem("S040", message, place, "cannot load this scenario");
+            reader.error("S040", message, span, "cannot load this scenario");
             None
         }
     }
@@ -191,7 +194,7 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
     if major(&text) != major(CASE_VERSION) {
         let message = format!("unsupported case format version `{text}`");
         let label = format!("expected version 1.x, such as \"{CASE_VERSION}\"");
-        reader.problem("S041", message, node.span, label);
+        reader.error("S041", message, node.span, label);
     }
     Some(())
 }
@@ -199,7 +202,7 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
 /// Parses a seed: an integer, or a decimal string for values above `i64::MAX`.
 fn seed(reader: &mut Reader, node: &Node) -> Option<u64> {
     match &node.value {
-        Value::Text(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),
+        Value::String(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),
         _ => reader.int(node, 0..=u64::MAX),
     }
 }
@@ -207,21 +210,21 @@ fn seed(reader: &mut Reader, node: &Node) -> Option<u64> {
 fn expect(reader: &mut Reader, node: &Node) -> Option<CaseExpect> {
     let table = reader.table(node, "`expect`", &["verdict", "sig"]);
     let verdicts = [("pass", false), ("fail", true)];
-    let fails = reader.required(table, "verdict", |r, n| r.word(n, "verdict", &verdicts))?;
+    let fails = reader.required(table, "verdict", |r, n| r.keyword(n, "verdict", &verdicts))?;
     if fails {
         let signature = reader.required(table, "sig", signature)?;
         return Some(CaseExpect::Fail { signature });
     }
-    Some(CaseExpect::Pass { was: reader.optional(table, "sig", signature) })
+    Some(CaseExpect::Pass { former_signature: reader.optional(table, "sig", signature) })
 }
 
-fn recorded(reader: &mut Reader, node: &Node) -> Option<Recorded> {
+fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {
     let table = reader.table(node, "`recorded`", &["squall", "system", "hash", "events"]);
     let squall = reader.required(table, "squall", Reader::nonempty);
     let system = reader.required(table, "system", Reader::nonempty);
     let hash = reader.required(table, "hash", hash);
     let events = reader.required(table, "events", |r, n| r.int(n, 0..=i64::MAX.unsigned_abs()));
-    Some(Recorded { squall: squall?, system: system?, hash: hash?, events: events? })
+    Some(CaseOrigin { squall: squall?, system: system?, hash: hash?, events: events? })
 }
 
 fn hash(reader: &mut Reader, node: &Node) -> Option<String> {
@@ -229,7 +232,7 @@ fn hash(reader: &mut Reader, node: &Node) -> Option<String> {
     let digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
     if text.len() != 12 || !text.bytes().all(digit) {
         let message = format!("invalid trace hash `{text}`");
-        reader.problem("S042", message, node.span, "expected 12 hex digits, such as 3f9c12e07b1a");
+        reader.error("S042", message, node.span, "expected 12 hex digits, such as 3f9c12e07b1a");
     }
     Some(text)
 }

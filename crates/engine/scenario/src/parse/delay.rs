@@ -15,12 +15,12 @@ enum Dist {
 
 /// Parses a delay distribution. A plain duration is shorthand for a fixed delay.
 pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
-    if matches!(node.value, Value::Text(_)) {
+    if matches!(node.value, Value::String(_)) {
         return reader.duration(node).map(Delay::Fixed);
     }
     let table = reader.table(node, "this delay", &["dist", "value", "min", "median", "max"]);
     let dists = [("fixed", Dist::Fixed), ("uniform", Dist::Uniform), ("long-tail", Dist::LongTail)];
-    let dist = reader.required(table, "dist", |r, n| r.word(n, "distribution", &dists))?;
+    let dist = reader.required(table, "dist", |r, n| r.keyword(n, "distribution", &dists))?;
     let keys: &[&str] = match dist {
         Dist::Fixed => &["dist", "value"],
         Dist::Uniform => &["dist", "min", "max"],
@@ -30,7 +30,7 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
     for key in ["value", "min", "median", "max"] {
         if let (Some(span), false) = (table.key_span(key), keys.contains(&key)) {
             let message = format!("`{key}` does not apply to this distribution");
-            reader.problem("S010", message, span, "remove this key");
+            reader.error("S010", message, span, "remove this key");
         }
     }
     let values: Vec<Option<Nanos>> =
@@ -40,7 +40,7 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
         let written: Vec<String> = values.iter().map(|nanos| write_duration(*nanos)).collect();
         let message = format!("the bounds of this delay are out of order: {}", written.join(" > "));
         let label = format!("expected {}", keys[1..].join(" <= "));
-        reader.problem("S019", message, node.span, label);
+        reader.error("S019", message, node.span, label);
         return None;
     }
     Some(match values[..] {

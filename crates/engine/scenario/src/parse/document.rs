@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
+use super::codec::Section as _;
 use super::draw;
-use super::form::Section as _;
 use super::settings::write_option;
 use crate::expect::expect_document;
 use crate::faults::{LinkOptions, fault_document, swarm_document};
@@ -13,10 +13,11 @@ impl Scenario {
     /// [`crate::parse_scenario`] reads back unchanged.
     #[must_use]
     pub fn to_document(&self) -> Value {
-        let situations: Vec<&str> = self.require.iter().map(|known| known.name()).collect();
+        let situations: Vec<&str> =
+            self.required_coverage.iter().map(|known| known.name()).collect();
         let mut fields = json!({
             "name": self.name,
-            "about": self.about,
+            "about": self.description,
             "profile": self.profile.name(),
             "cluster": self.cluster.document(),
             "node": self.node.document(),

@@ -15,7 +15,7 @@ use super::{parse_scenario, set};
 use crate::scenario::{Draw, Scenario};
 
 /// The sections whose keys can be sampled.
-pub(crate) const DRAWN: &[&str] =
+pub(crate) const DRAW_SECTIONS: &[&str] =
     &["cluster", "node", "workload", "net", "disk", "budget", "limits"];
 
 /// The keys of a `[[draw]]` entry, each with its list of values.
@@ -36,10 +36,10 @@ pub(super) fn draws(
         let choices: Vec<_> =
             (0..lines[0].1.len()).map(|nth| choice(reader, &lines, nth)).collect();
         let draw = Draw { keys, choices: choices.into_iter().collect::<Option<_>>()? };
-        if flags.iter().any(|(key, _)| draw.concerns(key)) {
+        if flags.iter().any(|(key, _)| draw.overlaps(key)) {
             return None;
         }
-        try_each(reader, root, stem, &lines);
+        validate_choices(reader, root, stem, &lines);
         Some(draw)
     })
 }
@@ -53,21 +53,23 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
     let mut lines = Lines::new();
     for field in fields {
         let section = field.name.split_once('.').map(|(section, _)| section);
-        if !section.is_some_and(|section| DRAWN.contains(&section)) || field.name.ends_with('.') {
+        if !section.is_some_and(|section| DRAW_SECTIONS.contains(&section))
+            || field.name.ends_with('.')
+        {
             let message = format!("`{}` cannot be used in [[draw]]", field.name);
             let help = format!(
                 "expected a quoted key path such as \"cluster.nodes\", in one of the \
                      sections {}",
-                quoted(DRAWN)
+                quoted(DRAW_SECTIONS)
             );
-            reader.problem("S031", message, field.span, "").help = Some(help);
+            reader.error("S031", message, field.span, "").help = Some(help);
             return None;
         }
         match &field.node.value {
             Value::List(values) if !values.is_empty() => lines.push((field, values)),
             Value::List(_) => {
                 let message = format!("`{}` has no values to choose from", field.name);
-                reader.problem("S024", message, field.node.span, "");
+                reader.error("S024", message, field.node.span, "");
                 return None;
             }
             _ => {
@@ -79,7 +81,7 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
     // Sort, because the order of keys in a table is not significant.
     lines.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
     let Some(((first, values), rest)) = lines.split_first() else {
-        reader.problem("S031", "this [[draw]] entry has no keys".to_owned(), entry.span, "");
+        reader.error("S031", "this [[draw]] entry has no keys".to_owned(), entry.span, "");
         return None;
     };
     if let Some((other, theirs)) = rest.iter().find(|(_, theirs)| theirs.len() != values.len()) {
@@ -91,7 +93,7 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
             theirs.len()
         );
         let label = "all lists in an entry must have the same length";
-        reader.problem("S031", message, other.node.span, label);
+        reader.error("S031", message, other.node.span, label);
         return None;
     }
     Some(lines)
@@ -110,7 +112,7 @@ fn choice(reader: &mut Reader, lines: &Lines<'_>, nth: usize) -> Option<Vec<Json
 
 /// Checks that each choice yields a valid scenario, and reports the first error of each invalid
 /// choice at that choice.
-fn try_each(reader: &mut Reader, root: &Node, stem: &str, lines: &Lines<'_>) {
+fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &Lines<'_>) {
     for nth in 0..lines[0].1.len() {
         let mut tree = root.clone();
         let mut trial = Reader::new();
@@ -118,17 +120,17 @@ fn try_each(reader: &mut Reader, root: &Node, stem: &str, lines: &Lines<'_>) {
             set::put(&mut trial, &mut tree, &key.name, key.span, values[nth].clone());
         }
         let _ = scenario(&mut trial, &tree, stem);
-        if let Some(problem) = trial.problems.first() {
+        if let Some(diagnostic) = trial.diagnostics.first() {
             let span: Span = lines[0].1[nth].span;
-            let message = format!("this choice makes the scenario invalid: {}", problem.message);
-            reader.problem(problem.code, message, span, problem.label.clone());
+            let message = format!("this choice makes the scenario invalid: {}", diagnostic.message);
+            reader.error(diagnostic.code, message, span, diagnostic.label.clone());
         }
     }
 }
 
 fn json(value: &Value) -> Option<Json> {
     Some(match value {
-        Value::Text(text) => text.as_str().into(),
+        Value::String(text) => text.as_str().into(),
         Value::Int(number) => Json::Number(number.to_string().parse::<Number>().ok()?),
         Value::Decimal(digits) => Json::Number(digits.parse::<Number>().ok()?),
         Value::Bool(value) => (*value).into(),
@@ -148,7 +150,7 @@ impl Scenario {
         self.draws.iter().flat_map(|draw| {
             (0..draw.choices.len()).map(|choice| {
                 let alone = Scenario { draws: vec![draw.clone()], ..self.clone() };
-                alone.settled(|_, _| choice).0
+                alone.resolve_draws(|_, _| choice).0
             })
         })
     }
@@ -158,7 +160,10 @@ impl Scenario {
     ///
     /// `pick` receives the index of an entry and its number of choices, and returns the index of a
     /// choice. A choice that conflicts with earlier ones is skipped.
-    pub fn settled(&self, mut pick: impl FnMut(usize, usize) -> usize) -> (Scenario, Vec<String>) {
+    pub fn resolve_draws(
+        &self,
+        mut pick: impl FnMut(usize, usize) -> usize,
+    ) -> (Scenario, Vec<String>) {
         if self.draws.is_empty() {
             return (self.clone(), Vec::new());
         }
@@ -178,17 +183,17 @@ impl Scenario {
             parse_scenario(&self.name, &document.to_string(), &[]).ok()
         };
         if let Some(scenario) = with(&picked) {
-            return (scenario, picked.iter().flat_map(|(draw, n)| draw.words(*n)).collect());
+            return (scenario, picked.iter().flat_map(|(draw, n)| draw.describe(*n)).collect());
         }
-        let mut made: Vec<(&Draw, usize)> = Vec::new();
+        let mut applied: Vec<(&Draw, usize)> = Vec::new();
         for choice in picked {
-            made.push(choice);
-            if with(&made).is_none() {
-                made.pop();
+            applied.push(choice);
+            if with(&applied).is_none() {
+                applied.pop();
             }
         }
-        let scenario = with(&made).expect("only valid choices were applied");
-        (scenario, made.iter().flat_map(|(draw, n)| draw.words(*n)).collect())
+        let scenario = with(&applied).expect("only valid choices were applied");
+        (scenario, applied.iter().flat_map(|(draw, n)| draw.describe(*n)).collect())
     }
 }
 
@@ -223,43 +228,43 @@ unavailable = 2
 
     fn read(text: &str, flags: &[(&str, &str)]) -> Result<Scenario, String> {
         let flags: Vec<_> = flags.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
-        parse_scenario("test.toml", text, &flags).map_err(|problems| problems.render(false))
+        parse_scenario("test.toml", text, &flags).map_err(|diagnostics| diagnostics.render(false))
     }
 
     fn settled(picks: &[usize]) -> (Scenario, Vec<String>) {
-        read(TEXT, &[]).unwrap().settled(|entry, _| picks[entry])
+        read(TEXT, &[]).unwrap().resolve_draws(|entry, _| picks[entry])
     }
 
     #[test]
-    fn each_seed_takes_one_choice_of_each_entry() {
-        let (scenario, words) = settled(&[1, 0, 1, 1]);
+    fn applies_one_choice_per_entry() {
+        let (scenario, labels) = settled(&[1, 0, 1, 1]);
         assert_eq!((scenario.cluster.nodes, scenario.budget.unavailable), (3, Some(1)));
-        assert_eq!(scenario.workload.large_values.unwrap().chance, 20_000);
+        assert_eq!(scenario.workload.large_values.unwrap().probability, 20_000);
         assert_eq!((scenario.node.election_ticks, scenario.node.heartbeat_ticks), (20, 10));
         assert!(scenario.draws.is_empty(), "all draws should be resolved");
         let expected = ["budget.unavailable=1", "cluster.nodes=3"];
-        assert!(expected.iter().all(|word| words.iter().any(|known| known == word)), "{words:?}");
+        assert!(expected.iter().all(|word| labels.iter().any(|known| known == word)), "{labels:?}");
     }
 
     #[test]
-    fn what_does_not_go_together_is_left_as_it_was() {
-        let (scenario, words) = settled(&[0, 0, 2, 1]);
+    fn conflicting_choice_is_skipped() {
+        let (scenario, labels) = settled(&[0, 0, 2, 1]);
         assert_eq!((scenario.node.election_ticks, scenario.node.heartbeat_ticks), (6, 5));
-        assert!(words.iter().all(|word| !word.contains("heartbeat")), "{words:?}");
+        assert!(labels.iter().all(|word| !word.contains("heartbeat")), "{labels:?}");
     }
 
     #[test]
-    fn what_a_flag_has_set_is_not_drawn() {
+    fn override_disables_overlapping_draw() {
         let scenario = read(TEXT, &[("cluster.nodes", "7")]).unwrap();
         assert_eq!(scenario.draws.len(), 3);
-        let (scenario, _) = scenario.settled(|_, _| 1);
+        let (scenario, _) = scenario.resolve_draws(|_, _| 1);
         assert_eq!((scenario.cluster.nodes, scenario.budget.unavailable), (7, Some(2)));
         assert!(read(TEXT, &[("draw", "[]")]).unwrap().draws.is_empty());
     }
 
     #[test]
-    fn mistakes_are_told_where_they_stand() {
-        let problem =
+    fn invalid_entries_are_reported_with_location() {
+        let diagnostic =
             |line: &str| read(&format!("about = \"a test\"\n[[draw]]\n{line}\n"), &[]).unwrap_err();
         for (line, expected) in [
             ("\"node.snapshot-every\" = 10", "expected a list of values"),
@@ -276,17 +281,19 @@ unavailable = 2
             ("\"cluster.nodes\" = [5, 64]", "invalid cluster size 64"),
             ("\"net.loss\" = [2020-01-01]", "a string, number, boolean, list or table"),
         ] {
-            let problems = problem(line);
-            assert!(problems.contains(expected), "{line}: {problems}");
-            assert!(problems.contains("test.toml:"), "{problems}");
+            let diagnostics = diagnostic(line);
+            assert!(diagnostics.contains(expected), "{line}: {diagnostics}");
+            assert!(diagnostics.contains("test.toml:"), "{diagnostics}");
         }
     }
 
     #[test]
-    fn a_need_may_be_met_by_what_is_drawn() {
+    fn draw_choice_can_satisfy_requirement() {
         let lease = "about = \"a test\"\n[[draw]]\n\"workload.read\" = [\"log\", \"lease\"]";
         let scenario = read(lease, &[]).unwrap();
-        assert!(scenario.may_have(squall_trace::Need::LeaseReads));
-        assert!(!scenario.settled(|_, _| 0).0.may_have(squall_trace::Need::LeaseReads));
+        assert!(scenario.may_satisfy(squall_trace::Precondition::LeaseReads));
+        assert!(
+            !scenario.resolve_draws(|_, _| 0).0.may_satisfy(squall_trace::Precondition::LeaseReads)
+        );
     }
 }

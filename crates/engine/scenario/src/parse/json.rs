@@ -50,7 +50,7 @@ impl Scanner<'_> {
             b'[' => self.list(),
             b'"' => {
                 let range = self.string_range();
-                Value::Text(self.decode(range))
+                Value::String(self.decode(range))
             }
             _ => self.word(),
         };

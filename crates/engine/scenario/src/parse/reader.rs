@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 
 use squall_system::NodeSet;
-use squall_trace::nearest;
+use squall_trace::closest_match;
 
 use super::source::{Field, Node, Span, Value};
-use crate::problem::Problem;
+use crate::diagnostic::Diagnostic;
 
 /// The parser state: the diagnostics so far, and the cluster size for validating node and client
 /// names.
 pub(crate) struct Reader {
-    pub(crate) problems: Vec<Problem>,
+    pub(crate) diagnostics: Vec<Diagnostic>,
     /// The highest valid node id.
     pub(crate) nodes: u64,
     /// The location of the cluster size in the source, if it is given explicitly.
@@ -28,19 +28,19 @@ pub(crate) struct Reader {
 pub(crate) struct Table<'a> {
     fields: &'a [Field],
     /// The table's name in diagnostics, such as `[net]`.
-    what: &'static str,
+    name: &'static str,
     span: Span,
     /// Set if the value is absent or not a table, which suppresses errors about missing keys.
-    broken: bool,
+    is_invalid: bool,
     /// Set if the table has an unknown key, which is probably a misspelling of the missing one.
-    misspelt: bool,
+    has_unknown_key: bool,
 }
 
 impl<'a> Table<'a> {
     /// Returns an empty table that stands in for an omitted section.
     pub(crate) fn absent(what: &'static str) -> Self {
         let span = Span { source: 0, start: 0, end: 0 };
-        Table { fields: &[], what, span, broken: true, misspelt: false }
+        Table { fields: &[], name: what, span, is_invalid: true, has_unknown_key: false }
     }
 
     pub(crate) fn span(&self) -> Span {
@@ -58,27 +58,27 @@ impl<'a> Table<'a> {
 
 impl Reader {
     pub(crate) fn new() -> Self {
-        Reader { problems: Vec::new(), nodes: NodeSet::MAX, nodes_span: None, clients: u64::MAX }
+        Reader { diagnostics: Vec::new(), nodes: NodeSet::MAX, nodes_span: None, clients: u64::MAX }
     }
 
     /// Records a diagnostic and returns it, so that the caller can add details.
-    pub(crate) fn problem(
+    pub(crate) fn error(
         &mut self,
         code: &'static str,
         message: String,
         span: Span,
         label: impl Into<String>,
-    ) -> &mut Problem {
-        self.problems.push(Problem {
+    ) -> &mut Diagnostic {
+        self.diagnostics.push(Diagnostic {
             code,
             message,
             source: span.source,
             span: span.start..span.end,
             label: label.into(),
-            also: None,
+            related: None,
             help: None,
         });
-        self.problems.last_mut().expect("just pushed")
+        self.diagnostics.last_mut().expect("just pushed")
     }
 
     /// Opens a table, reporting duplicate keys and keys that are not in `known`.
@@ -104,24 +104,24 @@ impl Reader {
             self.wrong_type(node, "a table");
             return Table { span: node.span, ..Table::absent(what) };
         };
-        let mut misspelt = false;
+        let mut has_unknown_key = false;
         let mut seen = BTreeSet::new();
         for field in fields {
             let name = field.name.as_str();
             if !known.contains(&name) {
-                misspelt = true;
+                has_unknown_key = true;
                 let message = format!("unknown {noun} `{name}` in {what}");
-                let help = match nearest(name, known) {
+                let help = match closest_match(name, known) {
                     Some(near) => format!("there is {} named `{near}`", with_article(noun)),
                     None => format!("valid {noun}s are {}", quoted(known)),
                 };
-                self.problem(code, message, field.span, "").help = Some(help);
+                self.error(code, message, field.span, "").help = Some(help);
             }
             if !seen.insert(name) {
-                self.problem("S013", format!("duplicate key `{name}`"), field.span, "again");
+                self.error("S013", format!("duplicate key `{name}`"), field.span, "again");
             }
         }
-        Table { fields, what, span: node.span, broken: false, misspelt }
+        Table { fields, name: what, span: node.span, is_invalid: false, has_unknown_key }
     }
 
     /// Parses the value under `key`. Returns `None` if it is absent or invalid.
@@ -141,15 +141,15 @@ impl Reader {
         key: &str,
         read: impl FnOnce(&mut Reader, &Node) -> Option<T>,
     ) -> Option<T> {
-        if table.get(key).is_none() && !table.broken {
+        if table.get(key).is_none() && !table.is_invalid {
             self.missing(table, key);
         }
         self.optional(table, key, read)
     }
 
     fn missing(&mut self, table: Table<'_>, key: &str) {
-        let message = format!("{} is missing the required key `{key}`", table.what);
-        self.problem("S011", message, table.span, format!("expected `{key}`"));
+        let message = format!("{} is missing the required key `{key}`", table.name);
+        self.error("S011", message, table.span, format!("expected `{key}`"));
     }
 
     /// Returns the one key in `keys` that the table contains. Reports an error if there is none or
@@ -163,22 +163,22 @@ impl Reader {
             keys.iter().copied().filter(|key| table.get(key).is_some()).collect();
         match found[..] {
             [key] => Some(key),
-            [] if table.broken || table.misspelt => None,
+            [] if table.is_invalid || table.has_unknown_key => None,
             [] => {
-                let message = format!("{} requires one of {}", table.what, quoted(keys));
-                self.problem("S014", message, table.span, "none of these keys is present");
+                let message = format!("{} requires one of {}", table.name, quoted(keys));
+                self.error("S014", message, table.span, "none of these keys is present");
                 None
             }
             [first, second, ..] => {
                 let message = format!("`{first}` and `{second}` cannot be used together");
                 let span = table.key_span(second).unwrap_or(table.span);
                 let other = table.key_span(first).unwrap_or(table.span);
-                let problem = self.problem("S014", message, span, "conflicting key");
+                let diagnostic = self.error("S014", message, span, "conflicting key");
                 if other.source == span.source {
-                    problem.also =
+                    diagnostic.related =
                         Some((other.start..other.end, "first key given here".to_owned()));
                 }
-                problem.help = Some(format!("keep only one of them in {}", table.what));
+                diagnostic.help = Some(format!("keep only one of them in {}", table.name));
                 Some(first)
             }
         }
@@ -187,7 +187,7 @@ impl Reader {
     /// Reports that a value has the wrong type.
     pub(crate) fn wrong_type(&mut self, node: &Node, expected: &str) {
         let message = format!("expected {expected}, found {}", node.value.kind());
-        self.problem("S013", message, node.span, format!("expected {expected}"));
+        self.error("S013", message, node.span, format!("expected {expected}"));
     }
 }
 

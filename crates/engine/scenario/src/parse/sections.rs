@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use squall_system::{NodeSet, OptionValues, PortableSettings};
-use squall_trace::{Situation, nearest};
+use squall_trace::{CoveragePoint, closest_match};
 
-use super::form::{Choice, Form as _, Section};
-use super::idle;
+use super::codec::{Choice, Section, ValueCodec as _};
+use super::ineffective;
 use super::reader::{Reader, Table};
 use super::settings::node_table;
 use super::source::{Node, Value};
@@ -34,12 +34,12 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         Some(node) => reader.nonempty(node)?,
         None if stem.is_empty() => {
             let label = "add a `name` key, or give the file a name";
-            reader.problem("S020", "this scenario has no name".to_owned(), top.span(), label);
+            reader.error("S020", "this scenario has no name".to_owned(), top.span(), label);
             String::new()
         }
         None => stem.to_owned(),
     };
-    let about = reader.required(top, "about", Reader::nonempty);
+    let description = reader.required(top, "about", Reader::nonempty);
     let profile = reader.optional(top, "profile", |r, n| PROFILE.read(r, n));
     let flaw = reader.optional(top, "flaw", Reader::nonempty);
     let sut = reader.optional(top, "sut", Reader::nonempty);
@@ -54,19 +54,19 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     check_ids(reader, top, &faults);
     let require = reader.optional(top, "require", |reader, node| {
         let table = reader.table(node, "[require]", &["situations"]);
-        reader.optional(table, "situations", |r, n| r.list(n, situation))
+        reader.optional(table, "situations", |r, n| r.list(n, coverage_point))
     });
     let limits = limits(reader, top);
-    if reader.problems.is_empty() {
+    if reader.diagnostics.is_empty() {
         let nodes = cluster.nodes + cluster.learners + cluster.spares;
-        let world = idle::World { nodes, storm: limits.storm, budget: &budget };
-        idle::check(reader, top, &faults, &world);
+        let world = ineffective::FaultContext { nodes, fault_phase: limits.storm, budget: &budget };
+        ineffective::check(reader, top, &faults, &world);
     }
     let (expect, recovery) = expect(reader, top);
     let excuse = reader.optional(top, "excuse", excuses).unwrap_or_default();
     let scenario = Scenario {
         name,
-        about: about?,
+        description: description?,
         profile: profile.unwrap_or(Profile::Correct),
         flaw,
         sut,
@@ -81,7 +81,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         draws: Vec::new(),
         swarm,
         faults,
-        require: require.unwrap_or_default(),
+        required_coverage: require.unwrap_or_default(),
         limits,
         expect,
         recovery,
@@ -93,18 +93,18 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
 
 /// Checks that every `restart` fault leaves its node with valid settings.
 fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
-    let place = |key, entry| match top.get(key).map(|node| &node.value) {
+    let span_of = |key, entry| match top.get(key).map(|node| &node.value) {
         Some(Value::List(items)) => items.get(entry).map_or(top.span(), |item: &Node| item.span),
         _ => top.span(),
     };
     for (entry, fault) in scenario.faults.iter().enumerate() {
         if let Fault::Restart(Restart { setup, .. }) = &fault.fault {
-            SetupChoices::from(setup).check(reader, scenario, place("fault", entry));
+            SetupChoices::from(setup).check(reader, scenario, span_of("fault", entry));
         }
     }
     for (entry, swarm) in scenario.swarm.iter().enumerate() {
         if let FaultRange::Restart { setup, .. } = &swarm.fault {
-            setup.check(reader, scenario, place("swarm", entry));
+            setup.check(reader, scenario, span_of("swarm", entry));
         }
     }
 }
@@ -144,21 +144,21 @@ pub(super) fn entries<T>(
 }
 
 fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
-    let before = reader.problems.len();
+    let before = reader.diagnostics.len();
     let (cluster, table) = section::<ClusterOptions>(reader, top, "cluster", "[cluster]");
     let total = cluster.nodes.saturating_add(cluster.learners).saturating_add(cluster.spares);
     let key = ["nodes", "learners", "spares"].into_iter().find(|key| table.get(key).is_some());
     let span = key.and_then(|key| table.get(key)).map_or(table.span(), |node| node.span);
     if cluster.nodes == 0 {
         let message = "invalid cluster size 0".to_owned();
-        reader.problem("S022", message, span, "expected 1 to 63 nodes");
+        reader.error("S022", message, span, "expected 1 to 63 nodes");
     } else if total > NodeSet::MAX {
         let message = format!("invalid cluster size {total}");
         let label = "expected 1 to 63 nodes, including learners and spares";
-        reader.problem("S022", message, span, label);
+        reader.error("S022", message, span, label);
     }
     // If the counts are invalid, validating names against them would only cause follow-up errors.
-    if reader.problems.len() == before {
+    if reader.diagnostics.len() == before {
         reader.nodes = total;
         reader.nodes_span = key.map(|_| span);
         reader.clients = cluster.clients;
@@ -176,7 +176,7 @@ fn node_options(reader: &mut Reader, top: Table<'_>) -> (PortableSettings, Optio
             "the election timeout ({election_ticks} ticks) is not longer than the heartbeat \
                  interval ({heartbeat_ticks} ticks)"
         );
-        reader.problem(
+        reader.error(
             "S018",
             message,
             span,
@@ -198,10 +198,10 @@ fn network(reader: &mut Reader, top: Table<'_>) -> (NetworkOptions, Vec<LinkOpti
 fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
     let (mut limits, table) = section::<Limits>(reader, top, "limits", "[limits]");
     if table.get("events-max").is_none() {
-        limits.events_max = Limits::events_max_of(limits.storm);
+        limits.events_max = Limits::default_events_max(limits.storm);
     }
     if table.get("steps-max").is_none() {
-        limits.steps_max = Limits::steps_max_of(limits.storm);
+        limits.steps_max = Limits::default_steps_max(limits.storm);
     }
     limits
 }
@@ -223,16 +223,16 @@ fn excuses(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>>
 }
 
 /// Parses the name of a coverage point.
-pub(crate) fn situation(reader: &mut Reader, node: &Node) -> Option<Situation> {
+pub(crate) fn coverage_point(reader: &mut Reader, node: &Node) -> Option<CoveragePoint> {
     let text = reader.nonempty(node)?;
-    let found = Situation::named(&text);
+    let found = CoveragePoint::from_name(&text);
     if found.is_none() {
-        let names: Vec<&str> = Situation::ALL.iter().map(|known| known.name()).collect();
-        let help = match nearest(&text, &names) {
+        let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
+        let help = match closest_match(&text, &names) {
             Some(near) => format!("there is a coverage point named `{near}`"),
             None => "run `squall list coverage` to see all coverage points".to_owned(),
         };
-        reader.problem("S030", format!("unknown coverage point `{text}`"), node.span, "").help =
+        reader.error("S030", format!("unknown coverage point `{text}`"), node.span, "").help =
             Some(help);
     }
     found
@@ -242,21 +242,21 @@ pub(crate) fn situation(reader: &mut Reader, node: &Node) -> Option<Situation> {
 fn check_ids(reader: &mut Reader, top: Table<'_>, faults: &[ScriptedFault]) {
     let mut ids: Vec<&str> = faults.iter().map(|fault| fault.id.as_str()).collect();
     ids.sort_unstable();
-    let twice = ids.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0].to_owned());
-    if let (Some(id), Some(node)) = (twice, top.get("fault")) {
+    let duplicate = ids.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0].to_owned());
+    if let (Some(id), Some(node)) = (duplicate, top.get("fault")) {
         let mut spans = Vec::new();
         if let Value::List(items) = &node.value {
             for item in items {
                 if let Value::Table(fields) = &item.value {
                     let named = fields.iter().filter(|field| {
                         field.name == "id"
-                            && matches!(&field.node.value, Value::Text(t) if *t == id)
+                            && matches!(&field.node.value, Value::String(t) if *t == id)
                     });
                     spans.extend(named.map(|field| field.node.span));
                 }
             }
         }
         let span = spans.last().copied().unwrap_or(node.span);
-        reader.problem("S029", format!("duplicate fault id `{id}`"), span, "used by another fault");
+        reader.error("S029", format!("duplicate fault id `{id}`"), span, "used by another fault");
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &
         at += name.len() + 1;
     }
     if segments.iter().any(|(name, _)| name.is_empty()) {
-        reader.problem("S026", format!("invalid key path `{key}` in --set"), whole, "");
+        reader.error("S026", format!("invalid key path `{key}` in --set"), whole, "");
         return;
     }
     let value = value_of(text, Origin { source, shift: key.len() + 1 });
@@ -50,7 +50,7 @@ fn walk(
         match step(node, name, span, whole) {
             Ok(next) => node = next,
             Err(message) => {
-                reader.problem("S026", format!("cannot apply --set {key}: {message}"), span, "");
+                reader.error("S026", format!("cannot apply --set {key}: {message}"), span, "");
                 return;
             }
         }
@@ -92,6 +92,6 @@ fn step<'a>(
 fn value_of(text: &str, origin: Origin) -> Node {
     match DeValue::parse(text) {
         Ok(value) if !matches!(value.get_ref(), DeValue::Datetime(_)) => origin.toml_value(value),
-        _ => Node { span: origin.span(0..text.len()), value: Value::Text(text.to_owned()) },
+        _ => Node { span: origin.span(0..text.len()), value: Value::String(text.to_owned()) },
     }
 }

@@ -5,16 +5,16 @@
 //! system is known, [`check_settings`] validates those other keys.
 
 use serde_json::Value as Json;
-use squall_system::options::{INT_MAX, Kind, Value as Plain};
-use squall_system::{Contract, OptionValues, PortableSettings, ReadMode, Setup, Support};
-use squall_trace::nearest;
+use squall_system::options::{INT_MAX, OptionKind, OptionValue as Plain};
+use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, ReadMode, Support};
+use squall_trace::closest_match;
 
-use super::form::{Form, Section as _};
+use super::codec::{Section as _, ValueCodec};
 use super::quantity::{parse_duration, write_duration};
 use super::reader::{Reader, Table, quoted};
 use super::source::{Field, Node, Span, Value};
-use super::{finish, only, parse_tree, set, text_of};
-use crate::problem::Problems;
+use super::{finish, parse_tree, set, single_error, text_of};
+use crate::diagnostic::Diagnostics;
 use crate::scenario::Scenario;
 
 /// Opens a table that may contain system-specific keys in addition to the `known` ones. Returns the
@@ -55,7 +55,7 @@ pub(crate) fn read_option(reader: &mut Reader, node: &Node) -> Option<Plain> {
     match &node.value {
         Value::Bool(flag) => Some(Plain::Flag(*flag)),
         Value::Int(_) => reader.int(node, 0..=INT_MAX).map(Plain::Int),
-        Value::Text(text) if parse_duration(text).is_some() => {
+        Value::String(text) if parse_duration(text).is_some() => {
             reader.duration(node).map(Plain::Duration)
         }
         _ => {
@@ -67,7 +67,7 @@ pub(crate) fn read_option(reader: &mut Reader, node: &Node) -> Option<Plain> {
 
 /// Writes a value so that [`read_option`] reads it back.
 pub(crate) fn write_option(value: Plain) -> Option<Json> {
-    Kind::Int(0, INT_MAX).write(&value)
+    OptionKind::Int(0, INT_MAX).write(&value)
 }
 
 /// Validates the node settings of a scenario or case file against the contract of the system under
@@ -93,9 +93,10 @@ pub fn check_settings(
     overrides: &[(String, String)],
     scenario: &Scenario,
     contract: &Contract,
-) -> Result<(), Problems> {
+) -> Result<(), Diagnostics> {
     let text = text_of(file_name, bytes)?;
-    let mut root = parse_tree(text).map_err(|problem| only(file_name, text, *problem))?;
+    let mut root =
+        parse_tree(text).map_err(|diagnostic| single_error(file_name, text, *diagnostic))?;
     for (position, flag) in overrides.iter().enumerate() {
         // The parser has already reported flags that cannot be applied.
         set::apply(&mut Reader::new(), &mut root, position + 1, flag);
@@ -144,7 +145,7 @@ impl SettingsCheck<'_> {
             return;
         }
         known.extend(support.options.iter().map(|option| option.key));
-        let help = match nearest(key, &known) {
+        let help = match closest_match(key, &known) {
             Some(near) => format!("there is a key named `{near}`"),
             None if is_from_flag(value) => {
                 known.retain(|key| support.of(key) == Support::Honored);
@@ -159,13 +160,13 @@ impl SettingsCheck<'_> {
         // If a flag overrides a key of the file, the flag is the mistake.
         let span = if key_span.source == value.span.source { key_span } else { value.span };
         let message = format!("unknown key `{key}` in {table}");
-        self.reader.problem("S010", message, span, "").help = Some(help);
+        self.reader.error("S010", message, span, "").help = Some(help);
     }
 
     /// Checks one key in the `setup` of a restart.
     fn restart(&mut self, field: &Field) {
         let key = field.name.as_str();
-        if [Setup::MEMBERS, Setup::RELEASE].contains(&key) {
+        if [ConfigOverrides::MEMBERS, ConfigOverrides::RELEASE].contains(&key) {
             return;
         }
         if self.contract.settings.option(key).is_some_and(|option| !option.per_node) {
@@ -205,7 +206,7 @@ impl SettingsCheck<'_> {
                 Some(fixed) => format!("the system uses {fixed} instead"),
                 None => "this value would have no effect".to_owned(),
             };
-            self.reader.problem("S033", message, value.span, label).help =
+            self.reader.error("S033", message, value.span, label).help =
                 Some("remove this `--set` flag, or select another system with `--sut`".to_owned());
         }
     }
@@ -214,7 +215,7 @@ impl SettingsCheck<'_> {
 /// Reports a restart that changes a setting that must be equal on all nodes.
 pub(crate) fn cannot_change(reader: &mut Reader, field: &Field) {
     let message = format!("a restart cannot change `{}`", field.name);
-    reader.problem("S010", message, field.span, "must be equal on all nodes").help =
+    reader.error("S010", message, field.span, "must be equal on all nodes").help =
         Some("set it in [node] instead".to_owned());
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Node {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
-    Text(String),
+    String(String),
     Int(i128),
     /// A non-integer number, as written in the source.
     Decimal(String),
@@ -50,7 +50,7 @@ impl Value {
     /// Returns the name of the value's type for diagnostics, with an article.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
-            Value::Text(_) => "a string",
+            Value::String(_) => "a string",
             Value::Int(_) => "an integer",
             Value::Decimal(_) => "a number",
             Value::Bool(_) => "a boolean",
@@ -84,7 +84,7 @@ impl Origin {
     pub(crate) fn toml_value(self, value: Spanned<DeValue<'_>>) -> Node {
         let span = self.span(value.span());
         let value = match value.into_inner() {
-            DeValue::String(text) => Value::Text(text.into_owned()),
+            DeValue::String(text) => Value::String(text.into_owned()),
             DeValue::Integer(digits) => {
                 match i128::from_str_radix(digits.as_str(), digits.radix()) {
                     Ok(number) => Value::Int(number),

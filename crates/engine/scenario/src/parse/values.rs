@@ -2,7 +2,7 @@ use std::ops::RangeInclusive;
 
 use squall_system::options::Ppm;
 use squall_system::{Nanos, NodeId, NodeSet};
-use squall_trace::nearest;
+use squall_trace::closest_match;
 
 use super::quantity::{PPM_ONE, parse_duration, parse_ppm, write_duration};
 use super::reader::{Reader, quoted, with_article};
@@ -11,7 +11,7 @@ use super::source::{Node, Span, Value};
 impl Reader {
     pub(crate) fn text(&mut self, node: &Node) -> Option<String> {
         match &node.value {
-            Value::Text(text) => Some(text.clone()),
+            Value::String(text) => Some(text.clone()),
             _ => {
                 self.wrong_type(node, "a string");
                 None
@@ -23,7 +23,7 @@ impl Reader {
     pub(crate) fn nonempty(&mut self, node: &Node) -> Option<String> {
         let text = self.text(node)?;
         if text.trim().is_empty() {
-            self.problem(
+            self.error(
                 "S020",
                 "this string must not be empty".to_owned(),
                 node.span,
@@ -52,7 +52,7 @@ impl Reader {
         if value.is_none() {
             let message = format!("{number} is out of range");
             let label = format!("expected {} to {}", range.start(), range.end());
-            self.problem("S018", message, node.span, label);
+            self.error("S018", message, node.span, label);
         }
         value
     }
@@ -64,7 +64,7 @@ impl Reader {
 
     pub(crate) fn duration(&mut self, node: &Node) -> Option<Nanos> {
         let written = match &node.value {
-            Value::Text(text) => text.clone(),
+            Value::String(text) => text.clone(),
             Value::Int(number) => number.to_string(),
             Value::Decimal(digits) => digits.clone(),
             _ => {
@@ -73,23 +73,23 @@ impl Reader {
             }
         };
         let nanos = match &node.value {
-            Value::Text(text) => parse_duration(text),
+            Value::String(text) => parse_duration(text),
             _ => None,
         };
         if nanos.is_none() {
             let label = "expected a number with a unit, such as \"100ns\", \"5us\", \"10ms\", \
                      \"1.5s\", \"2m\"";
-            self.problem("S015", format!("invalid duration `{written}`"), node.span, label);
+            self.error("S015", format!("invalid duration `{written}`"), node.span, label);
         }
         nanos
     }
 
     /// Parses a duration of at least `min`.
-    pub(crate) fn duration_from(&mut self, node: &Node, min: Nanos) -> Option<Nanos> {
+    pub(crate) fn duration_at_least(&mut self, node: &Node, min: Nanos) -> Option<Nanos> {
         let nanos = self.duration(node)?;
         if nanos < min {
             let message = format!("duration {} is too short", write_duration(nanos));
-            self.problem(
+            self.error(
                 "S018",
                 message,
                 node.span,
@@ -117,7 +117,7 @@ impl Reader {
         let (first, second) = (first?, second?);
         if first > second {
             let message = "the minimum of this range exceeds its maximum".to_owned();
-            self.problem("S019", message, node.span, "expected the smaller value first");
+            self.error("S019", message, node.span, "expected the smaller value first");
             return None;
         }
         Some((first, second))
@@ -125,7 +125,7 @@ impl Reader {
 
     pub(crate) fn ppm(&mut self, node: &Node) -> Option<Ppm> {
         let (written, parts) = match &node.value {
-            Value::Text(text) => (text.clone(), parse_ppm(text)),
+            Value::String(text) => (text.clone(), parse_ppm(text)),
             Value::Decimal(digits) => (digits.clone(), parse_ppm(digits)),
             Value::Int(number) => {
                 let parts = u32::try_from(*number).ok().filter(|number| *number <= 1);
@@ -139,35 +139,35 @@ impl Reader {
         if parts.is_none() {
             let label = "expected a value from 0 to 1 with at most six decimals, such as 0.02, \"2%\" \
                  or \"20000ppm\"";
-            self.problem("S016", format!("invalid probability `{written}`"), node.span, label);
+            self.error("S016", format!("invalid probability `{written}`"), node.span, label);
         }
         parts
     }
 
     /// Parses one of the given keywords and returns its associated value.
-    pub(crate) fn word<T: Clone>(
+    pub(crate) fn keyword<T: Clone>(
         &mut self,
         node: &Node,
         noun: &str,
         words: &[(&str, T)],
     ) -> Option<T> {
         let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        let place = self.place_of_word(node, noun, &names)?;
-        Some(words[place].1.clone())
+        let index = self.keyword_index(node, noun, &names)?;
+        Some(words[index].1.clone())
     }
 
-    fn place_of_word(&mut self, node: &Node, noun: &str, names: &[&str]) -> Option<usize> {
+    fn keyword_index(&mut self, node: &Node, noun: &str, names: &[&str]) -> Option<usize> {
         let text = self.text(node)?;
-        let place = names.iter().position(|name| *name == text);
-        if place.is_none() {
-            let help = match nearest(&text, names) {
+        let index = names.iter().position(|name| *name == text);
+        if index.is_none() {
+            let help = match closest_match(&text, names) {
                 Some(near) => format!("there is {} named `{near}`", with_article(noun)),
                 None => format!("expected one of {}", quoted(names)),
             };
             let message = format!("unknown {noun} `{text}`");
-            self.problem("S017", message, node.span, "").help = Some(help);
+            self.error("S017", message, node.span, "").help = Some(help);
         }
-        place
+        index
     }
 
     /// Parses a list. A single value is treated as a list with one item.
@@ -185,14 +185,14 @@ impl Reader {
     }
 
     /// Parses a list, and reports an error if it is empty.
-    pub(crate) fn some<T>(
+    pub(crate) fn nonempty_list<T>(
         &mut self,
         node: &Node,
         read: impl FnMut(&mut Reader, &Node) -> Option<T>,
     ) -> Option<Vec<T>> {
         let items = self.list(node, read)?;
         if items.is_empty() {
-            self.problem(
+            self.error(
                 "S024",
                 "this list must not be empty".to_owned(),
                 node.span,
@@ -207,9 +207,9 @@ impl Reader {
         let text = self.text(node)?;
         let Some(id) = parse_node(&text) else {
             let message = format!("invalid node name `{text}`");
-            let problem = self.problem("S021", message, node.span, "expected \"n1\", \"n2\", ...");
+            let diagnostic = self.error("S021", message, node.span, "expected \"n1\", \"n2\", ...");
             if ["leader", "follower", "any", "all"].contains(&&*text) {
-                problem.help = Some(format!(
+                diagnostic.help = Some(format!(
                     "to select a node by role, use `target = \"{text}\"` or, for a \
                          partition, a `shape` such as \"isolate-leader\""
                 ));
@@ -230,14 +230,14 @@ impl Reader {
             _ => "to add a node during the run, increase `cluster.spares`",
         };
         let known = self.nodes_span;
-        let problem =
-            self.problem("S021", format!("node `n{id}` does not exist"), span, "unknown node");
+        let diagnostic =
+            self.error("S021", format!("node `n{id}` does not exist"), span, "unknown node");
         match known {
             Some(at) if at.source == span.source => {
-                problem.also = Some((at.start..at.end, cluster));
-                problem.help = Some(joins.to_owned());
+                diagnostic.related = Some((at.start..at.end, cluster));
+                diagnostic.help = Some(joins.to_owned());
             }
-            _ => problem.help = Some(format!("{cluster}; {joins}")),
+            _ => diagnostic.help = Some(format!("{cluster}; {joins}")),
         }
         None
     }
@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_are_written_in_one_way() {
+    fn only_canonical_node_names_parse() {
         assert_eq!(parse_node("n12"), Some(12));
         for text in ["n", "n+1", "n01", "1", "N1", "n1 "] {
             assert_eq!(parse_node(text), None, "{text}");

@@ -13,7 +13,7 @@ pub struct Draw {
 impl Draw {
     /// Returns `true` if `key` is one of the entry's key paths, or a parent or child of one.
     #[must_use]
-    pub fn concerns(&self, key: &str) -> bool {
+    pub fn overlaps(&self, key: &str) -> bool {
         let within = |inner: &str, outer: &str| {
             inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
@@ -22,7 +22,7 @@ impl Draw {
 
     /// Formats a choice as one `key=value` string per key, such as `cluster.nodes=3`.
     #[must_use]
-    pub fn words(&self, choice: usize) -> Vec<String> {
+    pub fn describe(&self, choice: usize) -> Vec<String> {
         let values = self.keys.iter().zip(&self.choices[choice]);
         values
             .map(|(key, value)| match value {

@@ -73,7 +73,7 @@ mod tests {
     use crate::parse::sections::TOP_KEYS;
 
     #[test]
-    fn the_schema_has_the_keys_of_the_parser() {
+    fn schema_keys_match_parser() {
         let schema = case_schema(&[]);
         let properties = schema["properties"].as_object().expect("`properties` is an object");
         let mut found: Vec<&str> = properties.keys().map(String::as_str).collect();

@@ -3,16 +3,16 @@ use serde_json::{Value as Json, json};
 use squall_system::{Model, model};
 
 use super::{KeyDistribution, LargeValues, Mix, ModelRef, Pace};
-use crate::parse::form::{Form, Section as _};
+use crate::parse::codec::{Section as _, ValueCodec};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::Reader;
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{int, one_of, reference, table};
 
 /// The codec for `pace`: `{ closed = { think = ... } }` or `{ open = { every = ... } }`.
-pub(crate) struct PaceForm;
+pub(crate) struct PaceCodec;
 
-impl Form<Pace> for PaceForm {
+impl ValueCodec<Pace> for PaceCodec {
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<Pace> {
         let table = reader.table_of(node, "`pace`", &["closed", "open"], ("S010", "pace"));
         let kind = reader.exactly_one(table, &["closed", "open"])?;
@@ -22,7 +22,7 @@ impl Form<Pace> for PaceForm {
             reader.required(table, "think", Reader::duration).map(|think| Pace::Closed { think })
         } else {
             let table = reader.table(inner, "`open`", &["every"]);
-            let every = reader.required(table, "every", |r, n| r.duration_from(n, 1_000));
+            let every = reader.required(table, "every", |r, n| r.duration_at_least(n, 1_000));
             every.map(|every| Pace::Open { every })
         }
     }
@@ -45,16 +45,16 @@ impl Form<Pace> for PaceForm {
 }
 
 /// The codec for `distribution`: `uniform`, `zipf` or `{ hot = ... }`.
-pub(crate) struct DistributionForm;
+pub(crate) struct DistributionCodec;
 
-impl Form<KeyDistribution> for DistributionForm {
+impl ValueCodec<KeyDistribution> for DistributionCodec {
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<KeyDistribution> {
         if matches!(node.value, Value::Table(_)) {
             let table = reader.table(node, "`distribution`", &["hot"]);
             return reader.required(table, "hot", Reader::ppm).map(KeyDistribution::Hot);
         }
         let words = [("uniform", KeyDistribution::Uniform), ("zipf", KeyDistribution::Zipf)];
-        reader.word(node, "distribution", &words)
+        reader.keyword(node, "distribution", &words)
     }
 
     fn write(&self, distribution: &KeyDistribution) -> Option<Json> {
@@ -72,20 +72,20 @@ impl Form<KeyDistribution> for DistributionForm {
 }
 
 /// The codec for `large-values`: `{ chance = ..., bytes = ... }`.
-pub(crate) struct LargeForm;
+pub(crate) struct LargeValuesCodec;
 
-impl Form<Option<LargeValues>> for LargeForm {
+impl ValueCodec<Option<LargeValues>> for LargeValuesCodec {
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<LargeValues>> {
         let keys = ["chance", "bytes"];
         let table = reader.table_of(node, "`large-values`", &keys, ("S010", "key"));
         let chance = reader.required(table, "chance", Reader::ppm);
         let bytes = reader.required(table, "bytes", |r, n| r.int32(n, 1..=1 << 20));
-        Some(Some(LargeValues { chance: chance?, bytes: bytes? }))
+        Some(Some(LargeValues { probability: chance?, bytes: bytes? }))
     }
 
     fn write(&self, large: &Option<LargeValues>) -> Option<Json> {
         large.map(
-            |LargeValues { chance, bytes }| json!({ "chance": write_ppm(chance), "bytes": bytes }),
+            |LargeValues { probability: chance, bytes }| json!({ "chance": write_ppm(chance), "bytes": bytes }),
         )
     }
 
@@ -96,12 +96,12 @@ impl Form<Option<LargeValues>> for LargeForm {
 }
 
 /// The codec for `model`: the name of a model, or `kv`.
-pub(crate) struct ModelForm;
+pub(crate) struct ModelCodec;
 
 /// The value of `model` that selects the plain key-value store.
 const STORE: &str = "kv";
 
-impl Form<Option<ModelRef>> for ModelForm {
+impl ValueCodec<Option<ModelRef>> for ModelCodec {
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<ModelRef>> {
         // Only the system under test knows its custom models, so the name is validated later.
         let name = reader.nonempty(node)?;
@@ -119,17 +119,17 @@ impl Form<Option<ModelRef>> for ModelForm {
 }
 
 /// The codec for `mix`, which requires at least one positive weight.
-pub(crate) struct MixForm;
+pub(crate) struct MixCodec;
 
-impl Form<Mix> for MixForm {
+impl ValueCodec<Mix> for MixCodec {
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<Mix> {
-        let before = reader.problems.len();
+        let before = reader.diagnostics.len();
         let table = reader.table_of(node, "`mix`", &Mix::keys(), ("S010", "operation"));
         let mix = Mix::read(reader, table);
         let sum = mix.get + mix.put + mix.delete + mix.cas + mix.append;
-        if sum == 0 && reader.problems.len() == before {
+        if sum == 0 && reader.diagnostics.len() == before {
             let message = "all weights in `mix` are zero".to_owned();
-            reader.problem("S024", message, node.span, "expected at least one positive weight");
+            reader.error("S024", message, node.span, "expected at least one positive weight");
         }
         Some(mix)
     }

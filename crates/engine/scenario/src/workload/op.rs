@@ -25,7 +25,7 @@ pub struct ScriptedOp {
 
 /// Returns the keys that this type of operation accepts.
 fn own_keys(kind: OpKind) -> &'static [&'static str] {
-    match (kind.takes_expect(), kind.takes_value()) {
+    match (kind.takes_expected(), kind.takes_value()) {
         (true, _) => &["key", "expect", "value"],
         (false, true) => &["key", "value"],
         (false, false) => &["key"],
@@ -56,7 +56,7 @@ pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp
 pub(crate) fn client(reader: &mut Reader, node: &Node) -> Option<u64> {
     let number = match &node.value {
         Value::Int(number) => u64::try_from(*number).ok(),
-        Value::Text(text) => text.strip_prefix('c').and_then(|digits| digits.parse().ok()),
+        Value::String(text) => text.strip_prefix('c').and_then(|digits| digits.parse().ok()),
         _ => {
             reader.wrong_type(node, "a client, such as 2 or \"c2\"");
             return None;
@@ -65,14 +65,14 @@ pub(crate) fn client(reader: &mut Reader, node: &Node) -> Option<u64> {
     let known = number.filter(|number| (1..=reader.clients).contains(number));
     if known.is_none() {
         let label = format!("expected a client from 1 to {}", reader.clients);
-        reader.problem("S025", "this client does not exist".to_owned(), node.span, label);
+        reader.error("S025", "this client does not exist".to_owned(), node.span, label);
     }
     known
 }
 
 /// Parses a byte string, written as text or as `{ hex = "00ff" }`.
 fn bytes(reader: &mut Reader, node: &Node) -> Option<Bytes> {
-    if let Value::Text(text) = &node.value {
+    if let Value::String(text) = &node.value {
         return Some(Bytes::copy_from_slice(text.as_bytes()));
     }
     if !matches!(node.value, Value::Table(_)) {
@@ -101,7 +101,7 @@ pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
     if let Some(value) = scripted.op.value() {
         fields["value"] = bytes_document(value);
     }
-    if let Some(expect) = scripted.op.expect().flatten() {
+    if let Some(expect) = scripted.op.expected().flatten() {
         fields["expect"] = bytes_document(expect);
     }
     let mut document = json!({

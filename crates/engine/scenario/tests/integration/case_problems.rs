@@ -1,6 +1,6 @@
 //! Tests of case parsing: diagnostics, and how a case overrides its base scenario.
 
-use squall_scenario::{Case, CaseExpect, Crash, Fault, Problems, Target, is_case, parse_case};
+use squall_scenario::{Case, CaseExpect, Crash, Diagnostics, Fault, Target, is_case, parse_case};
 
 const HEAD: &str = "squall-case = \"1.0\"\ntitle = \"A test.\"\nseed = 3\n";
 const PASS: &str = "expect = { verdict = \"pass\" }\n";
@@ -15,7 +15,7 @@ swarm = [{ crash = { every = "1s", for = "1s" } }]
 expect = { verdict = "fail", signatures = ["durability/*"] }
 "#;
 
-fn read(text: &str, flags: &[(&str, &str)]) -> Result<Case, Problems> {
+fn read(text: &str, flags: &[(&str, &str)]) -> Result<Case, Diagnostics> {
     let flags: Vec<_> = flags.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
     parse_case("t.case.toml", text, &flags, &mut |name| match name {
         "base" => Ok(("scenarios/base.toml".to_owned(), BASE.as_bytes().to_vec())),
@@ -27,33 +27,35 @@ fn read(text: &str, flags: &[(&str, &str)]) -> Result<Case, Problems> {
 /// Asserts that parsing yields exactly one diagnostic, with the given code and source text, and
 /// that its rendering contains all of `pieces`.
 #[track_caller]
-fn one(text: &str, code: &str, spot: &str, pieces: &[&str]) {
-    let problems = read(text, &[]).expect_err("the case should be rejected");
-    let shown = problems.render(false);
-    let [problem] = &problems.list[..] else { panic!("expected exactly one diagnostic:\n{shown}") };
-    assert_eq!(problem.code, code, "{shown}");
-    assert_eq!(&text[problem.span.clone()], spot, "{shown}");
-    for piece in pieces.iter().chain(&["t.case.toml"]) {
-        assert!(shown.contains(piece), "{piece:?} is not in\n{shown}");
+fn assert_error(text: &str, code: &str, source_text: &str, fragments: &[&str]) {
+    let diagnostics = read(text, &[]).expect_err("the case should be rejected");
+    let rendered = diagnostics.render(false);
+    let [diagnostic] = &diagnostics.list[..] else {
+        panic!("expected exactly one diagnostic:\n{rendered}")
+    };
+    assert_eq!(diagnostic.code, code, "{rendered}");
+    assert_eq!(&text[diagnostic.span.clone()], source_text, "{rendered}");
+    for piece in fragments.iter().chain(&["t.case.toml"]) {
+        assert!(rendered.contains(piece), "{piece:?} is not in\n{rendered}");
     }
 }
 
 #[test]
-fn a_case_is_a_scenario_with_a_seed() {
+fn parses_standalone_case() {
     let text = format!("{HEAD}{PASS}cluster = {{ nodes = 3 }}\nfault = []\n");
     let case = read(&text, &[]).expect("valid case");
     assert_eq!((case.seed, case.scenario.cluster.nodes), (3, 3));
     assert_eq!(case.scenario.name, "t");
-    assert_eq!(case.scenario.about, case.title);
-    assert_eq!(case.expect, CaseExpect::Pass { was: None });
+    assert_eq!(case.scenario.description, case.title);
+    assert_eq!(case.expect, CaseExpect::Pass { former_signature: None });
 }
 
 #[test]
-fn a_case_goes_over_the_scenario_that_it_names() {
+fn case_overrides_base_scenario() {
     let text = format!("{HEAD}{PASS}scenario = \"base\"\n[net]\ndelay = \"5ms\"\n");
     let case = read(&text, &[("cluster.clients", "4")]).expect("valid case");
     let scenario = &case.scenario;
-    assert_eq!((scenario.name.as_str(), scenario.about.as_str()), ("base", "A base."));
+    assert_eq!((scenario.name.as_str(), scenario.description.as_str()), ("base", "A base."));
     assert_eq!(
         (scenario.net.loss, scenario.net.delay),
         (250_000, squall_scenario::Delay::Fixed(5_000_000))
@@ -68,7 +70,7 @@ fn a_case_goes_over_the_scenario_that_it_names() {
 }
 
 #[test]
-fn faults_of_a_case_are_all_there_are() {
+fn pinned_faults_replace_base_faults_and_swarm() {
     let fault = "[[fault]]\ncrash = { at = \"2s\", for = \"1s\", target = \"leader\" }\n";
     let case = read(&format!("{HEAD}{PASS}scenario = \"base\"\n{fault}"), &[]).expect("valid case");
     let [only] = &case.scenario.faults[..] else { panic!("{case:?}") };
@@ -77,52 +79,57 @@ fn faults_of_a_case_are_all_there_are() {
 }
 
 #[test]
-fn mistakes_are_shown_with_their_place() {
+fn errors_point_at_their_source() {
     let with = |lines: &str| format!("{HEAD}{PASS}{lines}\n");
-    one(&with("sead = 4"), "S010", "sead", &["unknown key `sead` in the case", "named `seed`"]);
-    one(&with("[net]\nlos = 1"), "S010", "los", &["named `loss`"]);
-    one(&with("scenario = \"bse\""), "S040", "scenario", &["no scenario file `bse`"]);
-    one(
+    assert_error(
+        &with("sead = 4"),
+        "S010",
+        "sead",
+        &["unknown key `sead` in the case", "named `seed`"],
+    );
+    assert_error(&with("[net]\nlos = 1"), "S010", "los", &["named `loss`"]);
+    assert_error(&with("scenario = \"bse\""), "S040", "scenario", &["no scenario file `bse`"]);
+    assert_error(
         &with("scenario = \"bad\""),
         "S040",
         "scenario",
         &["base scenario scenarios/bad.toml is invalid"],
     );
-    one(
+    assert_error(
         &with("scenario = \"base\"\ncluster = { nodes = 2 }"),
         "S021",
         "scenario",
         &["node `n3` does not exist", "in the base scenario"],
     );
-    one(
+    assert_error(
         &with("[[fault]]\ncrash = { at = \"1s\", for = \"1s\", node = \"n9\" }"),
         "S021",
         "\"n9\"",
         &["node `n9` does not exist"],
     );
     let recorded = "recorded = { squall = \"0\", system = \"x\", hash = \"12xy\", events = 1 }";
-    one(&with(recorded), "S042", "\"12xy\"", &["12 hex digits"]);
-    one(
+    assert_error(&with(recorded), "S042", "\"12xy\"", &["12 hex digits"]);
+    assert_error(
         &format!("{HEAD}expect = {{ verdict = \"fail\" }}"),
         "S011",
         "{ verdict = \"fail\" }",
         &["missing the required key `sig`"],
     );
     let bad = "expect = { verdict = \"fail\", sig = \"stale\" }";
-    one(&format!("{HEAD}{bad}"), "S028", "\"stale\"", &["check/kind"]);
+    assert_error(&format!("{HEAD}{bad}"), "S028", "\"stale\"", &["check/kind"]);
     let later = with("").replace("1.0", "2.0");
-    one(&later, "S041", "\"2.0\"", &["expected version 1.x"]);
+    assert_error(&later, "S041", "\"2.0\"", &["expected version 1.x"]);
 }
 
 #[test]
-fn a_wrong_flag_is_told_as_one() {
+fn invalid_override_points_at_flag() {
     let text = format!("{HEAD}{PASS}scenario = \"base\"\n");
-    let shown = read(&text, &[("net.lost", "1")]).expect_err("bad").render(false);
-    assert!(shown.contains("--set") && shown.contains("lost"), "{shown}");
+    let rendered = read(&text, &[("net.lost", "1")]).expect_err("bad").render(false);
+    assert!(rendered.contains("--set") && rendered.contains("lost"), "{rendered}");
 }
 
 #[test]
-fn cases_are_told_from_scenarios() {
+fn is_case_distinguishes_cases_from_scenarios() {
     assert!(is_case("x.case.toml", b""));
     assert!(is_case("x.toml", b"# hello\nsquall-case = \"1.0\"\n"));
     assert!(is_case("x.json", b"{ \"squall-case\": \"1.0\" }"));

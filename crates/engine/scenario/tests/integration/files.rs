@@ -18,7 +18,7 @@ fn files(dir: &Path, found: &mut Vec<PathBuf>) {
 }
 
 #[test]
-fn every_file_is_a_scenario_that_survives_being_written() {
+fn built_in_scenarios_round_trip() {
     let mut found = Vec::new();
     files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios"), &mut found);
     found.sort();
@@ -27,17 +27,17 @@ fn every_file_is_a_scenario_that_survives_being_written() {
         let name = path.file_name().unwrap().to_str().unwrap();
         let scenario = match parse_scenario_bytes(name, &fs::read(&path).unwrap(), &[]) {
             Ok(scenario) => scenario,
-            Err(problems) => panic!("{}", problems.render(false)),
+            Err(diagnostics) => panic!("{}", diagnostics.render(false)),
         };
         assert_eq!(format!("{}.toml", scenario.name), name);
         assert!(
-            scenario.about.ends_with('.'),
+            scenario.description.ends_with('.'),
             "{name}: `about` should be a sentence, found {:?}",
-            scenario.about
+            scenario.description
         );
-        for situation in &scenario.require {
-            let unmet = scenario.lacks(*situation).map(|need| need.to_string());
-            assert_eq!(unmet, None, "{name} requires {}", situation.name());
+        for point in &scenario.required_coverage {
+            let unmet = scenario.unmet_requirement(*point).map(|need| need.to_string());
+            assert_eq!(unmet, None, "{name} requires {}", point.name());
         }
         let document = scenario.to_document().to_string();
         assert_eq!(parse_scenario("x", &document, &[]).as_ref(), Ok(&scenario), "{name}");

@@ -9,11 +9,11 @@ use proptest::prelude::*;
 use squall_scenario::{SCENARIO_BYTES_MAX, parse_case_bytes, parse_scenario, parse_scenario_bytes};
 
 /// Parses the input and renders any diagnostics.
-fn survive(bytes: &[u8], flags: &[(String, String)]) {
-    if let Err(problems) = parse_scenario_bytes("hostile.toml", bytes, flags) {
-        assert!(!problems.list.is_empty());
-        let shown = problems.render(false);
-        assert!(shown.contains("hostile.toml; see `squall explain S0"), "{shown}");
+fn parse_and_render(bytes: &[u8], flags: &[(String, String)]) {
+    if let Err(diagnostics) = parse_scenario_bytes("hostile.toml", bytes, flags) {
+        assert!(!diagnostics.list.is_empty());
+        let rendered = diagnostics.render(false);
+        assert!(rendered.contains("hostile.toml; see `squall explain S0"), "{rendered}");
     }
 }
 
@@ -24,19 +24,19 @@ fn chaos() -> String {
 
 proptest! {
     #[test]
-    fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        survive(&bytes, &[]);
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        parse_and_render(&bytes, &[]);
     }
 
     #[test]
-    fn any_text_is_survived(text in "\\PC{0,80}", key in "\\PC{0,20}", value in "\\PC{0,20}") {
-        survive(text.as_bytes(), &[(key.clone(), value.clone())]);
-        survive(format!("{{{text}").as_bytes(), &[]);
-        survive(format!("\u{feff}{}", chaos()).as_bytes(), &[(key, value)]);
+    fn arbitrary_text_does_not_panic(text in "\\PC{0,80}", key in "\\PC{0,20}", value in "\\PC{0,20}") {
+        parse_and_render(text.as_bytes(), &[(key.clone(), value.clone())]);
+        parse_and_render(format!("{{{text}").as_bytes(), &[]);
+        parse_and_render(format!("\u{feff}{}", chaos()).as_bytes(), &[(key, value)]);
     }
 
     #[test]
-    fn damaged_files_are_survived(
+    fn mutated_scenarios_do_not_panic(
         from in any::<prop::sample::Index>(),
         len in 0..20_usize,
         put in "[\\[\\]{}\"=.,0-9a-zé\n -]{0,6}",
@@ -51,11 +51,11 @@ proptest! {
         let start = from.index(bytes.len());
         let end = (start + len).min(bytes.len());
         bytes.splice(start..end, put.into_bytes());
-        survive(&bytes, &[]);
+        parse_and_render(&bytes, &[]);
     }
 
     #[test]
-    fn damaged_cases_are_survived(
+    fn mutated_cases_do_not_panic(
         from in any::<prop::sample::Index>(),
         len in 0..20_usize,
         put in "[\\[\\]{}\"=.,0-9a-zé\n -]{0,6}",
@@ -66,8 +66,8 @@ proptest! {
         bytes.splice(start..end, put.into_bytes());
         let mut find = |_: &str| Ok(("chaos.toml".to_owned(), chaos().into_bytes()));
         let read = parse_case_bytes("hostile.case.toml", &bytes, &[], &mut find);
-        if let Err(problems) = read {
-            assert!(problems.render(false).contains("hostile.case.toml; see `squall explain S0"));
+        if let Err(diagnostics) = read {
+            assert!(diagnostics.render(false).contains("hostile.case.toml; see `squall explain S0"));
         }
     }
 }
@@ -89,7 +89,7 @@ crash = { at = "1s", for = "1s", node = "n1" }
 "#;
 
 #[test]
-fn large_and_deep_files_are_survived() {
+fn large_and_deeply_nested_files_do_not_panic() {
     let fill = |piece: &str| piece.repeat(SCENARIO_BYTES_MAX / piece.len());
     for text in [
         fill("["),
@@ -103,16 +103,16 @@ fn large_and_deep_files_are_survived() {
         (0..60_000).map(|i| format!("k{i} = 1\n")).collect(),
         format!("{{{}\"z\":1}}", (0..60_000).map(|i| format!("\"k{i}\":1,")).collect::<String>()),
     ] {
-        survive(text.as_bytes(), &[]);
+        parse_and_render(text.as_bytes(), &[]);
     }
 }
 
 #[test]
-fn a_thousand_problems_are_counted_and_twenty_are_shown() {
+fn rendering_is_capped_at_twenty_errors() {
     let text: String = (0..1000).map(|i| format!("k{i} = 1\n")).collect();
     let text = format!("about = \"x\"\n{text}");
-    let shown = parse_scenario("many.toml", &text, &[]).unwrap_err().render(false);
-    assert_eq!(shown.matches("error[S010]").count(), 20);
-    assert!(shown.contains("1000 errors in many.toml; see `squall explain S010`"), "{shown}");
-    assert!(shown.ends_with("only the first 20 are shown"), "{shown}");
+    let rendered = parse_scenario("many.toml", &text, &[]).unwrap_err().render(false);
+    assert_eq!(rendered.matches("error[S010]").count(), 20);
+    assert!(rendered.contains("1000 errors in many.toml; see `squall explain S010`"), "{rendered}");
+    assert!(rendered.ends_with("only the first 20 are shown"), "{rendered}");
 }

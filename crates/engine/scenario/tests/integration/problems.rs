@@ -1,14 +1,14 @@
 //! Tests of the diagnostics for invalid scenarios.
 
 use squall_scenario::{
-    Crash, Pace, Problems, SCENARIO_BYTES_MAX, Target, parse_scenario, parse_scenario_bytes,
+    Crash, Diagnostics, Pace, SCENARIO_BYTES_MAX, Target, parse_scenario, parse_scenario_bytes,
 };
 
-fn problems(text: &str) -> Problems {
+fn problems(text: &str) -> Diagnostics {
     problems_with(text, &[])
 }
 
-fn problems_with(text: &str, flags: &[(&str, &str)]) -> Problems {
+fn problems_with(text: &str, flags: &[(&str, &str)]) -> Diagnostics {
     let flags: Vec<_> = flags.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
     parse_scenario("bad.toml", text, &flags).expect_err("the scenario should be rejected")
 }
@@ -16,21 +16,23 @@ fn problems_with(text: &str, flags: &[(&str, &str)]) -> Problems {
 /// Prepends an `about` key and asserts that parsing yields exactly one diagnostic, with the given
 /// code and source text, and that its rendering contains all of `pieces`.
 #[track_caller]
-fn one(text: &str, code: &str, spot: &str, pieces: &[&str]) {
+fn assert_error(text: &str, code: &str, source_text: &str, fragments: &[&str]) {
     let text = format!("about = \"A test.\"\n{text}");
-    let problems = problems(&text);
-    let shown = problems.render(false);
-    let [problem] = &problems.list[..] else { panic!("expected exactly one diagnostic:\n{shown}") };
-    assert_eq!(problem.code, code, "{shown}");
-    assert_eq!(&text[problem.span.clone()], spot, "{shown}");
-    assert!(shown.contains(&format!("error[{code}]")), "{shown}");
-    for piece in pieces {
-        assert!(shown.contains(piece), "{piece:?} is not in\n{shown}");
+    let diagnostics = problems(&text);
+    let rendered = diagnostics.render(false);
+    let [diagnostic] = &diagnostics.list[..] else {
+        panic!("expected exactly one diagnostic:\n{rendered}")
+    };
+    assert_eq!(diagnostic.code, code, "{rendered}");
+    assert_eq!(&text[diagnostic.span.clone()], source_text, "{rendered}");
+    assert!(rendered.contains(&format!("error[{code}]")), "{rendered}");
+    for piece in fragments {
+        assert!(rendered.contains(piece), "{piece:?} is not in\n{rendered}");
     }
 }
 
 #[test]
-fn two_mistakes_are_shown_as_the_compiler_shows_them() {
+fn errors_render_in_rustc_style() {
     let text = r#"about = "Two mistakes."
 
 [cluster]
@@ -42,9 +44,9 @@ partiton = { at = "1s", for = "800ms", groups = [["n1", "n2"], ["n3", "n4", "n5"
 [[fault]]
 crash = { at = "2s", for = "1s", node = "n9" }
 "#;
-    let shown = problems(text).render(false);
+    let rendered = problems(text).render(false);
     assert_eq!(
-        shown,
+        rendered,
         r#"error[S012]: unknown fault `partiton` in [[fault]]
  --> bad.toml:7:1
   |
@@ -69,42 +71,62 @@ error: 2 errors in bad.toml; see `squall explain S021`"#
 }
 
 #[test]
-fn unknown_keys_are_told_with_their_neighbour() {
-    one("[net]\nlos = 0.1", "S010", "los", &["unknown key `los` in [net]", "named `loss`"]);
-    one("[nett]\n", "S010", "nett", &["help: there is a key named `net`"]);
-    one("[disk]\nfsync-lies = 1", "S010", "fsync-lies", &["valid keys are `write`, `sync`"]);
-    one("[workload]\nmix = { gets = 1 }", "S010", "gets", &["there is an operation named `get`"]);
-    one("[[swarm]]\nclock = { on = 1 }", "S012", "clock", &["unknown fault `clock`"]);
-    one("[budget]\nunavailabel = 1", "S010", "unavailabel", &["named `unavailable`"]);
+fn unknown_keys_get_suggestions() {
+    assert_error(
+        "[net]\nlos = 0.1",
+        "S010",
+        "los",
+        &["unknown key `los` in [net]", "named `loss`"],
+    );
+    assert_error("[nett]\n", "S010", "nett", &["help: there is a key named `net`"]);
+    assert_error(
+        "[disk]\nfsync-lies = 1",
+        "S010",
+        "fsync-lies",
+        &["valid keys are `write`, `sync`"],
+    );
+    assert_error(
+        "[workload]\nmix = { gets = 1 }",
+        "S010",
+        "gets",
+        &["there is an operation named `get`"],
+    );
+    assert_error("[[swarm]]\nclock = { on = 1 }", "S012", "clock", &["unknown fault `clock`"]);
+    assert_error("[budget]\nunavailabel = 1", "S010", "unavailabel", &["named `unavailable`"]);
     let delay = "[net]\ndelay = { dist = \"fixed\", value = \"1ms\", max = \"2ms\" }";
-    one(delay, "S010", "max", &["does not apply to this distribution"]);
+    assert_error(delay, "S010", "max", &["does not apply to this distribution"]);
 }
 
 #[test]
-fn missing_keys_are_told() {
-    let shown = problems("[cluster]\nnodes = 3\n").render(false);
+fn missing_keys_are_reported() {
+    let rendered = problems("[cluster]\nnodes = 3\n").render(false);
     assert!(
-        shown.contains("error[S011]: the scenario is missing the required key `about`"),
-        "{shown}"
+        rendered.contains("error[S011]: the scenario is missing the required key `about`"),
+        "{rendered}"
     );
-    let shown = problems("").render(false);
-    assert!(shown.contains("the scenario is missing the required key `about`"), "{shown}");
+    let rendered = problems("").render(false);
+    assert!(rendered.contains("the scenario is missing the required key `about`"), "{rendered}");
     let table = "{ at = \"1s\", target = \"any\" }";
-    one(
+    assert_error(
         &format!("[[fault]]\ncrash = {table}"),
         "S011",
         table,
         &["this fault is missing the required key `for`"],
     );
-    one("[[fault]]\nid = \"a\"", "S014", "[[fault]]", &["requires one of `partition`, `crash`"]);
+    assert_error(
+        "[[fault]]\nid = \"a\"",
+        "S014",
+        "[[fault]]",
+        &["requires one of `partition`, `crash`"],
+    );
 }
 
 #[test]
-fn one_entry_is_one_fault() {
+fn conflicting_keys_are_rejected() {
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", target = "any" }
 transfer = { at = "1s", to = "n1" }"#;
-    one(
+    assert_error(
         text,
         "S014",
         "transfer",
@@ -112,14 +134,14 @@ transfer = { at = "1s", to = "n1" }"#;
     );
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", target = "any", node = "n1" }"#;
-    one(text, "S014", "target", &["`node` and `target` cannot be used together"]);
+    assert_error(text, "S014", "target", &["`node` and `target` cannot be used together"]);
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", node = "n1", place = "after" }"#;
-    one(text, "S014", "place", &["`place` requires `effect`"]);
+    assert_error(text, "S014", "place", &["`place` requires `effect`"]);
     let text = r#"[[fault]]
 crash = { at = "1s", for = "1s", node = "n1", how = "stop", effect = 3 }"#;
-    one(text, "S014", "effect", &["`effect` cannot be combined with"]);
-    one(
+    assert_error(text, "S014", "effect", &["`effect` cannot be combined with"]);
+    assert_error(
         "[expect]\nverdict = \"pass\"\nwithin = 3",
         "S014",
         "within",
@@ -129,92 +151,108 @@ crash = { at = "1s", for = "1s", node = "n1", how = "stop", effect = 3 }"#;
 
 #[test]
 fn types_are_checked() {
-    one(
+    assert_error(
         "[cluster]\nnodes = \"five\"",
         "S013",
         "\"five\"",
         &["expected an integer, found a string"],
     );
-    one("net = 3", "S013", "3", &["expected a table, found an integer"]);
-    one("fault = 3", "S013", "3", &["an array of tables ([[fault]])"]);
-    one("[node]\npre-vote = 1", "S013", "1", &["expected true or false"]);
-    one("profile = 1979-05-27", "S013", "1979-05-27", &["found a date"]);
+    assert_error("net = 3", "S013", "3", &["expected a table, found an integer"]);
+    assert_error("fault = 3", "S013", "3", &["an array of tables ([[fault]])"]);
+    assert_error("[node]\npre-vote = 1", "S013", "1", &["expected true or false"]);
+    assert_error("profile = 1979-05-27", "S013", "1979-05-27", &["found a date"]);
 }
 
 #[test]
 fn durations_have_units() {
-    let pieces = ["invalid duration `5 parsecs`", "\"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\""];
-    one("[limits]\nstorm = \"5 parsecs\"", "S015", "\"5 parsecs\"", &pieces);
-    one("[limits]\nstorm = 5", "S015", "5", &["invalid duration `5`"]);
-    one("[limits]\nstorm = \"-5s\"", "S015", "\"-5s\"", &[]);
-    one("[limits]\nstorm = \"0s\"", "S018", "\"0s\"", &["at least 1ms"]);
+    let fragments =
+        ["invalid duration `5 parsecs`", "\"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\""];
+    assert_error("[limits]\nstorm = \"5 parsecs\"", "S015", "\"5 parsecs\"", &fragments);
+    assert_error("[limits]\nstorm = 5", "S015", "5", &["invalid duration `5`"]);
+    assert_error("[limits]\nstorm = \"-5s\"", "S015", "\"-5s\"", &[]);
+    assert_error("[limits]\nstorm = \"0s\"", "S018", "\"0s\"", &["at least 1ms"]);
 }
 
 #[test]
-fn probabilities_are_between_never_and_always() {
-    let pieces = ["invalid probability `-0.1`", "0.02, \"2%\" or \"20000ppm\""];
-    one("[net]\nloss = -0.1", "S016", "-0.1", &pieces);
+fn probabilities_must_be_between_0_and_1() {
+    let fragments = ["invalid probability `-0.1`", "0.02, \"2%\" or \"20000ppm\""];
+    assert_error("[net]\nloss = -0.1", "S016", "-0.1", &fragments);
     for bad in ["1.5", "2", "-1", "\"120%\"", "\"often\"", "0.00000001", "nan", "inf"] {
-        one(&format!("[net]\nloss = {bad}"), "S016", bad, &["invalid probability"]);
+        assert_error(&format!("[net]\nloss = {bad}"), "S016", bad, &["invalid probability"]);
     }
 }
 
 #[test]
-fn nodes_targets_and_clients_exist() {
+fn unknown_nodes_targets_and_clients_are_rejected() {
     let fault =
         |inner: &str| format!("[[fault]]\ncrash = {{ at = \"1s\", for = \"1s\", {inner} }}");
-    one(&fault("node = \"n9\""), "S021", "\"n9\"", &["help: the cluster has n1..n5"]);
-    one(&fault("node = \"n0\""), "S021", "\"n0\"", &["node `n0` does not exist"]);
-    one(&fault("node = \"five\""), "S021", "\"five\"", &["invalid node name"]);
-    one(&fault("node = \"leader\""), "S021", "\"leader\"", &["`target = \"leader\"`"]);
-    one(&fault("target = \"boss\""), "S023", "\"boss\"", &["invalid target `boss`", "leader"]);
-    one(&fault("target = \"n6\""), "S021", "\"n6\"", &[]);
+    assert_error(&fault("node = \"n9\""), "S021", "\"n9\"", &["help: the cluster has n1..n5"]);
+    assert_error(&fault("node = \"n0\""), "S021", "\"n0\"", &["node `n0` does not exist"]);
+    assert_error(&fault("node = \"five\""), "S021", "\"five\"", &["invalid node name"]);
+    assert_error(&fault("node = \"leader\""), "S021", "\"leader\"", &["`target = \"leader\"`"]);
+    assert_error(
+        &fault("target = \"boss\""),
+        "S023",
+        "\"boss\"",
+        &["invalid target `boss`", "leader"],
+    );
+    assert_error(&fault("target = \"n6\""), "S021", "\"n6\"", &[]);
     let op = "[[op]]\nclient = 6\nat = \"1s\"\nget = { key = \"x\" }";
-    one(op, "S025", "6", &["expected a client from 1 to 5"]);
+    assert_error(op, "S025", "6", &["expected a client from 1 to 5"]);
     let groups =
         "[[fault]]\npartition = { at = \"1s\", for = \"1s\", groups = [[\"n1\"], [\"n1\"]] }";
-    one(groups, "S027", "\"n1\"", &["appears more than once"]);
+    assert_error(groups, "S027", "\"n1\"", &["appears more than once"]);
 }
 
 /// Asserts that the faults are rejected as ineffective, unless they are marked optional.
-fn ruled_out(faults: &str, more: &str, at: &str, pieces: &[&str]) {
+fn assert_ineffective(faults: &str, more: &str, at: &str, fragments: &[&str]) {
     let text = format!("{more}\n{faults}");
-    one(&text, "S032", at, pieces);
+    assert_error(&text, "S032", at, fragments);
     let optional = text.replace("[[fault]]", "[[fault]]\noptional = true");
     let read = parse_scenario("test.toml", &format!("about = \"A test.\"\n{optional}"), &[]);
     assert!(read.is_ok_and(|scenario| scenario.faults.iter().all(|fault| fault.optional)));
 }
 
 #[test]
-fn scripted_faults_can_happen() {
+fn ineffective_faults_are_rejected() {
     let fault = |inner: &str| format!("[[fault]]\n{inner}");
     let late = fault("pause = { at = \"5s\", for = \"1s\", node = \"n1\" }");
-    let storm = "[limits]\nstorm = \"5s\"";
-    ruled_out(
+    let fault_phase = "[limits]\nstorm = \"5s\"";
+    assert_ineffective(
         &late,
-        storm,
+        fault_phase,
         "\"5s\"",
         &["starts at 5s, but the fault phase ends at 5s", "`optional"],
     );
     let brief = fault("flap = { at = \"1s\", for = \"0s\", shape = \"pair\", period = \"9ms\" }");
-    ruled_out(&brief, "", "\"0s\"", &["has a duration of zero", "expected a positive duration"]);
+    assert_ineffective(
+        &brief,
+        "",
+        "\"0s\"",
+        &["has a duration of zero", "expected a positive duration"],
+    );
     for what in ["bit-rot", "unreadable", "wipe", "lying-sync", "misdirect"] {
         let lost =
             format!("disk = {{ at = \"1s\", for = \"1s\", node = \"n2\", what = \"{what}\" }}");
-        let pieces = ["`budget.data-loss` is 0", &format!("`{what}` can lose data")];
-        ruled_out(&fault(&lost), "", &format!("\"{what}\""), &pieces);
+        let fragments = ["`budget.data-loss` is 0", &format!("`{what}` can lose data")];
+        assert_ineffective(&fault(&lost), "", &format!("\"{what}\""), &fragments);
     }
     let crash = fault("crash = { at = \"1s\", for = \"1s\", target = \"any\" }");
-    ruled_out(&crash, "[budget]\nunavailable = 0", "\"1s\"", &["`budget.unavailable` is 0"]);
+    assert_ineffective(
+        &crash,
+        "[budget]\nunavailable = 0",
+        "\"1s\"",
+        &["`budget.unavailable` is 0"],
+    );
     let links = fault("links = { at = \"1s\", for = \"2s\" }");
-    ruled_out(&links, "", "\"1s\"", &["`links` fault changes nothing"]);
+    assert_ineffective(&links, "", "\"1s\"", &["`links` fault changes nothing"]);
     let all = "[[\"n1\", \"n2\"]]";
     let cut = fault(&format!("clog = {{ at = \"1s\", for = \"1s\", groups = {all} }}"));
-    ruled_out(&cut, "[cluster]\nnodes = 2", all, &["affects no links", "in one group"]);
+    assert_ineffective(&cut, "[cluster]\nnodes = 2", all, &["affects no links", "in one group"]);
 }
 
 #[test]
-fn a_scripted_fault_does_not_strike_a_node_that_another_keeps_down() {
+fn fault_on_crashed_node_is_rejected() {
     let down = "[[fault]]\ncrash = { at = \"1s\", for = \"2s\", node = \"n1\" }\n[[fault]]\n";
     for fault in [
         "crash = { at = \"1500ms\", for = \"9s\", node = \"n1\" }",
@@ -223,8 +261,8 @@ fn a_scripted_fault_does_not_strike_a_node_that_another_keeps_down() {
         "jump = { at = \"1500ms\", node = \"n1\", by = \"1s\" }",
         "disk = { at = \"1500ms\", for = \"1s\", node = \"n1\", what = \"stall\" }",
     ] {
-        let pieces = ["n1 is down at this time: fault f1 keeps it down from 1s to 3s"];
-        ruled_out(&format!("{down}{fault}"), "", "\"1500ms\"", &pieces);
+        let fragments = ["n1 is down at this time: fault f1 keeps it down from 1s to 3s"];
+        assert_ineffective(&format!("{down}{fault}"), "", "\"1500ms\"", &fragments);
         // The fault is valid at a later time, on another node, or if the budget might suppress the
         // crash.
         for (old, new) in [("at = \"1500ms\"", "at = \"3s\""), ("node = \"n1\"", "node = \"n2\"")] {
@@ -237,46 +275,71 @@ fn a_scripted_fault_does_not_strike_a_node_that_another_keeps_down() {
 }
 
 #[test]
-fn bounds_of_recovery_bound_something() {
-    one("[expect]\nrecovery = {}", "S024", "{}", &["sets no bounds", "p99"]);
-    one("[expect]\nrecovery = { p99 = \"fast\" }", "S015", "\"fast\"", &[]);
+fn recovery_requires_a_bound() {
+    assert_error("[expect]\nrecovery = {}", "S024", "{}", &["sets no bounds", "p99"]);
+    assert_error("[expect]\nrecovery = { p99 = \"fast\" }", "S015", "\"fast\"", &[]);
     let read = |text: &str| parse_scenario("test.toml", text, &[]).expect("valid scenario");
     let text = "about = \"A test.\"\n[expect]\nrecovery = { p99 = \"600ms\" }";
-    assert_eq!(read(text).recovery.each().collect::<Vec<_>>(), [("p99", 990, 600_000_000)]);
+    assert_eq!(read(text).recovery.iter().collect::<Vec<_>>(), [("p99", 990, 600_000_000)]);
 }
 
 #[test]
 fn clusters_have_1_to_63_nodes() {
-    one("[cluster]\nnodes = 0", "S022", "0", &["invalid cluster size 0", "expected 1 to 63 nodes"]);
-    one("[cluster]\nnodes = 64", "S022", "64", &["invalid cluster size 64"]);
-    one("[cluster]\nnodes = 60\nspares = 4", "S022", "60", &["including learners and spares"]);
-    one("[cluster]\nnodes = -1", "S018", "-1", &["-1 is out of range"]);
+    assert_error(
+        "[cluster]\nnodes = 0",
+        "S022",
+        "0",
+        &["invalid cluster size 0", "expected 1 to 63 nodes"],
+    );
+    assert_error("[cluster]\nnodes = 64", "S022", "64", &["invalid cluster size 64"]);
+    assert_error(
+        "[cluster]\nnodes = 60\nspares = 4",
+        "S022",
+        "60",
+        &["including learners and spares"],
+    );
+    assert_error("[cluster]\nnodes = -1", "S018", "-1", &["-1 is out of range"]);
 }
 
 #[test]
-fn ranges_run_forward() {
+fn reversed_ranges_are_rejected() {
     let delay = "{ dist = \"uniform\", min = \"9ms\", max = \"1ms\" }";
-    one(&format!("[net]\ndelay = {delay}"), "S019", delay, &["9ms > 1ms", "min <= max"]);
+    assert_error(&format!("[net]\ndelay = {delay}"), "S019", delay, &["9ms > 1ms", "min <= max"]);
     let swarm = "[[swarm]]\npartition = { every = \"2s\", for = [\"3s\", \"200ms\"] }";
-    one(swarm, "S019", "[\"3s\", \"200ms\"]", &["expected the smaller value first"]);
-    one("[node]\nelection-ticks = 3", "S018", "3", &["longer than the heartbeat interval"]);
+    assert_error(swarm, "S019", "[\"3s\", \"200ms\"]", &["expected the smaller value first"]);
+    assert_error(
+        "[node]\nelection-ticks = 3",
+        "S018",
+        "3",
+        &["longer than the heartbeat interval"],
+    );
 }
 
 #[test]
-fn words_are_known() {
-    one("profile = \"corect\"", "S017", "\"corect\"", &["there is a profile named `correct`"]);
-    one("[workload]\nread = \"psychic\"", "S017", "\"psychic\"", &["expected one of `read-index`"]);
+fn unknown_keywords_are_rejected() {
+    assert_error(
+        "profile = \"corect\"",
+        "S017",
+        "\"corect\"",
+        &["there is a profile named `correct`"],
+    );
+    assert_error(
+        "[workload]\nread = \"psychic\"",
+        "S017",
+        "\"psychic\"",
+        &["expected one of `read-index`"],
+    );
     let swarm = "[[swarm]]\npartition = { every = \"2s\", for = \"1s\", shape = [\"halfs\"] }";
-    one(swarm, "S017", "\"halfs\"", &["there is a shape named `halves`"]);
+    assert_error(swarm, "S017", "\"halfs\"", &["there is a shape named `halves`"]);
     let fails = "[expect]\nverdict = \"fail\"\nsignatures = [\"linearizable\"]";
-    one(fails, "S028", "\"linearizable\"", &["check/*"]);
+    assert_error(fails, "S028", "\"linearizable\"", &["check/*"]);
 }
 
 #[test]
-fn texts_and_lists_say_something() {
-    one("name = \" \"", "S020", "\" \"", &["this string must not be empty"]);
-    one("[workload]\nmix = {}", "S024", "{}", &["all weights in `mix` are zero"]);
-    one(
+fn empty_strings_and_lists_are_rejected() {
+    assert_error("name = \" \"", "S020", "\" \"", &["this string must not be empty"]);
+    assert_error("[workload]\nmix = {}", "S024", "{}", &["all weights in `mix` are zero"]);
+    assert_error(
         "[expect]\nverdict = \"fail\"\nsignatures = []",
         "S024",
         "[]",
@@ -287,73 +350,76 @@ fn texts_and_lists_say_something() {
 }
 
 #[test]
-fn two_faults_have_two_ids() {
+fn duplicate_fault_ids_are_rejected() {
     let transfer = "transfer = { at = \"1s\", to = \"n1\" }";
     let text = format!("[[fault]]\n{transfer}\n[[fault]]\nid = \"f1\"\n{transfer}");
-    one(&text, "S029", "\"f1\"", &["duplicate fault id `f1`"]);
+    assert_error(&text, "S029", "\"f1\"", &["duplicate fault id `f1`"]);
 }
 
 #[test]
-fn syntax_stops_at_the_first_mistake() {
-    let shown = problems("about = \"x\"\n[net\nloss = 2\n").render(false);
-    assert!(shown.contains("error[S003]: invalid TOML"), "{shown}");
-    assert!(shown.contains("--> bad.toml:2:"), "{shown}");
-    assert!(shown.ends_with("error: 1 error in bad.toml; see `squall explain S003`"), "{shown}");
-    let shown = problems("{\n  \"about\": \"x\",\n  \"net\": { \"loss\" 2 }\n}").render(false);
-    assert!(shown.contains("error[S004]: invalid JSON"), "{shown}");
-    assert!(shown.contains("--> bad.toml:3:"), "{shown}");
-    assert!(shown.contains("line 3 column"), "{shown}");
-    let twice = problems("about = \"x\"\nabout = \"y\"\n");
-    assert_eq!(twice.list[0].code, "S003");
+fn only_first_syntax_error_is_reported() {
+    let rendered = problems("about = \"x\"\n[net\nloss = 2\n").render(false);
+    assert!(rendered.contains("error[S003]: invalid TOML"), "{rendered}");
+    assert!(rendered.contains("--> bad.toml:2:"), "{rendered}");
+    assert!(
+        rendered.ends_with("error: 1 error in bad.toml; see `squall explain S003`"),
+        "{rendered}"
+    );
+    let rendered = problems("{\n  \"about\": \"x\",\n  \"net\": { \"loss\" 2 }\n}").render(false);
+    assert!(rendered.contains("error[S004]: invalid JSON"), "{rendered}");
+    assert!(rendered.contains("--> bad.toml:3:"), "{rendered}");
+    assert!(rendered.contains("line 3 column"), "{rendered}");
+    let duplicate = problems("about = \"x\"\nabout = \"y\"\n");
+    assert_eq!(duplicate.list[0].code, "S003");
 }
 
 #[test]
-fn json_is_judged_like_toml() {
+fn json_is_validated_like_toml() {
     let text = "{ \"about\": \"x\", \"net\": { \"los\": 0.1, \"delay\": null, \"loss\": 7 } }";
-    let problems = problems(text);
-    let spots: Vec<_> = problems.list.iter().map(|p| (p.code, &text[p.span.clone()])).collect();
+    let diagnostics = problems(text);
+    let spots: Vec<_> = diagnostics.list.iter().map(|p| (p.code, &text[p.span.clone()])).collect();
     assert_eq!(spots, [("S010", "\"los\""), ("S016", "7")]);
-    let twice = parse_scenario("x", "{\"about\": \"x\", \"about\": \"y\"}", &[]).unwrap_err();
-    assert_eq!(twice.list[0].code, "S013");
+    let duplicate = parse_scenario("x", "{\"about\": \"x\", \"about\": \"y\"}", &[]).unwrap_err();
+    assert_eq!(duplicate.list[0].code, "S013");
 }
 
 #[test]
-fn files_are_small_and_text() {
-    let shown =
+fn oversized_and_non_utf8_files_are_rejected() {
+    let rendered =
         |bytes: &[u8]| parse_scenario_bytes("bad.toml", bytes, &[]).unwrap_err().render(false);
-    let large = shown(&vec![b'#'; SCENARIO_BYTES_MAX + 1]);
+    let large = rendered(&vec![b'#'; SCENARIO_BYTES_MAX + 1]);
     assert!(large.contains("error[S002]: file is too large: 1048577 bytes"), "{large}");
-    let latin = shown(b"about = \"caf\xe9\"");
+    let latin = rendered(b"about = \"caf\xe9\"");
     assert!(latin.contains("error[S001]: file is not valid UTF-8: byte 12 is 0xe9"), "{latin}");
     assert!(parse_scenario_bytes("x", &vec![b'\n'; SCENARIO_BYTES_MAX], &[]).is_err());
 }
 
 #[test]
-fn flags_are_judged_where_they_stand() {
+fn override_errors_point_at_flag() {
     let base =
         "about = \"A test.\"\n[[fault]]\ncrash = { at = \"1s\", for = \"1s\", node = \"n1\" }\n";
-    let shown = |key, value| problems_with(base, &[(key, value)]).render(false);
-    let text = shown("net.los", "0.1");
+    let rendered = |key, value| problems_with(base, &[(key, value)]).render(false);
+    let text = rendered("net.los", "0.1");
     assert!(text.contains("error[S010]: unknown key `los` in [net]"), "{text}");
     assert!(text.contains("--> --set:1:5") && text.contains("net.los=0.1"), "{text}");
-    let text = shown("worlkoad.keys", "3");
+    let text = rendered("worlkoad.keys", "3");
     assert!(text.contains("help: there is a key named `workload`"), "{text}");
-    let text = shown("limits.storm", "5 parsecs");
+    let text = rendered("limits.storm", "5 parsecs");
     assert!(text.contains("invalid duration `5 parsecs`"), "{text}");
     assert!(text.contains("limits.storm=5 parsecs"), "{text}");
-    let text = shown("fault.1.crash.at", "2s");
+    let text = rendered("fault.1.crash.at", "2s");
     assert!(
         text.contains("error[S026]") && text.contains("invalid list index `1`: expected 0 to 0"),
         "{text}"
     );
-    let text = shown("about.x", "2s");
+    let text = rendered("about.x", "2s");
     assert!(text.contains("cannot set `x` inside a string"), "{text}");
-    let text = shown("net..loss", "1");
+    let text = rendered("net..loss", "1");
     assert!(text.contains("invalid key path"), "{text}");
 }
 
 #[test]
-fn flags_change_what_the_file_says() {
+fn overrides_replace_file_values() {
     let base =
         "about = \"A test.\"\n[[fault]]\ncrash = { at = \"1s\", for = \"1s\", node = \"n1\" }\n";
     let flags = [
@@ -373,51 +439,52 @@ fn flags_change_what_the_file_says() {
     assert_eq!(parse_scenario("dir/base.toml", base, &[]).unwrap().name, "base");
     let target = squall_scenario::Fault::Crash(Crash {
         target: Target::Node(1),
-        how: squall_scenario::CrashHow::Power,
+        how: squall_scenario::CrashMode::Power,
         point: squall_scenario::CrashPoint::Now,
     });
     assert_eq!(scenario.faults[0].fault, target);
 }
 
 #[test]
-fn only_known_situations_are_required() {
+fn unknown_coverage_points_are_rejected() {
     let text = |name: &str| {
         format!("about = \"A test.\"\n[require]\nsituations = [\"all-down\", \"{name}\"]\n")
     };
     let scenario = parse_scenario("t.toml", &text("lease-read"), &[]).unwrap();
     assert_eq!(
-        scenario.require,
-        [squall_trace::Situation::AllDown, squall_trace::Situation::LeaseRead]
+        scenario.required_coverage,
+        [squall_trace::CoveragePoint::AllDown, squall_trace::CoveragePoint::LeaseRead]
     );
     for (name, help) in [
         ("snapshot-instaled", "there is a coverage point named `snapshot-installed`"),
         ("cluster-on-fire", "run `squall list coverage`"),
     ] {
-        let problems = parse_scenario("t.toml", &text(name), &[]).unwrap_err().render(false);
+        let diagnostics = parse_scenario("t.toml", &text(name), &[]).unwrap_err().render(false);
         assert!(
-            problems.contains(&format!("error[S030]: unknown coverage point `{name}`")),
-            "{problems}"
+            diagnostics.contains(&format!("error[S030]: unknown coverage point `{name}`")),
+            "{diagnostics}"
         );
-        assert!(problems.contains("t.toml:3:27") && problems.contains(help), "{problems}");
+        assert!(diagnostics.contains("t.toml:3:27") && diagnostics.contains(help), "{diagnostics}");
     }
 }
 
 #[test]
 fn every_code_is_explained() {
-    let codes: Vec<&str> = squall_scenario::problem::CODES.iter().map(|(code, _)| *code).collect();
+    let codes: Vec<&str> =
+        squall_scenario::diagnostic::CODES.iter().map(|(code, _)| *code).collect();
     assert!(codes.is_sorted() && codes.windows(2).all(|pair| pair[0] != pair[1]));
-    assert!(squall_scenario::problem::CODES.iter().all(|(_, text)| text.ends_with('.')));
+    assert!(squall_scenario::diagnostic::CODES.iter().all(|(_, text)| text.ends_with('.')));
 }
 
 /// Asserts that a single `[[fault]]` entry yields exactly the given diagnostic.
 #[track_caller]
-fn fault(entry: &str, code: &str, spot: &str, pieces: &[&str]) {
+fn fault(entry: &str, code: &str, source_text: &str, fragments: &[&str]) {
     let world = "cluster.nodes = 3\nbudget.data-loss = 1\n";
-    one(&format!("{world}[[fault]]\n{entry}"), code, spot, pieces);
+    assert_error(&format!("{world}[[fault]]\n{entry}"), code, source_text, fragments);
 }
 
 #[test]
-fn a_disk_that_gets_its_own_files_back_is_told() {
+fn restore_requires_age_or_source() {
     let table = "{ at = \"1s\", for = \"1s\", node = \"n1\", what = \"restore\" }";
     fault(&format!("disk = {table}"), "S014", table, &["has", "expected `age` or `from`"]);
     let wipe = table.replace("restore\"", "wipe\", age = \"1s\"");
@@ -426,7 +493,7 @@ fn a_disk_that_gets_its_own_files_back_is_told() {
 }
 
 #[test]
-fn clients_that_go_on_as_before_are_told() {
+fn load_fault_requires_a_change() {
     let table = "{ at = \"1s\", for = \"1s\", clients = \"c1\" }";
     fault(&format!("load = {table}"), "S014", table, &["expected `pace` or `to`"]);
     let nobody = table.replace("c1", "c99");
@@ -434,7 +501,7 @@ fn clients_that_go_on_as_before_are_told() {
 }
 
 #[test]
-fn members_and_releases_that_do_not_exist_are_told() {
+fn restart_rejects_unknown_members_and_releases() {
     let with = |setup| {
         format!("restart = {{ at = \"1s\", for = \"1s\", node = \"n1\", setup = {{ {setup} }} }}")
     };
@@ -443,7 +510,7 @@ fn members_and_releases_that_do_not_exist_are_told() {
 }
 
 #[test]
-fn conditions_that_say_nothing_are_told() {
+fn invalid_when_conditions_are_rejected() {
     let when = |when: &str| format!("pause = {{ for = \"1s\", node = \"n1\", when = {when} }}");
     let wrong = "\"k:raft.rol\"";
     fault(&when(wrong), "S032", wrong, &["expected an event filter"]);

@@ -52,7 +52,7 @@ fn inside(root: &Value, schema: &Value, value: &Value) -> bool {
 }
 
 #[test]
-fn the_schema_accepts_the_scenarios_and_their_documents() {
+fn schema_accepts_built_in_scenarios() {
     let schema = scenario_schema(&[]);
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     for entry in fs::read_dir(dir).unwrap() {
@@ -70,27 +70,29 @@ fn the_schema_accepts_the_scenarios_and_their_documents() {
 
 /// Returns `true` if the parser considers `value` to be in range for the option. Other errors are
 /// ignored.
-fn takes(section: &str, key: &str, value: u64) -> bool {
+fn is_in_range(section: &str, key: &str, value: u64) -> bool {
     let nodes = if section == "cluster" && key != "nodes" { "nodes = 1\n" } else { "" };
     let text = format!("about = \"x\"\n[{section}]\n{nodes}{key} = {value}");
-    let problems =
-        parse_scenario("x.toml", &text, &[]).map_or_else(|problems| problems.list, |_| vec![]);
+    let diagnostics = parse_scenario("x.toml", &text, &[])
+        .map_or_else(|diagnostics| diagnostics.list, |_| vec![]);
     let refuses = ["is out of range", "invalid cluster size"];
-    !problems.iter().any(|problem| refuses.iter().any(|text| problem.message.contains(text)))
+    !diagnostics
+        .iter()
+        .any(|diagnostic| refuses.iter().any(|text| diagnostic.message.contains(text)))
 }
 
 #[test]
-fn every_integer_has_the_range_that_the_schema_says() {
+fn schema_maximums_match_parser() {
     let schema = scenario_schema(&[]);
     let mut count = 0;
     for section in ["cluster", "node", "workload", "net", "disk", "budget", "limits"] {
         for (key, option) in schema["properties"][section]["properties"].as_object().unwrap() {
-            let Some(most) = option["maximum"].as_u64() else { continue };
-            assert!(takes(section, key, most), "{section}.{key}: {most} should be accepted");
+            let Some(max) = option["maximum"].as_u64() else { continue };
+            assert!(is_in_range(section, key, max), "{section}.{key}: {max} should be accepted");
             assert!(
-                !takes(section, key, most + 1),
+                !is_in_range(section, key, max + 1),
                 "{section}.{key}: {} should be rejected",
-                most + 1
+                max + 1
             );
             count += 1;
         }
@@ -99,7 +101,7 @@ fn every_integer_has_the_range_that_the_schema_says() {
 }
 
 #[test]
-fn the_schema_refuses_what_is_misspelt() {
+fn schema_rejects_misspelled_keys() {
     let schema = scenario_schema(&[]);
     for bad in [
         json!({}),
@@ -114,7 +116,7 @@ fn the_schema_refuses_what_is_misspelt() {
 }
 
 #[test]
-fn the_schema_of_cases_tells_them_from_scenarios() {
+fn case_schema_rejects_plain_scenarios() {
     let schema = case_schema(&[]);
     let good = json!({
         "squall-case": "1.0",

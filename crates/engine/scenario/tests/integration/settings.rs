@@ -1,7 +1,7 @@
 //! Validation of node settings against the declarations of a system.
 
-use squall_scenario::{Problem, check_settings, parse_scenario, scenario_schema};
-use squall_system::options::{Kind, MILLI};
+use squall_scenario::{Diagnostic, check_settings, parse_scenario, scenario_schema};
+use squall_system::options::{MILLI, OptionKind};
 use squall_system::{
     Contract, Nanos, ReadMode, SettingsSupport, Support, SystemOptions as _, system_options,
 };
@@ -10,9 +10,9 @@ system_options! {
     /// Options of an imaginary system.
     pub struct Tuning {
         /// Entries per message.
-        pub batch_size: u32 = 64, Kind::Int(1, 100), per node;
+        pub batch_size: u32 = 64, OptionKind::Int(1, 100), per node;
         /// How long to wait for a batch to fill.
-        pub linger: Nanos = MILLI, Kind::Duration(MILLI);
+        pub linger: Nanos = MILLI, OptionKind::Duration(MILLI);
     }
 }
 
@@ -24,19 +24,19 @@ const CONTRACT: Contract = Contract {
         options: Tuning::SPECS,
         ..SettingsSupport::ALL
     },
-    ..Contract::LEAST
+    ..Contract::MINIMAL
 };
 
 const ABOUT: &str = "about = \"A test.\"\n";
 
-fn check(text: &str, flags: &[(&str, &str)]) -> Vec<Problem> {
+fn check(text: &str, flags: &[(&str, &str)]) -> Vec<Diagnostic> {
     let text = format!("{ABOUT}{text}");
     let flags: Vec<_> = flags.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
     parse_scenario("t.toml", &text, &flags)
         .and_then(|scenario| {
             check_settings("t.toml", text.as_bytes(), &flags, &scenario, &CONTRACT)
         })
-        .map_or_else(|problems| problems.list, |()| Vec::new())
+        .map_or_else(|diagnostics| diagnostics.list, |()| Vec::new())
 }
 
 fn restart(setup: &str) -> String {
@@ -59,11 +59,11 @@ fn mistakes_in_a_file_are_located() {
         (&restart("linger = '1s'"), "S010", "linger", "equal on all nodes"),
         (&restart("tick = '1s'"), "S010", "tick", "equal on all nodes"),
     ] {
-        let problems = check(text, &[]);
-        let [problem] = &problems[..] else { panic!("{text}: {problems:?}") };
-        let found = &format!("{ABOUT}{text}")[problem.span.clone()];
-        assert_eq!((problem.code, found), (code, location), "{text}");
-        assert!(format!("{problem:?}").contains(detail), "{text}: {problem:?}");
+        let diagnostics = check(text, &[]);
+        let [diagnostic] = &diagnostics[..] else { panic!("{text}: {diagnostics:?}") };
+        let found = &format!("{ABOUT}{text}")[diagnostic.span.clone()];
+        assert_eq!((diagnostic.code, found), (code, location), "{text}");
+        assert!(format!("{diagnostic:?}").contains(detail), "{text}: {diagnostic:?}");
     }
 }
 
@@ -84,8 +84,9 @@ fn unsupported_settings_in_a_flag_are_errors() {
         (("node.segment-bytes", "512"), "S010"),
         (("node", "{ segment-bytes = 512 }"), "S010"),
     ] {
-        let problems = check("[node]\nsegment-bytes = 4096", &[flag]);
-        let found: Vec<_> = problems.iter().map(|problem| (problem.code, problem.source)).collect();
+        let diagnostics = check("[node]\nsegment-bytes = 4096", &[flag]);
+        let found: Vec<_> =
+            diagnostics.iter().map(|diagnostic| (diagnostic.code, diagnostic.source)).collect();
         assert_eq!(found, [(code, 1)], "{flag:?}");
     }
 }
@@ -104,7 +105,7 @@ fn flags_that_take_effect_are_accepted() {
 #[test]
 fn draws_sample_system_specific_options() {
     let text = format!("{ABOUT}[node]\nlinger = '3ms'\n[[draw]]\n'node.batch-size' = [1, 2]");
-    let (scenario, _) = parse_scenario("t.toml", &text, &[]).unwrap().settled(|_, _| 1);
+    let (scenario, _) = parse_scenario("t.toml", &text, &[]).unwrap().resolve_draws(|_, _| 1);
     let expected = Tuning { batch_size: 2, linger: 3 * MILLI };
     assert_eq!(scenario.node_settings().options::<Tuning>(), expected);
 }

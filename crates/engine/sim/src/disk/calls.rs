@@ -13,11 +13,11 @@
 
 use std::collections::VecDeque;
 
-use squall_system::{Called, DiskAnswer, DiskError, Effect, FileEffect};
+use squall_system::{DiskError, DiskOutcome, Effect, FileEffect, ResolvedEffect};
 
 use super::fault::OperationKind;
 use super::outcome::{OpOutcome, OpRandomness};
-use super::{Disk, InjectedFault};
+use super::{Disk, InjectedDiskFault};
 
 /// The state of a disk's synchronous calls.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +39,7 @@ struct PendingCall {
     /// The disk's capacity at the time of the call.
     limit: u64,
     /// The faults that fired during the call.
-    injected: Vec<InjectedFault>,
+    injected: Vec<InjectedDiskFault>,
 }
 
 impl Disk {
@@ -52,7 +52,7 @@ impl Disk {
     /// # Panics
     ///
     /// Panics in the same cases as [`Disk::perform`].
-    pub fn call(&mut self, effect: &FileEffect) -> DiskAnswer {
+    pub fn call(&mut self, effect: &FileEffect) -> DiskOutcome {
         assert!(effect.is_disk(), "{} is not a file operation", effect.name());
         let randomness = OpRandomness::draw(&mut self.outcomes);
         let mut lookahead = match self.calls.lookahead.take() {
@@ -69,12 +69,12 @@ impl Disk {
         self.calls.count += 1;
         let (number, limit) = (self.calls.count, self.limit);
         self.calls.pending.push_back(PendingCall { number, randomness, outcome, limit, injected });
-        DiskAnswer { number, result }
+        DiskOutcome { ticket: number, result }
     }
 
     /// Abandons the calls that have returned but haven't been performed, for example because the
     /// node crashed.
-    pub fn forget_calls(&mut self) {
+    pub fn discard_pending_calls(&mut self) {
         if !self.calls.pending.is_empty() {
             self.calls.pending.clear();
             self.calls.lookahead = None;
@@ -94,18 +94,18 @@ impl Disk {
     /// Performs a pending call with its recorded outcome, unless the node crashes during it.
     pub(super) fn perform_called(
         &mut self,
-        called: &Called,
+        called: &ResolvedEffect,
         crashes: bool,
     ) -> Result<u64, DiskError> {
         // An injected bug may have removed calls from the node's effect queue. Skip their records.
         let pending = loop {
             let next = self.calls.pending.pop_front().expect("every performed call has a record");
             assert!(
-                next.number <= called.number,
+                next.number <= called.ticket,
                 "call {} was performed out of order",
-                called.number
+                called.ticket
             );
-            if next.number == called.number {
+            if next.number == called.ticket {
                 break next;
             }
             self.calls.lookahead = None;

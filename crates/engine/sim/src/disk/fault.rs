@@ -24,13 +24,13 @@ use std::sync::Arc;
 use squall_system::{Effect, FilePath, Nanos};
 
 use super::outcome::OpOutcome;
-use crate::chance::{MILLION, hits, mix};
+use crate::rng::{MILLION, hits, mix};
 
 pub use squall_system::DiskFault;
 
 /// The probability of each per-operation fault, in parts per million.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Rates {
+pub struct DiskFaultRates {
     /// The probability that any operation or read fails with EIO.
     pub io_error: u32,
     /// The probability of [`DiskFault::SyncDrops`] for a file sync. For a directory, it acts like
@@ -46,30 +46,36 @@ pub struct Rates {
 
 /// The way in which a disk misbehaves while a fault is active. The default has no effect.
 #[derive(Clone, Debug)]
-pub struct Trouble {
+pub struct DiskFaultSpec {
     /// The probabilities that operations fail.
-    pub rates: Rates,
+    pub rates: DiskFaultRates,
     /// The free space that remains when the fault starts, in bytes. `None` sets no limit.
-    pub room: Option<u64>,
+    pub free_bytes: Option<u64>,
     /// The factor by which latencies are multiplied.
-    pub times: u32,
+    pub slowdown: u32,
     /// The minimum latency of a sync, in nanoseconds.
-    pub sync: Nanos,
+    pub min_sync_latency: Nanos,
     /// The files that the rates and latencies apply to, or `None` for all files.
     pub files: Option<PathPrefix>,
 }
 
-impl Default for Trouble {
+impl Default for DiskFaultSpec {
     fn default() -> Self {
-        Trouble { rates: Rates::default(), room: None, times: 1, sync: 0, files: None }
+        DiskFaultSpec {
+            rates: DiskFaultRates::default(),
+            free_bytes: None,
+            slowdown: 1,
+            min_sync_latency: 0,
+            files: None,
+        }
     }
 }
 
 /// A record of a disk fault that fired.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InjectedFault {
+pub struct InjectedDiskFault {
     /// The kind of fault.
-    pub what: DiskFault,
+    pub kind: DiskFault,
     /// The number that was passed to [`Disk::set_fault`](super::Disk::set_fault), or 0 if no such
     /// fault was the cause.
     pub fault: u32,
@@ -101,7 +107,7 @@ impl OperationKind {
     }
 }
 
-impl Rates {
+impl DiskFaultRates {
     /// Returns the rate of a kind of fault, or 0 if that kind isn't controlled by a rate.
     #[must_use]
     pub fn of(&self, what: DiskFault) -> u32 {
@@ -125,8 +131,8 @@ impl Rates {
 
     /// Returns the field-wise maximum of two sets of rates.
     #[must_use]
-    pub fn max(self, other: Rates) -> Rates {
-        Rates {
+    pub fn max(self, other: DiskFaultRates) -> DiskFaultRates {
+        DiskFaultRates {
             io_error: self.io_error.max(other.io_error),
             sync_drops: self.sync_drops.max(other.sync_drops),
             sync_keeps: self.sync_keeps.max(other.sync_keeps),

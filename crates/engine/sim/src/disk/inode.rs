@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::outcome::{OpRandomness, Survival, Survivors, Tear};
-use super::{DiskOptions, FILE_BYTES_MAX, Loss};
-use crate::chance::mix;
+use super::{DiskOptions, FILE_BYTES_MAX, PowerLossReport};
+use crate::rng::mix;
 
 /// A file's content, independent of its name.
 #[derive(Clone, Debug, Default)]
@@ -115,7 +115,7 @@ impl Inode {
 
     /// Reloads the cache from the disk after a failed sync. Truncations persist, and unsynced
     /// writes survive or are lost as in a power failure.
-    pub(super) fn evict(&mut self, options: &DiskOptions, loss: &mut Loss) {
+    pub(super) fn evict(&mut self, options: &DiskOptions, loss: &mut PowerLossReport) {
         for change in &mut self.dirty {
             if matches!(change.kind, ChangeKind::Truncate { .. }) {
                 change.state = State::Durable;
@@ -134,7 +134,7 @@ impl Inode {
     }
 
     /// Flips one bit, bypassing the undo log.
-    pub(super) fn rot(&mut self, byte: usize, bit: u32) {
+    pub(super) fn flip_bit(&mut self, byte: usize, bit: u32) {
         assert!(bit < 8, "bit index {bit} is out of range");
         self.data[byte] ^= 1 << bit;
     }
@@ -187,7 +187,7 @@ impl Inode {
         &mut self,
         survivors: &mut Survivors<'_>,
         sector: usize,
-        loss: &mut Loss,
+        loss: &mut PowerLossReport,
     ) {
         let mut changes = std::mem::take(&mut self.dirty);
         for change in changes.iter_mut().rev() {
@@ -201,7 +201,7 @@ impl Inode {
                 }
             };
             let whole = change.kind.redo(survival, sector, &mut self.data, loss);
-            loss.broken_promises += u32::from(change.reported_durable && !whole);
+            loss.lost_after_sync += u32::from(change.reported_durable && !whole);
         }
         let beyond = self.data.len() as u64 > FILE_BYTES_MAX;
         assert!(!beyond, "a power failure grew a file to {} bytes", self.data.len());
@@ -306,7 +306,7 @@ impl ChangeKind {
         survival: Survival,
         sector: usize,
         data: &mut Vec<u8>,
-        loss: &mut Loss,
+        loss: &mut PowerLossReport,
     ) -> bool {
         match (self, survival) {
             (ChangeKind::Write { start, bytes, .. }, Survival::Whole) => put(data, *start, bytes),

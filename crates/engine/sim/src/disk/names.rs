@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use squall_system::FilePath;
-use squall_system::files::directory;
+use squall_system::files::parent_dir;
 
-use super::Loss;
+use super::PowerLossReport;
 use super::outcome::{OpRandomness, Survival, Survivors};
-use crate::chance::mix;
+use crate::rng::mix;
 
 /// Identifies a file independently of its name.
 pub(super) type InodeId = u32;
@@ -63,7 +63,7 @@ impl Namespace {
 
     /// Returns the paths of the files directly in `dir`, in ascending order.
     pub(super) fn list(&self, dir: &str) -> Vec<FilePath> {
-        self.names.keys().filter(|path| directory(path) == dir).cloned().collect()
+        self.names.keys().filter(|path| parent_dir(path) == dir).cloned().collect()
     }
 
     pub(super) fn create(&mut self, path: &FilePath, inode: InodeId, randomness: OpRandomness) {
@@ -81,7 +81,7 @@ impl Namespace {
 
     /// Renames an existing file within its directory.
     pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath, randomness: OpRandomness) {
-        assert_eq!(directory(from), directory(to), "cannot rename across directories");
+        assert_eq!(parent_dir(from), parent_dir(to), "cannot rename across directories");
         assert_ne!(from, to, "cannot rename a file to its own name");
         let inode = self.names.remove(from).expect("the source of a rename exists");
         let replaced = self.names.insert(to.clone(), inode);
@@ -155,7 +155,7 @@ impl Namespace {
     }
 
     /// Undoes all logged changes, and then reapplies the ones that survive.
-    pub(super) fn power_loss(&mut self, survivors: &mut Survivors<'_>, loss: &mut Loss) {
+    pub(super) fn power_loss(&mut self, survivors: &mut Survivors<'_>, loss: &mut PowerLossReport) {
         let changes = std::mem::take(&mut self.dirty);
         for change in changes.iter().rev() {
             self.undo(change);
@@ -166,7 +166,7 @@ impl Namespace {
                 self.redo(change);
             } else {
                 loss.lost_names += 1;
-                loss.broken_promises += u32::from(change.reported_durable);
+                loss.lost_after_sync += u32::from(change.reported_durable);
             }
         }
     }
@@ -235,8 +235,8 @@ impl Namespace {
 impl ChangeKind {
     fn directory(&self) -> &str {
         match self {
-            ChangeKind::Create { path } | ChangeKind::Remove { path } => directory(path),
-            ChangeKind::Rename { to, .. } => directory(to),
+            ChangeKind::Create { path } | ChangeKind::Remove { path } => parent_dir(path),
+            ChangeKind::Rename { to, .. } => parent_dir(to),
         }
     }
 }

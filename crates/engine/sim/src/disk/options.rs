@@ -1,46 +1,46 @@
 //! The configuration of a disk, and the report of a power failure.
 
 use squall_system::options;
-use squall_system::options::{Delay, Kind, MICRO, MILLI, Ppm};
+use squall_system::options::{Delay, MICRO, MILLI, OptionKind, Ppm};
 
-use super::Rates;
+use super::DiskFaultRates;
 
 options! {
     /// Baseline behavior of every node's disk, when no fault is active.
     pub struct DiskOptions {
         /// Latency of an operation that only changes the page cache: a write, truncation, rename or
         /// removal.
-        pub write: Delay = Delay::Fixed(20 * MICRO), Kind::Delay;
+        pub write: Delay = Delay::Fixed(20 * MICRO), OptionKind::Delay;
         /// Latency of syncing a file or directory.
-        pub sync: Delay = Delay::Uniform { min: 200 * MICRO, max: 2 * MILLI }, Kind::Delay;
+        pub sync: Delay = Delay::Uniform { min: 200 * MICRO, max: 2 * MILLI }, OptionKind::Delay;
         /// Sync throughput in bytes per second. The transfer time is added to the `sync` latency.
         /// Unlimited by default.
-        pub bandwidth: Option<u64> = None, Kind::Bound(1_000, 1 << 40);
+        pub bandwidth: Option<u64> = None, OptionKind::Limit(1_000, 1 << 40);
         /// Sector size in bytes. A power failure keeps or loses each sector of a write atomically.
-        pub sector_bytes: u32 = 512, Kind::Int(512, 1 << 20);
+        pub sector_bytes: u32 = 512, OptionKind::Int(512, 1 << 20);
         /// Probability that an unsynced change survives a power failure intact.
-        pub survive: Ppm = 300_000, Kind::Chance;
+        pub survive: Ppm = 300_000, OptionKind::Probability;
         /// Probability that an unsynced write that doesn't survive intact is torn instead of lost.
         /// Each sector of a torn write survives with probability 50%.
-        pub tear: Ppm = 300_000, Kind::Chance;
+        pub tear: Ppm = 300_000, OptionKind::Probability;
         /// Probability that an operation stalls.
-        pub stall: Ppm = 0, Kind::Chance;
+        pub stall: Ppm = 0, OptionKind::Probability;
         /// Extra latency of a stalled operation.
-        pub stall_for: Delay = Delay::Uniform { min: 50 * MILLI, max: 500 * MILLI }, Kind::Delay;
+        pub stall_for: Delay = Delay::Uniform { min: 50 * MILLI, max: 500 * MILLI }, OptionKind::Delay;
         /// Maximum total size of a node's files, in bytes. Unlimited by default.
-        pub capacity: Option<u64> = None, Kind::Bound(4_096, 1 << 40);
+        pub capacity: Option<u64> = None, OptionKind::Limit(4_096, 1 << 40);
         /// Probability that a file operation or read fails with EIO.
-        pub io_error: Ppm = 0, Kind::Chance;
+        pub io_error: Ppm = 0, OptionKind::Probability;
         /// Probability that a file sync fails and marks the unsynced data clean, so that a retry
         /// doesn't make it durable.
-        pub sync_drops: Ppm = 0, Kind::Chance;
+        pub sync_drops: Ppm = 0, OptionKind::Probability;
         /// Probability that a sync fails and leaves the unsynced data dirty, so that a retry can
         /// succeed.
-        pub sync_keeps: Ppm = 0, Kind::Chance;
+        pub sync_keeps: Ppm = 0, OptionKind::Probability;
         /// Probability that a sync reports success without making anything durable.
-        pub lying_sync: Ppm = 0, Kind::Chance;
+        pub lying_sync: Ppm = 0, OptionKind::Probability;
         /// Probability that a write goes to the wrong location.
-        pub misdirect: Ppm = 0, Kind::Chance;
+        pub misdirect: Ppm = 0, OptionKind::Probability;
     }
 }
 
@@ -48,20 +48,26 @@ impl DiskOptions {
     /// Returns the options for a disk that injects no faults, but still has latency and loses
     /// unsynced data in a power failure.
     #[must_use]
-    pub fn sound(write: Delay, sync: Delay, sector_bytes: u32, survive: Ppm, tear: Ppm) -> Self {
+    pub fn fault_free(
+        write: Delay,
+        sync: Delay,
+        sector_bytes: u32,
+        survive: Ppm,
+        tear: Ppm,
+    ) -> Self {
         DiskOptions { write, sync, sector_bytes, survive, tear, ..DiskOptions::default() }
     }
 
     /// Returns the baseline fault rates.
-    pub(super) fn rates(&self) -> Rates {
+    pub(super) fn rates(&self) -> DiskFaultRates {
         let &DiskOptions { io_error, sync_drops, sync_keeps, lying_sync, misdirect, .. } = self;
-        Rates { io_error, sync_drops, sync_keeps, lying_sync, misdirect }
+        DiskFaultRates { io_error, sync_drops, sync_keeps, lying_sync, misdirect }
     }
 }
 
 /// A summary of the data that a power failure destroyed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Loss {
+pub struct PowerLossReport {
     /// The number of unsynced bytes that were lost.
     pub lost_bytes: u64,
     /// The number of writes that lost some, but not all, of their sectors.
@@ -70,7 +76,7 @@ pub struct Loss {
     pub lost_names: u32,
     /// The number of changes that were partly or fully lost after a lying sync had reported them
     /// durable.
-    pub broken_promises: u32,
+    pub lost_after_sync: u32,
     /// The number of outcomes that [`Disk::power_loss_with`](super::Disk::power_loss_with) can
     /// choose from, or 0 if the outcome was random.
     pub outcomes: u64,

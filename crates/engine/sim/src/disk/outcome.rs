@@ -2,7 +2,7 @@
 //! survives a power failure.
 
 use super::DiskOptions;
-use crate::chance::{Stream, hits, mix, scale};
+use crate::rng::{RngStream, hits, mix, scale};
 
 /// The four random words of one operation. An unsynced change keeps them until a sync or a power
 /// failure.
@@ -121,7 +121,7 @@ impl Survivors<'_> {
 impl OpRandomness {
     /// Consumes four words from `stream`.
     #[inline]
-    pub(super) fn draw(stream: &mut Stream) -> Self {
+    pub(super) fn draw(stream: &mut RngStream) -> Self {
         let [survive, sectors] = [stream.next_u64(), stream.next_u64()];
         let [interruption, fault] = [stream.next_u64(), stream.next_u64()];
         OpRandomness { survive, sectors, interruption, fault }

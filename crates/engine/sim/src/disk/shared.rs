@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use squall_system::{DiskAnswer, DiskError, FileEffect, FilePath, Files};
+use squall_system::{DiskError, DiskOutcome, FileEffect, FilePath, Files};
 
 use super::Disk;
 
@@ -53,11 +53,11 @@ impl Files for SharedDisk {
         Ok(self.borrow().len(path))
     }
 
-    fn call(&self, effect: &FileEffect) -> DiskAnswer {
+    fn resolve(&self, effect: &FileEffect) -> DiskOutcome {
         self.borrow_mut().call(effect)
     }
 
-    fn settled(&self) {
-        self.borrow_mut().forget_calls();
+    fn discard_resolved(&self) {
+        self.borrow_mut().discard_pending_calls();
     }
 }

@@ -4,20 +4,20 @@
 
 use squall_system::Nanos;
 
-use super::{ENDPOINT_MAX, Load, NetworkOptions, Quality};
+use super::{ENDPOINT_MAX, LinkConditions, MessageInfo, NetworkOptions};
 
 /// Selects the messages that an override of link conditions applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Scope {
+pub struct MessageScope {
     /// The directed `(from, to)` links, or `None` for all links, including those of clients.
     pub links: Option<Vec<(u64, u64)>>,
     /// A bit mask of message types, with one bit per [`MessageInfo::kind`].
     pub kinds: u64,
 }
 
-impl Scope {
+impl MessageScope {
     /// The scope that contains every message.
-    pub const ALL: Scope = Scope { links: None, kinds: u64::MAX };
+    pub const ALL: MessageScope = MessageScope { links: None, kinds: u64::MAX };
 }
 
 /// An override of link conditions.
@@ -27,7 +27,7 @@ struct Layer {
     fault: Option<u32>,
     links: Option<Matrix>,
     kinds: u64,
-    quality: Quality,
+    conditions: LinkConditions,
 }
 
 impl Layer {
@@ -57,7 +57,12 @@ impl Layers {
 
     /// Returns the effective options for a message.
     #[inline]
-    pub(super) fn quality(&self, from: u64, to: u64, load: Load) -> NetworkOptions {
+    pub(super) fn effective_options(
+        &self,
+        from: u64,
+        to: u64,
+        load: MessageInfo,
+    ) -> NetworkOptions {
         match self.global {
             Some(options) => options,
             None => self.overlay(|layer| layer.applies_to(from, to, load.kind)),
@@ -65,12 +70,17 @@ impl Layers {
     }
 
     /// Pushes an override, after removing any earlier one from the same fault.
-    pub(super) fn add(&mut self, fault: Option<u32>, scope: &Scope, quality: Quality) {
+    pub(super) fn add(
+        &mut self,
+        fault: Option<u32>,
+        scope: &MessageScope,
+        conditions: LinkConditions,
+    ) {
         if fault.is_some() {
             self.layers.retain(|layer| layer.fault != fault);
         }
         let links = scope.links.as_deref().map(Matrix::of);
-        self.layers.push(Layer { fault, links, kinds: scope.kinds, quality });
+        self.layers.push(Layer { fault, links, kinds: scope.kinds, conditions });
         self.update_cache();
     }
 
@@ -92,7 +102,7 @@ impl Layers {
 
     fn overlay(&self, applies_to: impl Fn(&Layer) -> bool) -> NetworkOptions {
         let layers = self.layers.iter().filter(|layer| applies_to(layer));
-        layers.fold(self.base, |below, layer| layer.quality.on(below))
+        layers.fold(self.base, |below, layer| layer.conditions.on(below))
     }
 }
 

@@ -3,7 +3,7 @@
 use squall_system::Nanos;
 
 use super::NetworkOptions;
-use crate::chance::{Stream, between, hits};
+use crate::rng::{RngStream, between, hits};
 
 /// The longest that a message waits for bandwidth: one second, in nanoseconds. Beyond that it is
 /// dropped, as if the send buffer were full.
@@ -13,24 +13,24 @@ const SECOND: u128 = 1_000_000_000;
 
 /// The network's decision about a message. Exactly one of `arrival` and `lost` is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fate {
+pub struct MessageOutcome {
     /// The arrival time, or `None` if the message is lost.
     pub arrival: Option<Nanos>,
     /// The arrival time of a duplicate, if there is one.
-    pub copy: Option<Nanos>,
+    pub duplicate: Option<Nanos>,
     /// The reason why the message is lost, if it is.
     pub lost: Option<LossCause>,
     /// If the message is corrupted, the random value to pass to [`corrupt_bytes`].
-    pub damage: Option<u64>,
+    pub corruption: Option<u64>,
 }
 
 /// The reason why a message was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossCause {
     /// Random packet loss.
-    Chance,
+    Random,
     /// The link was cut by the fault with this number.
-    Cut(u32),
+    Partition(u32),
     /// The send buffer was full, because the link's bandwidth was exhausted.
     Backlog,
 }
@@ -38,8 +38,8 @@ pub enum LossCause {
 /// The random streams and transmission state of a directed link.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
-    pub(super) stream: Stream,
-    pub(super) damage: Stream,
+    pub(super) stream: RngStream,
+    pub(super) corruption: RngStream,
     /// The number of messages sent so far.
     pub(super) sent: u64,
     /// The time at which the sender finishes transmitting the queued messages.
@@ -60,7 +60,7 @@ pub(super) struct MessageDraws {
 
 impl MessageDraws {
     #[inline(always)]
-    pub(super) fn draw(stream: &mut Stream) -> Self {
+    pub(super) fn draw(stream: &mut RngStream) -> Self {
         let halves = |word: u64| [(word >> 32) as u32, word as u32];
         let [loss, duplicate] = halves(stream.next_u64());
         let [reorder, hold] = halves(stream.next_u64());
@@ -105,10 +105,10 @@ impl Link {
         free_at: Nanos,
         draws: &MessageDraws,
         options: &NetworkOptions,
-    ) -> Fate {
+    ) -> MessageOutcome {
         let twice = hits(draws.duplicate, options.duplicate);
-        let mut arrival = departure + options.delay.draw(draws.delay);
-        let mut copy = twice.then(|| departure + options.delay.draw(draws.copy));
+        let mut arrival = departure + options.delay.sample(draws.delay);
+        let mut copy = twice.then(|| departure + options.delay.sample(draws.copy));
         // A clog releases all its messages at once.
         arrival = arrival.max(free_at);
         copy = copy.map(|copy| copy.max(free_at));
@@ -130,24 +130,24 @@ impl Link {
              the clog at {free_at}"
         );
         let damage = (options.corrupt > 0).then(|| self.damaged(options.corrupt)).flatten();
-        Fate { arrival: Some(arrival), copy, lost: None, damage }
+        MessageOutcome { arrival: Some(arrival), duplicate: copy, lost: None, corruption: damage }
     }
 
     /// Decides whether to corrupt the current message. Seeking to a position derived from the
     /// message number keeps the decision independent of earlier messages.
     fn damaged(&mut self, corrupt: u32) -> Option<u64> {
-        self.damage.seek(self.sent * 2);
-        self.damage.chance(corrupt).then(|| self.damage.next_u64())
+        self.corruption.seek(self.sent * 2);
+        self.corruption.chance(corrupt).then(|| self.corruption.next_u64())
     }
 }
 
 /// Flips one to three bits of `bytes`, selected by the value in [`MessageOutcome::corruption`].
 /// Does nothing if `bytes` is empty.
-pub fn damage(bytes: &mut [u8], random: u64) {
+pub fn corrupt_bytes(bytes: &mut [u8], random: u64) {
     let Ok(bits @ 1..) = u64::try_from(bytes.len() * 8) else { return };
     let mut seen = Vec::new();
     for flip in 0..1 + random % 3 {
-        let bit = crate::chance::scale(crate::chance::mix(random ^ flip), bits);
+        let bit = crate::rng::scale(crate::rng::mix(random ^ flip), bits);
         // Flipping the same bit twice would undo the corruption.
         if !seen.contains(&bit) {
             seen.push(bit);

@@ -2,7 +2,7 @@
 
 use squall_system::Nanos;
 use squall_system::options;
-use squall_system::options::{Delay, Kind, MILLI, Ppm};
+use squall_system::options::{Delay, MILLI, OptionKind, Ppm};
 
 /// The maximum configurable bandwidth of a link, in bytes per second.
 pub const BANDWIDTH_MAX: u64 = 1 << 40;
@@ -12,36 +12,36 @@ options! {
     /// link, including those of clients.
     pub struct NetworkOptions {
         /// One-way latency of a message.
-        pub delay: Delay = Delay::Uniform { min: MILLI, max: 10 * MILLI }, Kind::Delay;
+        pub delay: Delay = Delay::Uniform { min: MILLI, max: 10 * MILLI }, OptionKind::Delay;
         /// Probability that a message is lost.
-        pub loss: Ppm = 0, Kind::Chance;
+        pub loss: Ppm = 0, OptionKind::Probability;
         /// Probability that a message is delivered twice. The duplicate has its own latency, except
         /// on an in-order link, where it directly follows the original.
-        pub duplicate: Ppm = 0, Kind::Chance;
+        pub duplicate: Ppm = 0, OptionKind::Probability;
         /// Probability that a message is held back, so that later messages can overtake it.
-        pub reorder: Ppm = 0, Kind::Chance;
+        pub reorder: Ppm = 0, OptionKind::Probability;
         /// Maximum extra delay of a message that is held back.
-        pub reorder_hold: Nanos = 50 * MILLI, Kind::Duration(0);
+        pub reorder_hold: Nanos = 50 * MILLI, OptionKind::Duration(0);
         /// Whether each link delivers messages in order, like TCP. If set, `reorder` has no effect.
-        pub in_order: bool = false, Kind::Flag;
+        pub in_order: bool = false, OptionKind::Flag;
         /// Maximum number of messages waiting in a node's mailbox. Further messages are dropped.
-        pub mailbox: u32 = 4_096, Kind::Int(1, 1_000_000);
+        pub mailbox: u32 = 4_096, OptionKind::Int(1, 1_000_000);
         /// Probability that a message between nodes has bits flipped in transit.
-        pub corrupt: Ppm = 0, Kind::Chance;
+        pub corrupt: Ppm = 0, OptionKind::Probability;
         /// Whether the receiver detects and drops corrupted messages. If not, the corrupted bytes
         /// are decoded and, if they are still valid, delivered to the node.
-        pub checksum: bool = true, Kind::Flag;
+        pub checksum: bool = true, OptionKind::Flag;
         /// Throughput of each directed link, in bytes per second. Unlimited by default.
-        pub bandwidth: Option<u64> = None, Kind::Bound(1, BANDWIDTH_MAX);
+        pub bandwidth: Option<u64> = None, OptionKind::Limit(1, BANDWIDTH_MAX);
         /// Maximum size of a message between nodes, in bytes. Larger messages are rejected and
         /// reported as lost.
-        pub message_bytes_max: Option<u64> = None, Kind::Bound(1_000, u32::MAX as u64);
+        pub message_bytes_max: Option<u64> = None, OptionKind::Limit(1_000, u32::MAX as u64);
     }
 }
 
 /// An override of some [`NetworkOptions`]. Fields that are `None` keep their current values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Quality {
+pub struct LinkConditions {
     /// The one-way latency.
     pub delay: Option<Delay>,
     /// The probability of loss, in parts per million.
@@ -58,7 +58,7 @@ pub struct Quality {
     pub in_order: Option<bool>,
 }
 
-impl Quality {
+impl LinkConditions {
     /// Returns `below` with this override applied.
     pub(super) fn on(&self, below: NetworkOptions) -> NetworkOptions {
         NetworkOptions {

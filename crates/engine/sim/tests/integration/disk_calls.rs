@@ -6,7 +6,8 @@ use std::rc::Rc;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use squall_sim::{
-    Chance, Delay, Disk, DiskOptions, Rates, SharedDisk, Stream, StreamName, Trouble,
+    Delay, Disk, DiskFaultRates, DiskFaultSpec, DiskOptions, KeyedRng, RngStream, SharedDisk,
+    StreamKey,
 };
 use squall_system::{DiskError, DiskFault, DiskHandle, Effect, Effects};
 
@@ -14,8 +15,8 @@ use squall_system::{DiskError, DiskFault, DiskHandle, Effect, Effects};
 /// and lost otherwise.
 fn disk(tear: u32, seed: u64) -> SharedDisk {
     let [write, sync] = [Delay::Fixed(1), Delay::Fixed(2)];
-    let options = DiskOptions::sound(write, sync, 4, 0, tear);
-    SharedDisk::new(Disk::new(options, 1, &Chance::new(seed)))
+    let options = DiskOptions::fault_free(write, sync, 4, 0, tear);
+    SharedDisk::new(Disk::new(options, 1, &KeyedRng::new(seed)))
 }
 
 fn effects(disk: &SharedDisk) -> Effects<()> {
@@ -25,29 +26,30 @@ fn effects(disk: &SharedDisk) -> Effects<()> {
 fn perform_all(disk: &SharedDisk, effects: &Effects<()>) {
     while let Some(effect) = effects.pop() {
         let result = disk.borrow_mut().perform(&effect);
-        if let Effect::Called(called) = &effect {
+        if let Effect::Resolved(called) = &effect {
             assert_eq!(result.err(), called.error);
         }
     }
 }
 
-fn random() -> Stream {
-    Chance::new(3).stream(StreamName::Other(1))
+fn random() -> RngStream {
+    KeyedRng::new(3).stream(StreamKey::Other(1))
 }
 
 /// Activates a fault that fires on every operation to which it applies.
 fn always(disk: &SharedDisk, what: DiskFault) {
     let all = 1_000_000;
     let rates = match what {
-        DiskFault::IoError => Rates { io_error: all, ..Rates::default() },
-        DiskFault::SyncDrops => Rates { sync_drops: all, ..Rates::default() },
-        DiskFault::SyncKeeps => Rates { sync_keeps: all, ..Rates::default() },
-        DiskFault::LyingSync => Rates { lying_sync: all, ..Rates::default() },
-        DiskFault::Misdirect => Rates { misdirect: all, ..Rates::default() },
-        _ => Rates::default(),
+        DiskFault::IoError => DiskFaultRates { io_error: all, ..DiskFaultRates::default() },
+        DiskFault::SyncDrops => DiskFaultRates { sync_drops: all, ..DiskFaultRates::default() },
+        DiskFault::SyncKeeps => DiskFaultRates { sync_keeps: all, ..DiskFaultRates::default() },
+        DiskFault::LyingSync => DiskFaultRates { lying_sync: all, ..DiskFaultRates::default() },
+        DiskFault::Misdirect => DiskFaultRates { misdirect: all, ..DiskFaultRates::default() },
+        _ => DiskFaultRates::default(),
     };
     let room = (what == DiskFault::Full).then_some(2);
-    disk.borrow_mut().set_fault(7, Trouble { rates, room, ..Trouble::default() });
+    disk.borrow_mut()
+        .set_fault(7, DiskFaultSpec { rates, free_bytes: room, ..DiskFaultSpec::default() });
 }
 
 /// Cuts the power, and returns the remaining content of `path`.
@@ -84,10 +86,10 @@ fn calls_return_injected_errors_immediately() {
         assert_eq!(answers, (of_write, of_sync), "{}", what.name());
         // The recorded outcomes must apply even if the fault ends before the calls are performed.
         disk.borrow_mut().clear_fault(7);
-        assert!(disk.borrow().is_quiet());
+        assert!(disk.borrow().no_faults_injected());
         perform_all(&disk, &effects);
         let fired = disk.borrow_mut().take_injected();
-        assert!(fired.iter().all(|fault| (fault.what, fault.fault) == (what, 7)), "{fired:?}");
+        assert!(fired.iter().all(|fault| (fault.kind, fault.fault) == (what, 7)), "{fired:?}");
         assert!(!fired.is_empty(), "{}", what.name());
         let (bytes, full) = (after_power_loss(&disk, "d/f").unwrap(), what == DiskFault::Full);
         assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", what.name());
@@ -107,7 +109,7 @@ fn reads_see_misdirected_writes_and_corruption() {
     disk.borrow_mut().clear_fault(7);
 
     let before = read(&handle).unwrap().unwrap();
-    disk.borrow_mut().rot(&mut random(), 1, None);
+    disk.borrow_mut().flip_bits(&mut random(), 1, None);
     let after = read(&handle).unwrap().unwrap();
     let flipped = before.iter().zip(&after).map(|(a, b)| (a ^ b).count_ones()).sum::<u32>();
     assert_eq!(flipped, 1);
@@ -147,7 +149,7 @@ fn crash_keeps_only_performed_calls() {
             disk.borrow_mut().perform(&effects.pop().unwrap()).unwrap();
         }
         if inside {
-            disk.borrow_mut().perform_inside(&effects.pop().unwrap());
+            disk.borrow_mut().perform_interrupted(&effects.pop().unwrap());
         }
         effects.clear();
         String::from_utf8(after_power_loss(&disk, "d/f").unwrap()).unwrap()
@@ -186,9 +188,9 @@ fn call_follows_queued_effects_and_inherits_their_errors() {
     assert_eq!(effects.list("d"), Ok(vec!["d/f".into()]));
     let answered: Vec<Option<bool>> = std::iter::from_fn(|| effects.pop())
         .map(|effect| match &effect {
-            Effect::Called(called) => {
+            Effect::Resolved(called) => {
                 disk.borrow_mut().perform(&effect).unwrap();
-                Some(called.is_answered)
+                Some(called.is_result_returned)
             }
             _ => None,
         })
@@ -271,8 +273,8 @@ proptest! {
             if let Action::Faults([_, sync_drops, sync_keeps, lying_sync, misdirect], room) = *action {
                 disk.borrow_mut().clear_fault(7);
                 let io_error = 0;
-                let rates = Rates { io_error, sync_drops, sync_keeps, lying_sync, misdirect };
-                disk.borrow_mut().set_fault(7, Trouble { rates, room, ..Trouble::default() });
+                let rates = DiskFaultRates { io_error, sync_drops, sync_keeps, lying_sync, misdirect };
+                disk.borrow_mut().set_fault(7, DiskFaultSpec { rates, free_bytes: room, ..DiskFaultSpec::default() });
             }
             if matches!(action, Action::Wait) {
                 let seen = files(&handle);

@@ -8,7 +8,8 @@ use std::str::FromStr;
 
 use goldenscript::{ArgumentConsumer, Command, Context};
 use squall_sim::{
-    Chance, Delay, Disk, DiskOptions, InjectedFault, Loss, PathPrefix, Rates, StreamName, Trouble,
+    Delay, Disk, DiskFaultRates, DiskFaultSpec, DiskOptions, InjectedDiskFault, KeyedRng,
+    PathPrefix, PowerLossReport, StreamKey,
 };
 use squall_system::{DiskError, Effect};
 
@@ -34,7 +35,7 @@ struct Script {
 
 fn disk(survive: u32, tear: u32, seed: u64) -> Disk {
     let [write, sync] = [Delay::Fixed(1), Delay::Fixed(2)];
-    Disk::new(DiskOptions::sound(write, sync, 4, survive, tear), 1, &Chance::new(seed))
+    Disk::new(DiskOptions::fault_free(write, sync, 4, survive, tear), 1, &KeyedRng::new(seed))
 }
 
 impl Script {
@@ -62,7 +63,7 @@ impl Script {
 
     fn perform(&mut self, effect: &Effect<()>, inside: bool) -> String {
         if inside {
-            return format!("{} bytes\n", self.disk.perform_inside(effect));
+            return format!("{} bytes\n", self.disk.perform_interrupted(effect));
         }
         match self.disk.perform(effect) {
             Ok(_) => String::new(),
@@ -76,7 +77,7 @@ impl goldenscript::Runner for Script {
 
     fn run(&mut self, command: &Command, context: &Context) -> Result<String, Box<dyn Error>> {
         let mut text = self.command(command, context)?;
-        for InjectedFault { what, fault, path, bytes } in self.disk.take_injected() {
+        for InjectedDiskFault { kind: what, fault, path, bytes } in self.disk.take_injected() {
             writeln!(text, "! {} f{fault} {path} {bytes} bytes", what.name())?;
         }
         if self.disk.has_lost_silently() && !self.has_lost {
@@ -100,12 +101,13 @@ impl Script {
             }
             "show" => return self.show().map_err(|error| error.name().into()),
             "power-loss" => {
-                let Loss { lost_bytes, torn_writes, lost_names, .. } = self.disk.power_loss();
+                let PowerLossReport { lost_bytes, torn_writes, lost_names, .. } =
+                    self.disk.power_loss();
                 return Ok(format!("{lost_bytes} bytes, {torn_writes} torn, {lost_names} names\n"));
             }
             "fault" => {
                 let mut rate = |name| number(&mut args, name).map(Option::unwrap_or_default);
-                let rates = Rates {
+                let rates = DiskFaultRates {
                     io_error: rate("io-error")?,
                     sync_drops: rate("sync-drops")?,
                     sync_keeps: rate("sync-keeps")?,
@@ -116,7 +118,16 @@ impl Script {
                 let times = number(&mut args, "times")?.unwrap_or(1);
                 let files = args.take_key("files").map(PathPrefix::new);
                 let sync = number(&mut args, "sync")?.unwrap_or(0);
-                self.disk.set_fault(7, Trouble { rates, room, times, sync, files });
+                self.disk.set_fault(
+                    7,
+                    DiskFaultSpec {
+                        rates,
+                        free_bytes: room,
+                        slowdown: times,
+                        min_sync_latency: sync,
+                        files,
+                    },
+                );
                 args.reject_next()?;
                 return Ok(String::new());
             }
@@ -129,10 +140,10 @@ impl Script {
                 return Ok(String::new());
             }
             "rot" | "lose-sector" => {
-                let chance = Chance::new(number(&mut args, "seed")?.unwrap_or(0));
-                let mut stream = chance.stream(StreamName::Target(1));
+                let rng = KeyedRng::new(number(&mut args, "seed")?.unwrap_or(0));
+                let mut stream = rng.stream(StreamKey::Target(1));
                 match command.name.as_str() {
-                    "rot" => self.disk.rot(&mut stream, 1, None),
+                    "rot" => self.disk.flip_bits(&mut stream, 1, None),
                     _ => self.disk.lose_sectors(&mut stream, 1, None),
                 }
                 return Ok(String::new());
@@ -160,7 +171,7 @@ impl Script {
     }
 }
 
-/// Parses the optional argument `name=NUMBER`.
+/// Parses the optional argument `name=DEFAULT_SEED_COUNT`.
 fn number<T: FromStr>(args: &mut ArgumentConsumer<'_>, name: &str) -> Result<Option<T>, T::Err> {
     args.take_key(name).map(str::parse).transpose()
 }

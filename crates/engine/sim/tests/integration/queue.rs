@@ -1,17 +1,17 @@
 //! Property tests that compare the event queue with a sorted list.
 
 use proptest::prelude::*;
-use squall_sim::Queue;
+use squall_sim::EventQueue;
 
 /// Runs `(delay, pops)` steps, each of which pushes one event and then pops some, and finally
 /// drains the queue. Returns the popped events as `(time, step)`.
 fn drive(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
-    let mut queue = Queue::default();
+    let mut queue = EventQueue::default();
     let mut taken = Vec::new();
     for (number, &(after, pops)) in steps.iter().enumerate() {
         queue.push(queue.now() + after, number as u64);
         for _ in 0..pops {
-            let due = queue.peek_at();
+            let due = queue.peek_time();
             let next = queue.pop();
             assert_eq!(next.map(|(at, _)| at), due);
             taken.extend(next);
@@ -65,7 +65,7 @@ proptest! {
 #[test]
 #[should_panic(expected = "cannot schedule an event at 4: the time is already 5")]
 fn scheduling_in_the_past_panics() {
-    let mut queue = Queue::default();
+    let mut queue = EventQueue::default();
     queue.push(5, "now");
     queue.pop();
     queue.push(4, "too late");

@@ -1,29 +1,29 @@
 //! Tests that a random number depends only on the seed, the stream key and the position.
 
 use proptest::prelude::*;
-use squall_sim::{Chance, Stream, StreamName};
+use squall_sim::{KeyedRng, RngStream, StreamKey};
 
-const NAMES: [StreamName; 17] = [
-    StreamName::Link { from: 1, to: 2 },
-    StreamName::Link { from: 2, to: 1 },
-    StreamName::Link { from: 1, to: 3 },
-    StreamName::Disk(1),
-    StreamName::Disk(2),
-    StreamName::Crash { node: 1, number: 2 },
-    StreamName::Crash { node: 2, number: 1 },
-    StreamName::Node { id: 1, incarnation: 0 },
-    StreamName::Node { id: 1, incarnation: 1 },
-    StreamName::Client(1),
-    StreamName::Nemesis(1),
-    StreamName::Target(1),
-    StreamName::Workload(1),
-    StreamName::Other(1),
-    StreamName::Damage { from: 1, to: 2 },
-    StreamName::Damage { from: 2, to: 1 },
-    StreamName::Knob(1),
+const NAMES: [StreamKey; 17] = [
+    StreamKey::Link { from: 1, to: 2 },
+    StreamKey::Link { from: 2, to: 1 },
+    StreamKey::Link { from: 1, to: 3 },
+    StreamKey::Disk(1),
+    StreamKey::Disk(2),
+    StreamKey::Crash { node: 1, number: 2 },
+    StreamKey::Crash { node: 2, number: 1 },
+    StreamKey::Node { id: 1, incarnation: 0 },
+    StreamKey::Node { id: 1, incarnation: 1 },
+    StreamKey::Client(1),
+    StreamKey::Nemesis(1),
+    StreamKey::Target(1),
+    StreamKey::Workload(1),
+    StreamKey::Other(1),
+    StreamKey::Corruption { from: 1, to: 2 },
+    StreamKey::Corruption { from: 2, to: 1 },
+    StreamKey::Knob(1),
 ];
 
-fn words(stream: &mut Stream, count: usize) -> Vec<u64> {
+fn words(stream: &mut RngStream, count: usize) -> Vec<u64> {
     (0..count).map(|_| stream.next_u64()).collect()
 }
 
@@ -32,16 +32,19 @@ fn streams_differ_by_key_and_seed() {
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..20 {
         for name in NAMES {
-            assert!(seen.insert(words(&mut Chance::new(seed).stream(name), 2)), "{seed} {name:?}");
+            assert!(
+                seen.insert(words(&mut KeyedRng::new(seed).stream(name), 2)),
+                "{seed} {name:?}"
+            );
         }
     }
 }
 
 #[test]
 fn streams_are_independent() {
-    let chance = Chance::new(7);
-    let before = words(&mut chance.stream(NAMES[0]), 50);
-    let [mut first, mut second] = [chance.stream(NAMES[0]), chance.stream(NAMES[1])];
+    let rng = KeyedRng::new(7);
+    let before = words(&mut rng.stream(NAMES[0]), 50);
+    let [mut first, mut second] = [rng.stream(NAMES[0]), rng.stream(NAMES[1])];
     let mut mixed = Vec::new();
     for number in 0..50 {
         words(&mut second, number % 3);
@@ -53,14 +56,14 @@ fn streams_are_independent() {
 /// Saved seeds reproduce only if the streams stay the same across releases.
 #[test]
 fn stream_values_are_stable() {
-    let mut stream = Chance::new(42).stream(StreamName::Link { from: 1, to: 2 });
+    let mut stream = KeyedRng::new(42).stream(StreamKey::Link { from: 1, to: 2 });
     assert_eq!(words(&mut stream, 2), FIXED);
 }
 const FIXED: [u64; 2] = [7_317_308_419_300_041_517, 15_316_867_266_697_665_809];
 
 #[test]
 fn random_trait_matches_inherent_methods() {
-    let mut plain = Chance::new(1).stream(NAMES[7]);
+    let mut plain = KeyedRng::new(1).stream(NAMES[7]);
     let mut boxed: Box<dyn squall_system::Random> = Box::new(plain.clone());
     for _ in 0..100 {
         assert_eq!(boxed.below(1000), plain.below(1000));
@@ -70,7 +73,7 @@ fn random_trait_matches_inherent_methods() {
 
 #[test]
 fn chance_matches_its_probability() {
-    let mut stream = Chance::new(3).stream(NAMES[13]);
+    let mut stream = KeyedRng::new(3).stream(NAMES[13]);
     for ppm in [1_000, 10_000, 250_000, 500_000, 900_000] {
         let hits = (0..1_000_000).filter(|_| stream.chance(ppm)).count() as u64;
         // The square of five standard deviations.
@@ -90,9 +93,9 @@ proptest! {
         seed: u64,
         positions in proptest::collection::vec(0_u64..500, 1..20),
     ) {
-        let chance = Chance::new(seed);
-        let all = words(&mut chance.stream(NAMES[3]), 500);
-        let mut stream = chance.stream(NAMES[3]);
+        let rng = KeyedRng::new(seed);
+        let all = words(&mut rng.stream(NAMES[3]), 500);
+        let mut stream = rng.stream(NAMES[3]);
         for position in positions {
             stream.seek(position);
             prop_assert_eq!(stream.next_u64(), all[position as usize]);
@@ -101,7 +104,7 @@ proptest! {
 
     #[test]
     fn probabilities_zero_and_one_are_exact(seed: u64) {
-        let mut stream = Chance::new(seed).stream(NAMES[13]);
+        let mut stream = KeyedRng::new(seed).stream(NAMES[13]);
         for _ in 0..1000 {
             prop_assert!(!stream.chance(0));
             prop_assert!(stream.chance(1_000_000));
@@ -110,7 +113,7 @@ proptest! {
 
     #[test]
     fn samples_stay_within_bounds(seed: u64, min: u64, max: u64, bound in 1_u64..) {
-        let mut stream = Chance::new(seed).stream(NAMES[13]);
+        let mut stream = KeyedRng::new(seed).stream(NAMES[13]);
         let [min, max] = [min.min(max), min.max(max)];
         for _ in 0..20 {
             prop_assert!((min..=max).contains(&stream.between(min, max)));

@@ -1,17 +1,17 @@
 use squall_history::OpId;
 use squall_scenario::Pace;
 use squall_system::{Nanos, NodeId, Op, ReadMode, Request, SessionSeq};
-use squall_trace::{Event, Kind};
+use squall_trace::{Event, EventKind};
 
-use super::{Awaits, BACKOFF, Client, Operation};
-use crate::stage::Phase;
+use super::{BACKOFF, Client, Operation, WaitingFor};
+use crate::phase::Phase;
 
-use crate::world::{Due, World, request_id};
+use crate::world::{ScheduledEvent, World, request_id};
 
 impl Client {
     pub(crate) fn begin<M>(&mut self, world: &mut World<'_, M>) {
-        self.prefer = 1 + (self.id - 1) % world.scenario().cluster.nodes;
-        self.rest(world);
+        self.preferred_node = 1 + (self.id - 1) % world.scenario().cluster.nodes;
+        self.schedule_next_op(world);
     }
 
     /// Sets the client's wake-up time. An earlier wake-up in the queue is reused: when it fires, it
@@ -20,23 +20,24 @@ impl Client {
         self.wake_at = at;
         if self.scheduled.is_none_or(|scheduled| scheduled > at) {
             self.scheduled = Some(at);
-            world.schedule(at, Due::Client { client: self.id });
+            world.schedule(at, ScheduledEvent::Client { client: self.id });
         }
     }
 
     /// Schedules the start of the client's next operation, if the current phase has one.
-    pub(super) fn rest<M>(&mut self, world: &mut World<'_, M>) {
+    pub(super) fn schedule_next_op<M>(&mut self, world: &mut World<'_, M>) {
         let now = world.now();
         let workload = &world.scenario().workload;
-        let at = match world.stage().phase() {
-            Phase::Storm => match (&self.script, workload.pace) {
+        let at = match world.phases().phase() {
+            Phase::Faults => match (&self.script, workload.pace) {
                 (Some(script), _) => match script.front() {
                     Some(next) => next.at.max(now),
                     None => return,
                 },
                 (None, pace) => {
                     let pause = self.generator.pause(workload, self.number + 1);
-                    let pause = self.order.map_or(pause, |order| order.pause(pause, pace));
+                    let pause =
+                        self.load_override.map_or(pause, |order| order.scale_pause(pause, pace));
                     let at = match pace {
                         Pace::Closed { .. } => now + pause,
                         Pace::Open { .. } => {
@@ -44,13 +45,15 @@ impl Client {
                             self.pace_at.max(now)
                         }
                     };
-                    at.max(self.order.map_or(0, |order| order.earliest()))
+                    at.max(self.load_override.map_or(0, |order| order.earliest()))
                 }
             },
-            Phase::FinalWrites if self.owes_write && self.write_failed.is_some() => now + BACKOFF,
-            Phase::FinalWrites if self.owes_write => now,
-            Phase::FinalReads if !self.last_keys.is_empty() => now,
-            Phase::Autopsy if !self.last_keys.is_empty() => now + BACKOFF,
+            Phase::FinalWrites if self.needs_final_write && self.write_failed.is_some() => {
+                now + BACKOFF
+            }
+            Phase::FinalWrites if self.needs_final_write => now,
+            Phase::FinalReads if !self.pending_reads.is_empty() => now,
+            Phase::DurabilityCheck if !self.pending_reads.is_empty() => now + BACKOFF,
             _ => return,
         };
         self.sleep_until(world, at);
@@ -70,7 +73,7 @@ impl Client {
         match &self.operation {
             None => self.begin_operation(world),
             Some(operation) if now >= operation.deadline => self.give_up(world, "timeout"),
-            Some(operation) if operation.awaits == Awaits::Retry => self.attempt(world),
+            Some(operation) if operation.waiting_for == WaitingFor::Retry => self.attempt(world),
             Some(_) => self.attempt_timed_out(world),
         }
     }
@@ -83,22 +86,22 @@ impl Client {
     ) -> Option<(Op, Option<usize>, Option<NodeId>)> {
         let workload = &world.scenario().workload;
         let nodes = world.nodes();
-        match world.stage().phase() {
-            Phase::Storm => match &mut self.script {
+        match world.phases().phase() {
+            Phase::Faults => match &mut self.script {
                 Some(script) => script.pop_front().map(|next| (next.op, None, next.to)),
                 None => {
-                    let drawn = self.generator.draw(workload, self.number + 1);
-                    let ordered = self.order.and_then(|order| order.to);
+                    let drawn = self.generator.generate(workload, self.number + 1);
+                    let ordered = self.load_override.and_then(|order| order.to);
                     let to = ordered.or(drawn.roams.map(|word| 1 + word % nodes));
                     Some((drawn.op, Some(drawn.key), to))
                 }
             },
-            Phase::FinalWrites if !self.owes_write => None,
+            Phase::FinalWrites if !self.needs_final_write => None,
             Phase::FinalWrites => {
-                let write = self.generator.closing_write(workload, self.number + 1);
+                let write = self.generator.final_write(workload, self.number + 1);
                 write.map(|op| (op, None, None))
             }
-            _ => self.last_keys.pop_front().map(|op| (op, None, None)),
+            _ => self.pending_reads.pop_front().map(|op| (op, None, None)),
         }
     }
 
@@ -107,7 +110,8 @@ impl Client {
         let Some((op, key, to)) = self.next_operation(world) else { return };
         self.number += 1;
         let id = OpId { client: self.id, number: self.number };
-        let cause = world.record(Event::NO_CAUSE, Kind::Invoke { id, op: Box::new(op.clone()) });
+        let cause =
+            world.record(Event::NO_CAUSE, EventKind::Invoke { id, op: Box::new(op.clone()) });
         self.operation = Some(Operation {
             op,
             key,
@@ -115,9 +119,9 @@ impl Client {
             to,
             deadline,
             attempt: 0,
-            hints: 0,
+            redirects: 0,
             ambiguous: false,
-            awaits: Awaits::Reply,
+            waiting_for: WaitingFor::Reply,
             session: None,
             cause,
         });
@@ -130,12 +134,12 @@ impl Client {
         let workload = &world.scenario().workload;
         let read = workload.read;
         let operation = self.operation.as_mut().expect("an operation is in flight");
-        let to = operation.to.take().unwrap_or(self.prefer);
+        let to = operation.to.take().unwrap_or(self.preferred_node);
         operation.attempt += 1;
         let is_logged = !operation.op.is_read() || read == ReadMode::Log;
         let needs_session = workload.sessions && is_logged;
         let request = if needs_session && self.session.is_none() {
-            operation.awaits = Awaits::Session;
+            operation.waiting_for = WaitingFor::Session;
             Request::OpenSession
         } else {
             if needs_session && operation.session.is_none() {
@@ -143,12 +147,12 @@ impl Client {
                 let session = self.session.expect("a session is open");
                 operation.session = Some(SessionSeq { session, seq: self.seq });
             }
-            operation.awaits = Awaits::Reply;
+            operation.waiting_for = WaitingFor::Reply;
             Request::Op { op: operation.op.clone(), read, session: operation.session }
         };
         let (id, attempt, cause) = (operation.id, operation.attempt, operation.cause);
         let wake = (world.now() + workload.attempt_timeout).min(operation.deadline);
-        let cause = world.record(cause, Kind::Attempt { id, to, attempt });
+        let cause = world.record(cause, EventKind::Attempt { id, to, attempt });
         let name = request_id(id.client, id.number, attempt);
         world.send_request(id.client, to, name, request, cause);
         self.sleep_until(world, wake);
@@ -156,14 +160,14 @@ impl Client {
 
     /// Chooses the node for the next attempt: the hinted leader if the hint is usable, or else the
     /// next node in order.
-    pub(super) fn ask_next<M>(&mut self, world: &World<'_, M>, hint: NodeId) {
+    pub(super) fn choose_next_node<M>(&mut self, world: &World<'_, M>, hint: NodeId) {
         let nodes = world.nodes();
-        let prefer = &mut self.prefer;
-        let is_news = hint > 0 && hint <= nodes && hint != *prefer;
-        *prefer = if is_news { hint } else { 1 + *prefer % nodes };
+        let prefer = &mut self.preferred_node;
+        let has_changed = hint > 0 && hint <= nodes && hint != *prefer;
+        *prefer = if has_changed { hint } else { 1 + *prefer % nodes };
         // After the fault phase, skip the nodes that were not healed.
         for _ in 0..nodes {
-            if !world.stage().counts_on(*prefer) {
+            if !world.phases().includes(*prefer) {
                 *prefer = 1 + *prefer % nodes;
             }
         }

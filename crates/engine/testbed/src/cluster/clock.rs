@@ -16,7 +16,7 @@ pub(crate) struct Clock {
     /// The virtual time of the last rate change or jump.
     since: Nanos,
     /// The local time at `since`.
-    shown: Nanos,
+    local_time: Nanos,
     /// The fault that set the drift, or 0 if there is none.
     pub(crate) fault: u32,
 }
@@ -26,12 +26,12 @@ impl Clock {
     #[inline]
     pub(crate) fn read(&self, at: Nanos) -> Nanos {
         let passed = at - self.since;
-        if self.rate == 0 { self.shown + passed } else { self.shown + self.scale(passed) }
+        if self.rate == 0 { self.local_time + passed } else { self.local_time + self.scale(passed) }
     }
 
     /// Converts a local duration to virtual time, rounding up.
     #[inline]
-    pub(crate) fn wait(&self, span: Nanos) -> Nanos {
+    pub(crate) fn to_virtual(&self, span: Nanos) -> Nanos {
         if self.rate == 0 {
             return span;
         }
@@ -44,13 +44,13 @@ impl Clock {
     /// slows the clock.
     pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: u32) {
         assert!(rate > -MILLION, "a drift of {rate} ppm would stop the clock");
-        *self = Clock { rate, since: at, shown: self.read(at), fault };
+        *self = Clock { rate, since: at, local_time: self.read(at), fault };
     }
 
     /// Moves the clock by `by` nanoseconds at virtual time `at`, saturating at zero.
     pub(crate) fn jump(&mut self, at: Nanos, by: i64) {
         let shown = self.read(at).saturating_add_signed(by);
-        *self = Clock { since: at, shown, ..*self };
+        *self = Clock { since: at, local_time: shown, ..*self };
     }
 
     /// Returns the clock's speed relative to virtual time, in parts per million.
@@ -69,32 +69,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_true_clock_shows_the_world() {
+    fn default_clock_equals_virtual_time() {
         let clock = Clock::default();
         assert_eq!([clock.read(0), clock.read(77)], [0, 77]);
-        assert_eq!(clock.wait(77), 77);
+        assert_eq!(clock.to_virtual(77), 77);
     }
 
     #[test]
-    fn a_fast_clock_shows_more_and_waits_less() {
+    fn fast_clock_gains_time_and_shortens_timers() {
         let mut clock = Clock::default();
         clock.drift(1_000, 250_000, 1);
         assert_eq!([clock.read(1_000), clock.read(2_000)], [1_000, 2_250]);
-        assert_eq!(clock.wait(1_250), 1_000);
+        assert_eq!(clock.to_virtual(1_250), 1_000);
         clock.drift(2_000, 0, 0);
         assert_eq!(clock.read(3_000), 3_250);
     }
 
     #[test]
-    fn a_slow_clock_shows_less_and_waits_more() {
+    fn slow_clock_loses_time_and_lengthens_timers() {
         let mut clock = Clock::default();
         clock.drift(0, -500_000, 1);
         assert_eq!(clock.read(1_000), 500);
-        assert_eq!([clock.wait(0), clock.wait(1), clock.wait(500)], [0, 2, 1_000]);
+        assert_eq!(
+            [clock.to_virtual(0), clock.to_virtual(1), clock.to_virtual(500)],
+            [0, 2, 1_000]
+        );
     }
 
     #[test]
-    fn a_jump_moves_the_clock_both_ways_and_keeps_its_rate() {
+    fn jump_preserves_drift_rate() {
         let mut clock = Clock::default();
         clock.drift(0, 1_000_000, 1);
         clock.jump(100, 50);

@@ -1,15 +1,15 @@
-use squall_scenario::CrashHow;
+use squall_scenario::CrashMode;
 use squall_system::{Input, Nanos, System};
 
-use super::slot::{Slot, Status, Stopping};
-use crate::world::{NodeDue, World};
+use super::node::{NodeLifecycle, SimNode, Stopping};
+use crate::world::{ScheduledNodeEvent, World};
 
 /// The time that a node has for a graceful stop before it is killed.
-const TIMEOUT: Nanos = 5_000_000_000;
+const STOP_TIMEOUT: Nanos = 5_000_000_000;
 
-impl<S: System> Slot<S> {
+impl<S: System> SimNode<S> {
     /// Requests a graceful stop, unless one is already in progress.
-    pub(super) fn ask_to_stop(
+    pub(super) fn request_stop(
         &mut self,
         world: &mut World<'_, S::Message>,
         stopping: Stopping,
@@ -20,8 +20,8 @@ impl<S: System> Slot<S> {
             return;
         }
         self.stopping = Some(stopping);
-        self.schedule(world, TIMEOUT, NodeDue::StopOverdue);
-        self.take(world, Input::Stop, cause);
+        self.schedule(world, STOP_TIMEOUT, ScheduledNodeEvent::StopOverdue);
+        self.handle_input(world, Input::Stop, cause);
     }
 
     /// Completes a graceful stop and schedules the restart.
@@ -31,15 +31,15 @@ impl<S: System> Slot<S> {
         stopping: Stopping,
         cause: u64,
     ) {
-        self.status = Status::Down;
+        self.status = NodeLifecycle::Down;
         self.cause = cause;
-        self.restart_after(world, stopping.down);
+        self.restart_after(world, stopping.downtime);
     }
 
     /// Kills the node if its graceful stop is still in progress.
     pub(super) fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
-        if let Some(Stopping { fault, down }) = self.stopping {
-            self.crash(world, CrashHow::Kill, fault, down);
+        if let Some(Stopping { fault, downtime: down }) = self.stopping {
+            self.crash(world, CrashMode::Kill, fault, down);
         }
     }
 }

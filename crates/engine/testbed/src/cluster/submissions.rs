@@ -9,7 +9,7 @@ pub(crate) struct Submissions {
     /// The operation whose latency is elapsing.
     pub(crate) current: Option<FileEffect>,
     /// The cost of buffered writes that has not been waited for yet.
-    pub(crate) debt: Nanos,
+    pub(crate) pending_latency: Nanos,
     /// A failure that has not been delivered to the node yet.
     pub(crate) failure: Option<DiskFailure>,
     /// Whether the node is blocked until the queue is empty.
@@ -39,7 +39,7 @@ impl Submissions {
     }
 
     /// Clears the pending failure, because the node is about to receive it.
-    pub(crate) fn take_failure(&mut self) {
+    pub(crate) fn clear_failure(&mut self) {
         self.failure = None;
     }
 

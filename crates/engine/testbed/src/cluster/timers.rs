@@ -6,7 +6,7 @@
 use squall_system::{Nanos, Timer};
 
 /// A pending one-shot timer or an active periodic timer.
-struct Armed {
+struct ActiveTimer {
     timer: Timer,
     generation: u64,
     period: Option<Nanos>,
@@ -17,7 +17,7 @@ struct Armed {
 /// The active timers of one node. At most one firing of each timer is in the mailbox at a time.
 #[derive(Default)]
 pub(crate) struct Timers {
-    armed: Vec<Armed>,
+    armed: Vec<ActiveTimer>,
     generation: u64,
 }
 
@@ -27,7 +27,7 @@ impl Timers {
         self.cancel(timer);
         self.generation += 1;
         let generation = self.generation;
-        self.armed.push(Armed { timer, generation, period, is_waiting: false });
+        self.armed.push(ActiveTimer { timer, generation, period, is_waiting: false });
         generation
     }
 
@@ -49,7 +49,7 @@ impl Timers {
     /// Marks a timer as fired, and removes it unless it is periodic. Returns `false` if an earlier
     /// firing is still in the mailbox.
     pub(crate) fn fire(&mut self, generation: u64) -> bool {
-        let is_it = |armed: &Armed| armed.generation == generation;
+        let is_it = |armed: &ActiveTimer| armed.generation == generation;
         let at = self.armed.iter().position(is_it).expect("the timer is active");
         let is_new = !std::mem::replace(&mut self.armed[at].is_waiting, true);
         if self.armed[at].period.is_none() {
@@ -59,7 +59,7 @@ impl Timers {
     }
 
     /// Records that the mailbox was drained, so that every timer can fire again.
-    pub(crate) fn taken(&mut self) {
+    pub(crate) fn mailbox_drained(&mut self) {
         self.armed.iter_mut().for_each(|armed| armed.is_waiting = false);
     }
 }

@@ -1,79 +1,79 @@
 use squall_system::{Input, NodeId, Refusal, Reply, Request, RequestId, System};
 use squall_trace::{DropReason, FaultId, MessageId};
 
-use super::{Cluster, Slot};
+use super::{Cluster, SimNode};
 use crate::panics::guard;
-use crate::world::{Arrival, NodeDue, World};
+use crate::world::{Arrival, ScheduledNodeEvent, World};
 
 /// The delay before a sender learns that a message was not delivered.
-const REPORT_LOST: u64 = 200_000_000;
+const LOSS_REPORT_DELAY: u64 = 200_000_000;
 /// The delay before a sender learns of a successful delivery or a change in link state.
-const REPORT_DELIVERED: u64 = 1_000_000;
+const DELIVERY_REPORT_DELAY: u64 = 1_000_000;
 
 impl<S: System> Cluster<S> {
     /// Delivers a message, unless its link is cut, the receiver is down or overloaded, or
     /// corruption is detected.
-    pub(crate) fn arrive(
+    pub(crate) fn deliver(
         &mut self,
         world: &mut World<'_, S::Message>,
         mut arrival: Arrival<S::Message>,
     ) {
         let MessageId { from, to, .. } = arrival.message;
-        let may_lose = world.scope().contract.link.loss;
-        if let Some(fault) = world.wires_mut().cut_by(from, to) {
+        let may_lose = world.effective_plan().contract.link.loss;
+        if let Some(fault) = world.transport_mut().cut_by(from, to) {
             match may_lose {
-                true => self.lose(world, &arrival, DropReason::Partition, fault),
-                false => world.wires_mut().hold(arrival),
+                true => self.drop_message(world, &arrival, DropReason::Partition, fault),
+                false => world.transport_mut().hold(arrival),
             }
             return;
         }
         if !self[to].is_up() {
-            self.lose(world, &arrival, DropReason::Down, 0);
-            return self[from].notice_link(world, to, false, arrival.cause);
+            self.drop_message(world, &arrival, DropReason::Down, 0);
+            return self[from].notify_link_state(world, to, false, arrival.cause);
         }
-        if let Some(random) = arrival.damage {
-            match self[to].damaged(world, &arrival.body, random) {
+        if let Some(random) = arrival.corruption {
+            match self[to].corrupt_message(world, &arrival.body, random) {
                 Some(body) => arrival.body = body,
-                None => return self.lose(world, &arrival, DropReason::Corrupt, 0),
+                None => return self.drop_message(world, &arrival, DropReason::Corrupt, 0),
             }
         }
         if may_lose && self[to].is_full(world) {
-            return self.lose(world, &arrival, DropReason::Queue, 0);
+            return self.drop_message(world, &arrival, DropReason::Queue, 0);
         }
         let cause = world.receive(&arrival);
-        self[from].report(world, to, arrival.report, true, cause);
-        self[from].notice_link(world, to, true, cause);
+        self[from].report_delivery(world, to, arrival.report, true, cause);
+        self[from].notify_link_state(world, to, true, cause);
         let receiver = &mut self[to];
         if world.scenario().cluster.cpu_bandwidth.is_some() {
-            receiver.compute(world, S::summary(&arrival.body).bytes.into());
+            receiver.charge_cpu(world, S::summary(&arrival.body).bytes.into());
         }
-        receiver.take_message(world, from, arrival.body, cause);
+        receiver.handle_message(world, from, arrival.body, cause);
     }
 
     /// Retries the delivery of the messages that cut links are holding, in their original order.
     /// Messages still in flight were sent later, so the order on each link is preserved.
-    pub(crate) fn release(&mut self, world: &mut World<'_, S::Message>) {
-        for arrival in world.wires_mut().take_held() {
-            self.arrive(world, arrival);
+    pub(crate) fn release_held(&mut self, world: &mut World<'_, S::Message>) {
+        for arrival in world.transport_mut().take_held() {
+            self.deliver(world, arrival);
         }
     }
 
-    fn lose(
+    fn drop_message(
         &self,
         world: &mut World<'_, S::Message>,
         lost: &Arrival<S::Message>,
-        why: DropReason,
+        reason: DropReason,
         fault: FaultId,
     ) {
-        let cause = world.drop_message(lost, why, fault);
-        self[lost.message.from].report(world, lost.message.to, lost.report, false, cause);
+        let cause = world.drop_message(lost, reason, fault);
+        self[lost.message.from].report_delivery(world, lost.message.to, lost.report, false, cause);
     }
 }
 
-impl<S: System> Slot<S> {
+impl<S: System> SimNode<S> {
     /// Delivers a client request. A node that is down refuses the connection, and a node with a
     /// full mailbox drops the request silently.
-    pub(crate) fn take_request(
+    pub(crate) fn handle_request(
         &mut self,
         world: &mut World<'_, S::Message>,
         id: RequestId,
@@ -83,7 +83,7 @@ impl<S: System> Slot<S> {
         if !self.is_up() {
             world.reply(self.id, id, Reply::Failed(Refusal::Stopping), cause);
         } else if !self.is_full(world) {
-            self.take(world, Input::Request { id, request }, cause);
+            self.handle_input(world, Input::Request { id, request }, cause);
         }
     }
 
@@ -95,22 +95,22 @@ impl<S: System> Slot<S> {
         message: S::Message,
         report: Option<u64>,
     ) {
-        self.has_lived = true;
+        self.has_prior_state = true;
         if to == 0 || to > world.nodes() {
             // Drop messages to unknown addresses, which a node can produce after accepting a
             // corrupted message.
             return;
         }
         let summary = S::summary(&message);
-        self.compute(world, summary.bytes.into());
+        self.charge_cpu(world, summary.bytes.into());
         if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
-            self.report(world, to, report, false, loss);
+            self.report_delivery(world, to, report, false, loss);
         }
     }
 
     /// Schedules a delivery report, if the sender requested one.
     #[inline]
-    fn report(
+    fn report_delivery(
         &self,
         world: &mut World<'_, S::Message>,
         to: NodeId,
@@ -120,16 +120,26 @@ impl<S: System> Slot<S> {
     ) {
         let Some(token) = report else { return };
         let input = Box::new(Input::Delivery { to, token, delivered });
-        let after = if delivered { REPORT_DELIVERED } else { REPORT_LOST };
-        self.schedule(world, after, NodeDue::Notice { input, cause });
+        let after = if delivered { DELIVERY_REPORT_DELAY } else { LOSS_REPORT_DELAY };
+        self.schedule(world, after, ScheduledNodeEvent::Notice { input, cause });
     }
 
     /// Notifies the node if the state of its connection to `peer` has changed.
     #[inline(always)]
-    fn notice_link(&self, world: &mut World<'_, S::Message>, peer: NodeId, up: bool, cause: u64) {
-        if world.wires_mut().notices(self.id, peer, up) {
+    fn notify_link_state(
+        &self,
+        world: &mut World<'_, S::Message>,
+        peer: NodeId,
+        up: bool,
+        cause: u64,
+    ) {
+        if world.transport_mut().update_link_state(self.id, peer, up) {
             let input = Box::new(Input::Link { peer, up });
-            self.schedule(world, REPORT_DELIVERED, NodeDue::Notice { input, cause });
+            self.schedule(
+                world,
+                DELIVERY_REPORT_DELAY,
+                ScheduledNodeEvent::Notice { input, cause },
+            );
         }
     }
 
@@ -140,7 +150,7 @@ impl<S: System> Slot<S> {
 
     /// Encodes a message, flips bits in the frame and decodes it again. Returns `None` if the
     /// checksum or the decoder rejects it.
-    fn damaged(
+    fn corrupt_message(
         &mut self,
         world: &mut World<'_, S::Message>,
         message: &S::Message,
@@ -150,7 +160,7 @@ impl<S: System> Slot<S> {
         S::encode(message, &mut frame);
         let sum = crc32fast::hash(&frame).to_le_bytes();
         frame.extend_from_slice(&sum);
-        squall_sim::damage(&mut frame, random);
+        squall_sim::corrupt_bytes(&mut frame, random);
         let (bytes, sum) = frame.split_last_chunk().expect("a frame ends with its checksum");
         let is_intact = crc32fast::hash(bytes) == u32::from_le_bytes(*sum);
         if world.scenario().net.checksum && !is_intact {

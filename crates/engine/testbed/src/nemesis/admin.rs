@@ -8,22 +8,22 @@ mod steps;
 
 use std::collections::VecDeque;
 
-use squall_system::{Admin, Nanos, NodeId, NodeSet};
+use squall_system::{AdminRequest, Nanos, NodeId, NodeSet};
 use squall_trace::FaultId;
 
 /// An administrative request and its retry state.
 struct AdminOp {
-    admin: Admin,
+    admin: AdminRequest,
     /// The requests to send after this one succeeds.
-    next: VecDeque<Admin>,
+    next: VecDeque<AdminRequest>,
     fault: FaultId,
     /// The time at which the request was first issued.
-    begun: Nanos,
+    started_at: Nanos,
     deadline: Nanos,
     attempt: u32,
     done: bool,
     /// The name of the most recent rejection.
-    refused: Option<&'static str>,
+    last_refusal: Option<&'static str>,
     cause: u64,
     /// The node for the next attempt, or 0 to use the current leader.
     hint: NodeId,
@@ -31,16 +31,16 @@ struct AdminOp {
 
 /// All administrative requests that the nemesis has issued.
 #[derive(Default)]
-pub(super) struct Administration {
+pub(super) struct AdminRequests {
     operations: Vec<AdminOp>,
     /// The voter set of every requested configuration. Even a request that timed out can still take
     /// effect.
-    asked_for: Vec<NodeSet>,
+    requested_voters: Vec<NodeSet>,
 }
 
-impl Administration {
+impl AdminRequests {
     /// Returns the voter set of every requested configuration.
-    pub(super) fn asked_for(&self) -> &[NodeSet] {
-        &self.asked_for
+    pub(super) fn requested_voters(&self) -> &[NodeSet] {
+        &self.requested_voters
     }
 }

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
-use squall_scenario::{CrashHow, Disk, DiskFaultKind, DiskFaultOptions, Fault, Plan};
-use squall_sim::disk::DiskCopy;
+use squall_scenario::{CrashMode, Disk, DiskFaultKind, DiskFaultOptions, Fault, Plan};
+use squall_sim::disk::DiskImage;
 use squall_system::{Nanos, NodeId, System};
 use squall_trace::FaultId;
 
@@ -9,7 +9,7 @@ use super::Injector;
 use crate::plan;
 
 /// The backups taken for each `restore` fault, indexed by node id minus one.
-pub(super) type Backups = BTreeMap<FaultId, Vec<DiskCopy>>;
+pub(super) type Backups = BTreeMap<FaultId, Vec<DiskImage>>;
 
 /// Returns the time of the backup for each `restore` fault that needs one.
 pub(crate) fn times(plan: &Plan) -> impl Iterator<Item = (Nanos, FaultId)> {
@@ -31,7 +31,7 @@ impl<S: System> Injector<'_, '_, S> {
             matches!(plan::fault(self.world.plan(), number).fault, Fault::Disk(_)),
             "f{number} is not a disk fault"
         );
-        let copies = self.cluster.iter().map(|slot| slot.disk().copy()).collect();
+        let copies = self.cluster.iter().map(|node| node.disk().image()).collect();
         self.nemesis.backups.insert(number, copies);
     }
 
@@ -44,14 +44,14 @@ impl<S: System> Injector<'_, '_, S> {
         down: Nanos,
     ) {
         if self.cluster[id].is_up() {
-            self.cluster[id].crash(self.world, CrashHow::Kill, number, down);
+            self.cluster[id].crash(self.world, CrashMode::Kill, number, down);
         }
         let from = fault.from.unwrap_or(id);
         let copy = match self.nemesis.backups.get(&number) {
             Some(copies) => copies[from as usize - 1].clone(),
-            None => self.cluster[from].disk().copy(),
+            None => self.cluster[from].disk().image(),
         };
         self.cluster[id].disk_mut().restore(&copy);
-        self.cluster[id].record_struck(self.world, number);
+        self.cluster[id].record_disk_faults(self.world, number);
     }
 }

@@ -1,14 +1,14 @@
-use squall_sim::Stream;
-use squall_sim::partition::Pair;
+use squall_sim::RngStream;
+use squall_sim::partition::DirectedLink;
 use squall_system::{NodeId, NodeSet, System};
 
 use super::Injector;
-use crate::cluster::{Slot, Status};
+use crate::cluster::{NodeLifecycle, SimNode};
 
 impl<S: System> Injector<'_, '_, S> {
     /// Returns the subset of `victims` that `budget.unavailable` allows, chosen at random if not
     /// all of them fit.
-    pub(super) fn afford(&self, victims: NodeSet, stream: &mut Stream) -> NodeSet {
+    pub(super) fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
         let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
         let gone = self.unavailable(&[]);
         let mut left = budget.saturating_sub(gone.len() as u64);
@@ -29,7 +29,7 @@ impl<S: System> Injector<'_, '_, S> {
     }
 
     /// Returns `true` if `budget.unavailable` allows these links to be cut as well.
-    pub(super) fn affords_cut(&self, pairs: &[Pair]) -> bool {
+    pub(super) fn budget_allows_cut(&self, pairs: &[DirectedLink]) -> bool {
         let Some(budget) = self.world.scenario().budget.unavailable else { return true };
         let gone = self.unavailable(pairs).len() as u64;
         gone <= budget || gone == self.unavailable(&[]).len() as u64
@@ -38,24 +38,30 @@ impl<S: System> Injector<'_, '_, S> {
     /// Returns the members that count against `budget.unavailable` if the links in `cut` are cut
     /// too. These are the members that are down, paused, about to stop, on a faulty disk, or unable
     /// to reach a majority.
-    pub(super) fn unavailable(&self, cut: &[Pair]) -> NodeSet {
+    pub(super) fn unavailable(&self, cut: &[DirectedLink]) -> NodeSet {
         self.unavailable_without(NodeSet::EMPTY, cut)
     }
 
-    fn unavailable_without(&self, taken: NodeSet, cut: &[Pair]) -> NodeSet {
-        let is_member = |slot: &&Slot<S>| !matches!(slot.status(), Status::New | Status::Removed);
+    fn unavailable_without(&self, taken: NodeSet, cut: &[DirectedLink]) -> NodeSet {
+        let is_member = |node: &&SimNode<S>| {
+            !matches!(node.status(), NodeLifecycle::New | NodeLifecycle::Removed)
+        };
         let members: NodeSet =
-            self.cluster.iter().filter(is_member).map(|slot| slot.id()).collect();
+            self.cluster.iter().filter(is_member).map(|node| node.id()).collect();
         let now = self.world.now();
         let works = |id: NodeId| self.cluster[id].is_available(now);
         let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
-        unavailable(members, up, |pair| cut.contains(&pair) || self.nemesis.cuts.contain(pair))
+        unavailable(members, up, |pair| cut.contains(&pair) || self.nemesis.cuts.contains(pair))
     }
 }
 
 /// Returns the members that are not in `up`, or that lack two-way connections to a majority of the
 /// members.
-pub fn unavailable(members: NodeSet, up: NodeSet, is_cut: impl Fn(Pair) -> bool) -> NodeSet {
+pub fn unavailable(
+    members: NodeSet,
+    up: NodeSet,
+    is_cut: impl Fn(DirectedLink) -> bool,
+) -> NodeSet {
     let reaches = |id, other| id == other || !is_cut((id, other)) && !is_cut((other, id));
     let works = |id: NodeId| {
         let reached = up.iter().filter(|&other| reaches(id, other)).count();
@@ -69,9 +75,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_reaches_no_majority_is_not_available() {
-        let away = |members, up, cut: &[Pair]| unavailable(members, up, |pair| cut.contains(&pair));
-        let all = NodeSet::first(5);
+    fn node_without_majority_is_unavailable() {
+        let away = |members, up, cut: &[DirectedLink]| {
+            unavailable(members, up, |pair| cut.contains(&pair))
+        };
+        let all = NodeSet::first_n(5);
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
         assert_eq!(away(all, all, &[]), NodeSet::EMPTY);
         assert_eq!(away(all, set(&[1, 2, 3, 5]), &[]), set(&[4]));

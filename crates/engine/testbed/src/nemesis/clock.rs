@@ -9,34 +9,34 @@ use super::{Inject, Injection, Injector};
 
 /// Each targeted clock gets its own random rate.
 impl<S: System> Inject<S> for Drift {
-    const DISTURBS: bool = true;
+    const SUSPENDS_LIVENESS: bool = true;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        let stream = &mut run.stream;
+        let stream = &mut injection.stream;
         let mut changes = Vec::new();
-        for id in injector.meant(self.target, stream)?.iter() {
+        for id in injector.require_targets(self.target, stream)?.iter() {
             let amount = stream.between(self.rate.0.into(), self.rate.1.into());
             changes.push((id, signed(amount, *stream.pick(&self.directions))));
         }
         let mut detail = FaultDetail::default();
         let now = injector.world.now();
         for &(id, rate) in &changes {
-            injector.cluster[id].clock_mut().drift(now, rate, run.number);
+            injector.cluster[id].clock_mut().drift(now, rate, injection.number);
             detail = detail.with(format!("n{id}_ppm"), rate);
             detail.nodes.insert(id);
         }
-        injector.fault_started(run.number, "drift", detail);
+        injector.fault_started(injection.number, "drift", detail);
         Ok(())
     }
 
     /// Resets the drift of the affected clocks. They keep the offset that they have accumulated.
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
         let now = injector.world.now();
-        let clocks = injector.cluster.iter_mut().map(|slot| slot.clock_mut());
+        let clocks = injector.cluster.iter_mut().map(|node| node.clock_mut());
         for clock in clocks.filter(|clock| clock.fault == number) {
             clock.drift(now, 0, 0);
         }
@@ -45,24 +45,24 @@ impl<S: System> Inject<S> for Drift {
 
 /// Each targeted clock jumps by its own random amount.
 impl<S: System> Inject<S> for Jump {
-    const DISTURBS: bool = true;
+    const SUSPENDS_LIVENESS: bool = true;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        let stream = &mut run.stream;
+        let stream = &mut injection.stream;
         let now = injector.world.now();
         let mut detail = FaultDetail::default();
-        for id in injector.meant(self.target, stream)?.iter() {
+        for id in injector.require_targets(self.target, stream)?.iter() {
             let amount = stream.between(self.by.0, self.by.1);
             let by = signed(amount, *stream.pick(&self.directions));
             injector.cluster[id].clock_mut().jump(now, by);
             detail = detail.with(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }
-        injector.fault_started(run.number, "jump", detail);
+        injector.fault_started(injection.number, "jump", detail);
         Ok(())
     }
 
@@ -70,23 +70,23 @@ impl<S: System> Inject<S> for Jump {
 }
 
 impl<S: System> Inject<S> for TickStall {
-    const DISTURBS: bool = true;
+    const SUSPENDS_LIVENESS: bool = true;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        let victims = injector.meant(self.target, &mut run.stream)?;
+        let victims = injector.require_targets(self.target, &mut injection.stream)?;
         for id in victims.iter() {
-            injector.cluster[id].stall_timers(run.number);
+            injector.cluster[id].stall_timers(injection.number);
         }
-        injector.fault_started(run.number, "tick-stall", FaultDetail::of_nodes("", victims));
+        injector.fault_started(injection.number, "tick-stall", FaultDetail::for_nodes("", victims));
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
-        injector.cluster.iter_mut().for_each(|slot| slot.resume_timers(number));
+        injector.cluster.iter_mut().for_each(|node| node.resume_timers(number));
     }
 }
 

@@ -1,46 +1,48 @@
-use squall_scenario::{Load, NewPace, Pace};
+use squall_scenario::{Load, Pace, PaceOverride};
 use squall_system::{NodeSet, System};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
 use super::{Inject, Injection, Injector};
-use crate::client::{Order, mean};
+use crate::client::{LoadOverride, mean_interval};
 
 impl<S: System> Inject<S> for Load {
-    const DISTURBS: bool = true;
+    const SUSPENDS_LIVENESS: bool = true;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
         let orders = &self.orders;
-        let until = (injector.world.now() + run.lasts).min(injector.world.stage().ends());
-        let order = Order { fault: run.number, pace: orders.pace, to: orders.to, until };
+        let until =
+            (injector.world.now() + injection.duration).min(injector.world.phases().deadline());
+        let order =
+            LoadOverride { fault: injection.number, pace: orders.pace, to: orders.to, until };
         for (id, client) in (1..).zip(injector.clients.iter_mut()) {
             if orders.clients.is_empty() || orders.clients.contains(&id) {
-                client.follow(injector.world, order);
+                client.apply_override(injector.world, order);
             }
         }
         let how = match orders.pace {
-            NewPace::Same => "",
-            NewPace::Lull => "lull",
-            NewPace::Other(Pace::Closed { .. }) => "closed",
-            NewPace::Other(Pace::Open { .. }) => "open",
+            PaceOverride::Unchanged => "",
+            PaceOverride::Paused => "lull",
+            PaceOverride::Custom(Pace::Closed { .. }) => "closed",
+            PaceOverride::Custom(Pace::Open { .. }) => "open",
         };
-        let mut detail = FaultDetail::of_nodes(how, orders.to.into_iter().collect::<NodeSet>());
-        if let NewPace::Other(pace) = orders.pace {
-            detail = detail.with("every_ns", mean(pace));
+        let mut detail = FaultDetail::for_nodes(how, orders.to.into_iter().collect::<NodeSet>());
+        if let PaceOverride::Custom(pace) = orders.pace {
+            detail = detail.with("every_ns", mean_interval(pace));
         }
         if !orders.clients.is_empty() {
             let names: Vec<String> = orders.clients.iter().map(|id| format!("c{id}")).collect();
-            detail = detail.with_word("clients", names.join(" "));
+            detail = detail.with_text("clients", names.join(" "));
         }
-        injector.fault_started(run.number, "load", detail);
+        injector.fault_started(injection.number, "load", detail);
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
-        injector.clients.iter_mut().for_each(|client| client.end_order(|fault| fault == number));
+        injector.clients.iter_mut().for_each(|client| client.end_override(|fault| fault == number));
     }
 }

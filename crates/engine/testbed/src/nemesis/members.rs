@@ -4,30 +4,30 @@
 //! added again, but it keeps its old disk: reusing a node id with an empty disk could make it vote
 //! twice in one term.
 
-use squall_scenario::{MemberChange, MemberKind};
-use squall_sim::{Chance, Stream, StreamName};
-use squall_system::{Admin, ConfChange, NodeId, NodeSet, Transition};
+use squall_scenario::{MemberChange, MemberChangeKind};
+use squall_sim::{KeyedRng, RngStream, StreamKey};
+use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, Transition};
 
-use super::target::draw_one;
+use super::target::pick_one;
 
 /// The membership of a cluster at the time a change is requested.
 #[derive(Clone, Copy, Debug)]
-pub struct Roster {
+pub struct ClusterMembers {
     /// The voting members.
     pub voters: NodeSet,
     /// The non-voting members.
     pub learners: NodeSet,
     /// The non-members that are able to join.
-    pub outsiders: NodeSet,
+    pub non_members: NodeSet,
     /// The current leader, or 0 if there is none.
     pub leader: NodeId,
 }
 
 /// Picks `count` random nodes, or all of them if there are fewer.
-fn draw_some(mut from: NodeSet, count: u64, stream: &mut Stream) -> NodeSet {
+fn pick_many(mut from: NodeSet, count: u64, stream: &mut RngStream) -> NodeSet {
     let mut drawn = NodeSet::EMPTY;
     for _ in 0..count {
-        let Some(id) = draw_one(from, stream) else { break };
+        let Some(id) = pick_one(from, stream) else { break };
         from.remove(id);
         drawn.insert(id);
     }
@@ -39,59 +39,61 @@ fn draw_some(mut from: NodeSet, count: u64, stream: &mut Stream) -> NodeSet {
 /// The list is empty if the change is impossible for the current members or would violate the voter
 /// bounds.
 #[must_use]
-pub fn steps(change: &MemberChange, roster: Roster) -> Vec<Admin> {
+pub fn steps(change: &MemberChange, members: ClusterMembers) -> Vec<AdminRequest> {
     use ConfChange::{AddLearner, AddVoter, Remove};
-    let Roster { voters, learners, outsiders, leader } = roster;
-    let stream = &mut Chance::new(change.draw).stream(StreamName::Nemesis(0));
+    let ClusterMembers { voters, learners, non_members: outsiders, leader } = members;
+    let stream = &mut KeyedRng::new(change.seed).stream(StreamKey::Nemesis(0));
     let count = voters.len() as u64;
-    let room = change.voters.most.saturating_sub(count);
-    let spare = count.saturating_sub(change.voters.least);
-    let outsider = draw_one(outsiders, stream);
-    let voter = draw_one(voters, stream);
+    let room = change.voters.max.saturating_sub(count);
+    let spare = count.saturating_sub(change.voters.min);
+    let outsider = pick_one(outsiders, stream);
+    let voter = pick_one(voters, stream);
     let single = |changes: &[ConfChange]| {
         let step = |one: &ConfChange| {
             let transition = if change.joint { Transition::Joint } else { Transition::Auto };
-            Admin::Reconfigure { changes: vec![*one], transition }
+            AdminRequest::Reconfigure { changes: vec![*one], transition }
         };
         Some(changes.iter().map(step).collect())
     };
     let together = |changes: Vec<ConfChange>| {
         (!changes.is_empty())
-            .then(|| vec![Admin::Reconfigure { changes, transition: Transition::Auto }])
+            .then(|| vec![AdminRequest::Reconfigure { changes, transition: Transition::Auto }])
     };
     let found = match change.kind {
-        MemberKind::Add if room > 0 => outsider.and_then(|id| single(&[AddVoter(id)])),
-        MemberKind::AddLearner => outsider.and_then(|id| single(&[AddLearner(id)])),
-        MemberKind::Promote if room > 0 => match draw_one(learners, stream) {
+        MemberChangeKind::Add if room > 0 => outsider.and_then(|id| single(&[AddVoter(id)])),
+        MemberChangeKind::AddLearner => outsider.and_then(|id| single(&[AddLearner(id)])),
+        MemberChangeKind::Promote if room > 0 => match pick_one(learners, stream) {
             Some(id) => single(&[AddVoter(id)]),
             None => outsider.and_then(|id| single(&[AddLearner(id), AddVoter(id)])),
         },
-        MemberKind::Demote if spare > 0 => voter.and_then(|id| single(&[AddLearner(id)])),
-        MemberKind::Remove => {
+        MemberChangeKind::Demote if spare > 0 => voter.and_then(|id| single(&[AddLearner(id)])),
+        MemberChangeKind::Remove => {
             let followers = voters.difference([leader].into_iter().filter(|&id| id > 0).collect());
             let removable = if spare > 0 { followers.union(learners) } else { learners };
-            draw_one(removable, stream).and_then(|id| single(&[Remove(id)]))
+            pick_one(removable, stream).and_then(|id| single(&[Remove(id)]))
         }
-        MemberKind::RemoveLeader if spare > 0 && voters.contains(leader) => {
+        MemberChangeKind::RemoveLeader if spare > 0 && voters.contains(leader) => {
             single(&[Remove(leader)])
         }
-        MemberKind::Replace => match (outsider, voter) {
+        MemberChangeKind::Replace => match (outsider, voter) {
             (Some(new), Some(old)) => together(vec![AddVoter(new), Remove(old)]),
             _ => None,
         },
-        MemberKind::Rejoin if spare > 0 => voter.and_then(|id| single(&[Remove(id), AddVoter(id)])),
-        MemberKind::Grow if room > 0 => {
+        MemberChangeKind::Rejoin if spare > 0 => {
+            voter.and_then(|id| single(&[Remove(id), AddVoter(id)]))
+        }
+        MemberChangeKind::Grow if room > 0 => {
             let more = 1 + stream.below(room);
-            together(draw_some(outsiders, more, stream).iter().map(AddVoter).collect())
+            together(pick_many(outsiders, more, stream).iter().map(AddVoter).collect())
         }
-        MemberKind::Shrink if spare > 0 => {
+        MemberChangeKind::Shrink if spare > 0 => {
             let fewer = 1 + stream.below(spare);
-            together(draw_some(voters, fewer, stream).iter().map(Remove).collect())
+            together(pick_many(voters, fewer, stream).iter().map(Remove).collect())
         }
-        MemberKind::Reshape => together(reshape(change, roster, stream)),
-        MemberKind::Transfer => {
+        MemberChangeKind::Reshape => together(reshape(change, members, stream)),
+        MemberChangeKind::Transfer => {
             let others = voters.iter().filter(|&id| id != leader).collect();
-            draw_one(others, stream).map(|to| vec![Admin::Transfer { to }])
+            pick_one(others, stream).map(|to| vec![AdminRequest::Transfer { to }])
         }
         _ => None,
     };
@@ -99,10 +101,10 @@ pub fn steps(change: &MemberChange, roster: Roster) -> Vec<Admin> {
 }
 
 /// Returns the voter set after each reconfiguration in `steps`.
-pub(crate) fn each_after(steps: &[Admin], roster: Roster) -> Vec<NodeSet> {
-    let mut voters = roster.voters;
+pub(crate) fn voters_after_each(steps: &[AdminRequest], members: ClusterMembers) -> Vec<NodeSet> {
+    let mut voters = members.voters;
     let after = steps.iter().filter_map(|step| {
-        let Admin::Reconfigure { changes, .. } = step else { return None };
+        let AdminRequest::Reconfigure { changes, .. } = step else { return None };
         for change in changes {
             match *change {
                 ConfChange::AddVoter(id) => voters.insert(id),
@@ -116,15 +118,19 @@ pub(crate) fn each_after(steps: &[Admin], roster: Roster) -> Vec<NodeSet> {
 
 /// Returns the changes that lead to a random set of voters. Each departing voter is either removed
 /// or demoted to learner.
-fn reshape(change: &MemberChange, roster: Roster, stream: &mut Stream) -> Vec<ConfChange> {
-    let all = roster.voters.union(roster.learners).union(roster.outsiders);
+fn reshape(
+    change: &MemberChange,
+    members: ClusterMembers,
+    stream: &mut RngStream,
+) -> Vec<ConfChange> {
+    let all = members.voters.union(members.learners).union(members.non_members);
     let bounds = change.voters;
-    let least = bounds.least.min(all.len() as u64);
-    let most = bounds.most.min(all.len() as u64);
-    let count = least + stream.below(most - least + 1);
-    let voters = draw_some(all, count, stream);
-    let new = voters.difference(roster.voters).iter().map(ConfChange::AddVoter);
-    let old = roster.voters.difference(voters).iter().map(|id| match stream.below(2) {
+    let min = bounds.min.min(all.len() as u64);
+    let max = bounds.max.min(all.len() as u64);
+    let count = min + stream.below(max - min + 1);
+    let voters = pick_many(all, count, stream);
+    let new = voters.difference(members.voters).iter().map(ConfChange::AddVoter);
+    let old = members.voters.difference(voters).iter().map(|id| match stream.below(2) {
         0 => ConfChange::Remove(id),
         _ => ConfChange::AddLearner(id),
     });
@@ -136,30 +142,30 @@ mod tests {
     use super::*;
     use squall_scenario::VoterBounds;
 
-    fn roster() -> Roster {
-        Roster {
-            voters: NodeSet::first(4),
+    fn roster() -> ClusterMembers {
+        ClusterMembers {
+            voters: NodeSet::first_n(4),
             learners: [5].into_iter().collect(),
-            outsiders: [6, 7].into_iter().collect(),
+            non_members: [6, 7].into_iter().collect(),
             leader: 2,
         }
     }
 
-    fn all(kind: MemberKind, least: u64, most: u64) -> Vec<Vec<Admin>> {
-        let voters = VoterBounds { least, most };
+    fn all(kind: MemberChangeKind, min: u64, max: u64) -> Vec<Vec<AdminRequest>> {
+        let voters = VoterBounds { min, max };
         (0..50)
-            .map(|draw| steps(&MemberChange { kind, draw, joint: false, voters }, roster()))
+            .map(|draw| steps(&MemberChange { kind, seed: draw, joint: false, voters }, roster()))
             .collect()
     }
 
     /// Returns the number of voters after each step.
-    fn voters_after(steps: &[Admin]) -> Vec<usize> {
-        each_after(steps, roster()).into_iter().map(NodeSet::len).collect()
+    fn voters_after(steps: &[AdminRequest]) -> Vec<usize> {
+        voters_after_each(steps, roster()).into_iter().map(NodeSet::len).collect()
     }
 
     #[test]
-    fn every_kind_makes_a_change_and_none_leaves_the_bounds() {
-        for kind in MemberKind::ALL {
+    fn every_kind_makes_a_change_within_bounds() {
+        for kind in MemberChangeKind::ALL {
             let name = kind.name();
             let drawn = all(kind, 3, 5);
             assert!(drawn.iter().all(|steps| !steps.is_empty()), "{name}");
@@ -171,20 +177,24 @@ mod tests {
     }
 
     #[test]
-    fn what_the_bounds_forbid_is_not_asked() {
-        for kind in [MemberKind::Add, MemberKind::Promote, MemberKind::Grow] {
+    fn changes_outside_bounds_are_not_requested() {
+        for kind in [MemberChangeKind::Add, MemberChangeKind::Promote, MemberChangeKind::Grow] {
             assert!(all(kind, 1, 4).iter().all(Vec::is_empty), "{kind:?}");
         }
-        for kind in [MemberKind::Demote, MemberKind::RemoveLeader, MemberKind::Shrink] {
+        for kind in
+            [MemberChangeKind::Demote, MemberChangeKind::RemoveLeader, MemberChangeKind::Shrink]
+        {
             assert!(all(kind, 4, 9).iter().all(Vec::is_empty), "{kind:?}");
         }
     }
 
     #[test]
     fn a_rejoin_takes_two_steps() {
-        for steps in all(MemberKind::Rejoin, 1, 7) {
-            let [Admin::Reconfigure { changes: first, .. }, Admin::Reconfigure { changes, .. }] =
-                &steps[..]
+        for steps in all(MemberChangeKind::Rejoin, 1, 7) {
+            let [
+                AdminRequest::Reconfigure { changes: first, .. },
+                AdminRequest::Reconfigure { changes, .. },
+            ] = &steps[..]
             else {
                 panic!("{steps:?}");
             };
@@ -194,14 +204,16 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_is_removed_only_if_it_is_meant() {
-        let removes_leader = |steps: &Vec<Admin>| {
+    fn only_remove_leader_removes_the_leader() {
+        let removes_leader = |steps: &Vec<AdminRequest>| {
             steps.iter().any(|step| match step {
-                Admin::Reconfigure { changes, .. } => changes.contains(&ConfChange::Remove(2)),
-                Admin::Transfer { .. } => false,
+                AdminRequest::Reconfigure { changes, .. } => {
+                    changes.contains(&ConfChange::Remove(2))
+                }
+                AdminRequest::Transfer { .. } => false,
             })
         };
-        assert!(all(MemberKind::RemoveLeader, 1, 7).iter().all(removes_leader));
-        assert!(!all(MemberKind::Remove, 1, 7).iter().any(removes_leader));
+        assert!(all(MemberChangeKind::RemoveLeader, 1, 7).iter().all(removes_leader));
+        assert!(!all(MemberChangeKind::Remove, 1, 7).iter().any(removes_leader));
     }
 }

@@ -6,7 +6,7 @@
 
 use squall_scenario::{CrashPoint, Fault, Plan};
 use squall_system::{Nanos, NodeId};
-use squall_trace::{Event, FaultId, Kind};
+use squall_trace::{Event, EventKind, FaultId};
 
 use crate::plan;
 
@@ -22,17 +22,17 @@ pub struct MissedFault {
     /// Whether the run can pass without this fault.
     pub optional: bool,
     /// Whether the fault was skipped because the system under test doesn't support it.
-    pub outside: bool,
+    pub unsupported: bool,
     /// A human-readable reason why the fault had no effect.
-    pub why: String,
+    pub reason: String,
 }
 
 impl MissedFault {
     /// Returns a one-line message that names the fault and the reason.
     #[must_use]
-    pub fn sentence(&self) -> String {
-        let MissedFault { id, kind, at, why, .. } = self;
-        format!("fault {id} ({kind} at {}) had no effect: {why}", squall_trace::text::time(*at))
+    pub fn message(&self) -> String {
+        let MissedFault { id, kind, at, reason, .. } = self;
+        format!("fault {id} ({kind} at {}) had no effect: {reason}", squall_trace::text::time(*at))
     }
 }
 
@@ -44,9 +44,9 @@ pub(crate) enum MissReason {
     /// The target had exited permanently.
     Halted(NodeId),
     /// The target had not joined the cluster or had been removed.
-    NoMember(NodeId),
+    NotMember(NodeId),
     /// No running node matched the target.
-    NobodyUp,
+    NoRunningTarget,
     /// A graceful stop of the target was already in progress.
     Stopping,
     /// The fault would have exceeded `budget.unavailable`.
@@ -58,29 +58,29 @@ pub(crate) enum MissReason {
     /// No membership change of this kind was possible.
     NoChange,
     /// An administrative request did not complete. Holds the last rejection, if any.
-    NotDone(Option<&'static str>),
+    Incomplete(Option<&'static str>),
     /// The node never reached the effect at which it was to crash.
     NoEffect,
     /// No disk operation was affected while the fault was active.
     NoOperation,
     /// The trigger did not match often enough.
-    NotMet {
+    NotTriggered {
         /// The number of matches.
         seen: u32,
     },
     /// The fault phase had already ended.
-    Over,
+    FaultPhaseEnded,
     /// The system's contract excludes the fault, for the given reason.
-    Outside(&'static str),
+    Unsupported(&'static str),
 }
 
 impl MissReason {
-    fn words(self) -> String {
+    fn message(self) -> String {
         match self {
             MissReason::Down(node) => format!("n{node} was down"),
             MissReason::Halted(node) => format!("n{node} had exited permanently"),
-            MissReason::NoMember(node) => format!("n{node} was not a cluster member"),
-            MissReason::NobodyUp => "no running node matched the target".to_owned(),
+            MissReason::NotMember(node) => format!("n{node} was not a cluster member"),
+            MissReason::NoRunningTarget => "no running node matched the target".to_owned(),
             MissReason::Stopping => "the target was already shutting down".to_owned(),
             MissReason::Budget => "it would have exceeded `budget.unavailable`".to_owned(),
             MissReason::DataLoss => "it would have exceeded `budget.data-loss`".to_owned(),
@@ -88,44 +88,46 @@ impl MissReason {
             MissReason::NoChange => {
                 "no such change was possible with the current members".to_owned()
             }
-            MissReason::NotDone(None) => "the change did not complete in time".to_owned(),
-            MissReason::NotDone(Some(refusal)) => {
+            MissReason::Incomplete(None) => "the change did not complete in time".to_owned(),
+            MissReason::Incomplete(Some(refusal)) => {
                 format!("the change did not complete (last response: {refusal})")
             }
             MissReason::NoEffect => "the node never reached the specified effect".to_owned(),
             MissReason::NoOperation => "no disk operation was affected".to_owned(),
-            MissReason::NotMet { seen: 0 } => "its `when` condition never matched".to_owned(),
-            MissReason::NotMet { seen } => {
+            MissReason::NotTriggered { seen: 0 } => "its `when` condition never matched".to_owned(),
+            MissReason::NotTriggered { seen } => {
                 format!("its `when` condition matched too few times ({seen})")
             }
-            MissReason::Over => "the fault phase had ended".to_owned(),
-            MissReason::Outside(why) => format!("unsupported by this system, because {why}"),
+            MissReason::FaultPhaseEnded => "the fault phase had ended".to_owned(),
+            MissReason::Unsupported(reason) => {
+                format!("unsupported by this system, because {reason}")
+            }
         }
     }
 }
 
 /// Collects the faults that had no effect during a run.
 #[derive(Debug, Default)]
-pub(crate) struct Misses {
+pub(crate) struct MissTracker {
     /// The faults that have started but have not affected anything yet.
     waiting: Vec<FaultId>,
     found: Vec<(FaultId, MissReason)>,
 }
 
-impl Misses {
+impl MissTracker {
     /// Registers a fault that only takes effect once a suitable effect or disk operation occurs.
     pub(crate) fn wait(&mut self, fault: FaultId) {
         self.waiting.push(fault);
     }
 
     /// Records that a fault had no effect.
-    pub(crate) fn note(&mut self, fault: FaultId, why: MissReason) {
-        self.found.push((fault, why));
+    pub(crate) fn record(&mut self, fault: FaultId, reason: MissReason) {
+        self.found.push((fault, reason));
     }
 
     #[inline]
     pub(crate) fn observe(&mut self, event: &Event) {
-        if let Kind::Crash { fault, .. } | Kind::DiskFault { fault, .. } = &event.kind
+        if let EventKind::Crash { fault, .. } | EventKind::DiskFault { fault, .. } = &event.kind
             && !self.waiting.is_empty()
         {
             self.waiting.retain(|waiting| waiting != fault);
@@ -133,28 +135,28 @@ impl Misses {
     }
 
     /// Records all faults that are still waiting as missed. Called when the fault phase ends.
-    pub(crate) fn storm_ends(&mut self, plan: &Plan) {
+    pub(crate) fn end_fault_phase(&mut self, plan: &Plan) {
         for fault in std::mem::take(&mut self.waiting) {
-            let why = match plan::fault(plan, fault).fault {
+            let reason = match plan::fault(plan, fault).fault {
                 Fault::Crash(_) => MissReason::NoEffect,
                 _ => MissReason::NoOperation,
             };
-            self.found.push((fault, why));
+            self.found.push((fault, reason));
         }
     }
 
     /// Returns the missed faults in plan order.
     pub(crate) fn report(mut self, plan: &Plan) -> Vec<MissedFault> {
         self.found.sort_by_key(|(fault, _)| *fault);
-        let missed = |(number, why): (FaultId, MissReason)| {
+        let missed = |(number, reason): (FaultId, MissReason)| {
             let fault = plan::fault(plan, number);
             MissedFault {
                 id: fault.id.clone(),
                 kind: fault.fault.kind(),
                 at: fault.at,
                 optional: fault.optional,
-                outside: matches!(why, MissReason::Outside(_)),
-                why: why.words(),
+                unsupported: matches!(reason, MissReason::Unsupported(_)),
+                reason: reason.message(),
             }
         };
         self.found.into_iter().map(missed).collect()
@@ -162,7 +164,7 @@ impl Misses {
 }
 
 /// Returns `true` if starting the fault doesn't guarantee that it has an effect.
-pub(crate) fn waits(fault: &Fault) -> bool {
+pub(crate) fn is_deferred(fault: &Fault) -> bool {
     match fault {
         Fault::Crash(crash) => crash.point != CrashPoint::Now,
         Fault::Disk(disk) => disk.fault.kind.is_lasting(),
@@ -172,8 +174,8 @@ pub(crate) fn waits(fault: &Fault) -> bool {
 
 /// Returns the reason why the run is inconclusive, if any required fault had no effect.
 pub(crate) fn inconclusive(missed: &[MissedFault]) -> Option<String> {
-    let mut needed = missed.iter().filter(|fault| !fault.optional && !fault.outside);
-    let first = needed.next()?.sentence();
+    let mut needed = missed.iter().filter(|fault| !fault.optional && !fault.unsupported);
+    let first = needed.next()?.message();
     Some(match needed.count() {
         0 => first,
         1 => format!("{first}; one other scripted fault also had no effect"),

@@ -23,28 +23,28 @@ mod reconfigure;
 pub(crate) mod shape;
 pub(crate) mod target;
 
-pub use reconfigure::describe;
+pub use reconfigure::describe_admin;
 
-use admin::Administration;
+use admin::AdminRequests;
 use backup::Backups;
 use missed::MissReason;
 use network::Cuts;
 use squall_scenario::{Fault, RandomSource, for_fault};
-use squall_sim::{Stream, StreamName};
+use squall_sim::{RngStream, StreamKey};
 use squall_system::{Nanos, System};
-use squall_trace::{Event, FaultDetail, FaultId, Kind};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::plan;
-use crate::world::{Due, World};
+use crate::world::{ScheduledEvent, World};
 
 /// The state that the nemesis keeps between events.
 #[derive(Default)]
 pub(crate) struct Nemesis {
     cuts: Cuts,
     backups: Backups,
-    admin: Administration,
+    admin: AdminRequests,
 }
 
 /// The nemesis together with mutable access to the parts of the simulation that it acts on.
@@ -71,13 +71,13 @@ impl Nemesis {
 pub(crate) trait Inject<S: System> {
     /// Whether the fault can block progress in a way that the liveness monitor cannot see from node
     /// and link states. No progress is required while such a fault is active.
-    const DISTURBS: bool;
+    const SUSPENDS_LIVENESS: bool;
 
     /// Starts the fault, or returns the reason why it has no effect.
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason>;
 
     /// Ends the fault. Only called if [`Fault::is_lasting`] is true.
@@ -88,33 +88,33 @@ pub(crate) trait Inject<S: System> {
 pub(crate) struct Injection {
     /// The fault's 1-based position in the plan.
     number: FaultId,
-    lasts: Nanos,
+    duration: Nanos,
     /// The random stream for this fault's choices.
-    stream: Stream,
+    stream: RngStream,
 }
 
 impl<S: System> Injector<'_, '_, S> {
     /// Starts a planned fault and schedules its end, or records why it had no effect.
     pub(crate) fn start_fault(&mut self, number: FaultId) {
-        if let Some(why) = self.world.scope().rules_out(number) {
-            return self.world.misses_mut().note(number, MissReason::Outside(why));
+        if let Some(reason) = self.world.effective_plan().skip_reason(number) {
+            return self.world.misses_mut().record(number, MissReason::Unsupported(reason));
         }
         let planned = plan::fault(self.world.plan(), number);
-        let (fault, lasts) = (&planned.fault, planned.lasts);
-        let name = StreamName::Target(planned.stream_number(number));
-        let stream = self.world.chances().of(RandomSource::Nemesis).stream(name);
-        let mut run = Injection { number, lasts, stream };
-        let begun = match self.world.stage().is_storm() {
-            true => for_fault!(fault, one => one.begin(self, &mut run)),
-            false => Err(MissReason::Over),
+        let (fault, duration) = (&planned.fault, planned.duration);
+        let name = StreamKey::Target(planned.stream_number(number));
+        let stream = self.world.rng().for_source(RandomSource::Nemesis).stream(name);
+        let mut injection = Injection { number, duration, stream };
+        let begun = match self.world.phases().is_fault_phase() {
+            true => for_fault!(fault, one => one.begin(self, &mut injection)),
+            false => Err(MissReason::FaultPhaseEnded),
         };
-        if let Err(why) = begun {
-            return self.world.misses_mut().note(number, why);
+        if let Err(reason) = begun {
+            return self.world.misses_mut().record(number, reason);
         }
         if fault.is_lasting() {
-            self.world.schedule(self.world.now() + lasts, Due::FaultEnd(number));
+            self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
         }
-        if missed::waits(fault) {
+        if missed::is_deferred(fault) {
             self.world.misses_mut().wait(number);
         }
     }
@@ -122,40 +122,42 @@ impl<S: System> Injector<'_, '_, S> {
     fn fault_started(&mut self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
         let detail = Box::new(detail);
         let cause = self.world.cause_of(fault);
-        self.world.record(cause, Kind::FaultStart { fault, name: name.into(), detail })
+        self.world.record(cause, EventKind::FaultStart { fault, name: name.into(), detail })
     }
 
     /// Ends a fault. Does nothing after the fault phase, because healing has already ended all
     /// faults.
     pub(crate) fn end_fault(&mut self, number: FaultId) {
-        if !self.world.stage().is_storm() {
+        if !self.world.phases().is_fault_phase() {
             return;
         }
         self.nemesis.cuts.end(number);
         let fault = &plan::fault(self.world.plan(), number).fault;
         for_fault!(fault, one => one.end(self, number));
-        self.world
-            .record(Event::NO_CAUSE, Kind::FaultEnd { fault: number, name: fault.kind().into() });
+        self.world.record(
+            Event::NO_CAUSE,
+            EventKind::FaultEnd { fault: number, name: fault.kind().into() },
+        );
         // Resume only now, so that the nodes' events follow the end of the fault in the trace.
         if let Fault::Pause(_) = fault {
-            self.cluster.iter_mut().for_each(|slot| slot.resume(self.world, number));
+            self.cluster.iter_mut().for_each(|node| node.resume(self.world, number));
         }
     }
 
     /// Returns `true` if the fault can block progress in a way that the liveness monitor cannot
     /// see.
-    pub(crate) fn disturbs(fault: &Fault) -> bool {
+    pub(crate) fn suspends_liveness(fault: &Fault) -> bool {
         fn of<S: System, F: Inject<S>>(_: &F) -> bool {
-            F::DISTURBS
+            F::SUSPENDS_LIVENESS
         }
         for_fault!(fault, one => of::<S, _>(one))
     }
 
     /// Ends all faults on nodes and clients. The network is healed separately.
-    pub(crate) fn calm(&mut self) {
+    pub(crate) fn clear_faults(&mut self) {
         let now = self.world.now();
         self.nemesis.cuts = Cuts::default();
-        self.clients.iter_mut().for_each(|client| client.end_order(|_| true));
-        self.cluster.iter_mut().for_each(|slot| slot.calm(now));
+        self.clients.iter_mut().for_each(|client| client.end_override(|_| true));
+        self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
     }
 }

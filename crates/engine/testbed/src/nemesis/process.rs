@@ -2,33 +2,33 @@
 //! changes.
 
 use squall_scenario::{
-    Crash, CrashHow, CrashLoop, CrashPoint, EffectClass, Pause, Restart, Target,
+    Crash, CrashLoop, CrashMode, CrashPoint, EffectClass, Pause, Restart, Target,
 };
-use squall_sim::Stream;
-use squall_system::options::Value;
-use squall_system::{NodeSet, Setup, System};
+use squall_sim::RngStream;
+use squall_system::options::OptionValue;
+use squall_system::{ConfigOverrides, NodeSet, System};
 use squall_trace::{Event, FaultDetail, FaultId};
 
 use super::missed::MissReason;
 use super::{Inject, Injection, Injector};
-use crate::cluster::{self, ArmedCrash, Slot};
+use crate::cluster::{self, ArmedCrash, SimNode};
 
 impl<S: System> Inject<S> for Crash {
-    const DISTURBS: bool = false;
+    const SUSPENDS_LIVENESS: bool = false;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        let (how, fault, down) = (self.how, run.number, run.lasts);
-        let victims = injector.victims(self.target, Some(how), &mut run.stream)?;
-        let detail = FaultDetail::of_nodes(way(how), victims);
+        let (how, fault, down) = (self.how, injection.number, injection.duration);
+        let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
+        let detail = FaultDetail::for_nodes(crash_label(how), victims);
         let detail = match self.point {
             CrashPoint::Now => detail,
-            CrashPoint::Effect { n, of, place, outcome } => {
+            CrashPoint::Effect { n, class: of, stage, outcome } => {
                 let effect = if of == EffectClass::Any { "effect" } else { of.name() };
-                let detail = detail.with(effect, n).with_word("crash", place.name());
+                let detail = detail.with(effect, n).with_text("crash", stage.name());
                 outcome.map_or(detail.clone(), |outcome| detail.with("outcome", outcome))
             }
         };
@@ -38,9 +38,17 @@ impl<S: System> Inject<S> for Crash {
                 CrashPoint::Now => {
                     injector.cluster[id].take_down(injector.world, how, fault, down, cause)
                 }
-                CrashPoint::Effect { n, of, place, outcome } => {
+                CrashPoint::Effect { n, class: of, stage, outcome } => {
                     let left = n.max(1);
-                    let armed = ArmedCrash { left, of, place, outcome, how, fault, down };
+                    let armed = ArmedCrash {
+                        remaining: left,
+                        class: of,
+                        stage,
+                        outcome,
+                        how,
+                        fault,
+                        downtime: down,
+                    };
                     injector.cluster[id].arm(armed);
                 }
             }
@@ -52,19 +60,26 @@ impl<S: System> Inject<S> for Crash {
 }
 
 impl<S: System> Inject<S> for Restart {
-    const DISTURBS: bool = false;
+    const SUSPENDS_LIVENESS: bool = false;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        let victims = injector.victims(self.target, Some(self.how), &mut run.stream)?;
-        let detail = with_setup(FaultDetail::of_nodes(way(self.how), victims), &self.setup);
-        let cause = injector.fault_started(run.number, "restart", detail);
+        let victims = injector.victims(self.target, Some(self.how), &mut injection.stream)?;
+        let detail =
+            with_setup(FaultDetail::for_nodes(crash_label(self.how), victims), &self.setup);
+        let cause = injector.fault_started(injection.number, "restart", detail);
         for id in victims.iter() {
             injector.cluster[id].set_setup(self.setup.clone());
-            injector.cluster[id].take_down(injector.world, self.how, run.number, run.lasts, cause);
+            injector.cluster[id].take_down(
+                injector.world,
+                self.how,
+                injection.number,
+                injection.duration,
+                cause,
+            );
         }
         Ok(())
     }
@@ -73,18 +88,18 @@ impl<S: System> Inject<S> for Restart {
 }
 
 impl<S: System> Inject<S> for Pause {
-    const DISTURBS: bool = true;
+    const SUSPENDS_LIVENESS: bool = true;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        let victims = injector.victims(self.target, None, &mut run.stream)?;
+        let victims = injector.victims(self.target, None, &mut injection.stream)?;
         for id in victims.iter() {
-            injector.cluster[id].pause(run.number);
+            injector.cluster[id].pause(injection.number);
         }
-        injector.fault_started(run.number, "pause", FaultDetail::of_nodes("", victims));
+        injector.fault_started(injection.number, "pause", FaultDetail::for_nodes("", victims));
         Ok(())
     }
 
@@ -94,27 +109,33 @@ impl<S: System> Inject<S> for Pause {
 }
 
 impl<S: System> Inject<S> for CrashLoop {
-    const DISTURBS: bool = false;
+    const SUSPENDS_LIVENESS: bool = false;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        let (how, fault, up) = (self.how, run.number, self.up);
-        let victims = injector.victims(self.target, Some(how), &mut run.stream)?;
-        injector.fault_started(fault, "crash-loop", FaultDetail::of_nodes("", victims));
-        let until = injector.world.now() + run.lasts;
+        let (how, fault, up) = (self.how, injection.number, self.up);
+        let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
+        injector.fault_started(fault, "crash-loop", FaultDetail::for_nodes("", victims));
+        let until = injector.world.now() + injection.duration;
         for id in victims.iter() {
-            injector.cluster[id].begin_loop(cluster::CrashLoop { how, fault, up, until, turn: 0 });
-            let down = run.stream.between(up.0, up.1);
+            injector.cluster[id].begin_loop(cluster::CrashLoopState {
+                how,
+                fault,
+                up,
+                until,
+                iteration: 0,
+            });
+            let down = injection.stream.between(up.0, up.1);
             injector.cluster[id].take_down(injector.world, how, fault, down, Event::NO_CAUSE);
         }
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
-        injector.cluster.iter_mut().for_each(|slot| slot.end_loop(number));
+        injector.cluster.iter_mut().for_each(|node| node.end_loop(number));
     }
 }
 
@@ -124,38 +145,40 @@ impl<S: System> Injector<'_, '_, S> {
     fn victims(
         &self,
         target: Target,
-        how: Option<CrashHow>,
-        stream: &mut Stream,
+        how: Option<CrashMode>,
+        stream: &mut RngStream,
     ) -> Result<NodeSet, MissReason> {
-        let mut meant = self.meant(target, stream)?;
-        if how == Some(CrashHow::Stop) {
-            meant = meant.difference(self.cluster.ids(Slot::is_stopping));
-            if meant.is_empty() {
+        let mut targets = self.require_targets(target, stream)?;
+        if how == Some(CrashMode::Stop) {
+            targets = targets.difference(self.cluster.ids(SimNode::is_stopping));
+            if targets.is_empty() {
                 return Err(MissReason::Stopping);
             }
         }
-        let afforded = self.afford(meant, stream);
-        if afforded.is_empty() { Err(MissReason::Budget) } else { Ok(afforded) }
+        let allowed = self.within_budget(targets, stream);
+        if allowed.is_empty() { Err(MissReason::Budget) } else { Ok(allowed) }
     }
 }
 
 /// Returns the name that traces use for this kind of crash.
-fn way(how: CrashHow) -> &'static str {
+fn crash_label(how: CrashMode) -> &'static str {
     match how {
-        CrashHow::Power => "loss of power",
-        CrashHow::Kill => "kill",
-        CrashHow::Stop => "stop",
+        CrashMode::Power => "loss of power",
+        CrashMode::Kill => "kill",
+        CrashMode::Stop => "stop",
     }
 }
 
 /// Adds the overridden settings to a fault's description.
-fn with_setup(detail: FaultDetail, setup: &Setup) -> FaultDetail {
+fn with_setup(detail: FaultDetail, setup: &ConfigOverrides) -> FaultDetail {
     setup.0.iter().fold(detail, |detail, (name, value)| match value {
-        Value::Int(bits) if *name == Setup::MEMBERS => {
-            detail.with_word(name.clone(), NodeSet::from_bits(*bits).to_string())
+        OptionValue::Int(bits) if *name == ConfigOverrides::MEMBERS => {
+            detail.with_text(name.clone(), NodeSet::from_bits(*bits).to_string())
         }
-        Value::Int(number) | Value::Duration(number) => detail.with(name.clone(), *number),
-        Value::Flag(flag) => detail.with_word(name.clone(), flag.to_string()),
+        OptionValue::Int(number) | OptionValue::Duration(number) => {
+            detail.with(name.clone(), *number)
+        }
+        OptionValue::Flag(flag) => detail.with_text(name.clone(), flag.to_string()),
         _ => detail,
     })
 }

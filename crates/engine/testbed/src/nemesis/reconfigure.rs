@@ -1,20 +1,24 @@
 use squall_scenario::{Membership, Reconfigure, Transfer};
-use squall_system::{Admin, ConfChange, System};
+use squall_system::{AdminRequest, ConfChange, System};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
 use super::{Inject, Injection, Injector, members};
 
 impl<S: System> Inject<S> for Reconfigure {
-    const DISTURBS: bool = false;
+    const SUSPENDS_LIVENESS: bool = false;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
         let (changes, transition) = (self.changes.clone(), self.transition);
-        injector.ask_for(run, vec![Admin::Reconfigure { changes, transition }], "");
+        injector.request_changes(
+            injection,
+            vec![AdminRequest::Reconfigure { changes, transition }],
+            "",
+        );
         Ok(())
     }
 
@@ -22,14 +26,14 @@ impl<S: System> Inject<S> for Reconfigure {
 }
 
 impl<S: System> Inject<S> for Transfer {
-    const DISTURBS: bool = false;
+    const SUSPENDS_LIVENESS: bool = false;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        injector.ask_for(run, vec![Admin::Transfer { to: self.to }], "");
+        injector.request_changes(injection, vec![AdminRequest::Transfer { to: self.to }], "");
         Ok(())
     }
 
@@ -37,23 +41,23 @@ impl<S: System> Inject<S> for Transfer {
 }
 
 impl<S: System> Inject<S> for Membership {
-    const DISTURBS: bool = false;
+    const SUSPENDS_LIVENESS: bool = false;
 
     fn begin(
         &self,
         injector: &mut Injector<'_, '_, S>,
-        run: &mut Injection,
+        injection: &mut Injection,
     ) -> Result<(), MissReason> {
-        let roster = injector.roster();
-        let steps = members::steps(&self.change, roster);
+        let members = injector.members();
+        let steps = members::steps(&self.change, members);
         // A sensible operator doesn't request a configuration whose majority depends on nodes that
         // lost data.
-        let sound = injector.sound_without(0);
-        let mut voters = members::each_after(&steps, roster).into_iter();
+        let sound = injector.intact_nodes_except(0);
+        let mut voters = members::voters_after_each(&steps, members).into_iter();
         if steps.is_empty() || !voters.all(|voters| voters.has_majority_in(sound)) {
             return Err(MissReason::NoChange);
         }
-        injector.ask_for(run, steps, self.change.kind.name());
+        injector.request_changes(injection, steps, self.change.kind.name());
         Ok(())
     }
 
@@ -62,19 +66,24 @@ impl<S: System> Inject<S> for Membership {
 
 impl<S: System> Injector<'_, '_, S> {
     /// Records the start of the fault and begins sending its requests.
-    fn ask_for(&mut self, run: &Injection, steps: Vec<Admin>, kind: &'static str) {
-        let detail = FaultDetail::of_changes(kind, &steps);
-        let cause = self.fault_started(run.number, "admin", detail);
-        self.begin_admin(steps, run.number, run.lasts, cause);
+    fn request_changes(
+        &mut self,
+        injection: &Injection,
+        steps: Vec<AdminRequest>,
+        kind: &'static str,
+    ) {
+        let detail = FaultDetail::for_admin_ops(kind, &steps);
+        let cause = self.fault_started(injection.number, "admin", detail);
+        self.begin_admin(steps, injection.number, injection.duration, cause);
     }
 }
 
 /// Describes an administrative request in words, such as `add voter n4, remove n1`.
 #[must_use]
-pub fn describe(admin: &Admin) -> String {
+pub fn describe_admin(admin: &AdminRequest) -> String {
     match admin {
-        Admin::Transfer { to } => format!("transfer leadership to n{to}"),
-        Admin::Reconfigure { changes, .. } => changes
+        AdminRequest::Transfer { to } => format!("transfer leadership to n{to}"),
+        AdminRequest::Reconfigure { changes, .. } => changes
             .iter()
             .map(|change| match change {
                 ConfChange::AddVoter(id) => format!("add voter n{id}"),

@@ -1,6 +1,6 @@
-use squall_scenario::{Shape, Target};
-use squall_sim::partition::Pair;
-use squall_sim::{Stream, partition};
+use squall_scenario::{LinkShape, Target};
+use squall_sim::partition::DirectedLink;
+use squall_sim::{RngStream, partition};
 use squall_system::{MessageKind, NodeId, NodeSet};
 use squall_trace::FaultDetail;
 
@@ -13,59 +13,59 @@ use squall_trace::FaultDetail;
 ///
 /// May panic if `all` has fewer than two nodes.
 pub fn resolve(
-    shape: &Shape,
+    shape: &LinkShape,
     all: NodeSet,
-    victim: impl Fn(Target, &mut Stream) -> Option<NodeId>,
-    stream: &mut Stream,
-) -> (Vec<Pair>, FaultDetail) {
+    victim: impl Fn(Target, &mut RngStream) -> Option<NodeId>,
+    stream: &mut RngStream,
+) -> (Vec<DirectedLink>, FaultDetail) {
     let mut order: Vec<NodeId> = all.iter().collect();
     for i in (1..order.len()).rev() {
         order.swap(i, stream.below(i as u64 + 1) as usize);
     }
     let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
-    let victim = |target, stream: &mut Stream| victim(target, stream).unwrap_or(order[0]);
+    let victim = |target, stream: &mut RngStream| victim(target, stream).unwrap_or(order[0]);
     let separate = |groups: Vec<NodeSet>| FaultDetail { groups, ..FaultDetail::default() };
-    let strike = |how, nodes: &[NodeId]| FaultDetail::of_nodes(how, set(nodes));
+    let strike = |how, nodes: &[NodeId]| FaultDetail::for_nodes(how, set(nodes));
     let (pairs, detail) = match shape {
-        Shape::Groups(groups) => (partition::groups(groups, all), separate(groups.clone())),
-        Shape::Halves => {
+        LinkShape::Groups(groups) => (partition::groups(groups, all), separate(groups.clone())),
+        LinkShape::Halves => {
             let small = 1 + stream.below((order.len() as u64 / 2).max(1)) as usize;
             let groups = [set(&order[..small]), set(&order[small..])];
             (partition::groups(&groups, all), separate(groups.into()))
         }
-        Shape::Isolate(target) => {
+        LinkShape::Isolate(target) => {
             let node = victim(*target, stream);
             (partition::isolate(node, all), strike("isolation", &[node]))
         }
-        Shape::Mute(target) => {
+        LinkShape::Mute(target) => {
             let node = victim(*target, stream);
             (partition::mute(node, all), strike("muteness", &[node]))
         }
-        Shape::Deaf(target) => {
+        LinkShape::Deaf(target) => {
             let node = victim(*target, stream);
             (partition::deaf(node, all), strike("deafness", &[node]))
         }
-        Shape::Pair => {
+        LinkShape::Pair => {
             let (a, b) = (order[0], order[order.len() - 1]);
             (partition::pair(a, b), strike("pair", &[a, b]))
         }
-        Shape::OneWay => {
+        LinkShape::OneWay => {
             let (from, to) = (order[0], order[order.len() - 1]);
             (partition::one_way(from, to), FaultDetail::new("one-way"))
         }
-        Shape::Bridge => {
+        LinkShape::Bridge => {
             let middle = order.len() / 2;
             let (left, right) = (set(&order[..middle]), set(&order[middle + 1..]));
             let detail = strike("bridge", &[order[middle]]);
             let detail = FaultDetail { groups: vec![left, right], ..detail };
             (partition::bridge(order[middle], left, right), detail)
         }
-        Shape::Pairs(named) => {
+        LinkShape::Pairs(named) => {
             let pairs = named.iter().flat_map(|&(a, b)| partition::pair(a, b)).collect();
             let ends = named.iter().flat_map(|&(a, b)| [a, b]).collect::<Vec<_>>();
             (pairs, strike("pair", &ends))
         }
-        Shape::FromTo(from, to) => {
+        LinkShape::FromTo(from, to) => {
             let mut ends = |targets: &[Target]| {
                 let of = |&target: &Target| match target {
                     Target::All => all,
@@ -76,7 +76,7 @@ pub fn resolve(
             let (from, to) = (ends(from), ends(to));
             (partition::from_to(from, to), FaultDetail::new("one-way"))
         }
-        Shape::MajorityRing => (partition::majority_ring(&order), strike("ring", &order)),
+        LinkShape::MajorityRing => (partition::majority_ring(&order), strike("ring", &order)),
     };
     let links = pairs.clone();
     (pairs, FaultDetail { links, ..detail })

@@ -1,7 +1,7 @@
 use squall_scenario::{Plan, RecoveryBounds, Scenario};
 use squall_system::Digest;
 
-use crate::Report;
+use crate::RunReport;
 
 /// A run that the shrinker considers: a scenario without random faults, and a seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,11 +14,11 @@ pub struct Candidate {
 
 impl Candidate {
     /// Converts a plan into a candidate by replacing its random faults with the sampled ones.
-    pub(crate) fn of(plan: &Plan) -> Self {
+    pub(crate) fn from_plan(plan: &Plan) -> Self {
         let scenario = Scenario {
             draws: Vec::new(),
             swarm: Vec::new(),
-            require: Vec::new(),
+            required_coverage: Vec::new(),
             recovery: RecoveryBounds::default(),
             faults: plan.faults.clone(),
             ..plan.scenario.clone()
@@ -35,7 +35,7 @@ impl Candidate {
 
 /// The size of a run, in the dimensions that make it hard to read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Size {
+pub struct RunSize {
     /// The number of faults in the plan.
     pub faults: u64,
     /// The number of client operations started.
@@ -46,10 +46,10 @@ pub struct Size {
     pub events: u64,
 }
 
-impl Size {
-    pub(super) fn of(scenario: &Scenario, faults: usize, report: &Report) -> Size {
+impl RunSize {
+    pub(super) fn of(scenario: &Scenario, faults: usize, report: &RunReport) -> RunSize {
         let cluster = &scenario.cluster;
-        Size {
+        RunSize {
             faults: faults as u64,
             operations: report.counters.invoked,
             nodes: cluster.nodes + cluster.learners + cluster.spares,

@@ -8,7 +8,7 @@ use super::search::Search;
 
 /// Tries to remove each node, starting with the highest id.
 pub(super) fn fewer_nodes(search: &mut Search<'_>) {
-    search.begin("nodes");
+    search.begin_pass("nodes");
     let mut node = search.size().nodes;
     while node > 0 && !search.is_stopped() {
         if let Some(smaller) = without_node(search.best(), node) {
@@ -21,7 +21,7 @@ pub(super) fn fewer_nodes(search: &mut Search<'_>) {
 /// Reduces the number of clients. In a scripted workload, this drops the clients that have no
 /// operations.
 pub(super) fn fewer_clients(search: &mut Search<'_>) {
-    search.begin("clients");
+    search.begin_pass("clients");
     if search.best().scenario.workload.script.is_empty() {
         for clients in 1..search.best().scenario.cluster.clients {
             if search.attempt_change(|scenario| scenario.cluster.clients = clients) {
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_loses_its_data_only_if_it_did_before() {
+    fn removing_node_keeps_data_loss_a_minority() {
         for (nodes, before, after) in [(2, 1, 0), (4, 2, 1), (5, 1, 1), (3, 2, 2)] {
             let text = format!("about = 'x'\ncluster.nodes = {nodes}\nbudget.data-loss = {before}");
             let scenario = parse_scenario("s.toml", &text, &[]).expect("valid scenario");
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_other_nodes_move_up() {
+    fn removing_node_renumbers_the_rest() {
         let text = r#"
             about = "x"
             cluster = { nodes = 4 }

@@ -8,12 +8,12 @@ use squall_history::OpId;
 use squall_scenario::{Pace, ScriptedOp};
 use squall_system::options::MILLI;
 use squall_system::{NodeId, Op};
-use squall_trace::{Event, Kind};
+use squall_trace::{Event, EventKind};
 
 use super::search::Search;
 
 /// The number of operations below which thinning out is not worth a run.
-const FEW: u64 = 20;
+const FEW_OPERATIONS: u64 = 20;
 
 /// The think times to try, in milliseconds.
 const PAUSES: [u64; 4] = [1_000, 200, 50, 20];
@@ -21,12 +21,14 @@ const PAUSES: [u64; 4] = [1_000, 200, 50, 20];
 /// Tries fewer clients and longer think times for a random workload. One success can remove
 /// hundreds of operations.
 pub(super) fn thin_out(search: &mut Search<'_>) {
-    search.begin("workload");
+    search.begin_pass("workload");
     if !search.best().scenario.workload.script.is_empty() {
         return;
     }
     for clients in [1, 2, 3] {
-        if search.size().operations > FEW && search.best().scenario.cluster.clients > clients {
+        if search.size().operations > FEW_OPERATIONS
+            && search.best().scenario.cluster.clients > clients
+        {
             search.attempt_change(|scenario| scenario.cluster.clients = clients);
         }
     }
@@ -36,17 +38,17 @@ pub(super) fn thin_out(search: &mut Search<'_>) {
             Pace::Closed { think } => think < pause * MILLI,
             Pace::Open { .. } => true,
         };
-        if is_slower && search.size().operations > FEW {
+        if is_slower && search.size().operations > FEW_OPERATIONS {
             search.attempt_change(|scenario| scenario.workload.pace = pace);
         }
     }
 }
 
 /// Replaces the random workload with the operations that it generated in the best run.
-pub(super) fn write_down(search: &mut Search<'_>) {
-    search.begin("workload");
+pub(super) fn script_workload(search: &mut Search<'_>) {
+    search.begin_pass("workload");
     if search.best().scenario.workload.script.is_empty() {
-        let script = storm_operations(|observer| search.observe(observer));
+        let script = fault_phase_operations(|observer| search.observe(observer));
         search.attempt_change(|scenario| scenario.workload.script = script);
     }
 }
@@ -66,17 +68,17 @@ pub(super) fn sort(search: &mut Search<'_>) {
 
 /// Performs a run and returns the operations of its fault phase as a script, each directed at the
 /// node that received its first attempt.
-pub(crate) fn storm_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -> Vec<ScriptedOp> {
+pub(crate) fn fault_phase_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -> Vec<ScriptedOp> {
     let mut script: Vec<(OpId, ScriptedOp)> = Vec::new();
     let mut asked: BTreeMap<OpId, NodeId> = BTreeMap::new();
-    let mut is_storm = true;
+    let mut in_fault_phase = true;
     run(&mut |event| match &event.kind {
-        Kind::Phase { name } => is_storm = *name == squall_trace::Phase::Storm,
-        Kind::Invoke { id, op } if is_storm => {
+        EventKind::Phase { name } => in_fault_phase = *name == squall_trace::Phase::Faults,
+        EventKind::Invoke { id, op } if in_fault_phase => {
             let op = ScriptedOp { client: id.client, at: event.at, to: None, op: (**op).clone() };
             script.push((*id, op));
         }
-        Kind::Attempt { id, to, .. } => {
+        EventKind::Attempt { id, to, .. } => {
             asked.entry(*id).or_insert(*to);
         }
         _ => {}
@@ -88,7 +90,7 @@ pub(crate) fn storm_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -> Vec<
 /// Renames keys to `k0`, `k1`, ... and values to `1`, `2`, ... in order of appearance.
 fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
     let (mut keys, mut values) = (Vec::new(), Vec::new());
-    let place = |of: &mut Vec<Bytes>, name: &Bytes| {
+    let index = |of: &mut Vec<Bytes>, name: &Bytes| {
         let known = of.iter().position(|known| known == name);
         known.unwrap_or_else(|| {
             of.push(name.clone());
@@ -96,9 +98,9 @@ fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
         })
     };
     let renamed = script.iter().map(|scripted| {
-        let key = crate::key_name(place(&mut keys, scripted.op.key()) as u64, 0);
-        let mut value = |old: &Bytes| Bytes::from((place(&mut values, old) + 1).to_string());
-        let values = [scripted.op.expect().flatten(), scripted.op.value()];
+        let key = crate::key_name(index(&mut keys, scripted.op.key()) as u64, 0);
+        let mut value = |old: &Bytes| Bytes::from((index(&mut values, old) + 1).to_string());
+        let values = [scripted.op.expected().flatten(), scripted.op.value()];
         let [expect, new] = values.map(|old| old.map(&mut value));
         let new = match &scripted.op {
             Op::Call { call, .. } => call.clone(),
@@ -115,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_names_stay_equal() {
+    fn renaming_preserves_equality() {
         let put = |client, key: &'static str, value: &'static str| ScriptedOp {
             client,
             at: 0,

@@ -4,20 +4,20 @@ use squall_scenario::Scenario;
 use squall_system::Nanos;
 use squall_trace::{Event, Verdict};
 
-use super::candidate::{Candidate, Size};
-use super::{Run, Shrunk};
+use super::candidate::{Candidate, RunSize};
+use super::{RunFn, ShrinkResult};
 
 /// The state of the shrinker, as passed to the progress callback.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress<'a> {
+pub struct ShrinkProgress<'a> {
     /// The name of the current pass.
-    pub step: &'static str,
+    pub pass: &'static str,
     /// The number of runs performed so far.
     pub runs: u64,
     /// The number of runs that failed with the target signature.
     pub failing: u64,
     /// The size of the best candidate.
-    pub size: Size,
+    pub size: RunSize,
     /// The smallest failing candidate so far.
     pub best: &'a Candidate,
     /// The failure signature of the best candidate.
@@ -27,46 +27,46 @@ pub struct Progress<'a> {
 }
 
 /// A candidate is cut off after 1.5 times the steps of the best run, plus this many.
-const STEPS_MORE: u64 = 2_000;
+const STEP_SLACK: u64 = 2_000;
 
 /// A candidate may have 1/8 more events than the best run, plus this many. Removing a fault often
 /// lets the cluster do more work.
-const EVENTS_MORE: u64 = 50;
+const EVENT_SLACK: u64 = 50;
 
 /// The number of extra seeds to try when a removal loses the failure.
 const OTHER_SEEDS: u64 = 4;
 
 /// The maximum number of events in a run for which extra seeds are tried.
-const SHORT: u64 = 3_000;
+const SHORT_RUN_EVENTS: u64 = 3_000;
 
 /// The signature of a non-linearizable history that matches no named anomaly.
-const UNNAMED: &str = "linearizable/not-linearizable";
+const GENERIC_SIGNATURE: &str = "linearizable/not-linearizable";
 
 /// The measurements of a candidate that reproduced the failure.
 struct Failing {
     signature: String,
-    size: Size,
+    size: RunSize,
     steps: u64,
     end: Nanos,
 }
 
 pub(super) struct Search<'a> {
-    run: &'a mut Run<'a>,
-    go_on: &'a mut dyn FnMut(&Progress<'_>) -> bool,
+    run: &'a mut RunFn<'a>,
+    on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     signature: String,
     /// The original run's baseline loss and corruption rates, in parts per million.
     first_losses: [u32; 2],
     best: Candidate,
-    size: Size,
+    size: RunSize,
     steps: u64,
     end: Nanos,
-    step: &'static str,
+    pass: &'static str,
     runs: u64,
-    steps_of_all: u64,
+    total_steps: u64,
     failing: u64,
-    slipped: BTreeMap<String, Candidate>,
+    other_failures: BTreeMap<String, Candidate>,
     /// The fingerprints of rejected candidates, to avoid running them again.
-    refused: BTreeSet<u64>,
+    rejected: BTreeSet<u64>,
     is_stopped: bool,
 }
 
@@ -76,24 +76,24 @@ impl<'a> Search<'a> {
     pub(super) fn new(
         first: Candidate,
         signature: &str,
-        run: &'a mut Run<'_>,
-        go_on: &'a mut dyn FnMut(&Progress<'_>) -> bool,
+        run: &'a mut RunFn<'_>,
+        on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     ) -> Result<Self, String> {
         let mut search = Search {
             run,
-            go_on,
+            on_progress,
             signature: signature.to_owned(),
             first_losses: [first.scenario.net.loss, first.scenario.net.corrupt],
             best: first.clone(),
-            size: Size::default(),
+            size: RunSize::default(),
             steps: u64::MAX,
             end: 0,
-            step: "initial run",
+            pass: "initial run",
             runs: 0,
-            steps_of_all: 0,
+            total_steps: 0,
             failing: 0,
-            slipped: BTreeMap::new(),
-            refused: BTreeSet::new(),
+            other_failures: BTreeMap::new(),
+            rejected: BTreeSet::new(),
             is_stopped: false,
         };
         let mut short = first.clone();
@@ -116,7 +116,7 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the size of the best candidate.
-    pub(super) fn size(&self) -> Size {
+    pub(super) fn size(&self) -> RunSize {
         self.size
     }
 
@@ -126,14 +126,14 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the total number of simulation steps over all candidates.
-    pub(super) fn steps_of_all(&self) -> u64 {
-        self.steps_of_all
+    pub(super) fn total_steps(&self) -> u64 {
+        self.total_steps
     }
 
     /// Clears the cache of rejected candidates. Some were rejected only relative to an earlier best
     /// run.
-    pub(super) fn forget(&mut self) {
-        self.refused.clear();
+    pub(super) fn clear_rejected(&mut self) {
+        self.rejected.clear();
     }
 
     /// Returns `true` if the progress callback has cancelled the search.
@@ -142,15 +142,15 @@ impl<'a> Search<'a> {
     }
 
     /// Sets the name of the current pass for progress reports.
-    pub(super) fn begin(&mut self, step: &'static str) {
-        self.step = step;
+    pub(super) fn begin_pass(&mut self, step: &'static str) {
+        self.pass = step;
     }
 
     /// Runs a candidate, and adopts it if it reproduces the failure without being much longer.
     /// Returns `true` if it was adopted.
     pub(super) fn attempt(&mut self, candidate: Candidate) -> bool {
         self.attempt_if(candidate, |new, old| {
-            new.events <= old.events + old.events / 8 + EVENTS_MORE
+            new.events <= old.events + old.events / 8 + EVENT_SLACK
         })
     }
 
@@ -173,7 +173,7 @@ impl<'a> Search<'a> {
 
     /// Tries a candidate with its own seed and, if the best run is short, with a few others.
     pub(super) fn attempt_seeds(&mut self, candidate: &Candidate) -> bool {
-        let others = if self.size.events <= SHORT { OTHER_SEEDS } else { 0 };
+        let others = if self.size.events <= SHORT_RUN_EVENTS { OTHER_SEEDS } else { 0 };
         let seeds = [candidate.seed].into_iter().chain(1..=others);
         let mut seeds = seeds.map(|seed| Candidate { seed, ..candidate.clone() });
         seeds.any(|candidate| self.attempt(candidate))
@@ -189,7 +189,7 @@ impl<'a> Search<'a> {
 
     /// Returns `true` if the candidate reproduces the failure. Never adopts it.
     pub(super) fn still_fails(&mut self, candidate: &Candidate) -> bool {
-        self.judged(candidate).is_some()
+        self.evaluate(candidate).is_some()
     }
 
     /// Reruns the best candidate and passes its events to `observer`.
@@ -199,23 +199,23 @@ impl<'a> Search<'a> {
         (self.run)(&plan, observer);
     }
 
-    fn attempt_if(&mut self, candidate: Candidate, fits: fn(&Size, &Size) -> bool) -> bool {
+    fn attempt_if(&mut self, candidate: Candidate, fits: fn(&RunSize, &RunSize) -> bool) -> bool {
         if self.is_stopped {
             return false;
         }
         let mut is_new = false;
-        match self.judged(&candidate) {
+        match self.evaluate(&candidate) {
             Some(failing) if fits(&failing.size, &self.size) => {
                 (self.size, self.steps, self.end) = (failing.size, failing.steps, failing.end);
                 self.signature = failing.signature;
                 self.best = candidate;
                 is_new = true;
             }
-            Some(_) => drop(self.refused.insert(candidate.fingerprint())),
+            Some(_) => drop(self.rejected.insert(candidate.fingerprint())),
             None => {}
         }
-        let progress = Progress {
-            step: self.step,
+        let progress = ShrinkProgress {
+            pass: self.pass,
             runs: self.runs,
             failing: self.failing,
             size: self.size,
@@ -223,15 +223,15 @@ impl<'a> Search<'a> {
             signature: &self.signature,
             is_new,
         };
-        self.is_stopped = self.is_stopped || !(self.go_on)(&progress);
+        self.is_stopped = self.is_stopped || !(self.on_progress)(&progress);
         is_new
     }
 
     /// Returns `true` if `signature` counts as the target failure. A generic linearizability
     /// failure also matches any named anomaly.
-    fn is_same(&self, signature: &str) -> bool {
+    fn matches_signature(&self, signature: &str) -> bool {
         let has_name = signature.starts_with("linearizable/");
-        signature == self.signature || (self.signature == UNNAMED && has_name)
+        signature == self.signature || (self.signature == GENERIC_SIGNATURE && has_name)
     }
 
     /// Returns `false` for liveness failures under a lossier network than the original. Baseline
@@ -242,18 +242,18 @@ impl<'a> Search<'a> {
     }
 
     /// Runs a candidate. Returns `None` if it was rejected before or doesn't reproduce the failure.
-    fn judged(&mut self, candidate: &Candidate) -> Option<Failing> {
+    fn evaluate(&mut self, candidate: &Candidate) -> Option<Failing> {
         if self.is_stopped {
             return None;
         }
         let name = candidate.fingerprint();
-        if self.refused.contains(&name) {
+        if self.rejected.contains(&name) {
             return None;
         }
         let mut plan = crate::plan(&candidate.scenario, candidate.seed);
         // Limit the steps, because most passing candidates would run far longer than the failure
         // takes.
-        let steps_max = self.steps.saturating_add(self.steps / 2 + STEPS_MORE);
+        let steps_max = self.steps.saturating_add(self.steps / 2 + STEP_SLACK);
         plan.scenario.limits.steps_max = steps_max.min(plan.scenario.limits.steps_max);
         if !self.signature.starts_with("linearizable/") {
             // The linearizability search is irrelevant here, and can take longer than the run
@@ -262,27 +262,32 @@ impl<'a> Search<'a> {
         }
         self.runs += 1;
         let report = (self.run)(&plan, &mut |_| {});
-        self.steps_of_all += report.dues;
+        self.total_steps += report.steps;
         let signature = report.verdict.signature().filter(|found| self.is_fair(candidate, found));
-        if let Some(signature) = signature.clone().filter(|found| self.is_same(found)) {
+        if let Some(signature) = signature.clone().filter(|found| self.matches_signature(found)) {
             self.failing += 1;
-            let size = Size::of(&plan.scenario, plan.faults.len(), &report);
-            return Some(Failing { signature, size, steps: report.dues, end: report.at });
+            let size = RunSize::of(&plan.scenario, plan.faults.len(), &report);
+            return Some(Failing { signature, size, steps: report.steps, end: report.end_time });
         }
-        self.refused.insert(name);
+        self.rejected.insert(name);
         if let (Verdict::Fail(_), Some(signature)) = (&report.verdict, signature) {
-            self.slipped.entry(signature).or_insert_with(|| candidate.clone());
+            self.other_failures.entry(signature).or_insert_with(|| candidate.clone());
         }
         None
     }
 
-    pub(super) fn finish(self, before: Size, ranges: Vec<String>, is_minimal: bool) -> Shrunk {
-        Shrunk {
+    pub(super) fn finish(
+        self,
+        before: RunSize,
+        ranges: Vec<String>,
+        is_minimal: bool,
+    ) -> ShrinkResult {
+        ShrinkResult {
             best: self.best,
             signature: self.signature,
             size: [before, self.size],
             ranges,
-            slipped: self.slipped.into_iter().collect(),
+            other_failures: self.other_failures.into_iter().collect(),
             runs: self.runs,
             is_minimal,
         }

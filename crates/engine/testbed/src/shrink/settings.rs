@@ -15,17 +15,17 @@ type Set = fn(&mut Scenario, u64) -> bool;
 
 /// Options that a failure may depend on, each with more aggressive values that can trigger it
 /// sooner.
-const SOONER: &[(Set, &[u64])] = &[
-    (|s, v| sooner(&mut s.node.snapshot_every, 500, v), &[1, 2, 5, 10]),
-    (|s, v| sooner(&mut s.node.catch_up_entries, 50, v), &[1, 5]),
-    (|s, v| sooner(&mut s.net.corrupt, 0, v as u32), &[1_000_000, 500_000, 100_000]),
-    (|s, v| sooner(&mut s.net.duplicate, 0, v as u32), &[1_000_000, 500_000]),
-    (|s, v| sooner(&mut s.net.reorder, 0, v as u32), &[500_000]),
-    (|s, v| sooner(&mut s.net.loss, 0, v as u32), &[500_000, 200_000]),
+const AGGRESSIVE_VALUES: &[(Set, &[u64])] = &[
+    (|s, v| set_unless_default(&mut s.node.snapshot_every, 500, v), &[1, 2, 5, 10]),
+    (|s, v| set_unless_default(&mut s.node.catch_up_entries, 50, v), &[1, 5]),
+    (|s, v| set_unless_default(&mut s.net.corrupt, 0, v as u32), &[1_000_000, 500_000, 100_000]),
+    (|s, v| set_unless_default(&mut s.net.duplicate, 0, v as u32), &[1_000_000, 500_000]),
+    (|s, v| set_unless_default(&mut s.net.reorder, 0, v as u32), &[500_000]),
+    (|s, v| set_unless_default(&mut s.net.loss, 0, v as u32), &[500_000, 200_000]),
 ];
 
-fn sooner<T: Copy + PartialEq>(option: &mut T, usual: T, value: T) -> bool {
-    let changes = *option != usual && *option != value;
+fn set_unless_default<T: Copy + PartialEq>(option: &mut T, default: T, value: T) -> bool {
+    let changes = *option != default && *option != value;
     if changes {
         *option = value;
     }
@@ -35,7 +35,7 @@ fn sooner<T: Copy + PartialEq>(option: &mut T, usual: T, value: T) -> bool {
 /// Resets whole sections, or else single options, to their defaults. Then tries constant latencies
 /// and fewer ticks.
 pub(super) fn simplify(search: &mut Search<'_>) {
-    search.begin("options");
+    search.begin_pass("options");
     let defaults = Scenario::default().to_document();
     for section in SECTIONS {
         let whole = |document: &mut Value| document[section] = defaults[section].clone();
@@ -52,7 +52,7 @@ pub(super) fn simplify(search: &mut Search<'_>) {
             document["node"].as_object_mut().expect("[node] is a table").remove(key);
         });
     }
-    hurry(search);
+    try_aggressive_values(search);
     let steady = |scenario: &mut Scenario| {
         scenario.net.delay = Delay::Fixed(5 * MILLI);
         scenario.disk.sync = Delay::Fixed(MILLI);
@@ -72,8 +72,8 @@ pub(super) fn simplify(search: &mut Search<'_>) {
 
 /// Tries more aggressive values for non-default options, so that the failure needs fewer operations
 /// and faults.
-pub(super) fn hurry(search: &mut Search<'_>) {
-    for (set, values) in SOONER {
+pub(super) fn try_aggressive_values(search: &mut Search<'_>) {
+    for (set, values) in AGGRESSIVE_VALUES {
         for value in *values {
             let mut candidate = search.best().clone();
             if set(&mut candidate.scenario, *value) && search.attempt(candidate) {

@@ -7,22 +7,22 @@ use squall_system::options::MILLI;
 use super::search::Search;
 
 /// The maximum number of distinct start times for which moving entries earlier is attempted.
-const STARTS_MAX: usize = 60;
+const MAX_START_TIMES: usize = 60;
 
 /// Shortens each fault, the gaps between faults and operations, and the fault phase.
 pub(super) fn shorten(search: &mut Search<'_>) {
-    search.begin("times");
+    search.begin_pass("times");
     round(search);
     for fault in 0..search.best().scenario.faults.len() {
-        let lasts = search.best().scenario.faults[fault].lasts;
-        least(search, lasts, |scenario, lasts| scenario.faults[fault].lasts = lasts);
+        let duration = search.best().scenario.faults[fault].duration;
+        minimize(search, duration, |scenario, duration| scenario.faults[fault].duration = duration);
     }
-    let mut starts = moments(&search.best().scenario);
-    if starts.len() > STARTS_MAX {
+    let mut starts = start_times(&search.best().scenario);
+    if starts.len() > MAX_START_TIMES {
         starts.clear();
     }
     for start in starts {
-        let earlier = move |scenario: &mut Scenario, by: Nanos| move_up(scenario, start, by);
+        let earlier = move |scenario: &mut Scenario, by: Nanos| shift_earlier(scenario, start, by);
         // Try the largest shift first, and halve it until one succeeds.
         let mut by = start / MILLI;
         while by > 0 && !search.attempt_change(|scenario| earlier(scenario, by * MILLI)) {
@@ -30,25 +30,25 @@ pub(super) fn shorten(search: &mut Search<'_>) {
         }
     }
     let storm = search.best().scenario.limits.storm;
-    let busy = moments(&search.best().scenario).last().copied().unwrap_or(0);
+    let busy = start_times(&search.best().scenario).last().copied().unwrap_or(0);
     let idle = storm.saturating_sub(busy);
-    least(search, idle, |scenario, idle| scenario.limits.storm = (busy + idle).max(MILLI));
+    minimize(search, idle, |scenario, idle| scenario.limits.storm = (busy + idle).max(MILLI));
 }
 
 /// Rounds all times up to whole milliseconds for readability.
 fn round(search: &mut Search<'_>) {
     search.attempt_change(|scenario| {
         for fault in &mut scenario.faults {
-            fault.lasts = fault.lasts.next_multiple_of(MILLI);
+            fault.duration = fault.duration.next_multiple_of(MILLI);
         }
-        for at in beginnings(scenario) {
+        for at in start_times_mut(scenario) {
             *at = at.next_multiple_of(MILLI);
         }
     });
 }
 
 /// Tries 1/8, 1/4, 1/2 and 3/4 of a duration, and keeps the first that still fails.
-fn least(search: &mut Search<'_>, now: Nanos, set: impl Fn(&mut Scenario, Nanos)) {
+fn minimize(search: &mut Search<'_>, now: Nanos, set: impl Fn(&mut Scenario, Nanos)) {
     for eighths in [1, 2, 4, 6] {
         let shorter = (now / 8 * eighths).next_multiple_of(MILLI);
         if shorter < now && search.attempt_change(|scenario| set(scenario, shorter)) {
@@ -58,7 +58,7 @@ fn least(search: &mut Search<'_>, now: Nanos, set: impl Fn(&mut Scenario, Nanos)
 }
 
 /// Returns the distinct start times of all faults and scripted operations, in order.
-fn moments(scenario: &Scenario) -> Vec<Nanos> {
+fn start_times(scenario: &Scenario) -> Vec<Nanos> {
     let faults = scenario.faults.iter().map(|fault| fault.at);
     let mut all: Vec<Nanos> =
         faults.chain(scenario.workload.script.iter().map(|op| op.at)).collect();
@@ -69,14 +69,14 @@ fn moments(scenario: &Scenario) -> Vec<Nanos> {
 
 /// Moves everything that starts at or after `start` earlier by `by`, and shortens the fault phase
 /// to match.
-fn move_up(scenario: &mut Scenario, start: Nanos, by: Nanos) {
-    for at in beginnings(scenario).filter(|at| **at >= start) {
+fn shift_earlier(scenario: &mut Scenario, start: Nanos, by: Nanos) {
+    for at in start_times_mut(scenario).filter(|at| **at >= start) {
         *at -= by;
     }
     scenario.limits.storm = (scenario.limits.storm.saturating_sub(by)).max(MILLI);
 }
 
-fn beginnings(scenario: &mut Scenario) -> impl Iterator<Item = &mut Nanos> {
+fn start_times_mut(scenario: &mut Scenario) -> impl Iterator<Item = &mut Nanos> {
     let faults = scenario.faults.iter_mut().map(|fault| &mut fault.at);
     faults.chain(scenario.workload.script.iter_mut().map(|op| &mut op.at))
 }

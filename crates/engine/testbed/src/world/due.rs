@@ -1,10 +1,10 @@
 use squall_system::{ClientId, Input, NodeId, Reply, Request, RequestId};
 use squall_trace::FaultId;
 
-use super::wires::Arrival;
+use super::transport::Arrival;
 
 /// An entry in the simulation's event queue.
-pub(crate) enum Due<M> {
+pub(crate) enum ScheduledEvent<M> {
     /// A peer message reaches its receiver.
     Arrival(Arrival<M>),
     /// A request reaches a node.
@@ -12,7 +12,7 @@ pub(crate) enum Due<M> {
     /// A reply reaches a client or the nemesis.
     Reply { id: RequestId, from: NodeId, reply: Box<Reply>, cause: u64 },
     /// An event for one incarnation of a node. It is ignored if that incarnation has ended.
-    Node { node: NodeId, incarnation: u64, due: NodeDue<M> },
+    Node { node: NodeId, incarnation: u64, due: ScheduledNodeEvent<M> },
     /// A client wakes up to start an operation, retry or time out.
     Client { client: ClientId },
     /// The nemesis retries an administrative request.
@@ -30,13 +30,13 @@ pub(crate) enum Due<M> {
     /// A removed node restarts if another node still counts it as a member.
     Recall { node: NodeId, incarnation: u64 },
     /// The simulation checks whether the current phase is complete.
-    Phase,
+    PhaseCheck,
     /// The periodic liveness check runs.
-    Watch,
+    LivenessCheck,
 }
 
 /// A scheduled event for a running node.
-pub(crate) enum NodeDue<M> {
+pub(crate) enum ScheduledNodeEvent<M> {
     /// A timer fires.
     Timer { generation: u64 },
     /// The node's blocking effect or pending latency is over.

@@ -1,13 +1,13 @@
-use squall_history::linearizability::Limits;
+use squall_history::linearizability::SearchLimits;
 use squall_history::{OpId, Violation};
-use squall_sim::StreamName;
+use squall_sim::StreamKey;
 use squall_system::Nanos;
-use squall_trace::{Event, Kind};
+use squall_trace::{Event, EventKind};
 
 use super::World;
-use crate::finding::Finding;
-use crate::signatures::Liveness;
-use crate::stage::Phase;
+use crate::checks::Liveness;
+use crate::finding::LivenessFailure;
+use crate::phase::Phase;
 
 /// The number of steps at one instant of virtual time above which the run is in a livelock.
 const INSTANT_STEPS_MAX: u64 = 1_000_000;
@@ -22,7 +22,7 @@ pub(super) struct Steps {
 }
 
 impl Steps {
-    pub(super) fn take(&mut self, now: Nanos) {
+    pub(super) fn count(&mut self, now: Nanos) {
         self.total += 1;
         self.within_instant = if now == self.instant { self.within_instant + 1 } else { 0 };
         self.instant = now;
@@ -34,7 +34,7 @@ impl<M> World<'_, M> {
     /// inconclusive, while a livelock fails it.
     pub(crate) fn is_within_limits(&mut self) -> bool {
         let limits = &self.plan.scenario.limits;
-        if limits.stop_on_violation && self.recorder.is_broken(limits.check_max) {
+        if limits.stop_on_violation && self.recorder.has_violation(limits.check_max) {
             return self.cut_off(None);
         }
         let now = || squall_trace::text::time(self.queue.now());
@@ -45,7 +45,9 @@ impl<M> World<'_, M> {
                 now()
             );
             let newest = self.recorder.events() - 1;
-            self.not_live(Finding::new(Liveness::Livelock, message).since(Some(newest)));
+            self.fail_liveness(
+                LivenessFailure::new(Liveness::Livelock, message).since(Some(newest)),
+            );
             return false;
         }
         let (what, max) = if self.recorder.events() > limits.events_max {
@@ -55,18 +57,18 @@ impl<M> World<'_, M> {
         } else {
             return true;
         };
-        let why = format!(
+        let reason = format!(
             "the run exceeded its limit of {max} {what} at {}; increase `limits.{what}-max`",
             now()
         );
-        self.cut_off(Some(why))
+        self.cut_off(Some(reason))
     }
 
     /// Ends the run early. Always returns `false`, for the caller to pass on.
-    fn cut_off(&mut self, why: Option<String>) -> bool {
-        self.cut_off = why;
-        self.recorder.judge.stop();
-        self.stage.enter(Phase::Over);
+    fn cut_off(&mut self, reason: Option<String>) -> bool {
+        self.cut_off = reason;
+        self.recorder.checker.stop();
+        self.phases.enter(Phase::Finished);
         false
     }
 
@@ -74,27 +76,27 @@ impl<M> World<'_, M> {
     ///
     /// The violation cites the event at which the stall was noticed. Failing that, it cites the
     /// invocation of the affected operation or the start of the phase.
-    pub(crate) fn not_live(&mut self, finding: Finding) {
-        if self.recorder.judge.has_folded() {
+    pub(crate) fn fail_liveness(&mut self, failure: LivenessFailure) {
+        if self.recorder.checker.is_pruned() {
             // The invocation to cite may have been pruned, so the run has to be repeated.
             self.recorder.events.abandon();
         }
-        let Finding { kind, message, since, nodes, ops } = finding;
+        let LivenessFailure { kind, message, since, nodes, ops } = failure;
         let invoked = |id: &OpId| Some(self.recorder.history.find(*id)?.invoked_seq);
         let since = since.or_else(|| ops.first().and_then(invoked));
-        let core = vec![since.unwrap_or(self.stage.since())];
+        let core = vec![since.unwrap_or(self.phases.since())];
         let at = self.now();
         let violation = Violation { at, ops, nodes, core, ..Violation::new(kind, message) };
-        self.record(Event::NO_CAUSE, Kind::Violation { found: Box::new(violation.clone()) });
+        self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
         self.liveness.get_or_insert(violation);
-        self.stage.enter(Phase::Over);
+        self.phases.enter(Phase::Finished);
     }
 
     /// Returns the linearizability search budget, and whether this seed may use the log order as a
     /// witness.
-    pub(super) fn check_limits(&self) -> Limits {
+    pub(super) fn check_limits(&self) -> SearchLimits {
         let limits = &self.plan.scenario.limits;
-        let witness = self.chances.first().stream(StreamName::Witness).chance(limits.witness);
-        Limits { witness, ..Limits::new(limits.check_max) }
+        let witness = self.rng.original().stream(StreamKey::LogOrder).chance(limits.witness);
+        SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
     }
 }

@@ -1,19 +1,19 @@
 use std::collections::BTreeMap;
 
-use squall_checker::Reached;
+use squall_checker::ReachedPoint;
 use squall_history::History;
 use squall_system::{EffectKind, Nanos};
 use squall_trace::{Histogram, Verdict};
 
 use super::World;
+use crate::contract::Unsupported;
 use crate::counters::Counters;
 use crate::nemesis::missed::{self, MissedFault};
 use crate::record::Prefix;
-use crate::scope::LeftOut;
 
 /// The verdict and statistics of a run.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct RunReport {
     /// Whether the run passed, failed or was inconclusive.
     pub verdict: Verdict,
     /// The hash of all events. Identical runs have identical hashes.
@@ -21,13 +21,13 @@ pub struct Report {
     /// The number of events recorded.
     pub events: u64,
     /// The number of simulation steps, one per entry taken from the event queue.
-    pub dues: u64,
+    pub steps: u64,
     /// The virtual time at which the run ended, in nanoseconds.
-    pub at: Nanos,
+    pub end_time: Nanos,
     /// Counts of the notable events in the run.
     pub counters: Counters,
     /// The coverage points that the run reached.
-    pub situations: Vec<Reached>,
+    pub coverage: Vec<ReachedPoint>,
     /// The name of each check, and whether the run produced anything for it to verify.
     pub exercised: Vec<(&'static str, bool)>,
     /// The client history, or `None` if it was pruned. Failing runs always have their full history.
@@ -42,13 +42,13 @@ pub struct Report {
     pub missed: Vec<MissedFault>,
     /// The number of possible outcomes of a power failure whose outcome the plan specifies, or 0 if
     /// there was none.
-    pub outcomes: u64,
+    pub crash_outcomes: u64,
     /// The effect that would have immediately followed such a power failure, if any. The exhaustive
     /// crash test uses it to skip equivalent crash points.
     pub next_effect: Option<EffectKind>,
     /// The settings and faults that were skipped because the system doesn't support them, with
     /// their counts.
-    pub left_out: BTreeMap<LeftOut, u64>,
+    pub unsupported: BTreeMap<Unsupported, u64>,
     /// The per-seed parameters, copied from [`squall_scenario::Plan::knobs`].
     pub knobs: Vec<(String, u64)>,
 }
@@ -66,7 +66,7 @@ pub(super) struct ChosenLoss {
 
 impl<M> World<'_, M> {
     /// Updates the statistics after a crash.
-    pub(crate) fn count_loss(&mut self, loss: &squall_sim::Loss) {
+    pub(crate) fn count_loss(&mut self, loss: &squall_sim::PowerLossReport) {
         self.chosen_loss.outcomes = self.chosen_loss.outcomes.max(loss.outcomes);
         self.recorder.counters.lost_names += u64::from(loss.lost_names);
     }
@@ -78,51 +78,51 @@ impl<M> World<'_, M> {
 
     /// Runs the final checks and builds the report. If the run has to be repeated without pruning,
     /// also returns the prefix that the observer has seen.
-    pub(crate) fn finish(mut self) -> (Report, Option<Prefix>) {
+    pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
         let at = self.queue.now();
         let history = std::mem::take(&mut self.recorder.history).finish();
         let missed = std::mem::take(&mut self.recorder.misses).report(self.plan);
         let mut counters = self.recorder.counters.clone();
-        counters.outside = missed.iter().filter(|fault| fault.outside).count() as u64;
+        counters.outside = missed.iter().filter(|fault| fault.unsupported).count() as u64;
         counters.missed = missed.len() as u64 - counters.outside;
-        let situations = self.recorder.situations.reached();
+        let coverage = self.recorder.coverage.reached();
         let mut exercised = self.recorder.exercised;
-        exercised.close(&history);
-        let was_asked = self.stage.healed_at() > 0 || counters.demands > 0;
+        exercised.finish(&history);
+        let was_asked = self.phases.healed_at() > 0 || counters.demands > 0;
         let limits = self.check_limits();
-        let has_folded = self.recorder.judge.has_folded();
-        let judged = self.recorder.judge.finish(&history, limits);
-        if has_folded && judged != Verdict::Pass {
+        let has_pruned = self.recorder.checker.is_pruned();
+        let checked = self.recorder.checker.finish(&history, limits);
+        if has_pruned && checked != Verdict::Pass {
             self.recorder.events.abandon();
         }
-        self.recorder.events.add_verdict(&judged);
+        self.recorder.events.add_verdict(&checked);
         let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
-        let verdict = match (judged, self.liveness) {
+        let verdict = match (checked, self.liveness) {
             (Verdict::Fail(found), late) => Verdict::Fail(found.into_iter().chain(late).collect()),
             (_, Some(late)) => Verdict::Fail(vec![late]),
-            (Verdict::Unknown(why), None) => Verdict::Unknown(self.cut_off.unwrap_or(why)),
+            (Verdict::Unknown(reason), None) => Verdict::Unknown(self.cut_off.unwrap_or(reason)),
             (Verdict::Pass, None) => {
-                let why = self.cut_off.or_else(|| missed::inconclusive(&missed));
-                let why = why.or_else(|| exercised.is_vacuous().then(|| VACUOUS.to_owned()));
-                why.map_or(Verdict::Pass, Verdict::Unknown)
+                let reason = self.cut_off.or_else(|| missed::inconclusive(&missed));
+                let reason = reason.or_else(|| exercised.is_vacuous().then(|| VACUOUS.to_owned()));
+                reason.map_or(Verdict::Pass, Verdict::Unknown)
             }
         };
-        let report = Report {
+        let report = RunReport {
             verdict,
             hash,
             events,
-            dues: self.steps.total,
-            at,
+            steps: self.steps.total,
+            end_time: at,
             counters,
-            situations,
-            exercised: exercised.each().chain([("liveness", was_asked)]).collect(),
-            history: (!has_folded).then_some(history),
-            recovery: self.stage.recovery(),
-            recoveries: self.recorder.watch.recoveries,
+            coverage,
+            exercised: exercised.iter().chain([("liveness", was_asked)]).collect(),
+            history: (!has_pruned).then_some(history),
+            recovery: self.phases.recovery(),
+            recoveries: self.recorder.liveness.recoveries,
             missed,
-            outcomes: self.chosen_loss.outcomes,
+            crash_outcomes: self.chosen_loss.outcomes,
             next_effect: self.chosen_loss.next_effect,
-            left_out: self.scope.left_out.clone(),
+            unsupported: self.effective_plan.unsupported.clone(),
             knobs: self.plan.knobs.clone(),
         };
         (report, self.recorder.events.abandoned)

@@ -1,9 +1,9 @@
 use squall_history::OpId;
-use squall_sim::network::Load;
-use squall_system::{NodeId, Reply, Request, RequestId, Summary};
-use squall_trace::{DropReason, FaultId, Kind, MessageId};
+use squall_sim::network::MessageInfo;
+use squall_system::{MessageSummary, NodeId, Reply, Request, RequestId};
+use squall_trace::{DropReason, EventKind, FaultId, MessageId};
 
-use super::{Arrival, Due, World};
+use super::{Arrival, ScheduledEvent, World};
 
 /// The nominal size of a request or reply, for bandwidth accounting.
 const REQUEST_BYTES: u32 = 100;
@@ -21,42 +21,45 @@ impl<M> World<'_, M> {
         &mut self,
         (from, to): (NodeId, NodeId),
         message: M,
-        summary: Summary,
+        summary: MessageSummary,
         report: Option<u64>,
         cause: u64,
     ) -> Option<u64>
     where
         M: Clone,
     {
-        let load = Load { bytes: summary.bytes, kind: summary.kind as u8 };
-        let sent = self.wires.network_mut().send(self.queue.now(), from, to, load);
+        let load = MessageInfo { bytes: summary.bytes, kind: summary.kind as u8 };
+        let sent = self.transport.network_mut().send(self.queue.now(), from, to, load);
         let id = MessageId { from, to, number: sent.number };
         let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary));
-        let (kind, damage) = (summary.kind, sent.fate.damage);
-        let arrival = Arrival { message: id, kind, body: message, cause, report, damage };
+        let (kind, damage) = (summary.kind, sent.outcome.corruption);
+        let arrival =
+            Arrival { message: id, kind, body: message, cause, report, corruption: damage };
         let own = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
-        if u64::from(summary.bytes) > own.min(self.scope.contract.link.bytes_max.into()) {
+        if u64::from(summary.bytes)
+            > own.min(self.effective_plan.contract.link.max_message_bytes.into())
+        {
             return Some(self.drop_message(&arrival, DropReason::Size, 0));
         }
-        if let Some(lost) = sent.fate.lost {
-            let (why, fault) = match lost {
-                squall_sim::LossCause::Chance => (DropReason::Loss, 0),
-                squall_sim::LossCause::Cut(fault) => (DropReason::Partition, fault),
+        if let Some(lost) = sent.outcome.lost {
+            let (reason, fault) = match lost {
+                squall_sim::LossCause::Random => (DropReason::Loss, 0),
+                squall_sim::LossCause::Partition(fault) => (DropReason::Partition, fault),
                 squall_sim::LossCause::Backlog => (DropReason::Queue, 0),
             };
-            return Some(self.drop_message(&arrival, why, fault));
+            return Some(self.drop_message(&arrival, reason, fault));
         }
-        if let Some(at) = sent.fate.copy {
-            self.record(cause, Kind::Duplicate { message: id, kind });
+        if let Some(at) = sent.outcome.duplicate {
+            self.record(cause, EventKind::Duplicate { message: id, kind });
             let copy =
-                Arrival { body: arrival.body.clone(), report: None, damage: None, ..arrival };
-            self.queue.push(at, Due::Arrival(copy));
+                Arrival { body: arrival.body.clone(), report: None, corruption: None, ..arrival };
+            self.queue.push(at, ScheduledEvent::Arrival(copy));
         }
         if damage.is_some() {
-            self.record(cause, Kind::Corrupt { message: id, kind });
+            self.record(cause, EventKind::Corrupt { message: id, kind });
         }
-        let at = sent.fate.arrival.expect("a message that is not lost has an arrival time");
-        self.queue.push(at, Due::Arrival(arrival));
+        let at = sent.outcome.arrival.expect("a message that is not lost has an arrival time");
+        self.queue.push(at, ScheduledEvent::Arrival(arrival));
         None
     }
 
@@ -64,17 +67,17 @@ impl<M> World<'_, M> {
     pub(crate) fn drop_message(
         &mut self,
         lost: &Arrival<M>,
-        why: DropReason,
+        reason: DropReason,
         fault: FaultId,
     ) -> u64 {
         let Arrival { message, kind, cause, .. } = *lost;
-        self.record(cause, Kind::Drop { message, kind, why, fault })
+        self.record(cause, EventKind::Drop { message, kind, why: reason, fault })
     }
 
     /// Records that a message was received, and returns the event's sequence number.
     pub(crate) fn receive(&mut self, arrival: &Arrival<M>) -> u64 {
         let Arrival { message, kind, cause, .. } = *arrival;
-        self.recorder.counters.reordered += u64::from(self.wires.is_overtaken(message));
+        self.recorder.counters.reordered += u64::from(self.transport.is_overtaken(message));
         self.record_by(|recorder| recorder.record_receive(cause, message, kind))
     }
 
@@ -88,19 +91,22 @@ impl<M> World<'_, M> {
         cause: u64,
     ) {
         let now = self.now();
-        let sent = self.wires.network_mut().send(now, client_endpoint(client), to, REQUEST_BYTES);
-        if let Some(at) = sent.fate.arrival {
-            self.queue.push(at, Due::Request { to, id, request: Box::new(request), cause });
+        let sent =
+            self.transport.network_mut().send(now, client_endpoint(client), to, REQUEST_BYTES);
+        if let Some(at) = sent.outcome.arrival {
+            self.queue
+                .push(at, ScheduledEvent::Request { to, id, request: Box::new(request), cause });
         }
     }
 
     /// Sends a node's reply to the client that made the request.
     pub(crate) fn reply(&mut self, from: NodeId, id: RequestId, reply: Reply, cause: u64) {
         let now = self.now();
-        let (client, _, _) = parts(id);
-        let sent = self.wires.network_mut().send(now, from, client_endpoint(client), REQUEST_BYTES);
-        if let Some(at) = sent.fate.arrival {
-            self.queue.push(at, Due::Reply { id, from, reply: Box::new(reply), cause });
+        let (client, _, _) = split_request_id(id);
+        let sent =
+            self.transport.network_mut().send(now, from, client_endpoint(client), REQUEST_BYTES);
+        if let Some(at) = sent.outcome.arrival {
+            self.queue.push(at, ScheduledEvent::Reply { id, from, reply: Box::new(reply), cause });
         }
     }
 }
@@ -112,7 +118,7 @@ pub(crate) fn request_id(client: u64, number: u64, attempt: u32) -> RequestId {
 }
 
 /// Unpacks a request id into its client id, operation number and attempt number.
-pub(crate) fn parts(id: RequestId) -> (u64, u64, u32) {
+pub(crate) fn split_request_id(id: RequestId) -> (u64, u64, u32) {
     let OpId { client, number } = OpId::of(id);
     (client, number, (id & 0xfff) as u32)
 }

@@ -8,16 +8,16 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use squall_history::{OpId, Outcome, Violation, Word};
+use squall_history::{CowStr, OpId, Outcome, Violation};
 use squall_system::{
-    Admin, ConfChange, DiskError, DiskFault, EffectKind, EntryKind, HaltReason, MessageKind,
-    NodeSet, Note, Op, OpKind, Output, ReadPath, Role, Summary, Transition,
+    AdminRequest, ConfChange, DiskError, DiskFault, EffectKind, EntryKind, HaltReason, MessageKind,
+    MessageSummary, NodeSet, Op, OpKind, Output, RaftEvent, ReadPath, Role, Transition,
 };
 
 use crate::codec::DISK_KINDS;
 use crate::event::MessageId;
-use crate::event::{CrashKind, DropReason, Event, Kind, Phase};
-use crate::fault::Setting;
+use crate::event::{CrashKind, DropReason, Event, EventKind, Phase};
+use crate::fault::FaultParameter;
 
 /// A type with a default proptest strategy.
 pub(crate) trait AnyValue: Sized {
@@ -53,7 +53,7 @@ any! {
     NodeSet: any::<u64>().prop_map(NodeSet::from_bits);
     String: prop_oneof!["[ -~]{0,12}", ".{0,6}", Just("\u{0}\u{1f}\u{7f}\"\\\n\u{2028}😀".to_string())];
     Option<String>: option::of(String::any());
-    Word: String::any().prop_map(Word::from);
+    CowStr: String::any().prop_map(CowStr::from);
     Box<str>: String::any().prop_map(Into::into);
     Arc<str>: String::any().prop_map(Into::into);
     bytes::Bytes: prop_oneof![
@@ -62,10 +62,10 @@ any! {
     ];
     Vec<(u64, u64)>: vec(any::<(u64, u64)>(), 0..4);
     Vec<NodeSet>: vec(NodeSet::any(), 0..3);
-    Vec<(Word, Setting)>: vec((Word::any(), Setting::any()), 0..3);
-    Setting: prop_oneof![
-        any::<i64>().prop_map(Setting::Number),
-        Word::any().prop_map(Setting::Word),
+    Vec<(CowStr, FaultParameter)>: vec((CowStr::any(), FaultParameter::any()), 0..3);
+    FaultParameter: prop_oneof![
+        any::<i64>().prop_map(FaultParameter::Number),
+        CowStr::any().prop_map(FaultParameter::Text),
     ];
     BTreeMap<String, u64>: proptest::collection::btree_map("[a-z.]{1,8}", any::<u64>(), 0..3);
     Role: select(Role::ALL.to_vec());
@@ -88,9 +88,9 @@ any! {
     OpId: any::<[u64; 2]>().prop_map(|[client, number]| OpId { client, number });
     Box<Op>: op().prop_map(Box::new);
     Box<Outcome>: outcome().prop_map(Box::new);
-    Box<Admin>: admin().prop_map(Box::new);
+    Box<AdminRequest>: admin().prop_map(Box::new);
     Box<Violation>: violation().prop_map(Box::new);
-    Summary: summary();
+    MessageSummary: summary();
 }
 
 fn op() -> BoxedStrategy<Op> {
@@ -112,13 +112,13 @@ fn outcome() -> BoxedStrategy<Outcome> {
             path,
             index
         }),
-        Word::any().prop_map(Outcome::Failed),
-        Word::any().prop_map(Outcome::Unknown),
+        CowStr::any().prop_map(Outcome::Failed),
+        CowStr::any().prop_map(Outcome::Unknown),
     ]
     .boxed()
 }
 
-fn admin() -> BoxedStrategy<Admin> {
+fn admin() -> BoxedStrategy<AdminRequest> {
     let node = || 1..=NodeSet::MAX;
     let change = prop_oneof![
         node().prop_map(ConfChange::AddVoter),
@@ -127,25 +127,18 @@ fn admin() -> BoxedStrategy<Admin> {
     ];
     let transition = select(vec![Transition::Auto, Transition::Joint]);
     prop_oneof![
-        node().prop_map(|to| Admin::Transfer { to }),
+        node().prop_map(|to| AdminRequest::Transfer { to }),
         (vec(change, 0..4), transition)
-            .prop_map(|(changes, transition)| Admin::Reconfigure { changes, transition }),
+            .prop_map(|(changes, transition)| AdminRequest::Reconfigure { changes, transition }),
     ]
     .boxed()
 }
 
-fn summary() -> BoxedStrategy<Summary> {
+fn summary() -> BoxedStrategy<MessageSummary> {
     let head = (MessageKind::any(), any::<bool>(), any::<u32>(), any::<u32>());
     (head, any::<[u64; 4]>())
-        .prop_map(|((kind, reject, entries, bytes), [term, index, log_term, commit])| Summary {
-            kind,
-            reject,
-            entries,
-            bytes,
-            term,
-            index,
-            log_term,
-            commit,
+        .prop_map(|((kind, reject, entries, bytes), [term, index, log_term, commit])| {
+            MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit }
         })
         .boxed()
 }
@@ -153,7 +146,7 @@ fn summary() -> BoxedStrategy<Summary> {
 fn violation() -> BoxedStrategy<Violation> {
     let numbers = || vec(any::<u64>(), 0..3);
     let lists = (vec(OpId::any(), 0..3), vec(u64::any(), 0..3), numbers(), numbers());
-    (Word::any(), String::any(), String::any(), any::<u64>(), lists)
+    (CowStr::any(), String::any(), String::any(), any::<u64>(), lists)
         .prop_map(|(check, kind, message, at, (ops, nodes, indexes, core))| Violation {
             check,
             kind,
@@ -169,8 +162,9 @@ fn violation() -> BoxedStrategy<Violation> {
 
 /// Returns a strategy for arbitrary events, about half of which are Raft events.
 pub(crate) fn event() -> BoxedStrategy<Event> {
-    let noted = (u64::any(), Note::any()).prop_map(|(node, note)| Kind::Note { node, note });
-    let kind = prop_oneof![Kind::any(), noted];
+    let noted =
+        (u64::any(), RaftEvent::any()).prop_map(|(node, note)| EventKind::Note { node, note });
+    let kind = prop_oneof![EventKind::any(), noted];
     let cause = prop_oneof![Just(Event::NO_CAUSE), any::<u64>()];
     (any::<u64>(), any::<u64>(), cause, kind)
         .prop_map(|(seq, at, cause, kind)| Event { seq, at, cause, kind })

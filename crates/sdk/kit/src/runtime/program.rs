@@ -9,8 +9,8 @@ use std::future::Future;
 use std::rc::Rc;
 
 use squall_system::{
-    Boot, Contract, DiskFailure, Effect, Effects, EntryMark, Halt, Input, Nanos, NodeId, Note,
-    Reply, RequestId, Start, Summary, System, Timer, View,
+    Boot, Contract, DiskFailure, Effect, Effects, EntryFingerprint, Halt, Input, MessageSummary,
+    Nanos, NodeId, NodeStatus, RaftEvent, Reply, RequestId, StartMode, System, Timer,
 };
 
 use super::{Receiver, Runtime, Sender, channel, spawn};
@@ -19,7 +19,7 @@ use crate::fs::Disk;
 const WAKE: Timer = Timer("runtime");
 
 /// A program that is an async function.
-pub trait Program: 'static {
+pub trait AsyncSystem: 'static {
     /// Options of one node.
     type Config: Clone + 'static;
     /// A message between nodes.
@@ -28,9 +28,9 @@ pub trait Program: 'static {
     /// See [`System::contract`].
     fn contract(config: &Self::Config) -> Contract;
 
-    /// Returns the configuration for a restart with `setup`. See [`System::configured`].
+    /// Returns the configuration for a restart with `setup`. See [`System::apply_overrides`].
     #[must_use]
-    fn configured(config: &Self::Config, setup: &squall_system::Setup) -> Self::Config {
+    fn configured(config: &Self::Config, setup: &squall_system::ConfigOverrides) -> Self::Config {
         let _ = setup;
         config.clone()
     }
@@ -40,7 +40,7 @@ pub trait Program: 'static {
     -> impl Future<Output = Halt> + 'static;
 
     /// See [`System::summary`].
-    fn summary(message: &Self::Message) -> Summary;
+    fn summary(message: &Self::Message) -> MessageSummary;
 }
 
 /// What a program knows of its node, and what it can do to others. Clones are the same.
@@ -55,12 +55,12 @@ impl<M> Clone for Host<M> {
 struct Shared<M> {
     id: NodeId,
     incarnation: u64,
-    start: Start,
+    start: StartMode,
     has_lived: bool,
     effects: Effects<M>,
     inputs: RefCell<Option<Receiver<Input<M>>>>,
-    view: RefCell<View>,
-    entry: RefCell<Box<dyn Fn(u64) -> Option<EntryMark>>>,
+    view: RefCell<NodeStatus>,
+    entry: RefCell<Box<dyn Fn(u64) -> Option<EntryFingerprint>>>,
     submissions: Cell<u64>,
     submitted: RefCell<BTreeMap<u64, Sender<Option<DiskFailure>>>>,
 }
@@ -80,13 +80,13 @@ impl<M: 'static> Host<M> {
 
     /// What to do if the disk holds no earlier life.
     #[must_use]
-    pub fn start(&self) -> Start {
+    pub fn start(&self) -> StartMode {
         self.0.start
     }
 
-    /// Whether the node has answered others: see [`Boot::has_lived`].
+    /// Whether the node has answered others: see [`Boot::has_prior_state`].
     #[must_use]
-    pub fn has_lived(&self) -> bool {
+    pub fn has_prior_state(&self) -> bool {
         self.0.has_lived
     }
 
@@ -111,17 +111,17 @@ impl<M: 'static> Host<M> {
     }
 
     /// Reports a fact, for the checks.
-    pub fn note(&self, note: Note) {
-        self.0.effects.note(note);
+    pub fn emit(&self, note: RaftEvent) {
+        self.0.effects.emit(note);
     }
 
-    /// Says what [`System::view`] shows from now on.
-    pub fn set_view(&self, view: View) {
+    /// Says what [`System::status`] shows from now on.
+    pub fn set_status(&self, view: NodeStatus) {
         *self.0.view.borrow_mut() = view;
     }
 
     /// Says how entries of the log are looked up: see [`System::entry`].
-    pub fn show_entries(&self, entry: impl Fn(u64) -> Option<EntryMark> + 'static) {
+    pub fn show_entries(&self, entry: impl Fn(u64) -> Option<EntryFingerprint> + 'static) {
         *self.0.entry.borrow_mut() = Box::new(entry);
     }
 
@@ -153,7 +153,7 @@ impl<M: 'static> Host<M> {
 }
 
 /// A [`Program`] as a system under test.
-pub struct Node<P: Program> {
+pub struct Node<P: AsyncSystem> {
     disk: Disk,
     host: Host<P::Message>,
     inputs: Sender<Input<P::Message>>,
@@ -185,7 +185,7 @@ impl Clock {
     }
 }
 
-impl<P: Program> Node<P> {
+impl<P: AsyncSystem> Node<P> {
     /// Runs the tasks, and asks to be woken when one of them wants to go on. Returns the end of the
     /// program, if it ends.
     fn turn(&mut self, now: Nanos) -> Option<Halt> {
@@ -200,11 +200,11 @@ impl<P: Program> Node<P> {
     }
 }
 
-impl<P: Program> System for Node<P> {
+impl<P: AsyncSystem> System for Node<P> {
     type Config = P::Config;
     type Message = P::Message;
 
-    fn configured(config: &P::Config, setup: &squall_system::Setup) -> P::Config {
+    fn apply_overrides(config: &P::Config, setup: &squall_system::ConfigOverrides) -> P::Config {
         P::configured(config, setup)
     }
 
@@ -219,7 +219,7 @@ impl<P: Program> System for Node<P> {
             id: boot.id,
             incarnation: boot.incarnation,
             start: boot.start,
-            has_lived: boot.has_lived,
+            has_lived: boot.has_prior_state,
             effects: effects.clone(),
             inputs: RefCell::new(Some(receiver)),
             view: RefCell::default(),
@@ -258,15 +258,15 @@ impl<P: Program> System for Node<P> {
         }
     }
 
-    fn view(&self) -> View {
+    fn status(&self) -> NodeStatus {
         *self.host.0.view.borrow()
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         (self.host.0.entry.borrow())(index)
     }
 
-    fn summary(message: &P::Message) -> Summary {
+    fn summary(message: &P::Message) -> MessageSummary {
         P::summary(message)
     }
 }

@@ -36,7 +36,7 @@ impl TaskLog {
 }
 
 #[test]
-fn tasks_go_on_in_the_order_in_which_they_were_woken() {
+fn tasks_run_in_wake_order() {
     let (runtime, log) = (Runtime::new(Box::new(Fixed)), TaskLog::default());
     runtime.enter(|| {
         for (word, pause) in [("late", 20), ("soon", 10), ("also soon", 10), ("at once", 0)] {
@@ -58,7 +58,7 @@ fn tasks_go_on_in_the_order_in_which_they_were_woken() {
 }
 
 #[test]
-fn a_channel_ends_with_its_last_sender() {
+fn channel_closes_when_last_sender_is_dropped() {
     let (runtime, log) = (Runtime::new(Box::new(Fixed)), TaskLog::default());
     let (sender, mut receiver) = channel();
     let heard = log.clone();
@@ -84,7 +84,7 @@ fn a_channel_ends_with_its_last_sender() {
 }
 
 #[test]
-fn what_takes_too_long_or_is_aborted_does_not_end() {
+fn timeout_and_abort_cancel_futures() {
     let (runtime, log) = (Runtime::new(Box::new(Fixed)), TaskLog::default());
     let heard = log.clone();
     runtime.enter(|| {
@@ -108,7 +108,7 @@ fn what_takes_too_long_or_is_aborted_does_not_end() {
 }
 
 #[test]
-fn time_did_not_begin_with_the_node() {
+fn instant_can_precede_node_start() {
     let runtime = Runtime::new(Box::new(Fixed));
     runtime.enter(|| {
         let start = Instant::now();
@@ -120,7 +120,7 @@ fn time_did_not_begin_with_the_node() {
 
 #[test]
 #[should_panic(expected = "wake each other without end")]
-fn tasks_that_never_wait_are_found() {
+fn livelocked_tasks_panic() {
     let runtime = Runtime::new(Box::new(Fixed));
     runtime.enter(|| {
         spawn(std::future::poll_fn(|context| {

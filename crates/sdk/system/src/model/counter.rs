@@ -11,18 +11,18 @@ impl Model for Counter {
         "counter"
     }
 
-    fn about(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "a counter that can be added to, or incremented and read atomically"
     }
 
     fn calls(&self) -> &'static [CallKind] {
-        const { &[CallKind::does("add"), CallKind::asks("next")] }
+        const { &[CallKind::without_result("add"), CallKind::with_result("next")] }
     }
 
-    fn step(&self, held: &str, call: &str, argument: &str) -> (String, String) {
+    fn step(&self, state: &str, call: &str, argument: &str) -> (String, String) {
         let number = |text: &str| text.parse::<i64>().unwrap_or(0);
-        let by = if call == "next" { 1 } else { number(argument) };
-        let sum = number(held).wrapping_add(by).to_string();
+        let delta = if call == "next" { 1 } else { number(argument) };
+        let sum = number(state).wrapping_add(delta).to_string();
         (sum.clone(), sum)
     }
 
@@ -32,7 +32,7 @@ impl Model for Counter {
         value(expected) == value(answer)
     }
 
-    fn draw(&self, random: &mut dyn Random, _client: u64, _number: u64) -> String {
+    fn generate(&self, random: &mut dyn Random, _client: u64, _number: u64) -> String {
         match random.below(2) {
             0 => "next".to_owned(),
             _ => format!("add {}", 1 + random.below(9)),

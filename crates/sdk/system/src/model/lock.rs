@@ -12,22 +12,23 @@ impl Model for Lock {
         "lock"
     }
 
-    fn about(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "a lock that one client holds at a time and that only its holder can release"
     }
 
     fn calls(&self) -> &'static [CallKind] {
-        const { &[CallKind::asks("acquire"), CallKind::asks("release")] }
+        const { &[CallKind::with_result("acquire"), CallKind::with_result("release")] }
     }
 
-    fn step(&self, held: &str, call: &str, argument: &str) -> (String, String) {
-        let (needs, after) = if call == "acquire" { ("", argument) } else { (argument, "") };
-        let is_done = held == needs && !argument.is_empty();
-        let after = if is_done { after } else { held };
-        (after.to_owned(), is_done.to_string())
+    fn step(&self, state: &str, call: &str, argument: &str) -> (String, String) {
+        let (required_holder, after) =
+            if call == "acquire" { ("", argument) } else { (argument, "") };
+        let succeeded = state == required_holder && !argument.is_empty();
+        let after = if succeeded { after } else { state };
+        (after.to_owned(), succeeded.to_string())
     }
 
-    fn draw(&self, random: &mut dyn Random, client: u64, _number: u64) -> String {
+    fn generate(&self, random: &mut dyn Random, client: u64, _number: u64) -> String {
         let call = ["acquire", "release"][random.below(2) as usize];
         format!("{call} {client}")
     }

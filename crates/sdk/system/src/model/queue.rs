@@ -11,16 +11,16 @@ impl Model for Queue {
         "queue"
     }
 
-    fn about(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "a FIFO queue in which each item is dequeued at most once"
     }
 
     fn calls(&self) -> &'static [CallKind] {
-        const { &[CallKind::does("enqueue"), CallKind::asks("dequeue")] }
+        const { &[CallKind::without_result("enqueue"), CallKind::with_result("dequeue")] }
     }
 
-    fn step(&self, held: &str, call: &str, argument: &str) -> (String, String) {
-        let mut items = items(held);
+    fn step(&self, state: &str, call: &str, argument: &str) -> (String, String) {
+        let mut items = items(state);
         let first = match call {
             "enqueue" => {
                 items.push(argument);
@@ -32,7 +32,7 @@ impl Model for Queue {
         (items.join(" "), first.to_owned())
     }
 
-    fn draw(&self, random: &mut dyn Random, client: u64, number: u64) -> String {
+    fn generate(&self, random: &mut dyn Random, client: u64, number: u64) -> String {
         match random.below(2) {
             0 => "dequeue".to_owned(),
             _ => format!("enqueue {client}.{number}"),

@@ -21,18 +21,18 @@ impl Model for Registers {
         "multi-register"
     }
 
-    fn about(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "several registers that are read and written in atomic transactions"
     }
 
     fn calls(&self) -> &'static [CallKind] {
-        const { &[CallKind::asks("txn")] }
+        const { &[CallKind::with_result("txn")] }
     }
 
     /// Executes a transaction from left to right. For example, `txn x y=2` reads `x`, writes `y`,
     /// and returns `x=1` if `x` was 1.
-    fn step(&self, held: &str, _call: &str, argument: &str) -> (String, String) {
-        let mut all: BTreeMap<&str, &str> = items(held).into_iter().map(pair).collect();
+    fn step(&self, state: &str, _call: &str, argument: &str) -> (String, String) {
+        let mut all: BTreeMap<&str, &str> = items(state).into_iter().map(pair).collect();
         let mut answer = Vec::new();
         for item in items(argument) {
             match item.split_once('=') {
@@ -44,7 +44,7 @@ impl Model for Registers {
         (all.join(" "), answer.join(" "))
     }
 
-    fn draw(&self, random: &mut dyn Random, client: u64, number: u64) -> String {
+    fn generate(&self, random: &mut dyn Random, client: u64, number: u64) -> String {
         let first = random.below(REGISTERS);
         let second = (first + 1 + random.below(REGISTERS - 1)) % REGISTERS;
         match random.below(3) {

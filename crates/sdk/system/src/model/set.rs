@@ -14,23 +14,29 @@ impl Model for Set {
         "set"
     }
 
-    fn about(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "a set with add, remove and membership test"
     }
 
     fn calls(&self) -> &'static [CallKind] {
-        const { &[CallKind::does("add"), CallKind::does("remove"), CallKind::asks("contains")] }
+        const {
+            &[
+                CallKind::without_result("add"),
+                CallKind::without_result("remove"),
+                CallKind::with_result("contains"),
+            ]
+        }
     }
 
-    fn step(&self, held: &str, call: &str, argument: &str) -> (String, String) {
-        let mut items = items(held);
-        let place = items.binary_search(&argument);
-        match (call, place) {
-            ("add", Err(place)) => items.insert(place, argument),
-            ("remove", Ok(place)) => drop(items.remove(place)),
+    fn step(&self, state: &str, call: &str, argument: &str) -> (String, String) {
+        let mut items = items(state);
+        let index = items.binary_search(&argument);
+        match (call, index) {
+            ("add", Err(index)) => items.insert(index, argument),
+            ("remove", Ok(index)) => drop(items.remove(index)),
             _ => {}
         }
-        (items.join(" "), place.is_ok().to_string())
+        (items.join(" "), index.is_ok().to_string())
     }
 
     /// Ignores the order of elements.
@@ -43,7 +49,7 @@ impl Model for Set {
         sorted(expected) == sorted(answer)
     }
 
-    fn draw(&self, random: &mut dyn Random, _client: u64, _number: u64) -> String {
+    fn generate(&self, random: &mut dyn Random, _client: u64, _number: u64) -> String {
         let call = ["add", "add", "remove", "contains"][random.below(4) as usize];
         format!("{call} {}", random.below(ELEMENTS))
     }

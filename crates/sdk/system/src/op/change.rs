@@ -4,7 +4,7 @@ use super::Value;
 
 /// The change that an operation makes to its key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change<'a> {
+pub enum ValueChange<'a> {
     /// Leaves the value unchanged.
     Keep,
     /// Replaces the value, or removes the key if `None`.
@@ -13,14 +13,16 @@ pub enum Change<'a> {
     Append(&'a Value),
 }
 
-impl Change<'_> {
+impl ValueChange<'_> {
     /// Applies the change to a value and returns the result. `None` represents an absent key.
     #[must_use]
-    pub fn apply(self, held: Option<&Value>) -> Option<Value> {
+    pub fn apply(self, state: Option<&Value>) -> Option<Value> {
         match self {
-            Change::Keep => held.cloned(),
-            Change::Set(value) => value.cloned(),
-            Change::Append(end) => Some([held.map_or(&[][..], |held| held), end].concat().into()),
+            ValueChange::Keep => state.cloned(),
+            ValueChange::Set(value) => value.cloned(),
+            ValueChange::Append(end) => {
+                Some([state.map_or(&[][..], |state| state), end].concat().into())
+            }
         }
     }
 }

@@ -56,7 +56,7 @@ impl OpKind {
     /// Returns the HTTP method for this kind, or `None` for calls, which have no HTTP mapping. Put
     /// and compare-and-swap share `PUT` and are distinguished by the presence of an expected value.
     #[must_use]
-    pub fn method(self) -> Option<&'static str> {
+    pub fn http_method(self) -> Option<&'static str> {
         match self {
             OpKind::Get => Some("GET"),
             OpKind::Put | OpKind::Cas => Some("PUT"),
@@ -93,7 +93,7 @@ impl OpKind {
 
     /// Returns whether operations of this kind have an expected-value argument.
     #[must_use]
-    pub fn takes_expect(self) -> bool {
+    pub fn takes_expected(self) -> bool {
         self == OpKind::Cas
     }
 }

@@ -38,9 +38,9 @@ impl Delay {
     /// Panics if the distribution's parameters are not in ascending order.
     #[inline]
     #[must_use]
-    pub fn draw(&self, random: u64) -> Nanos {
+    pub fn sample(&self, random: u64) -> Nanos {
         match *self {
-            Delay::Fixed(always) => always,
+            Delay::Fixed(fixed) => fixed,
             Delay::Uniform { min, max } => between(random, min, max),
             Delay::LongTail { min, median, max } => long_tail(random, min, median, max),
         }
@@ -98,49 +98,50 @@ mod tests {
     use super::*;
 
     /// Returns 10,000 sorted samples from evenly spaced random words.
-    fn draws(delay: Delay) -> Vec<Nanos> {
-        let mut draws: Vec<_> = (0..10_000).map(|n| delay.draw(n * (u64::MAX / 9_999))).collect();
-        draws.sort_unstable();
-        draws
+    fn samples(delay: Delay) -> Vec<Nanos> {
+        let mut samples: Vec<_> =
+            (0..10_000).map(|n| delay.sample(n * (u64::MAX / 9_999))).collect();
+        samples.sort_unstable();
+        samples
     }
 
     #[test]
-    fn a_fixed_delay_never_varies() {
-        assert!(draws(Delay::Fixed(7)).iter().all(|&draw| draw == 7));
+    fn fixed_delay_is_constant() {
+        assert!(samples(Delay::Fixed(7)).iter().all(|&sample| sample == 7));
     }
 
     #[test]
-    fn a_uniform_delay_reaches_both_ends() {
-        let draws = draws(Delay::Uniform { min: 10, max: 19 });
-        assert_eq!([draws[0], draws[9_999]], [10, 19]);
-        let middle = draws.partition_point(|&draw| draw < 15);
+    fn uniform_delay_reaches_both_bounds() {
+        let samples = samples(Delay::Uniform { min: 10, max: 19 });
+        assert_eq!([samples[0], samples[9_999]], [10, 19]);
+        let middle = samples.partition_point(|&sample| sample < 15);
         assert!((4_700..5_300).contains(&middle), "{middle}");
     }
 
     #[test]
-    fn a_long_tail_halves_with_every_doubled_span() {
-        let draws = draws(Delay::LongTail { min: 100, median: 200, max: 10_000 });
-        assert!(draws[0] >= 100 && draws[9_999] <= 10_000);
+    fn long_tail_probability_halves_as_bucket_width_doubles() {
+        let samples = samples(Delay::LongTail { min: 100, median: 200, max: 10_000 });
+        assert!(samples[0] >= 100 && samples[9_999] <= 10_000);
         for (bound, expected) in [(200, 5_000), (400, 7_500), (800, 8_750), (1_600, 9_375)] {
-            let count = draws.partition_point(|&draw| draw < bound);
+            let count = samples.partition_point(|&sample| sample < bound);
             assert!(
                 count.abs_diff(expected) < 250,
                 "expected about {expected} samples below {bound}, got {count}"
             );
         }
-        assert!(draws[9_999] > 3_000, "no sample reached the tail");
+        assert!(samples[9_999] > 3_000, "no sample reached the tail");
     }
 
     #[test]
-    fn a_long_tail_keeps_its_bounds_at_the_extremes() {
+    fn long_tail_stays_in_bounds_for_extreme_inputs() {
         for [min, median, max] in
             [[0, 0, 0], [5, 5, 5], [5, 5, 9], [0, 1, u64::MAX], [0, u64::MAX, u64::MAX]]
         {
             for random in [0, 1, 1 << 31, 1 << 32, 1 << 62, 1 << 63, u64::MAX] {
-                let draw = Delay::LongTail { min, median, max }.draw(random);
+                let sample = Delay::LongTail { min, median, max }.sample(random);
                 assert!(
-                    (min..=max).contains(&draw),
-                    "sample {draw} is out of bounds for min {min}, median {median}, max {max}"
+                    (min..=max).contains(&sample),
+                    "sample {sample} is out of bounds for min {min}, median {median}, max {max}"
                 );
             }
         }

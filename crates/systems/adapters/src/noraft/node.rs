@@ -8,9 +8,9 @@
 use bytes::Bytes;
 use squall_kit::{RaftState, Replica, Snapshot};
 use squall_system::{
-    Admin, Boot, Capabilities, Contract, Effects, EntryMark, Halt, Input, LinkContract,
-    MessageKind, Nanos, PortableSettings, Random, Refusal, Reply, Request, Role, Setup, Start,
-    Summary, System, Timer, View,
+    AdminRequest, Boot, Capabilities, ConfigOverrides, Contract, Effects, EntryFingerprint, Halt,
+    Input, LinkContract, MessageKind, MessageSummary, Nanos, NodeStatus, PortableSettings, Random,
+    Refusal, Reply, Request, Role, StartMode, System, Timer,
 };
 
 use super::library::{self, Action, ClusterConfig, LogPosition, Message, NodeId};
@@ -48,7 +48,7 @@ impl System for Node {
         Contract { link, capabilities, settings: BASIC_RAFT, ..Replica::CONTRACT }
     }
 
-    fn configured(config: &AdapterConfig, setup: &Setup) -> AdapterConfig {
+    fn apply_overrides(config: &AdapterConfig, setup: &ConfigOverrides) -> AdapterConfig {
         config.with(setup)
     }
 
@@ -60,12 +60,20 @@ impl System for Node {
         let (replica, recovered) = Replica::open(&mut boot, effects)?;
         let id = NodeId::new(boot.id);
         let raft = match (recovered, boot.start) {
-            (Some(past), _) => {
-                let vote = (past.vote != 0).then_some(past.vote.into());
-                super::restart(id, boot.incarnation, past.term.into(), vote, stored::log(&past))
+            (Some(durable), _) => {
+                let vote = (durable.vote != 0).then_some(durable.vote.into());
+                super::restart(
+                    id,
+                    boot.incarnation,
+                    durable.term.into(),
+                    vote,
+                    stored::log(&durable),
+                )
             }
             // The lowest voter creates the cluster, and the others learn the configuration from it.
-            (None, Start::Found { voters, .. }) if voters.iter().next() == Some(boot.id) => {
+            (None, StartMode::Bootstrap { voters, .. })
+                if voters.iter().next() == Some(boot.id) =>
+            {
                 let mut raft = library::Node::start(id);
                 let voters: Vec<_> = voters.iter().map(NodeId::new).collect();
                 raft.create_cluster(&voters);
@@ -75,7 +83,7 @@ impl System for Node {
         };
         let settings = config.settings;
         let mut node = Node { raft, replica, settings, random: boot.random, heard: (0, 0) };
-        node.act(&[], effects);
+        node.process_actions(&[], effects);
         Ok(node)
     }
 
@@ -87,22 +95,22 @@ impl System for Node {
                     self.heard = self.heard.max((term.get(), from.get()));
                 }
                 return match super::step(&mut self.raft, &message) {
-                    Ok(()) => self.act(&commands, effects),
+                    Ok(()) => self.process_actions(&commands, effects),
                     Err(error) => effects.halt(Halt::library(&error)),
                 };
             }
             Input::Message { message: Packet::Snapshot(snapshot), .. } => {
                 let (at, config) = (stored::position(&snapshot), stored::config(&snapshot.context));
-                if snapshot.index > self.view().applied
+                if snapshot.index > self.status().applied
                     && self.raft.handle_snapshot_installed(at, config)
                 {
-                    self.replica.install(snapshot, Vec::new(), effects);
+                    self.replica.install_snapshot(snapshot, Vec::new(), effects);
                 }
             }
             Input::Request { id, request } => match self.propose(request) {
                 Ok((index, command)) => {
-                    self.replica.answer_at(index, id);
-                    return self.act(&[command], effects);
+                    self.replica.track_proposal(index, id);
+                    return self.process_actions(&[command], effects);
                 }
                 Err(refusal) => effects.reply(id, Reply::Failed(refusal)),
             },
@@ -110,33 +118,34 @@ impl System for Node {
             Input::Stop => return effects.halt(Halt::stopped()),
             Input::Delivery { .. } | Input::Link { .. } | Input::Completed { .. } => {}
         }
-        self.act(&[], effects);
+        self.process_actions(&[], effects);
     }
 
-    fn view(&self) -> View {
-        self.replica.view()
+    fn status(&self) -> NodeStatus {
+        self.replica.status()
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         self.replica.entry(index)
     }
 
-    fn summary(packet: &Packet) -> Summary {
+    fn summary(packet: &Packet) -> MessageSummary {
         let Packet::Message(message, commands) = packet else {
-            return Summary::new(MessageKind::Snapshot, 0);
+            return MessageSummary::new(MessageKind::Snapshot, 0);
         };
         let term = message.term().get();
-        let at = |kind, position: &LogPosition| Summary {
+        let at = |kind, position: &LogPosition| MessageSummary {
             index: position.index.get(),
             log_term: position.term.get(),
-            ..Summary::new(kind, term)
+            ..MessageSummary::new(kind, term)
         };
         match message {
             Message::RequestVoteCall { last_position, .. } => at(MessageKind::Vote, last_position),
-            Message::RequestVoteReply { vote_granted, .. } => {
-                Summary { reject: !vote_granted, ..Summary::new(MessageKind::VoteResponse, term) }
-            }
-            Message::AppendEntriesCall { commit_index, entries, .. } => Summary {
+            Message::RequestVoteReply { vote_granted, .. } => MessageSummary {
+                reject: !vote_granted,
+                ..MessageSummary::new(MessageKind::VoteResponse, term)
+            },
+            Message::AppendEntriesCall { commit_index, entries, .. } => MessageSummary {
                 entries: entries.len() as u32,
                 bytes: 64 + commands.iter().map(|data| 16 + data.len() as u32).sum::<u32>(),
                 commit: commit_index.get(),
@@ -163,11 +172,13 @@ impl Node {
     }
 
     /// Proposes a membership change, and returns the new entry's index.
-    fn reconfigure(&mut self, admin: Admin) -> Result<u64, Refusal> {
-        let Admin::Reconfigure { changes, .. } = admin else { return Err(Refusal::Unsupported) };
-        let now = self.replica.members();
-        let next = now.after(&changes)?;
-        if self.replica.change_before(self.replica.last_index()) > self.replica.view().commit {
+    fn reconfigure(&mut self, admin: AdminRequest) -> Result<u64, Refusal> {
+        let AdminRequest::Reconfigure { changes, .. } = admin else {
+            return Err(Refusal::Unsupported);
+        };
+        let now = self.replica.membership();
+        let next = now.with_changes(&changes)?;
+        if self.replica.last_conf_index(self.replica.last_index()) > self.replica.status().commit {
             // The library would accept a second change before the first one commits.
             return Err(Refusal::ChangePending);
         }
@@ -190,7 +201,7 @@ impl Node {
 
     /// Performs the library's pending actions: persists state first, then sends messages.
     /// `commands` holds the payloads of any newly appended entries.
-    fn act(&mut self, commands: &[Bytes], effects: &Effects<Packet>) {
+    fn process_actions(&mut self, commands: &[Bytes], effects: &Effects<Packet>) {
         let (mut entries, mut messages) = (Vec::new(), Vec::new());
         // The library truncates its log without emitting an action for it.
         let mut kept = self.raft.log().last_position().index.get();
@@ -238,18 +249,18 @@ impl Node {
     /// has just left a joint configuration as the only voter, it committed the later entries alone,
     /// and they are reported afterwards.
     fn committed_before(&self, commit: u64) -> u64 {
-        let View { term, last_index, outgoing, .. } = self.view();
+        let NodeStatus { term, last_index, outgoing, .. } = self.status();
         if commit <= last_index || outgoing.is_empty() {
             return commit.min(last_index);
         }
         let is_own = |index: &u64| self.entry(*index).is_some_and(|mark| mark.term == term);
-        (self.replica.change_before(last_index)..=last_index).find(is_own).unwrap_or(0)
+        (self.replica.last_conf_index(last_index)..=last_index).find(is_own).unwrap_or(0)
     }
 
     /// Takes a snapshot if one is due, or if the library has compacted its log further than the
     /// replica.
     fn compact(&mut self, effects: &Effects<Packet>) {
-        let (log, applied) = (self.raft.log(), self.view().applied);
+        let (log, applied) = (self.raft.log(), self.status().applied);
         let last = self.replica.snapshot().index;
         if (is_snapshot_due(&self.settings, applied - last)
             || log.snapshot_position().index.get() > last)
@@ -265,8 +276,8 @@ impl Node {
     fn enter(&mut self, effects: &Effects<Packet>) {
         let members = stored::members(self.raft.config());
         if !members.voters.is_empty() {
-            let index = self.replica.change_before(self.replica.last_index());
-            self.replica.enter(index, members, effects);
+            let index = self.replica.last_conf_index(self.replica.last_index());
+            self.replica.set_membership(index, members, effects);
         }
     }
 
@@ -287,7 +298,7 @@ impl Node {
             library::Role::Follower => (Role::Follower, vote),
         };
         // Version 0.7 overwrites the vote with the leader's ID. Don't report that as a second vote.
-        let (term, before) = (self.raft.current_term().get(), self.view());
+        let (term, before) = (self.raft.current_term().get(), self.status());
         let is_kept = (term, vote) == self.heard && before.term == term && before.vote != 0;
         RaftState { role, term, vote: if is_kept { before.vote } else { vote }, leader }
     }

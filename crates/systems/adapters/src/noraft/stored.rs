@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use squall_kit::{Entry, Members, Recovered, Snapshot};
+use squall_kit::{DurableState, Snapshot, WalEntry};
 use squall_system::{EntryKind, NodeSet};
 
 use super::library::{ClusterConfig, Log, LogEntries, LogEntry, LogPosition, NodeId};
 
 /// Rebuilds the library's log from the recovered state.
-pub(super) fn log(past: &Recovered) -> Log {
-    let entry = |entry: &Entry| match entry.kind {
+pub(super) fn log(durable: &DurableState) -> Log {
+    let entry = |entry: &WalEntry| match entry.kind {
         EntryKind::Empty => LogEntry::Term(entry.term.into()),
         EntryKind::Conf => LogEntry::ClusterConfig(config(&entry.data)),
         EntryKind::Command => LogEntry::Command,
     };
-    let entries = LogEntries::from_iter(position(&past.snapshot), past.log.iter().map(entry));
-    Log::new(config(&past.snapshot.context), entries)
+    let entries = LogEntries::from_iter(position(&durable.snapshot), durable.log.iter().map(entry));
+    Log::new(config(&durable.snapshot.context), entries)
 }
 
 pub(super) fn position(snapshot: &Snapshot) -> LogPosition {
@@ -25,26 +25,26 @@ pub(super) fn position(snapshot: &Snapshot) -> LogPosition {
 
 /// Pairs the library's entries with their payloads. The last element of `commands` belongs to the
 /// last entry.
-pub(super) fn entries(entries: &LogEntries, commands: &[Bytes]) -> Vec<Entry> {
+pub(super) fn entries(entries: &LogEntries, commands: &[Bytes]) -> Vec<WalEntry> {
     let last = entries.last_position().index.get() as usize;
     let entry = |(at, entry): (LogPosition, LogEntry)| {
         let (kind, data) = match entry {
             LogEntry::Term(_) => (EntryKind::Empty, Bytes::new()),
             LogEntry::ClusterConfig(config) => (EntryKind::Conf, bytes(&config)),
             LogEntry::Command => {
-                let place = commands.len() + at.index.get() as usize - last - 1;
-                (EntryKind::Command, commands[place].clone())
+                let offset = commands.len() + at.index.get() as usize - last - 1;
+                (EntryKind::Command, commands[offset].clone())
             }
         };
-        Entry { term: at.term.get(), kind, data }
+        WalEntry { term: at.term.get(), kind, data }
     };
     entries.iter_with_positions().map(entry).collect()
 }
 
-pub(super) fn members(config: &ClusterConfig) -> Members {
+pub(super) fn members(config: &ClusterConfig) -> squall_kit::ClusterConfig {
     let [old, new, learners] = sets(config);
     let (voters, outgoing) = if new.is_empty() { (old, new) } else { (new, old) };
-    Members { voters, outgoing, learners }
+    squall_kit::ClusterConfig { voters, outgoing, learners }
 }
 
 pub(super) fn bytes(config: &ClusterConfig) -> Bytes {

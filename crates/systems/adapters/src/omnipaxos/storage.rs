@@ -44,7 +44,7 @@ impl Snapshot<Proposal> for Commands {
 
 /// A handle to the stored state, shared between the adapter and the library.
 #[derive(Clone, Default)]
-pub(super) struct Held(pub(super) Rc<RefCell<State>>);
+pub(super) struct SharedStorage(pub(super) Rc<RefCell<State>>);
 
 #[derive(Default)]
 pub(super) struct State {
@@ -105,7 +105,7 @@ impl State {
     }
 }
 
-impl Storage<Proposal> for Held {
+impl Storage<Proposal> for SharedStorage {
     fn write_atomically(&mut self, ops: Vec<StorageOp<Proposal>>) -> StorageResult<()> {
         ops.into_iter().try_for_each(|op| self.0.borrow_mut().apply(op))
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use openraft::{EntryPayload, LeaderId, LogId, Membership};
 use squall_kit::codec::{Reader, put};
-use squall_kit::{Entry, Members};
+use squall_kit::{ClusterConfig, WalEntry};
 use squall_system::{EntryKind, NodeId, NodeSet};
 
 use super::Types;
@@ -50,7 +50,7 @@ pub(super) fn bytes(entry: &openraft::Entry<Types>) -> u32 {
 }
 
 /// Converts an entry to its on-disk form.
-pub(super) fn stored(entry: &openraft::Entry<Types>) -> Entry {
+pub(super) fn to_disk(entry: &openraft::Entry<Types>) -> WalEntry {
     let (kind, data) = match &entry.payload {
         EntryPayload::Blank => (EntryKind::Empty, Bytes::new()),
         EntryPayload::Normal(command) => (EntryKind::Command, command.clone()),
@@ -60,11 +60,11 @@ pub(super) fn stored(entry: &openraft::Entry<Types>) -> Entry {
             (EntryKind::Conf, data.into())
         }
     };
-    Entry { term: term(&entry.log_id.leader_id), kind, data }
+    WalEntry { term: term(&entry.log_id.leader_id), kind, data }
 }
 
 /// Converts an on-disk entry to the library's form.
-pub(super) fn loaded(index: u64, entry: &Entry) -> openraft::Entry<Types> {
+pub(super) fn from_disk(index: u64, entry: &WalEntry) -> openraft::Entry<Types> {
     let payload = match entry.kind {
         EntryKind::Empty => EntryPayload::Blank,
         EntryKind::Command => EntryPayload::Normal(entry.data.clone()),
@@ -76,18 +76,18 @@ pub(super) fn loaded(index: u64, entry: &Entry) -> openraft::Entry<Types> {
 }
 
 /// Converts a membership. In a joint configuration, the library lists the outgoing voters first.
-pub(super) fn members(membership: &Membership<NodeId, ()>) -> Members {
+pub(super) fn members(membership: &Membership<NodeId, ()>) -> ClusterConfig {
     let mut halves = membership.get_joint_config().iter().rev();
     let mut half = || halves.next().into_iter().flatten().copied().collect();
-    Members { voters: half(), outgoing: half(), learners: membership.learner_ids().collect() }
+    ClusterConfig { voters: half(), outgoing: half(), learners: membership.learner_ids().collect() }
 }
 
-pub(super) fn nodes(members: Members) -> NodeSet {
+pub(super) fn nodes(members: ClusterConfig) -> NodeSet {
     members.voters.union(members.outgoing).union(members.learners)
 }
 
 pub(super) fn put_members(out: &mut Vec<u8>, membership: &Membership<NodeId, ()>) {
-    let Members { voters, outgoing, learners } = members(membership);
+    let ClusterConfig { voters, outgoing, learners } = members(membership);
     put(out, &[outgoing, voters, learners].map(NodeSet::bits));
 }
 

@@ -5,20 +5,17 @@ use std::ops::RangeBounds;
 
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{Entry, LogId, RaftLogReader, Vote};
-use squall_kit::{Journal, Snapshot};
-use squall_system::{Effects, Halt, HaltReason, NodeId, Note};
+use squall_kit::{Snapshot, Wal};
+use squall_system::{Effects, Halt, HaltReason, NodeId, RaftEvent};
 
-use super::entry::{index, loaded, log_id, stored, term};
-use super::store::{COMMITTED, Failure, GIVEN, Store};
+use super::entry::{from_disk, index, log_id, term, to_disk};
+use super::store::{COMMITTED, Failure, GRANTED, Store};
 use super::{Message, Types, Workarounds};
 
 impl Store {
     /// Appends records to the WAL, fsyncs it, and reports the new durable state.
-    async fn write(
-        &self,
-        push: impl FnOnce(&mut Journal, &Effects<Message>),
-    ) -> Result<(), Failure> {
-        self.show();
+    async fn write(&self, push: impl FnOnce(&mut Wal, &Effects<Message>)) -> Result<(), Failure> {
+        self.publish_status();
         self.save(|effects| {
             let journal = &mut self.state().journal;
             push(journal, effects);
@@ -28,7 +25,7 @@ impl Store {
         let state = self.state();
         let (term, commit) = (state.log.term, state.log.commit);
         let (vote, last_index) = (state.vote().leader_id.node_id, state.last_index());
-        self.host.note(Note::Persisted { term, vote, commit, last_index });
+        self.host.emit(RaftEvent::Persisted { term, vote, commit, last_index });
         Ok(())
     }
 }
@@ -41,7 +38,7 @@ impl RaftLogReader<Types> for Store {
         let state = self.state();
         // The library's indexes start at 0.
         let entries = state.entries_after(0).filter(|(index, _)| range.contains(&(index - 1)));
-        Ok(entries.map(|(index, entry)| loaded(index, entry)).collect())
+        Ok(entries.map(|(index, entry)| from_disk(index, entry)).collect())
     }
 }
 
@@ -63,14 +60,14 @@ impl RaftLogStorage<Types> for Store {
 
     async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Result<(), Failure> {
         let (term, node) = (term(&vote.leader_id), vote.leader_id.node_id);
-        let kind = if vote.committed { COMMITTED } else { GIVEN };
+        let kind = if vote.committed { COMMITTED } else { GRANTED };
         self.state().log.term = term;
         self.state().log.vote = kind;
         if !vote.committed {
-            self.host.note(Note::Vote { term, candidate: node });
+            self.host.emit(RaftEvent::Vote { term, candidate: node });
         }
-        self.note_role();
-        self.write(|journal, effects| journal.vote(term, kind, effects)).await
+        self.report_role();
+        self.write(|journal, effects| journal.write_vote(term, kind, effects)).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote<NodeId>>, Failure> {
@@ -82,11 +79,11 @@ impl RaftLogStorage<Types> for Store {
     /// restarted leader serves reads that miss acknowledged writes.
     async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> Result<(), Failure> {
         let index = index(committed);
-        self.write(|journal, effects| journal.commit(index, effects)).await?;
+        self.write(|journal, effects| journal.write_commit(index, effects)).await?;
         // Report the commit only now, because no client can observe it earlier.
         self.state().log.commit = index;
-        self.host.note(Note::Commit { index });
-        self.show();
+        self.host.emit(RaftEvent::Commit { index });
+        self.publish_status();
         Ok(())
     }
 
@@ -109,23 +106,23 @@ impl RaftLogStorage<Types> for Store {
                     format!("the library appended entry {given}, but the next index is {next}");
                 self.host.effects().halt(Halt { reason: HaltReason::Inconsistent, detail });
             }
-            stored(&entry)
+            to_disk(&entry)
         });
         let entries: Vec<_> = entries.collect();
         self.state().log.log.extend(entries.iter().cloned());
-        self.note_entries(first - 1);
-        self.write(|journal, effects| journal.entries(first, &entries, effects)).await?;
+        self.report_entries(first - 1);
+        self.write(|journal, effects| journal.write_entries(first, &entries, effects)).await?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, from: LogId<NodeId>) -> Result<(), Failure> {
         let from = index(Some(from));
-        self.host.note(Note::Truncate { from });
+        self.host.emit(RaftEvent::Truncate { from });
         let kept = from - self.state().log.snapshot.index - 1;
         self.state().log.log.truncate(kept as usize);
-        self.note_members(0);
-        self.write(|journal, effects| journal.entries(from, &[], effects)).await
+        self.report_membership(0);
+        self.write(|journal, effects| journal.write_entries(from, &[], effects)).await
     }
 
     async fn purge(&mut self, upto: LogId<NodeId>) -> Result<(), Failure> {
@@ -139,11 +136,11 @@ impl RaftLogStorage<Types> for Store {
             state.log.log.drain(..gone as usize);
             state.log.snapshot = Snapshot { index: last, term, ..Snapshot::default() };
         }
-        self.host.note(Note::Compact { first_index: last + 1 });
-        self.show();
+        self.host.emit(RaftEvent::Compact { first_index: last + 1 });
+        self.publish_status();
         self.save(|effects| {
             let state = &mut *self.state();
-            state.journal = Journal::begin(&state.log, effects);
+            state.journal = Wal::rewrite(&state.log, effects);
         })
         .await
     }

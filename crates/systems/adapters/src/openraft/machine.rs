@@ -5,7 +5,7 @@ use std::io::Cursor;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LogId, RaftSnapshotBuilder, SnapshotMeta};
 use squall_kit::command::Command;
-use squall_system::{NodeId, Note, ReadPath, Reply, Response};
+use squall_system::{NodeId, RaftEvent, ReadPath, Reply, Response};
 
 use super::Types;
 use super::entry::{index, log_term, term};
@@ -19,7 +19,7 @@ pub(crate) struct Builder {
 }
 
 impl Snapshot {
-    fn given(&self) -> openraft::Snapshot<Types> {
+    fn to_library(&self) -> openraft::Snapshot<Types> {
         let snapshot = Box::new(Cursor::new(self.data.to_vec()));
         openraft::Snapshot { meta: self.meta.clone(), snapshot }
     }
@@ -27,7 +27,7 @@ impl Snapshot {
 
 impl Store {
     /// Saves a snapshot durably. Returns `false` without saving if a newer one already exists.
-    async fn keep(&self, snapshot: Snapshot) -> Result<bool, Failure> {
+    async fn save_snapshot(&self, snapshot: Snapshot) -> Result<bool, Failure> {
         let last = |of: &Snapshot| of.meta.last_log_id;
         if self.state().snapshot.as_ref().is_some_and(|held| last(held) > last(&snapshot)) {
             return Ok(false);
@@ -52,14 +52,14 @@ impl Store {
         }
         state.applied = Some(id);
         let (term, digest) = (term(&id.leader_id), state.machine.digest());
-        self.host.note(Note::Apply { index: at, term, digest });
+        self.host.emit(RaftEvent::Apply { index: at, term, digest });
         reply
     }
 
     /// Wakes the tasks that are waiting for an index to be applied, and publishes the new status.
-    fn has_applied(&self) {
+    fn notify_applied(&self) {
         self.progress.notify_waiters();
-        self.show();
+        self.publish_status();
     }
 }
 
@@ -76,7 +76,7 @@ impl RaftStateMachine<Types> for Store {
         entries: I,
     ) -> Result<Vec<Reply>, Failure> {
         let replies = entries.into_iter().map(|entry| self.apply_one(entry)).collect();
-        self.has_applied();
+        self.notify_applied();
         Ok(replies)
     }
 
@@ -104,27 +104,27 @@ impl RaftStateMachine<Types> for Store {
         self.state().restore(&snapshot);
         let (index, term) = (index(meta.last_log_id), log_term(meta.last_log_id));
         let digest = self.state().machine.digest();
-        self.host.note(Note::SnapshotInstalled { index, term, digest });
-        self.note_entries(index);
-        self.note_members(0);
-        self.has_applied();
-        self.keep(snapshot).await?;
+        self.host.emit(RaftEvent::SnapshotInstalled { index, term, digest });
+        self.report_entries(index);
+        self.report_membership(0);
+        self.notify_applied();
+        self.save_snapshot(snapshot).await?;
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<openraft::Snapshot<Types>>, Failure> {
-        Ok(self.state().snapshot.as_ref().map(Snapshot::given))
+        Ok(self.state().snapshot.as_ref().map(Snapshot::to_library))
     }
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<openraft::Snapshot<Types>, Failure> {
         let Builder { store, snapshot, digest } = self;
-        if store.keep(snapshot.clone()).await? {
+        if store.save_snapshot(snapshot.clone()).await? {
             let last = snapshot.meta.last_log_id;
             let (index, term) = (index(last), log_term(last));
-            store.host.note(Note::SnapshotTaken { index, term, digest: *digest });
+            store.host.emit(RaftEvent::SnapshotTaken { index, term, digest: *digest });
         }
-        Ok(snapshot.given())
+        Ok(snapshot.to_library())
     }
 }

@@ -15,21 +15,21 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, RaftNetwork, RaftNetworkFactory};
-use squall_system::{MessageKind, NodeId, Summary};
+use squall_system::{MessageKind, MessageSummary, NodeId};
 use tokio::sync::oneshot;
 
 use super::entry::{bytes, index, log_term, term};
 use super::store::Store;
 use super::{Raft, Types, Workarounds};
 
-type Answer<T, E = Infallible> = Result<T, RPCError<NodeId, (), RaftError<NodeId, E>>>;
+type RpcResult<T, E = Infallible> = Result<T, RPCError<NodeId, (), RaftError<NodeId, E>>>;
 
 /// An RPC request or response.
 #[derive(Clone)]
 pub(crate) struct Message {
     /// The ID that matches a response to its request.
     call: u64,
-    pub(super) summary: Summary,
+    pub(super) summary: MessageSummary,
     /// The library's request or response, whose type follows from the summary's kind. It is shared
     /// because some of these types aren't `Clone`.
     body: Rc<Cell<Option<Box<dyn Any>>>>,
@@ -48,7 +48,7 @@ pub(super) struct Network {
 type Callers = BTreeMap<(NodeId, u64), oneshot::Sender<Message>>;
 
 impl Message {
-    fn new(call: u64, summary: Summary, body: impl Any) -> Self {
+    fn new(call: u64, summary: MessageSummary, body: impl Any) -> Self {
         Message { call, summary, body: Rc::new(Cell::new(Some(Box::new(body)))) }
     }
 
@@ -74,8 +74,11 @@ impl Network {
     /// Handles an incoming message: passes a request to the library, or a response to the waiting
     /// caller.
     pub(super) async fn receive(self, from: NodeId, message: Message, raft: Raft) {
-        let Message { call, summary: Summary { kind, term, .. }, .. } = message;
-        let summary = |kind, is_ok: bool| Summary { reject: !is_ok, ..Summary::new(kind, term) };
+        let Message { call, summary: MessageSummary { kind, term, .. }, .. } = message;
+        let summary = |kind, is_ok: bool| MessageSummary {
+            reject: !is_ok,
+            ..MessageSummary::new(kind, term)
+        };
         let answer = match kind {
             MessageKind::Vote => {
                 let answer = raft.vote(message.body()).await;
@@ -101,7 +104,7 @@ impl Network {
         self.store.host.send(from, answer);
     }
 
-    async fn call<T: Any, E>(&self, summary: Summary, request: impl Any) -> Answer<T, E>
+    async fn call<T: Any, E>(&self, summary: MessageSummary, request: impl Any) -> RpcResult<T, E>
     where
         E: Any + std::error::Error,
     {
@@ -128,18 +131,18 @@ impl RaftNetwork<Types> for Network {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Answer<AppendEntriesResponse<NodeId>> {
+    ) -> RpcResult<AppendEntriesResponse<NodeId>> {
         let is_deposed = request.vote < self.store.state().vote();
-        if is_deposed && self.store.workarounds >= Workarounds::Streams {
+        if is_deposed && self.store.workarounds >= Workarounds::StaleAppends {
             return Err(Unreachable::from(AnyError::error("no longer the leader")).into());
         }
-        let summary = Summary {
+        let summary = MessageSummary {
             entries: request.entries.len() as u32,
             bytes: 64 + request.entries.iter().map(bytes).sum::<u32>(),
             index: index(request.prev_log_id),
             log_term: log_term(request.prev_log_id),
             commit: index(request.leader_commit),
-            ..Summary::new(MessageKind::Append, term(&request.vote.leader_id))
+            ..MessageSummary::new(MessageKind::Append, term(&request.vote.leader_id))
         };
         self.call(summary, request).await
     }
@@ -148,19 +151,19 @@ impl RaftNetwork<Types> for Network {
         &mut self,
         request: InstallSnapshotRequest<Types>,
         _: RPCOption,
-    ) -> Answer<InstallSnapshotResponse<NodeId>, InstallSnapshotError> {
+    ) -> RpcResult<InstallSnapshotResponse<NodeId>, InstallSnapshotError> {
         let (bytes, index) = (128 + request.data.len() as u32, index(request.meta.last_log_id));
-        let summary = Summary::new(MessageKind::Snapshot, term(&request.vote.leader_id));
-        self.call(Summary { bytes, index, ..summary }, request).await
+        let summary = MessageSummary::new(MessageKind::Snapshot, term(&request.vote.leader_id));
+        self.call(MessageSummary { bytes, index, ..summary }, request).await
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<NodeId>,
         _: RPCOption,
-    ) -> Answer<VoteResponse<NodeId>> {
+    ) -> RpcResult<VoteResponse<NodeId>> {
         let (index, log_term) = (index(request.last_log_id), log_term(request.last_log_id));
-        let summary = Summary::new(MessageKind::Vote, term(&request.vote.leader_id));
-        self.call(Summary { index, log_term, ..summary }, request).await
+        let summary = MessageSummary::new(MessageKind::Vote, term(&request.vote.leader_id));
+        self.call(MessageSummary { index, log_term, ..summary }, request).await
     }
 }

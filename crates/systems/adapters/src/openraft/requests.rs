@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, LogId};
-use squall_kit::command::{Action, Command, ProposalId};
+use squall_kit::command::{Command, CommandAction, ProposalId};
 use squall_kit::machine::check_size;
 use squall_kit::runtime::{sleep, timeout};
 use squall_system::{
-    Admin, ConfChange, Key, NodeId, Note, Output, ReadMode, ReadPath, Refusal, Reply, Request,
-    RequestId, Response, Role, SessionSeq,
+    AdminRequest, ConfChange, Key, NodeId, Output, RaftEvent, ReadMode, ReadPath, Refusal, Reply,
+    Request, RequestId, Response, Role, SessionSeq,
 };
 
 use super::entry::{index, nodes};
 use super::store::Store;
 use super::{Raft, Workarounds};
 
-/// The request timeout that [`Workarounds::Answers`] enables.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The request timeout that [`Workarounds::Timeouts`] enables.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Handles one client request. Its methods return `Err` with the reply when the request ends early.
 pub(super) struct Handler {
@@ -30,16 +30,16 @@ pub(super) struct Handler {
 
 impl Handler {
     pub(super) async fn serve(self, request: Request) {
-        let (Ok(reply) | Err(reply)) = if self.store.workarounds >= Workarounds::Answers {
+        let (Ok(reply) | Err(reply)) = if self.store.workarounds >= Workarounds::Timeouts {
             let silent = Err(Reply::Unknown("the library did not respond in time"));
-            timeout(PATIENCE, self.answer(request)).await.unwrap_or(silent)
+            timeout(REQUEST_TIMEOUT, self.dispatch(request)).await.unwrap_or(silent)
         } else {
-            self.answer(request).await
+            self.dispatch(request).await
         };
         self.store.host.reply(self.id, reply);
     }
 
-    async fn answer(&self, request: Request) -> Result<Reply, Reply> {
+    async fn dispatch(&self, request: Request) -> Result<Reply, Reply> {
         let view = self.store.state().view(self.store.host.id());
         match request {
             _ if view.role != Role::Leader => Err(not_leader(Some(view.leader))),
@@ -48,15 +48,23 @@ impl Handler {
             }
             Request::Op { op, session, .. } => {
                 check_size(&op).map_err(Reply::Failed)?;
-                self.write(session, Action::Op(op)).await
+                self.write(session, CommandAction::Op(op)).await
             }
-            Request::OpenSession => self.write(None, Action::OpenSession).await,
-            Request::Admin(Admin::Reconfigure { changes, .. }) => self.reconfigure(&changes).await,
-            Request::Admin(Admin::Transfer { .. }) => Err(Reply::Failed(Refusal::Unsupported)),
+            Request::OpenSession => self.write(None, CommandAction::OpenSession).await,
+            Request::Admin(AdminRequest::Reconfigure { changes, .. }) => {
+                self.reconfigure(&changes).await
+            }
+            Request::Admin(AdminRequest::Transfer { .. }) => {
+                Err(Reply::Failed(Refusal::Unsupported))
+            }
         }
     }
 
-    async fn write(&self, session: Option<SessionSeq>, action: Action) -> Result<Reply, Reply> {
+    async fn write(
+        &self,
+        session: Option<SessionSeq>,
+        action: CommandAction,
+    ) -> Result<Reply, Reply> {
         let host = &self.store.host;
         let id = ProposalId { origin: host.id(), nonce: host.incarnation(), counter: self.id };
         let written = self.raft.client_write(Command { id, session, action }.encode().into()).await;
@@ -73,7 +81,7 @@ impl Handler {
         self.store.applied(index(if is_careful { read.max(self.recovered) } else { read })).await;
         let state = self.store.state();
         let (index, path) = (index(state.applied), ReadPath::ReadIndex);
-        self.store.host.note(Note::Read { request: self.id, path, index });
+        self.store.host.emit(RaftEvent::Read { request: self.id, path, index });
         let response = Response::Output(Output::Value(state.machine.get(key)));
         Ok(Reply::Ok { response, index, path })
     }
@@ -82,12 +90,12 @@ impl Handler {
     /// voters, and removes the departing nodes.
     async fn reconfigure(&self, changes: &[ConfChange]) -> Result<Reply, Reply> {
         let pending = |_| Reply::Failed(Refusal::ChangePending);
-        let _alone = self.store.change.try_lock().map_err(pending)?;
-        let now = || self.store.state().in_force.1;
+        let _guard = self.store.change.try_lock().map_err(pending)?;
+        let now = || self.store.state().current_config.1;
         if !now().outgoing.is_empty() {
             return Err(Reply::Failed(Refusal::ChangePending));
         }
-        let goal = now().after(changes).map_err(Reply::Failed)?;
+        let goal = now().with_changes(changes).map_err(Reply::Failed)?;
         for id in nodes(goal).difference(nodes(now())).iter() {
             self.change(ChangeMembers::AddNodes([(id, ())].into()), true).await?;
         }
@@ -98,7 +106,7 @@ impl Handler {
         for id in nodes(now()).difference(nodes(goal)).iter() {
             self.change(ChangeMembers::RemoveNodes([id].into()), false).await?;
         }
-        let index = self.store.state().in_force.0;
+        let index = self.store.state().current_config.0;
         Ok(Reply::Ok { response: Response::Changed, index, path: ReadPath::Log })
     }
 
@@ -130,8 +138,8 @@ pub(super) async fn leave_joint(raft: Raft, store: Store) {
         sleep(Duration::from_millis(100)).await;
         let view = store.state().view(store.host.id());
         let is_due = view.role == Role::Leader && !view.outgoing.is_empty();
-        if is_due && let Ok(_alone) = store.change.try_lock() {
-            drop(timeout(PATIENCE, raft.change_membership(view.voters.iter(), true)).await);
+        if is_due && let Ok(_guard) = store.change.try_lock() {
+            drop(timeout(REQUEST_TIMEOUT, raft.change_membership(view.voters.iter(), true)).await);
         }
     }
 }

@@ -9,12 +9,13 @@ use std::rc::Rc;
 use bytes::Bytes;
 use openraft::{AnyError, LogId, SnapshotMeta, StorageError, StorageIOError, Vote};
 use squall_kit::codec::{Reader, put, put_bytes};
-use squall_kit::frame::{self, Position};
-use squall_kit::machine::Machine;
+use squall_kit::frame::{self, FramePosition};
+use squall_kit::machine::ReplicatedState;
 use squall_kit::runtime::program::Host;
-use squall_kit::{Journal, Recovered};
+use squall_kit::{DurableState, Wal};
 use squall_system::{
-    Effect, Effects, EntryKind, EntryMark, Halt, HaltReason, NodeId, Note, Role, View,
+    Effect, Effects, EntryFingerprint, EntryKind, Halt, HaltReason, NodeId, NodeStatus, RaftEvent,
+    Role,
 };
 use tokio::sync::{Mutex, Notify};
 
@@ -23,14 +24,15 @@ use super::{Message, Workarounds};
 
 const SNAPSHOT: &str = "snap/now";
 const NEXT: &str = "snap/next";
-const PLACE: Position = Position { sequence: 1, offset: 0, watermark: 0, chain: 0 };
+const FRAME_POSITION: FramePosition =
+    FramePosition { sequence: 1, offset: 0, watermark: 0, chain: 0 };
 
 /// The maximum number of client sessions in the state machine.
 const SESSIONS_MAX: u64 = 1_000;
 
 /// Values of the WAL's vote field: the vote was granted to a candidate, or is committed because
 /// that candidate won. The candidate's ID is part of the term.
-pub(super) const GIVEN: u64 = 1;
+pub(super) const GRANTED: u64 = 1;
 pub(super) const COMMITTED: u64 = 2;
 
 pub(super) type Members = openraft::StoredMembership<NodeId, ()>;
@@ -56,47 +58,47 @@ pub(crate) struct Store {
 }
 
 pub(super) struct State {
-    pub(super) journal: Journal,
+    pub(super) journal: Wal,
     /// The term, vote and log. Its snapshot field only marks where the log starts, and has no data.
-    pub(super) log: Recovered,
-    pub(super) machine: Machine,
+    pub(super) log: DurableState,
+    pub(super) machine: ReplicatedState,
     pub(super) applied: Option<LogId<NodeId>>,
     pub(super) members: Members,
     pub(super) snapshot: Option<Snapshot>,
     /// The index and contents of the latest configuration, which the library uses even if it is
     /// uncommitted.
-    pub(super) in_force: (u64, squall_kit::Members),
+    pub(super) current_config: (u64, squall_kit::ClusterConfig),
     /// The vote under which this node was leader until it was removed from the cluster.
-    pub(super) given_up: Option<Vote<NodeId>>,
+    pub(super) abandoned_vote: Option<Vote<NodeId>>,
 }
 
 impl Store {
     /// Recovers the store from disk.
     pub(super) fn open(host: &Host<Message>, workarounds: Workarounds) -> Result<Store, Halt> {
-        let (journal, log) = Journal::open(host.effects())?;
-        if log.is_none() && host.has_lived() {
+        let (journal, log) = Wal::open(host.effects())?;
+        if log.is_none() && host.has_prior_state() {
             let detail = "the disk is empty, but this node has run before".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
         let mut state = State {
             journal,
             log: log.unwrap_or_default(),
-            machine: Machine::new(SESSIONS_MAX),
+            machine: ReplicatedState::new(SESSIONS_MAX),
             applied: None,
             members: Members::default(),
             snapshot: read_snapshot(host.effects())?,
-            in_force: Default::default(),
-            given_up: None,
+            current_config: Default::default(),
+            abandoned_vote: None,
         };
         if let Some(snapshot) = state.snapshot.clone() {
             state.restore(&snapshot);
         }
         let (progress, change, state) = (Rc::default(), Rc::default(), Rc::new(state.into()));
         let store = Store { host: host.clone(), workarounds, progress, change, state };
-        store.note_start();
+        store.report_recovery();
         let shown = Rc::clone(&store.state);
         host.show_entries(move |index| shown.borrow().entry(index));
-        store.show();
+        store.publish_status();
         Ok(store)
     }
 
@@ -123,29 +125,29 @@ impl Store {
     }
 
     /// Publishes the node's current status to the simulator.
-    pub(super) fn show(&self) {
+    pub(super) fn publish_status(&self) {
         let view = self.state().view(self.host.id());
-        self.host.set_view(view);
+        self.host.set_status(view);
     }
 
-    pub(super) fn note_role(&self) {
-        let View { role, term, leader, .. } = self.state().view(self.host.id());
-        self.host.note(Note::Role { role, term, leader });
-        self.show();
+    pub(super) fn report_role(&self) {
+        let NodeStatus { role, term, leader, .. } = self.state().view(self.host.id());
+        self.host.emit(RaftEvent::Role { role, term, leader });
+        self.publish_status();
     }
 
     /// Reports the entries after index `after`, and any configurations among them.
-    pub(super) fn note_entries(&self, after: u64) {
+    pub(super) fn report_entries(&self, after: u64) {
         for (index, entry) in self.state().entries_after(after) {
-            let EntryMark { term, digest } = entry.mark();
-            self.host.note(Note::Append { index, term, kind: entry.kind, digest });
+            let EntryFingerprint { term, digest } = entry.fingerprint();
+            self.host.emit(RaftEvent::Append { index, term, kind: entry.kind, digest });
         }
-        self.note_members(after);
+        self.report_membership(after);
     }
 
     /// Reports the configurations after index `after`, starting with the applied one, and records
     /// the last as current.
-    pub(super) fn note_members(&self, after: u64) {
+    pub(super) fn report_membership(&self, after: u64) {
         let mut state = self.state();
         let mut all = vec![(index(*state.members.log_id()), members(state.members.membership()))];
         let open = state.entries_after(after.max(index(state.applied)));
@@ -153,15 +155,15 @@ impl Store {
             all.push((index, members(&take_members(&mut Reader::new(entry.data.clone())))));
         }
         for (index, members) in all.into_iter().filter(|(index, _)| *index > after) {
-            let squall_kit::Members { voters, outgoing, learners } = members;
-            self.host.note(Note::Conf { index, voters, outgoing, learners });
-            state.in_force = (index, members);
+            let squall_kit::ClusterConfig { voters, outgoing, learners } = members;
+            self.host.emit(RaftEvent::Conf { index, voters, outgoing, learners });
+            state.current_config = (index, members);
         }
     }
 
-    fn note_start(&self) {
+    fn report_recovery(&self) {
         let state = self.state();
-        let View { term, vote, commit, applied, digest, .. } = state.view(self.host.id());
+        let NodeStatus { term, vote, commit, applied, digest, .. } = state.view(self.host.id());
         // A snapshot from the leader that is ahead of the log replaces the whole log, which the
         // library purges next.
         let (base, base_term) = match applied > state.last_index() {
@@ -169,7 +171,7 @@ impl Store {
             false => (state.log.snapshot.index, state.log.snapshot.term),
         };
         drop(state);
-        self.host.note(Note::Recovered {
+        self.host.emit(RaftEvent::Recovered {
             term,
             vote,
             commit,
@@ -178,8 +180,8 @@ impl Store {
             snapshot_index: applied,
             snapshot_digest: if applied > 0 { digest } else { 0 },
         });
-        self.note_entries(base);
-        self.note_members(0);
+        self.report_entries(base);
+        self.report_membership(0);
     }
 }
 
@@ -200,7 +202,7 @@ impl State {
     pub(super) fn entries_after(
         &self,
         after: u64,
-    ) -> impl Iterator<Item = (u64, &squall_kit::Entry)> {
+    ) -> impl Iterator<Item = (u64, &squall_kit::WalEntry)> {
         let base = self.log.snapshot.index;
         (base + 1..).zip(&self.log.log).skip(after.saturating_sub(base) as usize)
     }
@@ -210,22 +212,22 @@ impl State {
         (self.applied, self.members) = (meta.last_log_id, meta.last_membership.clone());
     }
 
-    pub(super) fn entry(&self, index: u64) -> Option<EntryMark> {
-        let place = index.checked_sub(self.log.snapshot.index + 1)?;
-        self.log.log.get(usize::try_from(place).ok()?).map(squall_kit::Entry::mark)
+    pub(super) fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        let offset = index.checked_sub(self.log.snapshot.index + 1)?;
+        self.log.log.get(usize::try_from(offset).ok()?).map(squall_kit::WalEntry::fingerprint)
     }
 
-    pub(super) fn view(&self, id: NodeId) -> View {
+    pub(super) fn view(&self, id: NodeId) -> NodeStatus {
         let Vote { leader_id, committed } = self.vote();
-        let is_used = self.given_up != Some(self.vote());
-        let squall_kit::Members { voters, outgoing, learners } = self.in_force.1;
+        let is_used = self.abandoned_vote != Some(self.vote());
+        let squall_kit::ClusterConfig { voters, outgoing, learners } = self.current_config.1;
         let role = match (leader_id.node_id == id && is_used, committed) {
             (true, true) => Role::Leader,
             (true, false) => Role::Candidate,
             (false, _) => Role::Follower,
         };
         let applied = index(self.applied);
-        View {
+        NodeStatus {
             role,
             term: self.log.term,
             vote: leader_id.node_id,
@@ -252,7 +254,7 @@ fn read_snapshot(effects: &Effects<Message>) -> Result<Option<Snapshot>, Halt> {
         detail: format!("{SNAPSHOT}: {error}"),
     })?;
     let Some(file) = read else { return Ok(None) };
-    let found = frame::read(&file, PLACE.sequence, 0).ok_or_else(corrupt)?;
+    let found = frame::read(&file, FRAME_POSITION.sequence, 0).ok_or_else(corrupt)?;
     let payload = Bytes::copy_from_slice(&file[found.payload]);
     decode(&mut Reader::new(payload)).map(Some).ok_or_else(corrupt)
 }
@@ -267,7 +269,7 @@ pub(super) fn write_snapshot(snapshot: &Snapshot, effects: &Effects<Message>) {
     put_members(&mut file, meta.last_membership.membership());
     put_bytes(&mut file, meta.snapshot_id.as_bytes());
     put_bytes(&mut file, data);
-    frame::seal(&mut file, PLACE);
+    frame::seal(&mut file, FRAME_POSITION);
     effects.push(Effect::Remove { path: NEXT.into() });
     effects.push(Effect::Append { path: NEXT.into(), data: file });
     effects.push(Effect::Sync { path: NEXT.into() });

@@ -4,9 +4,9 @@ use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
 use raft::storage::Storage as _;
 use raft::{Ready, StateRole};
-use squall_system::{Effect, Effects, Nanos, Role, Timer, View};
+use squall_system::{Effect, Effects, Nanos, NodeStatus, Role, Timer};
 
-use super::habits::{Care, Habits};
+use super::mode::{DriverMode, Workaround};
 use super::{Node, stored};
 use crate::config::is_snapshot_due;
 
@@ -16,16 +16,19 @@ const SAVING_NANOS_MAX: Nanos = 8_000_000;
 
 impl Node {
     /// Processes all pending `Ready` batches, and takes a snapshot if one is due.
-    pub(super) fn proceed(&mut self, effects: &Effects<Message>) {
+    pub(super) fn process_ready(&mut self, effects: &Effects<Message>) {
         while self.raft.has_ready() {
             self.ready(effects);
-            if self.habits.has(Care::Leave) && self.leads() && !self.votes() {
+            if self.mode.has(Workaround::StepDownWhenRemoved)
+                && self.is_leader()
+                && !self.is_voter()
+            {
                 // Otherwise the library would remain leader and panic on its next commit.
                 let term = self.raft.raft.term;
                 self.raft.raft.become_follower(term, raft::INVALID_ID);
             }
         }
-        let since_snapshot = self.replica.view().applied - self.replica.snapshot().index;
+        let since_snapshot = self.replica.status().applied - self.replica.snapshot().index;
         if is_snapshot_due(&self.settings, since_snapshot) {
             let members = stored::context(&self.conf_state());
             let snapshot = self.replica.take_snapshot(members, effects);
@@ -43,7 +46,7 @@ impl Node {
     fn ready(&mut self, effects: &Effects<Message>) {
         let mut ready = self.raft.ready();
         let mut messages = ready.take_messages();
-        let View { role, term, .. } = self.replica.view();
+        let NodeStatus { role, term, .. } = self.replica.status();
         if (role, term) == (Role::Leader, self.raft.raft.term) {
             // Only send early if this node was already reported as the leader of this term.
             self.learn_commit(effects);
@@ -51,24 +54,24 @@ impl Node {
         }
         for read in ready.take_read_states() {
             let request = read.request_ctx.try_into().expect("the read context is a request ID");
-            self.replica.read_at(read.index, u64::from_le_bytes(request), effects);
+            self.replica.confirm_read(read.index, u64::from_le_bytes(request), effects);
         }
-        let is_late = self.habits.has(Care::LateChanges);
+        let is_late = self.mode.has(Workaround::LateChanges);
         let mut committed = ready.take_committed_entries();
         self.apply(&committed, effects);
         if !is_late {
-            self.change_members(&std::mem::take(&mut committed), effects);
+            self.apply_conf_changes(&std::mem::take(&mut committed), effects);
         }
         self.save(&ready, effects);
         self.learn_commit(effects);
         self.send(messages, effects);
-        if self.habits == Habits::Async {
-            if self.saving.is_empty() {
+        if self.mode == DriverMode::Async {
+            if self.unpersisted.is_empty() {
                 effects.set_timer(SAVED, 1 + self.random.below(SAVING_NANOS_MAX), false);
             }
-            self.saving.push_back((ready.number(), ready.take_persisted_messages()));
+            self.unpersisted.push_back((ready.number(), ready.take_persisted_messages()));
             self.raft.advance_append_async(ready);
-            self.change_members(&committed, effects);
+            self.apply_conf_changes(&committed, effects);
             return self.advance_apply();
         }
         self.send(ready.take_persisted_messages(), effects);
@@ -79,22 +82,22 @@ impl Node {
         }
         self.learn_commit(effects);
         self.send(light.take_messages(), effects);
-        self.change_members(&committed, effects);
+        self.apply_conf_changes(&committed, effects);
         let committed = light.take_committed_entries();
         self.apply(&committed, effects);
-        self.change_members(&committed, effects);
+        self.apply_conf_changes(&committed, effects);
         self.raft.advance_apply();
     }
 
     /// Reports a random number of the oldest pending `Ready` batches as persisted.
     pub(super) fn saved(&mut self, effects: &Effects<Message>) {
-        let count = 1 + self.random.below(self.saving.len() as u64) as usize;
-        for (number, messages) in self.saving.drain(..count).collect::<Vec<_>>() {
+        let count = 1 + self.random.below(self.unpersisted.len() as u64) as usize;
+        for (number, messages) in self.unpersisted.drain(..count).collect::<Vec<_>>() {
             self.raft.on_persist_ready(number);
             self.send(messages, effects);
         }
         self.advance_apply();
-        if !self.saving.is_empty() {
+        if !self.unpersisted.is_empty() {
             effects.set_timer(SAVED, 1 + self.random.below(SAVING_NANOS_MAX), false);
         }
     }
@@ -103,7 +106,7 @@ impl Node {
     /// snapshot is applied before it is persisted.
     fn advance_apply(&mut self) {
         let persisted = self.raft.raft.raft_log.persisted;
-        self.raft.advance_apply_to(self.replica.view().applied.min(persisted));
+        self.raft.advance_apply_to(self.replica.status().applied.min(persisted));
     }
 
     /// Persists a `Ready`'s snapshot, entries and hard state.
@@ -114,18 +117,18 @@ impl Node {
                 .wl()
                 .apply_snapshot(ready.snapshot().clone())
                 .expect("the snapshot is newer than the log");
-            self.replica.install(stored::snapshot(ready.snapshot()), Vec::new(), effects);
-            self.enter_snapshot(effects);
+            self.replica.install_snapshot(stored::snapshot(ready.snapshot()), Vec::new(), effects);
+            self.report_snapshot_membership(effects);
         }
         let before = |entry: &Entry| entry.index - 1;
         let kept = ready.entries().first().map_or(self.replica.last_index(), before);
-        let has_empty = self.habits.has(Care::EmptyChanges);
+        let has_empty = self.mode.has(Workaround::EmptyChanges);
         let stored = |entry| stored::stored(entry, has_empty);
         let entries = ready.entries().iter().map(stored).collect();
         storage.wl().append(ready.entries()).expect("the entries are contiguous with the log");
         if let Some(state) = ready.hs() {
             storage.wl().set_hardstate(state.clone());
-            self.replica.keep_commit(state.commit);
+            self.replica.persist_commit(state.commit);
         }
         self.replica.save(self.raft_state(), kept, entries, effects);
     }
@@ -134,8 +137,9 @@ impl Node {
     /// restarted node could count votes using a configuration that is two changes old.
     fn save_commit(&mut self, commit: u64, effects: &Effects<Message>) {
         let before = std::mem::replace(&mut self.raft.store().wl().mut_hard_state().commit, commit);
-        if self.habits.has(Care::SavedCommit) && self.replica.change_before(commit) > before {
-            self.replica.keep_commit(commit);
+        if self.mode.has(Workaround::PersistCommit) && self.replica.last_conf_index(commit) > before
+        {
+            self.replica.persist_commit(commit);
             self.replica.save(self.raft_state(), self.replica.last_index(), Vec::new(), effects);
         }
     }
@@ -147,13 +151,13 @@ impl Node {
     /// Reports the library's commit index, which can be several batches ahead of the entries that
     /// it has handed over.
     pub(super) fn learn_commit(&mut self, effects: &Effects<Message>) {
-        self.replica.learn_commit(self.raft.raft.raft_log.committed, effects);
+        self.replica.advance_commit(self.raft.raft.raft_log.committed, effects);
     }
 
     /// Applies the membership changes among `committed`. In raft-rs, a change takes effect when it
     /// is applied.
-    fn change_members(&mut self, committed: &[Entry], effects: &Effects<Message>) {
-        let has_empty = self.habits.has(Care::EmptyChanges);
+    fn apply_conf_changes(&mut self, committed: &[Entry], effects: &Effects<Message>) {
+        let has_empty = self.mode.has(Workaround::EmptyChanges);
         for entry in committed {
             let is_change = entry.get_entry_type() != EntryType::EntryNormal;
             if is_change && (has_empty || !entry.data.is_empty()) {
@@ -165,17 +169,17 @@ impl Node {
                     .expect("the change was validated when it was proposed");
                 let members = stored::members(&state);
                 self.raft.store().wl().set_conf_state(state);
-                self.replica.enter(entry.index, members, effects);
+                self.replica.set_membership(entry.index, members, effects);
             }
         }
     }
 
     /// Reports the membership stored in the current snapshot.
-    pub(super) fn enter_snapshot(&mut self, effects: &Effects<Message>) {
+    pub(super) fn report_snapshot_membership(&mut self, effects: &Effects<Message>) {
         let index = self.replica.snapshot().index;
         if index > 0 {
             let members = stored::members(&self.conf_state());
-            self.replica.enter(self.replica.change_before(index), members, effects);
+            self.replica.set_membership(self.replica.last_conf_index(index), members, effects);
         }
     }
 
@@ -187,9 +191,10 @@ impl Node {
         for mut message in messages {
             let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
             if is_snapshot {
-                let index = self.replica.view().applied;
+                let index = self.replica.status().applied;
                 let term = self.raft.store().term(index).expect("the applied entry is in the log");
-                let (context, data) = (stored::context(&self.conf_state()), self.replica.state());
+                let (context, data) =
+                    (stored::context(&self.conf_state()), self.replica.snapshot_data());
                 let snapshot = squall_kit::Snapshot { index, term, context, data };
                 message.set_snapshot(stored::proto(&snapshot));
             }
@@ -198,12 +203,12 @@ impl Node {
         }
     }
 
-    pub(super) fn leads(&self) -> bool {
+    pub(super) fn is_leader(&self) -> bool {
         self.raft.raft.state == StateRole::Leader
     }
 
-    fn votes(&self) -> bool {
-        let members = self.replica.members();
+    fn is_voter(&self) -> bool {
+        let members = self.replica.membership();
         members.voters.union(members.outgoing).contains(self.raft.raft.id)
     }
 }

@@ -4,16 +4,16 @@ use bytes::Bytes;
 use protobuf::Message as _;
 use raft::eraftpb::{self, ConfState, EntryType, Snapshot};
 use raft::storage::MemStorage;
-use squall_kit::{Entry, Members, Recovered};
+use squall_kit::{ClusterConfig, DurableState, WalEntry};
 use squall_system::EntryKind;
 
 /// Rebuilds the library's storage from the recovered state.
-pub(super) fn storage(snapshot: &squall_kit::Snapshot, past: &Recovered) -> MemStorage {
+pub(super) fn storage(snapshot: &squall_kit::Snapshot, durable: &DurableState) -> MemStorage {
     let storage = MemStorage::new();
     if snapshot.index > 0 {
         storage.wl().apply_snapshot(proto(snapshot)).expect("the storage is empty");
     }
-    let entry = |(index, entry): (u64, &Entry)| {
+    let entry = |(index, entry): (u64, &WalEntry)| {
         let (term, data) = (entry.term, entry.data.to_vec().into());
         let entry_type = match entry.kind {
             EntryKind::Conf => EntryType::EntryConfChangeV2,
@@ -21,11 +21,11 @@ pub(super) fn storage(snapshot: &squall_kit::Snapshot, past: &Recovered) -> MemS
         };
         eraftpb::Entry { index, term, data, entry_type, ..eraftpb::Entry::default() }
     };
-    let entries: Vec<_> = (snapshot.index + 1..).zip(&past.log).map(entry).collect();
+    let entries: Vec<_> = (snapshot.index + 1..).zip(&durable.log).map(entry).collect();
     storage.wl().append(&entries).expect("the log starts right after the snapshot");
-    storage.wl().mut_hard_state().term = past.term.max(snapshot.term);
-    storage.wl().mut_hard_state().vote = past.vote;
-    storage.wl().mut_hard_state().commit = past.commit.max(snapshot.index);
+    storage.wl().mut_hard_state().term = durable.term.max(snapshot.term);
+    storage.wl().mut_hard_state().vote = durable.vote;
+    storage.wl().mut_hard_state().commit = durable.commit.max(snapshot.index);
     storage
 }
 
@@ -52,20 +52,20 @@ pub(super) fn context(state: &ConfState) -> Bytes {
 }
 
 /// Converts a configuration to the replica's form.
-pub(super) fn members(state: &ConfState) -> Members {
+pub(super) fn members(state: &ConfState) -> ClusterConfig {
     let [voters, outgoing, learners] = [&state.voters, &state.voters_outgoing, &state.learners]
         .map(|ids| ids.iter().copied().collect());
-    Members { voters, outgoing, learners }
+    ClusterConfig { voters, outgoing, learners }
 }
 
 /// Converts an entry to its on-disk form. A configuration entry without data is treated as a no-op
 /// unless `has_empty` is set.
-pub(super) fn stored(entry: &eraftpb::Entry, has_empty: bool) -> Entry {
+pub(super) fn stored(entry: &eraftpb::Entry, has_empty: bool) -> WalEntry {
     let kind = match entry.get_entry_type() {
         EntryType::EntryNormal if !entry.data.is_empty() => EntryKind::Command,
         EntryType::EntryNormal => EntryKind::Empty,
         _ if entry.data.is_empty() && !has_empty => EntryKind::Empty,
         _ => EntryKind::Conf,
     };
-    Entry { term: entry.term, kind, data: Bytes::copy_from_slice(&entry.data) }
+    WalEntry { term: entry.term, kind, data: Bytes::copy_from_slice(&entry.data) }
 }

@@ -1,12 +1,12 @@
 //! Every adapter either applies a node setting or reports it as unsupported.
 
-use crate::found::zoo;
+use crate::found::run_adapters;
 
 /// Runs two seconds of `steady` with additional arguments, and returns the output.
 fn run(exit_code: i32, sut: &str, arguments: &[&str]) -> String {
     let short =
         ["--set", "limits.storm=2s", "--set", "cluster.nodes=3", "--set", "cluster.clients=1"];
-    zoo(
+    run_adapters(
         exit_code,
         &[&["run", "steady", "--seed", "1", "--sut", sut][..], &short, arguments].concat(),
     )
@@ -48,8 +48,10 @@ fn unsupported_settings_are_reported_in_text_and_json() {
         let output = run(0, "noraft-0.7", &["--format", format]);
         assert!(output.contains("node.pre-vote"), "{output}");
         let sweep = ["sweep", "single-node", "--seeds", "0..1", "--sut", "noraft-0.7"];
-        let output =
-            zoo(0, &[&sweep[..], &["--set", "limits.storm=2s", "--format", format]].concat());
+        let output = run_adapters(
+            0,
+            &[&sweep[..], &["--set", "limits.storm=2s", "--format", format]].concat(),
+        );
         assert!(output.contains("node.pre-vote"), "{output}");
     }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
 
 use squall_system::{
-    Boot, Calls, Capabilities, Contract, Effects, Halt, Input, Key, LinkContract, MessageKind,
-    NodeId, Note, Op, OpKind, Output, ReadPath, Refusal, Reply, Request, Response, Role, Summary,
-    System, Timer, Value, View,
+    Boot, CallSupport, Capabilities, Contract, Effects, Halt, Input, Key, LinkContract,
+    MessageKind, MessageSummary, NodeId, NodeStatus, Op, OpKind, Output, RaftEvent, ReadPath,
+    Refusal, Reply, Request, Response, Role, System, Timer, Value,
 };
 
 /// Bugs that can be enabled for demonstration.
@@ -38,17 +38,17 @@ impl System for Keeper {
                 delete: true,
                 cas: true,
                 append: true,
-                calls: Calls::All,
+                calls: CallSupport::All,
                 ..Capabilities::NONE
             },
-            ..Contract::LEAST
+            ..Contract::MINIMAL
         }
     }
 
     fn boot(options: &Options, boot: Boot, effects: &Effects<u64>) -> Result<Self, Halt> {
         effects.set_timer(Timer("tick"), 50_000_000, true);
         if boot.id == 1 {
-            effects.note(Note::Role { role: Role::Leader, term: 1, leader: 1 });
+            effects.emit(RaftEvent::Role { role: Role::Leader, term: 1, leader: 1 });
         }
         Ok(Keeper { id: boot.id, options: *options, store: BTreeMap::new(), applied: 0 })
     }
@@ -71,18 +71,18 @@ impl System for Keeper {
         }
     }
 
-    fn view(&self) -> View {
-        View {
+    fn status(&self) -> NodeStatus {
+        NodeStatus {
             role: if self.id == 1 { Role::Leader } else { Role::Follower },
             term: 1,
             leader: 1,
             voters: [1].into_iter().collect(),
-            ..View::default()
+            ..NodeStatus::default()
         }
     }
 
-    fn summary(message: &u64) -> Summary {
-        Summary {
+    fn summary(message: &u64) -> MessageSummary {
+        MessageSummary {
             kind: MessageKind::Other,
             reject: false,
             entries: 0,

@@ -30,14 +30,16 @@ use squall::Sut;
 use squall_node::{Config, Replicated};
 
 fn main() -> std::process::ExitCode {
-    let mistakes = std::env::var("KEEPER").unwrap_or_default();
-    let makes = |name| mistakes.split(',').any(|mistake| mistake == name);
+    let bugs = std::env::var("KEEPER").unwrap_or_default();
+    let makes = |name| bugs.split(',').any(|bug| bug == name);
     let options = Options { leak: makes("leak"), forget: makes("forget") };
     let asks_once = makes("once");
     squall::main([
         Sut::new::<Keeper>("keeper", "1", move |_| options).with_models(&[&bank::Bank]),
         squall_bugs::reference_node(),
-        Sut::new::<quorum::Node>("quorum", "1", move |_| quorum::Options { asks_once }),
+        Sut::new::<quorum::Node>("quorum", "1", move |_| quorum::Options {
+            skip_write_back: asks_once,
+        }),
         my_raft::sut(),
         Sut::new::<Replicated<counters::Counters>>("counters", "1", |scenario| {
             Config::from_settings(&scenario.node_settings())

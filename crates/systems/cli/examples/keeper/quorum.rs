@@ -10,57 +10,58 @@ use std::time::Duration;
 
 use squall::system::{
     Capabilities, Contract, EntryKind, Halt, HaltReason, Input, Key, LinkContract, MessageKind,
-    NodeId, Op, Output, ReadPath, Refusal, Reply, Request, Response, RestartContract, Start,
-    Summary, Value,
+    MessageSummary, NodeId, Op, Output, ReadPath, Refusal, Reply, Request, Response,
+    RestartContract, StartMode, Value,
 };
 use squall_kit::codec::{Reader, put_bytes, put_u64};
-use squall_kit::runtime::program::{self, Host, Program};
+use squall_kit::runtime::program::{self, AsyncSystem, Host};
 use squall_kit::runtime::{Receiver, Sender, channel, spawn, timeout};
-use squall_kit::{Entry, Journal};
+use squall_kit::{Wal, WalEntry};
 
 pub(crate) type Node = program::Node<Quorum>;
 
 /// Bugs that can be enabled for demonstration.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Options {
-    pub(crate) asks_once: bool,
+    pub(crate) skip_write_back: bool,
 }
 
 /// How long to wait for responses before resending a request.
-const PATIENCE: Duration = Duration::from_millis(60);
+const RESEND_TIMEOUT: Duration = Duration::from_millis(60);
 
 /// A write's logical timestamp: a counter, with the writer and its operation number as
 /// tie-breakers.
-type Stamp = (u64, NodeId, u64);
+type Timestamp = (u64, NodeId, u64);
 
 /// A register's value and the timestamp of the write that stored it.
-type Held = (Stamp, Option<Value>);
+type Versioned = (Timestamp, Option<Value>);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
     /// Requests the recipient's current value.
-    Ask { operation: u64, key: Key },
+    Query { operation: u64, key: Key },
     /// Requests that the recipient store a value, unless it has a newer one.
-    Hold { operation: u64, key: Key, held: Held },
+    Store { operation: u64, key: Key, held: Versioned },
     /// The response to both requests: the sender's current value.
-    Holds { operation: u64, held: Held },
+    Reply { operation: u64, held: Versioned },
 }
 
 pub(crate) struct Quorum;
 
-impl Program for Quorum {
+impl AsyncSystem for Quorum {
     type Config = Options;
     type Message = Message;
 
     fn contract(_: &Options) -> Contract {
-        let capabilities = Capabilities { delete: true, answers: true, ..Capabilities::NONE };
+        let capabilities =
+            Capabilities { delete: true, always_replies: true, ..Capabilities::NONE };
         let (link, restart) = (LinkContract::DATAGRAMS, RestartContract::Durable);
-        Contract { link, restart, capabilities, ..Contract::LEAST }
+        Contract { link, restart, capabilities, ..Contract::MINIMAL }
     }
 
     async fn run(options: Options, host: Host<Message>) -> Halt {
         let mut inputs = host.inputs();
-        let member = match Member::open(options, host) {
+        let member = match AbdReplica::open(options, host) {
             Ok(member) => member,
             Err(halt) => return halt,
         };
@@ -68,7 +69,7 @@ impl Program for Quorum {
             let member = Rc::clone(&member);
             match input {
                 Input::Message { from, message } => {
-                    spawn(async move { member.hear(from, message).await });
+                    spawn(async move { member.receive(from, message).await });
                 }
                 Input::Request { id, request: Request::Op { op, .. } } => {
                     spawn(async move {
@@ -87,46 +88,46 @@ impl Program for Quorum {
         Halt { reason: HaltReason::Stopped, detail: "stop requested".to_owned() }
     }
 
-    fn summary(message: &Message) -> Summary {
+    fn summary(message: &Message) -> MessageSummary {
         let kind = match message {
-            Message::Ask { .. } => MessageKind::ReadIndex,
-            Message::Hold { .. } => MessageKind::Append,
-            Message::Holds { .. } => MessageKind::AppendResponse,
+            Message::Query { .. } => MessageKind::ReadIndex,
+            Message::Store { .. } => MessageKind::Append,
+            Message::Reply { .. } => MessageKind::AppendResponse,
         };
-        Summary::new(kind, 0)
+        MessageSummary::new(kind, 0)
     }
 }
 
 /// One replica, with its registers and the operations that it is coordinating.
-struct Member {
+struct AbdReplica {
     options: Options,
     host: Host<Message>,
     members: Vec<NodeId>,
-    store: RefCell<BTreeMap<Key, Held>>,
-    journal: RefCell<Journal>,
+    store: RefCell<BTreeMap<Key, Versioned>>,
+    journal: RefCell<Wal>,
     records: Cell<u64>,
     operations: Cell<u64>,
-    waits: RefCell<BTreeMap<u64, Sender<(NodeId, Held)>>>,
+    pending: RefCell<BTreeMap<u64, Sender<(NodeId, Versioned)>>>,
 }
 
-impl Member {
-    fn open(options: Options, host: Host<Message>) -> Result<Rc<Member>, Halt> {
-        let (journal, past) = Journal::open(host.effects())?;
-        if past.is_none() && host.has_lived() {
+impl AbdReplica {
+    fn open(options: Options, host: Host<Message>) -> Result<Rc<AbdReplica>, Halt> {
+        let (journal, past) = Wal::open(host.effects())?;
+        if past.is_none() && host.has_prior_state() {
             let detail = "the data directory was lost".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
         let log = past.unwrap_or_default().log;
         let records = log.len() as u64;
-        let mut store: BTreeMap<Key, Held> = BTreeMap::new();
+        let mut store: BTreeMap<Key, Versioned> = BTreeMap::new();
         for (key, held) in log.into_iter().filter_map(|entry| record(Reader::new(entry.data))) {
             keep_newest(store.entry(key).or_default(), held);
         }
         let members = match host.start() {
-            Start::Found { voters, .. } => voters.iter().collect(),
-            Start::Join => Vec::new(),
+            StartMode::Bootstrap { voters, .. } => voters.iter().collect(),
+            StartMode::Join => Vec::new(),
         };
-        Ok(Rc::new(Member {
+        Ok(Rc::new(AbdReplica {
             options,
             members,
             store: RefCell::new(store),
@@ -134,44 +135,44 @@ impl Member {
             records: Cell::new(records),
             // Include the incarnation, so that operation numbers stay unique across restarts.
             operations: Cell::new(host.incarnation() << 32),
-            waits: RefCell::default(),
+            pending: RefCell::default(),
             host,
         }))
     }
 
-    fn held(&self, key: &Key) -> Held {
+    fn get(&self, key: &Key) -> Versioned {
         self.store.borrow().get(key).cloned().unwrap_or_default()
     }
 
-    async fn hear(&self, from: NodeId, message: Message) {
+    async fn receive(&self, from: NodeId, message: Message) {
         let (operation, key) = match message {
-            Message::Ask { operation, key } => (operation, key),
-            Message::Hold { operation, key, held } => {
-                self.hold(&key, held).await;
+            Message::Query { operation, key } => (operation, key),
+            Message::Store { operation, key, held } => {
+                self.store_if_newer(&key, held).await;
                 (operation, key)
             }
-            Message::Holds { operation, held } => {
-                if let Some(waits) = self.waits.borrow().get(&operation) {
+            Message::Reply { operation, held } => {
+                if let Some(waits) = self.pending.borrow().get(&operation) {
                     let _ = waits.send((from, held));
                 }
                 return;
             }
         };
-        self.host.send(from, Message::Holds { operation, held: self.held(&key) });
+        self.host.send(from, Message::Reply { operation, held: self.get(&key) });
     }
 
     /// Stores a value if it is newer than the current one, and waits until it is durable.
-    async fn hold(&self, key: &Key, held: Held) {
-        if held.0 <= self.held(key).0 {
+    async fn store_if_newer(&self, key: &Key, held: Versioned) {
+        if held.0 <= self.get(key).0 {
             return;
         }
-        let data = bytes_of(key, &held).into();
-        let record = Entry { term: 0, kind: EntryKind::Command, data };
+        let data = encode_record(key, &held).into();
+        let record = WalEntry { term: 0, kind: EntryKind::Command, data };
         let number = self.records.get() + 1;
         self.records.set(number);
         let saved = self.host.save(|effects| {
             let mut journal = self.journal.borrow_mut();
-            journal.entries(number, &[record], effects);
+            journal.write_entries(number, &[record], effects);
             journal.sync(effects);
         });
         if let Err(failure) = saved.await {
@@ -184,10 +185,10 @@ impl Member {
         let key = op.key().clone();
         let operation = self.operations.get() + 1;
         self.operations.set(operation + 1);
-        let ask = Message::Ask { operation, key: key.clone() };
+        let ask = Message::Query { operation, key: key.clone() };
         let newest = self.majority(operation, &key, ask).await;
         let held = match &op {
-            Op::Get { .. } if self.options.asks_once => return Output::Value(newest.1),
+            Op::Get { .. } if self.options.skip_write_back => return Output::Value(newest.1),
             Op::Get { .. } => newest,
             _ => {
                 let stamp = (newest.0.0 + 1, self.host.id(), operation);
@@ -195,18 +196,18 @@ impl Member {
             }
         };
         let operation = operation + 1;
-        self.hold(&key, held.clone()).await;
-        let hold = Message::Hold { operation, key: key.clone(), held: held.clone() };
+        self.store_if_newer(&key, held.clone()).await;
+        let hold = Message::Store { operation, key: key.clone(), held: held.clone() };
         self.majority(operation, &key, hold).await;
         if op.is_read() { Output::Value(held.1) } else { Output::Done }
     }
 
     /// Sends `message` to the other replicas until a majority, including this one, has responded.
     /// Returns the newest value among the responses.
-    async fn majority(&self, operation: u64, key: &Key, message: Message) -> Held {
+    async fn majority(&self, operation: u64, key: &Key, message: Message) -> Versioned {
         let (sender, mut answers) = channel();
-        self.waits.borrow_mut().insert(operation, sender);
-        let mut heard = BTreeMap::from([(self.host.id(), self.held(key))]);
+        self.pending.borrow_mut().insert(operation, sender);
+        let mut heard = BTreeMap::from([(self.host.id(), self.get(key))]);
         while heard.len() <= self.members.len() / 2 {
             for member in self.members.iter().filter(|member| !heard.contains_key(member)) {
                 self.host.send(*member, message.clone());
@@ -218,22 +219,22 @@ impl Member {
                 }
             }
         }
-        self.waits.borrow_mut().remove(&operation);
+        self.pending.borrow_mut().remove(&operation);
         heard.into_values().max_by_key(|held| held.0).expect("a majority is not empty")
     }
 }
 
-fn keep_newest(now: &mut Held, held: Held) {
+fn keep_newest(now: &mut Versioned, held: Versioned) {
     if held.0 > now.0 {
         *now = held;
     }
 }
 
-async fn next(answers: &mut Receiver<(NodeId, Held)>) -> Option<(NodeId, Held)> {
-    timeout(PATIENCE, answers.next()).await.ok().flatten()
+async fn next(answers: &mut Receiver<(NodeId, Versioned)>) -> Option<(NodeId, Versioned)> {
+    timeout(RESEND_TIMEOUT, answers.next()).await.ok().flatten()
 }
 
-fn bytes_of(key: &Key, (stamp, value): &Held) -> Vec<u8> {
+fn encode_record(key: &Key, (stamp, value): &Versioned) -> Vec<u8> {
     let mut data = Vec::new();
     put_bytes(&mut data, key);
     [stamp.0, stamp.1, stamp.2].into_iter().for_each(|number| put_u64(&mut data, number));
@@ -243,7 +244,7 @@ fn bytes_of(key: &Key, (stamp, value): &Held) -> Vec<u8> {
     data
 }
 
-fn record(mut data: Reader) -> Option<(Key, Held)> {
+fn record(mut data: Reader) -> Option<(Key, Versioned)> {
     let key = data.bytes()?;
     let stamp = (data.u64()?, data.u64()?, data.u64()?);
     Some((key, (stamp, data.bytes())))

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use crate::test_dir::{CompletedProcess, TestDir};
 
 /// Invalid scenarios: a name, the file contents, and the strings that the error must contain.
-const MISTAKES: [(&str, &str, &[&str]); 6] = [
+const INVALID_SCENARIOS: [(&str, &str, &[&str]); 6] = [
     (
         "misspelled signature",
         "about = \"x\"\n[expect]\nverdict = \"fail\"\nsignatures = [\"durabilty/acked-write-lost\"]\n",
@@ -25,107 +25,107 @@ const MISTAKES: [(&str, &str, &[&str]); 6] = [
 
 /// Asserts that the command failed with code 2, that its error mentions all of `words`, and that
 /// the directory contains only `files`.
-fn refused(place: &TestDir, ran: &CompletedProcess, words: &[&str], files: &[&str]) {
-    assert_eq!(ran.code, 2, "{ran:?}");
-    assert_eq!(ran.stdout, "", "{ran:?}");
+fn assert_rejected(tmp: &TestDir, result: &CompletedProcess, words: &[&str], files: &[&str]) {
+    assert_eq!(result.code, 2, "{result:?}");
+    assert_eq!(result.stdout, "", "{result:?}");
     for word in words {
-        assert!(ran.stderr.contains(word), "expected `{word}` in: {}", ran.stderr);
+        assert!(result.stderr.contains(word), "expected `{word}` in: {}", result.stderr);
     }
-    assert!(!ran.stderr.contains("panicked"), "{ran:?}");
-    assert_eq!(place.entries(), files, "{ran:?}");
+    assert!(!result.stderr.contains("panicked"), "{result:?}");
+    assert_eq!(tmp.entries(), files, "{result:?}");
 }
 
 #[test]
-fn a_mistake_in_a_scenario_is_shown_with_its_place() {
-    for (name, text, words) in MISTAKES {
-        let place = TestDir::empty(&format!("mistake-{}", name.replace(' ', "-")));
-        place.write("bad.toml", text);
-        let ran = place.run(&["run", "bad.toml", "--trace", "out.jsonl"]);
+fn scenario_errors_include_line_numbers() {
+    for (name, text, words) in INVALID_SCENARIOS {
+        let tmp = TestDir::empty(&format!("mistake-{}", name.replace(' ', "-")));
+        tmp.write("bad.toml", text);
+        let result = tmp.run(&["run", "bad.toml", "--trace", "out.jsonl"]);
         let mut all = vec!["bad.toml"];
         all.extend(words);
-        refused(&place, &ran, &all, &["bad.toml"]);
+        assert_rejected(&tmp, &result, &all, &["bad.toml"]);
     }
 }
 
 #[test]
-fn a_huge_file_is_refused_at_once() {
-    let place = TestDir::empty("huge");
-    let file = File::create(place.path("huge.toml")).expect("created");
+fn oversized_scenario_is_rejected() {
+    let tmp = TestDir::empty("huge");
+    let file = File::create(tmp.path("huge.toml")).expect("created");
     file.set_len(100 << 20).expect("sparse");
-    let ran = place.run(&["run", "huge.toml"]);
-    refused(&place, &ran, &["huge.toml", "too large"], &["huge.toml"]);
+    let result = tmp.run(&["run", "huge.toml"]);
+    assert_rejected(&tmp, &result, &["huge.toml", "too large"], &["huge.toml"]);
 }
 
 #[test]
-fn a_binary_file_is_refused() {
-    let place = TestDir::empty("binary");
-    place.write("binary.toml", [0x7f, b'E', b'L', b'F', 0xff, 0, 0, 0xfe]);
-    let ran = place.run(&["run", "binary.toml"]);
-    refused(&place, &ran, &["binary.toml", "UTF-8"], &["binary.toml"]);
-    let ran = place.run(&["replay", "binary.toml"]);
-    refused(&place, &ran, &["binary.toml", "line 1"], &["binary.toml"]);
+fn binary_file_is_rejected() {
+    let tmp = TestDir::empty("binary");
+    tmp.write("binary.toml", [0x7f, b'E', b'L', b'F', 0xff, 0, 0, 0xfe]);
+    let result = tmp.run(&["run", "binary.toml"]);
+    assert_rejected(&tmp, &result, &["binary.toml", "UTF-8"], &["binary.toml"]);
+    let result = tmp.run(&["replay", "binary.toml"]);
+    assert_rejected(&tmp, &result, &["binary.toml", "line 1"], &["binary.toml"]);
 }
 
 #[test]
-fn a_bad_override_points_at_the_flag() {
-    let place = TestDir::empty("override");
-    place.write("good.toml", "about = \"x\"\n");
-    let ran = place.run(&["run", "good.toml", "--set", "limits.strom=1s"]);
-    refused(&place, &ran, &["strom"], &["good.toml"]);
-    let ran = place.run(&["run", "good.toml", "--set", "limits"]);
-    refused(&place, &ran, &["KEY=VALUE"], &["good.toml"]);
+fn invalid_override_is_rejected() {
+    let tmp = TestDir::empty("override");
+    tmp.write("good.toml", "about = \"x\"\n");
+    let result = tmp.run(&["run", "good.toml", "--set", "limits.strom=1s"]);
+    assert_rejected(&tmp, &result, &["strom"], &["good.toml"]);
+    let result = tmp.run(&["run", "good.toml", "--set", "limits"]);
+    assert_rejected(&tmp, &result, &["KEY=VALUE"], &["good.toml"]);
 }
 
 #[test]
-fn what_is_not_there_is_named() {
-    let place = TestDir::with_scenarios("absent");
-    let ran = place.run(&["run", "staedy"]);
-    refused(&place, &ran, &["staedy", "did you mean `steady`?"], &["scenarios"]);
-    let ran = place.run(&["replay", "latest"]);
-    refused(&place, &ran, &["no saved runs found"], &["scenarios"]);
+fn missing_scenario_or_run_is_reported() {
+    let tmp = TestDir::with_scenarios("absent");
+    let result = tmp.run(&["run", "staedy"]);
+    assert_rejected(&tmp, &result, &["staedy", "did you mean `steady`?"], &["scenarios"]);
+    let result = tmp.run(&["replay", "latest"]);
+    assert_rejected(&tmp, &result, &["no saved runs found"], &["scenarios"]);
 }
 
 #[test]
-fn a_directory_is_called_one() {
-    let place = TestDir::with_scenarios("directory");
+fn directory_argument_is_rejected() {
+    let tmp = TestDir::with_scenarios("directory");
     for command in ["run", "sweep", "replay", "inspect", "shrink", "check"] {
-        let ran = place.run(&[command, "scenarios"]);
-        refused(&place, &ran, &["scenarios is a directory"], &["scenarios"]);
+        let result = tmp.run(&[command, "scenarios"]);
+        assert_rejected(&tmp, &result, &["scenarios is a directory"], &["scenarios"]);
     }
 }
 
 #[test]
-fn a_seed_below_zero_is_told_what_a_seed_is() {
-    let place = TestDir::empty("negative-seed");
+fn negative_seed_is_rejected() {
+    let tmp = TestDir::empty("negative-seed");
     for command in ["run", "sweep"] {
-        let ran = place.run(&[command, "steady", "--seed", "-1"]);
-        refused(&place, &ran, &["invalid seed `-1`: expected a number below 2^64"], &[]);
+        let result = tmp.run(&[command, "steady", "--seed", "-1"]);
+        assert_rejected(&tmp, &result, &["invalid seed `-1`: expected a number below 2^64"], &[]);
     }
 }
 
 #[test]
-fn a_bare_timeout_names_the_clocks() {
-    let place = TestDir::empty("timeout");
-    let ran = place.run(&["run", "x", "--timeout", "3s"]);
-    refused(&place, &ran, &["limits.storm", "limits.check-max"], &[]);
+fn timeout_flag_suggests_alternatives() {
+    let tmp = TestDir::empty("timeout");
+    let result = tmp.run(&["run", "x", "--timeout", "3s"]);
+    assert_rejected(&tmp, &result, &["limits.storm", "limits.check-max"], &[]);
 }
 
 /// Records a short run and returns its trace.
-fn trace(place: &TestDir) -> Vec<u8> {
-    let ran = place.run(&["run", "steady", "--seed", "1", "--trace", "good.jsonl"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    fs::read(place.path("good.jsonl")).expect("cannot read the trace")
+fn trace(tmp: &TestDir) -> Vec<u8> {
+    let result = tmp.run(&["run", "steady", "--seed", "1", "--trace", "good.jsonl"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    fs::read(tmp.path("good.jsonl")).expect("cannot read the trace")
 }
 
 #[test]
-fn a_damaged_trace_is_refused_with_the_place() {
-    let place = TestDir::with_scenarios("damaged");
-    let whole = trace(&place);
+fn corrupt_trace_is_rejected_with_line_number() {
+    let tmp = TestDir::with_scenarios("damaged");
+    let whole = trace(&tmp);
     let files = ["bad.jsonl", "good.jsonl", "scenarios"];
 
-    place.write("bad.jsonl", &whole[..whole.len() / 2]);
-    let ran = place.run(&["replay", "bad.jsonl"]);
-    refused(&place, &ran, &["bad.jsonl", "line ", "cut"], &files);
+    tmp.write("bad.jsonl", &whole[..whole.len() / 2]);
+    let result = tmp.run(&["replay", "bad.jsonl"]);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line ", "cut"], &files);
 
     let mut flipped = whole.clone();
     let digit = whole.len() / 2
@@ -134,14 +134,14 @@ fn a_damaged_trace_is_refused_with_the_place() {
             .position(u8::is_ascii_digit)
             .expect("the trace contains a digit");
     flipped[digit] ^= 1;
-    place.write("bad.jsonl", &flipped);
-    let ran = place.run(&["replay", "bad.jsonl"]);
-    refused(&place, &ran, &["bad.jsonl", "line "], &files);
+    tmp.write("bad.jsonl", &flipped);
+    let result = tmp.run(&["replay", "bad.jsonl"]);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line "], &files);
 
     let text = String::from_utf8(whole).expect("UTF-8");
-    place.write("bad.jsonl", text.replacen("\"v\":\"2.", "\"v\":\"9.", 1));
-    let ran = place.run(&["replay", "bad.jsonl"]);
-    refused(&place, &ran, &["bad.jsonl", "line 1", "2.x"], &files);
-    let ran = place.run(&["inspect", "bad.jsonl"]);
-    refused(&place, &ran, &["bad.jsonl", "line 1", "2.x"], &files);
+    tmp.write("bad.jsonl", text.replacen("\"v\":\"2.", "\"v\":\"9.", 1));
+    let result = tmp.run(&["replay", "bad.jsonl"]);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "2.x"], &files);
+    let result = tmp.run(&["inspect", "bad.jsonl"]);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "2.x"], &files);
 }

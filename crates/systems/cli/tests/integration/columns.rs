@@ -62,24 +62,23 @@ fn quoted(text: &str) -> String {
 }
 
 /// Removes color codes and long paths from a line.
-fn shown(line: &str) -> String {
-    let plain: String =
-        line.split('\x1b').enumerate().fold(String::new(), |text, (place, part)| {
-            let is_code = place > 0 && part.starts_with('[');
-            text + if is_code {
-                part.split_once(|c: char| c.is_ascii_alphabetic()).map_or("", |(_, rest)| rest)
-            } else {
-                part
-            }
-        });
+fn visible_text(line: &str) -> String {
+    let plain: String = line.split('\x1b').enumerate().fold(String::new(), |text, (tmp, part)| {
+        let is_code = tmp > 0 && part.starts_with('[');
+        text + if is_code {
+            part.split_once(|c: char| c.is_ascii_alphabetic()).map_or("", |(_, rest)| rest)
+        } else {
+            part
+        }
+    });
     let is_path = |word: &&str| word.contains('/') && word.len() > 30;
     plain.trim_end().split(' ').filter(|word| !is_path(word)).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn a_terminal_of_80_columns_is_wide_enough() {
-    let place = TestDir::empty("columns");
-    let help = place.run(&["--help"]).stdout;
+fn all_output_fits_80_columns() {
+    let tmp = TestDir::empty("columns");
+    let help = tmp.run(&["--help"]).stdout;
     let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let commands: Vec<&str> = commands
         .take_while(|line| !line.is_empty())
@@ -96,10 +95,12 @@ fn a_terminal_of_80_columns_is_wide_enough() {
     lines.push("squall --help; squall corpus add --help; squall corpus verify --help".to_owned());
     // Use one terminal for all commands, because closing a terminal takes two seconds.
     let named = lines.iter().map(|line| format!("echo '$' {}\n{line}\n", quoted(line)));
-    let screen = place.at_terminal(&named.collect::<String>(), "1\n\n").stdout;
+    let screen = tmp.run_in_terminal(&named.collect::<String>(), "1\n\n").stdout;
     let (mut line, mut wide, mut run) = (String::new(), String::new(), 0);
-    for part in screen.split(['\n', '\r']).map(shown) {
-        if part.starts_with("$ ") && lines.iter().any(|line| part == shown(&format!("$ {line}"))) {
+    for part in screen.split(['\n', '\r']).map(visible_text) {
+        if part.starts_with("$ ")
+            && lines.iter().any(|line| part == visible_text(&format!("$ {line}")))
+        {
             (line, run) = (part, run + 1);
         } else if part.chars().count() > 80 && !part.contains("squall ") {
             wide.push_str(&format!("{line}\n{part}\n"));
@@ -110,12 +111,12 @@ fn a_terminal_of_80_columns_is_wide_enough() {
 }
 
 #[test]
-fn a_command_that_takes_long_shows_how_far_it_is() {
-    let place = TestDir::empty("how-far");
+fn slow_command_shows_progress() {
+    let tmp = TestDir::empty("how-far");
     let run = "timeout --signal INT 4 squall run steady --set limits.storm=9000s --seed 1";
-    let screen = place.at_terminal(run, "").stdout;
+    let screen = tmp.run_in_terminal(run, "").stdout;
     let line = screen.split('\r').find(|line| line.starts_with("          2s, after "));
     assert!(line.is_some_and(|line| line.contains(" events, at simulated time ")), "{screen}");
-    let quiet = place.at_terminal(&format!("{run} --quiet"), "").stdout;
+    let quiet = tmp.run_in_terminal(&format!("{run} --quiet"), "").stdout;
     assert!(!quiet.contains("2s, after"), "{quiet}");
 }

@@ -7,55 +7,56 @@ use crate::run::failing;
 use crate::test_dir::{CompletedProcess, TestDir};
 
 /// Returns the path of this repository's corpus.
-fn kept() -> String {
+fn repository_corpus() -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces");
     path.to_string_lossy().into_owned()
 }
 
 /// Saves a failing run as a case, and returns the test directory and the case's path.
 fn with_case(name: &str) -> (TestDir, String) {
-    let place = TestDir::with_scenarios(name);
-    failing(&place, "raftexample");
-    let ran = place.run(&["corpus", "add", "latest"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let path = ran.stdout.split_whitespace().nth(1).expect("the output names the case").to_owned();
-    (place, path)
+    let tmp = TestDir::with_scenarios(name);
+    failing(&tmp, "raftexample");
+    let result = tmp.run(&["corpus", "add", "latest"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let path =
+        result.stdout.split_whitespace().nth(1).expect("the output names the case").to_owned();
+    (tmp, path)
 }
 
-fn list(place: &TestDir) -> Vec<serde_json::Value> {
-    let ran = place.run(&["corpus", "list", "--format", "json"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    ran.stdout.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+fn list(tmp: &TestDir) -> Vec<serde_json::Value> {
+    let result = tmp.run(&["corpus", "list", "--format", "json"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    result.stdout.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
 #[test]
-fn what_this_repository_keeps_still_holds() {
-    let place = TestDir::with_scenarios("kept");
-    let ran = place.run(&["corpus", "verify", "--dir", &kept(), "--format", "json"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let files = ran.stdout.lines().count() - 1;
+fn repository_corpus_verifies() {
+    let tmp = TestDir::with_scenarios("kept");
+    let result = tmp.run(&["corpus", "verify", "--dir", &repository_corpus(), "--format", "json"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let files = result.stdout.lines().count() - 1;
     for word in ["golden", "known-bugs", "regressions"] {
-        assert!(ran.stdout.contains(word), "no files from {word} were verified: {ran:?}");
+        assert!(result.stdout.contains(word), "no files from {word} were verified: {result:?}");
     }
-    assert!(files >= 4, "{ran:?}");
+    assert!(files >= 4, "{result:?}");
 }
 
 #[test]
-fn a_failure_becomes_a_case_that_needs_nothing_else() {
-    let (place, path) = with_case("case");
+fn added_case_is_self_contained() {
+    let (tmp, path) = with_case("case");
     assert!(path.starts_with("traces/known-bugs/raftexample-"), "{path}");
     // The case is self-contained, so it works without the scenario and the trace.
-    fs::remove_dir_all(place.path("scenarios")).expect("removed");
-    fs::remove_dir_all(place.path(".squall")).expect("removed");
-    let verified = place.run(&["corpus", "verify"]);
+    fs::remove_dir_all(tmp.path("scenarios")).expect("removed");
+    fs::remove_dir_all(tmp.path(".squall")).expect("removed");
+    let verified = tmp.run(&["corpus", "verify"]);
     assert_eq!(verified.code, 0, "{verified:?}");
     assert!(verified.stdout.contains("1 of 1 file verified"), "{verified:?}");
-    let replayed = place.run(&["replay", &path]);
+    let replayed = tmp.run(&["replay", &path]);
     assert_eq!(replayed.code, 100, "{replayed:?}");
     assert!(replayed.stdout.contains("as expected, same hash"), "{replayed:?}");
-    let run = place.run(&["run", &path, "--format", "json"]);
+    let run = tmp.run(&["run", &path, "--format", "json"]);
     assert_eq!(run.code, 100, "{run:?}");
-    let output = &list(&place)[0];
+    let output = &list(&tmp)[0];
     let run = run.json();
     assert!(run["expected"] == true && run["seed"] == output["seed"], "{run} {output}");
     assert!(
@@ -67,82 +68,82 @@ fn a_failure_becomes_a_case_that_needs_nothing_else() {
 }
 
 #[test]
-fn a_case_whose_bug_is_fixed_says_so_and_changes_sides() {
-    let (place, path) = with_case("fixed");
-    let text = fs::read_to_string(place.path(&path)).expect("cannot read the case");
+fn fixed_bug_moves_from_known_bugs_to_regressions() {
+    let (tmp, path) = with_case("fixed");
+    let text = fs::read_to_string(tmp.path(&path)).expect("cannot read the case");
     let fixed = text
         .replace("profile = \"raftexample\"\n", "")
         .replace("read = \"local\"", "read = \"read-index\"");
     assert_ne!(text, fixed);
-    place.write(&path, fixed);
-    let verified = place.run(&["corpus", "verify"]);
+    tmp.write(&path, fixed);
+    let verified = tmp.run(&["corpus", "verify"]);
     assert_eq!(verified.code, 7, "{verified:?}");
     assert!(verified.stdout.contains("GONE") && verified.stdout.contains("got pass"));
-    assert_eq!(place.run(&["replay", &path]).code, 7);
-    let refused = place.run(&["corpus", "add", &path]);
+    assert_eq!(tmp.run(&["replay", &path]).code, 7);
+    let refused = tmp.run(&["corpus", "add", &path]);
     assert_eq!(refused.code, 7, "{refused:?}");
     assert!(refused.stderr.contains("--expect pass"), "{refused:?}");
-    let moved = place.run(&["corpus", "add", &path, "--expect", "pass", "--title", "Fixed."]);
+    let moved = tmp.run(&["corpus", "add", &path, "--expect", "pass", "--title", "Fixed."]);
     assert_eq!(moved.code, 0, "{moved:?}");
-    assert!(!place.path(&path).exists(), "the case should have moved to regressions");
-    assert_eq!(place.run(&["corpus", "verify"]).code, 0);
-    let output = &list(&place)[0];
+    assert!(!tmp.path(&path).exists(), "the case should have moved to regressions");
+    assert_eq!(tmp.run(&["corpus", "verify"]).code, 0);
+    let output = &list(&tmp)[0];
     assert_eq!((&output["expect"], &output["title"]), (&"pass".into(), &"Fixed.".into()));
     assert!(output["sig"].is_string(), "the case should record its former signature: {output}");
 }
 
 #[test]
-fn a_case_that_must_pass_and_fails_is_a_failure() {
-    let (place, _) = with_case("red");
-    let red = place.run(&["corpus", "add", "latest", "--expect", "pass", "--dir", "red"]);
+fn failing_regression_case_fails_verification() {
+    let (tmp, _) = with_case("red");
+    let red = tmp.run(&["corpus", "add", "latest", "--expect", "pass", "--dir", "red"]);
     assert!(red.code == 0 && red.stdout.contains("does not pass yet"), "{red:?}");
-    let verified = place.run(&["corpus", "verify", "--dir", "red"]);
+    let verified = tmp.run(&["corpus", "verify", "--dir", "red"]);
     assert_eq!(verified.code, 100, "{verified:?}");
     assert!(verified.stdout.contains("FAIL") && verified.stdout.contains("expected pass"));
 }
 
 #[test]
-fn a_golden_trace_must_replay_event_by_event() {
-    let place = TestDir::with_scenarios("golden");
-    place.run(&["run", "steady", "--seed", "1", "--trace", "traces/golden/good.jsonl"]);
-    assert_eq!(place.run(&["corpus", "verify"]).code, 0);
+fn golden_trace_must_replay_exactly() {
+    let tmp = TestDir::with_scenarios("golden");
+    tmp.run(&["run", "steady", "--seed", "1", "--trace", "traces/golden/good.jsonl"]);
+    assert_eq!(tmp.run(&["corpus", "verify"]).code, 0);
     // Simulate a build that produces different events. The footer's hash protects the events, so
     // change the seed instead, and update the run ID to match.
     let text =
-        fs::read_to_string(place.path("traces/golden/good.jsonl")).expect("cannot read the trace");
+        fs::read_to_string(tmp.path("traces/golden/good.jsonl")).expect("cannot read the trace");
     let other = text.replacen("\"seed\":1,", "\"seed\":2,", 1);
-    place.write("traces/golden/good.jsonl", &other);
-    let refused = place.run(&["corpus", "verify"]);
+    tmp.write("traces/golden/good.jsonl", &other);
+    let refused = tmp.run(&["corpus", "verify"]);
     assert_eq!(refused.code, 2, "{refused:?}");
     let words: Vec<&str> = refused.stderr.split([' ', ',', '\n']).collect();
     let behind = |word: &str| words[words.iter().position(|w| *w == word).expect(word) + 1];
-    place.write("traces/golden/good.jsonl", other.replacen(behind("run"), behind("gives"), 1));
-    let differs = place.run(&["corpus", "verify"]);
+    tmp.write("traces/golden/good.jsonl", other.replacen(behind("run"), behind("gives"), 1));
+    let differs = tmp.run(&["corpus", "verify"]);
     assert_eq!(differs.code, 8, "{differs:?}");
     assert!(differs.stdout.contains("NONDET"), "{differs:?}");
 }
 
 #[test]
-fn an_empty_corpus_is_not_green() {
-    let place = TestDir::empty("nothing-kept");
-    assert_eq!(place.run(&["corpus", "verify"]).code, 2, "the corpus directory is missing");
-    fs::create_dir(place.path("traces")).expect("cannot create directory");
-    let ran = place.run(&["corpus", "verify"]);
-    assert!(ran.code == 4 && ran.stderr.contains("no cases or traces found"), "{ran:?}");
+fn empty_corpus_does_not_pass() {
+    let tmp = TestDir::empty("nothing-kept");
+    assert_eq!(tmp.run(&["corpus", "verify"]).code, 2, "the corpus directory is missing");
+    fs::create_dir(tmp.path("traces")).expect("cannot create directory");
+    let result = tmp.run(&["corpus", "verify"]);
+    assert!(result.code == 4 && result.stderr.contains("no cases or traces found"), "{result:?}");
 }
 
 #[test]
-fn what_is_there_is_not_overwritten() {
-    let (place, path) = with_case("twice");
-    let before = fs::read(place.path(&path)).expect("cannot read the case");
-    let again = place.run(&["corpus", "add", "latest", "--title", "Another one."]);
+fn existing_case_is_not_overwritten() {
+    let (tmp, path) = with_case("twice");
+    let before = fs::read(tmp.path(&path)).expect("cannot read the case");
+    let again = tmp.run(&["corpus", "add", "latest", "--title", "Another one."]);
     assert!(again.code == 2 && again.stderr.contains("already exists"), "{again:?}");
-    assert_eq!(fs::read(place.path(&path)).expect("cannot read the case"), before);
+    assert_eq!(fs::read(tmp.path(&path)).expect("cannot read the case"), before);
 }
 
 #[test]
-fn prune_removes_only_the_longest_and_only_when_told() {
-    let place = TestDir::empty("prune");
+fn prune_deletes_longest_cases_only_with_yes() {
+    let tmp = TestDir::empty("prune");
     let case = |events: u64, sig: &str| {
         format!(
             "squall-case = \"1.0\"\ntitle = \"x\"\nseed = 1\nname = \"s\"\n\
@@ -150,18 +151,18 @@ fn prune_removes_only_the_longest_and_only_when_told() {
              system = \"x\", hash = \"0123456789ab\", events = {events} }}\n"
         )
     };
-    fs::create_dir_all(place.path("traces/known-bugs")).expect("cannot create directory");
+    fs::create_dir_all(tmp.path("traces/known-bugs")).expect("cannot create directory");
     for (name, events, sig) in
         [("long", 900, "a/b"), ("short", 10, "a/b"), ("mid", 90, "a/b"), ("other", 9000, "a/c")]
     {
-        place.write(&format!("traces/known-bugs/{name}.case.toml"), case(events, sig));
+        tmp.write(&format!("traces/known-bugs/{name}.case.toml"), case(events, sig));
     }
-    let names = || list(&place).iter().map(|output| output["path"].to_string()).collect::<String>();
-    let shown = place.run(&["corpus", "prune", "--keep", "2"]);
+    let names = || list(&tmp).iter().map(|output| output["path"].to_string()).collect::<String>();
+    let shown = tmp.run(&["corpus", "prune", "--keep", "2"]);
     assert_eq!(shown.code, 0, "{shown:?}");
     assert!(shown.stdout.contains("long.case.toml") && shown.stdout.contains("--yes"), "{shown:?}");
     assert!(names().contains("long"), "prune must not delete anything without --yes");
-    let gone = place.run(&["corpus", "prune", "--keep", "2", "--yes"]);
+    let gone = tmp.run(&["corpus", "prune", "--keep", "2", "--yes"]);
     assert_eq!(gone.code, 0, "{gone:?}");
     let left = names();
     assert!(!left.contains("long"), "{left}");
@@ -170,18 +171,18 @@ fn prune_removes_only_the_longest_and_only_when_told() {
     }
 }
 
-fn refused(ran: &CompletedProcess, words: &[&str]) {
-    assert_eq!((ran.code, ran.stdout.as_str()), (2, ""), "{ran:?}");
+fn assert_rejected(result: &CompletedProcess, words: &[&str]) {
+    assert_eq!((result.code, result.stdout.as_str()), (2, ""), "{result:?}");
     for word in words {
-        assert!(ran.stderr.contains(word), "expected `{word}` in: {}", ran.stderr);
+        assert!(result.stderr.contains(word), "expected `{word}` in: {}", result.stderr);
     }
 }
 
 #[test]
-fn a_bad_case_is_refused_with_the_place() {
-    let place = TestDir::with_scenarios("bad-case");
+fn invalid_case_is_rejected_with_line_number() {
+    let tmp = TestDir::with_scenarios("bad-case");
     let good = "squall-case = \"1.0\"\ntitle = \"x\"\nexpect = { verdict = \"pass\" }\n";
-    fs::create_dir(place.path("traces")).expect("cannot create directory");
+    fs::create_dir(tmp.path("traces")).expect("cannot create directory");
     let bad = [
         ("seed = -1\n", ":4:", "out of range"),
         ("seed = 1\nscenario = \"staedy\"\n", ":5:", "did you mean `steady`?"),
@@ -189,33 +190,33 @@ fn a_bad_case_is_refused_with_the_place() {
         ("seed = 1\n[[fault]]\ncrash = { at = \"1s\" }\n", ":6:", "missing the required key `for`"),
     ];
     for (lines, at, word) in bad {
-        place.write("traces/bad.case.toml", format!("{good}{lines}"));
+        tmp.write("traces/bad.case.toml", format!("{good}{lines}"));
         for command in [
             &["run", "traces/bad.case.toml"][..],
             &["replay", "traces/bad.case.toml"],
             &["corpus", "verify"],
             &["corpus", "list"],
         ] {
-            refused(&place.run(command), &["traces/bad.case.toml", at, word]);
+            assert_rejected(&tmp.run(command), &["traces/bad.case.toml", at, word]);
         }
     }
-    let listed = place.run(&["corpus", "add", "nothing.case.toml"]);
-    refused(&listed, &["nothing.case.toml"]);
+    let listed = tmp.run(&["corpus", "add", "nothing.case.toml"]);
+    assert_rejected(&listed, &["nothing.case.toml"]);
 }
 
 #[test]
-fn a_case_may_name_its_scenario() {
-    let place = TestDir::with_scenarios("named");
-    fs::create_dir(place.path("traces")).expect("cannot create directory");
-    place.write(
+fn case_can_refer_to_a_scenario_by_name() {
+    let tmp = TestDir::with_scenarios("named");
+    fs::create_dir(tmp.path("traces")).expect("cannot create directory");
+    tmp.write(
         "traces/named.case.toml",
         "squall-case = \"1.0\"\ntitle = \"Steady without faults.\"\nscenario = \"steady\"\n\
          seed = 5\nexpect = { verdict = \"pass\" }\n",
     );
-    let case = place.run(&["run", "traces/named.case.toml", "--format", "json"]).json();
-    let plain = place.run(&["run", "steady", "--seed", "5", "--format", "json"]).json();
+    let case = tmp.run(&["run", "traces/named.case.toml", "--format", "json"]).json();
+    let plain = tmp.run(&["run", "steady", "--seed", "5", "--format", "json"]).json();
     assert_eq!((&case["hash"], &case["seed"]), (&plain["hash"], &plain["seed"]));
     let set = ["run", "traces/named.case.toml", "--set", "workload.keys=1", "--format", "json"];
-    assert_ne!(place.run(&set).json()["hash"], plain["hash"]);
-    assert_eq!(place.run(&["corpus", "verify"]).code, 0);
+    assert_ne!(tmp.run(&set).json()["hash"], plain["hash"]);
+    assert_eq!(tmp.run(&["corpus", "verify"]).code, 0);
 }

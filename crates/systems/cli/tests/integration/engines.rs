@@ -18,40 +18,40 @@ fn file(name: &str) -> Yaml {
     YamlLoader::load_from_str(&text).expect("YAML").remove(0)
 }
 
-fn texts(list: &Yaml) -> Vec<String> {
+fn strings(list: &Yaml) -> Vec<String> {
     let list = list.as_vec().expect("expected a list");
     list.iter().map(|item| item.as_str().expect("a text").to_owned()).collect()
 }
 
 /// Returns the argument that follows `flag`.
-fn behind<'a>(command: &'a [String], flag: &str) -> &'a str {
+fn flag_value<'a>(command: &'a [String], flag: &str) -> &'a str {
     let at = command.iter().position(|word| word == flag).expect(flag);
     &command[at + 1]
 }
 
 /// Creates a plan, and returns its directory and the summary from running it in a single process.
 fn planned(name: &str, seeds: &str, chunk: &str) -> (TestDir, String) {
-    let place = TestDir::with_scenarios(name);
+    let tmp = TestDir::with_scenarios(name);
     let plan = ["plan", "steady", "--seeds", seeds, "--chunk", chunk, "--out", "plan.json"];
-    let ran = place.run(&plan);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let ran = place.run(&["sweep", "--plan", "plan.json", "--out", "alone", "--worker"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let alone = merged(&place, "plan.json", &["alone"]);
-    (place, alone)
+    let result = tmp.run(&plan);
+    assert_eq!(result.code, 0, "{result:?}");
+    let result = tmp.run(&["sweep", "--plan", "plan.json", "--out", "alone", "--worker"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let alone = merged(&tmp, "plan.json", &["alone"]);
+    (tmp, alone)
 }
 
 /// Merges the given results directories and returns the JSON summary.
-fn merged(place: &TestDir, plan: &str, directories: &[&str]) -> String {
+fn merged(tmp: &TestDir, plan: &str, directories: &[&str]) -> String {
     let arguments = [&["merge", "--plan", plan, "--format", "json"], directories].concat();
-    let ran = place.run(&arguments);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(!ran.stdout.is_empty(), "{ran:?}");
-    ran.stdout
+    let result = tmp.run(&arguments);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(!result.stdout.is_empty(), "{result:?}");
+    result.stdout
 }
 
 #[test]
-fn the_manifest_means_what_the_worker_needs() {
+fn kubernetes_manifest_has_correct_retry_policy() {
     let job = file("kubernetes.yaml");
     assert_eq!((job["apiVersion"].as_str(), job["kind"].as_str()), (Some("batch/v1"), Some("Job")));
     let spec = &job["spec"];
@@ -72,14 +72,14 @@ fn the_manifest_means_what_the_worker_needs() {
     let [container] = &pod["containers"].as_vec().expect("expected a list")[..] else {
         panic!("{pod:?}")
     };
-    let command = texts(&container["command"]);
+    let command = strings(&container["command"]);
     assert_eq!(command[..2], ["squall", "sweep"]);
     assert_eq!(
-        behind(&command, "--shards"),
+        flag_value(&command, "--shards"),
         completions.to_string(),
         "there must be one shard per index"
     );
-    assert_eq!(behind(&command, "--shard"), "auto");
+    assert_eq!(flag_value(&command, "--shard"), "auto");
     assert!(command.iter().any(|word| word == "--worker"), "a failing seed must not cause a retry");
 
     let [mount] = &container["volumeMounts"].as_vec().expect("expected a list")[..] else {
@@ -89,7 +89,7 @@ fn the_manifest_means_what_the_worker_needs() {
     let root = mount["mountPath"].as_str().expect("expected a path");
     for flag in ["--plan", "--out"] {
         assert!(
-            behind(&command, flag).starts_with(&format!("{root}/")),
+            flag_value(&command, flag).starts_with(&format!("{root}/")),
             "{flag} must be on the shared volume"
         );
     }
@@ -108,13 +108,13 @@ fn the_manifest_means_what_the_worker_needs() {
 }
 
 #[test]
-fn the_command_of_the_manifest_shares_the_sweep() {
-    let (place, alone) = planned("kubernetes", "0..24", "2");
+fn kubernetes_shards_merge_to_the_full_sweep() {
+    let (tmp, alone) = planned("kubernetes", "0..24", "2");
     let job = file("kubernetes.yaml");
-    let command = texts(&job["spec"]["template"]["spec"]["containers"][0]["command"]);
-    let volume = place.path("volume");
+    let command = strings(&job["spec"]["template"]["spec"]["containers"][0]["command"]);
+    let volume = tmp.path("volume");
     fs::create_dir(&volume).expect("cannot create directory");
-    fs::copy(place.path("plan.json"), volume.join("plan.json")).expect("copied");
+    fs::copy(tmp.path("plan.json"), volume.join("plan.json")).expect("copied");
     let command: Vec<String> = command[1..]
         .iter()
         .map(|word| match word.strip_prefix("/sweep/") {
@@ -125,84 +125,84 @@ fn the_command_of_the_manifest_shares_the_sweep() {
     let command: Vec<&str> = command.iter().map(String::as_str).collect();
     let run = |index: i64| {
         let index = index.to_string();
-        let mut pod = place.squall(&command);
-        CompletedProcess::of(
+        let mut pod = tmp.squall(&command);
+        CompletedProcess::from_output(
             pod.env("JOB_COMPLETION_INDEX", index).output().expect("cannot start squall"),
         )
     };
     let completions = job["spec"]["completions"].as_i64().expect("expected a number");
     for index in 0..completions {
-        let ran = run(index);
-        assert_eq!(ran.code, 0, "{ran:?}");
+        let result = run(index);
+        assert_eq!(result.code, 0, "{result:?}");
         let chunks = fs::read_dir(volume.join("chunks")).expect("cannot read directory").flatten();
         let chunks =
             chunks.filter(|entry| entry.file_name().to_string_lossy().starts_with("chunk-"));
         assert!(chunks.count() > index as usize, "each index should add chunks");
     }
-    assert_eq!(merged(&place, "volume/plan.json", &["volume/chunks"]), alone);
+    assert_eq!(merged(&tmp, "volume/plan.json", &["volume/chunks"]), alone);
     assert_eq!(run(completions).code, 2, "an out-of-range index should be rejected");
 }
 
 /// Runs a workflow's shell commands the way a CI runner would, with stub tools on the `PATH`.
-fn script(place: &TestDir, lines: &str, environment: &[(&str, &str)]) -> CompletedProcess {
-    let path = format!("{}:{}", place.path("bin").display(), std::env::var("PATH").expect("PATH"));
+fn script(tmp: &TestDir, lines: &str, environment: &[(&str, &str)]) -> CompletedProcess {
+    let path = format!("{}:{}", tmp.path("bin").display(), std::env::var("PATH").expect("PATH"));
     let mut bash = Command::new("bash");
-    bash.args(["-e", "-o", "pipefail", "-c", lines]).current_dir(place.path("."));
+    bash.args(["-e", "-o", "pipefail", "-c", lines]).current_dir(tmp.path("."));
     bash.env("PATH", path).env("SCENARIOS", "steady").env("SEEDS_EACH_NIGHT", SEEDS.to_string());
     bash.envs(environment.iter().copied());
-    CompletedProcess::of(bash.output().expect("bash starts"))
+    CompletedProcess::from_output(bash.output().expect("bash starts"))
 }
 
 /// Creates a fake CI workspace with the scenarios, a prebuilt binary, and no-op stubs for `cargo`
 /// and `buildkite-agent`.
 fn runner(name: &str) -> TestDir {
-    let place = TestDir::with_scenarios(name);
-    fs::create_dir_all(place.path("target/release")).expect("cannot create directory");
-    fs::copy(env!("CARGO_BIN_EXE_squall"), place.path("target/release/squall")).expect("copied");
-    fs::create_dir(place.path("bin")).expect("cannot create directory");
+    let tmp = TestDir::with_scenarios(name);
+    fs::create_dir_all(tmp.path("target/release")).expect("cannot create directory");
+    fs::copy(env!("CARGO_BIN_EXE_squall"), tmp.path("target/release/squall")).expect("copied");
+    fs::create_dir(tmp.path("bin")).expect("cannot create directory");
     for tool in ["cargo", "buildkite-agent"] {
-        place.write(&format!("bin/{tool}"), "#!/bin/sh\nexit 0\n");
-        let made = Command::new("chmod").arg("+x").arg(place.path("bin").join(tool)).status();
+        tmp.write(&format!("bin/{tool}"), "#!/bin/sh\nexit 0\n");
+        let made = Command::new("chmod").arg("+x").arg(tmp.path("bin").join(tool)).status();
         assert!(made.expect("chmod starts").success());
     }
-    place
+    tmp
 }
 
 /// Runs all eight shards of a nightly workflow and its merge step, and checks that the result
 /// matches a single-process sweep.
-fn night(
-    place: &TestDir,
+fn run_nightly(
+    tmp: &TestDir,
     plan: &CompletedProcess,
     sweep: &dyn Fn(u64) -> CompletedProcess,
     merge: &dyn Fn() -> CompletedProcess,
 ) {
     assert_eq!(plan.code, 0, "{plan:?}");
-    let text = fs::read_to_string(place.path("plan.json")).expect("cannot read the plan");
+    let text = fs::read_to_string(tmp.path("plan.json")).expect("cannot read the plan");
     let plan: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     let (first, end) = (&plan["seeds"]["first"], &plan["seeds"]["end"]);
     assert_eq!((first.as_u64(), end.as_u64()), (Some(7 * SEEDS), Some(8 * SEEDS)));
     for shard in 0..8 {
-        let ran = sweep(shard);
-        assert_eq!(ran.code, 0, "{ran:?}");
+        let result = sweep(shard);
+        assert_eq!(result.code, 0, "{result:?}");
     }
-    let ran = merge();
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let ran = place.run(&["sweep", "--plan", "plan.json", "--out", "alone", "--worker"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
+    let result = merge();
+    assert_eq!(result.code, 0, "{result:?}");
+    let result = tmp.run(&["sweep", "--plan", "plan.json", "--out", "alone", "--worker"]);
+    assert_eq!(result.code, 0, "{result:?}");
     let mut directories = vec!["chunks".to_owned()];
-    let nested = fs::read_dir(place.path("chunks")).expect("cannot read directory").flatten();
+    let nested = fs::read_dir(tmp.path("chunks")).expect("cannot read directory").flatten();
     directories.extend(
         nested
             .filter(|entry| entry.path().is_dir())
             .map(|entry| format!("chunks/{}", entry.file_name().to_string_lossy())),
     );
     let directories: Vec<&str> = directories.iter().map(String::as_str).collect();
-    let many = merged(place, "plan.json", &directories);
-    assert_eq!(many, merged(place, "plan.json", &["alone"]));
+    let many = merged(tmp, "plan.json", &directories);
+    assert_eq!(many, merged(tmp, "plan.json", &["alone"]));
 }
 
 #[test]
-fn the_github_workflow_runs() {
+fn github_workflow_runs() {
     let workflow = file("github.yml");
     let jobs = &workflow["jobs"];
     let strategy = &jobs["sweep"]["strategy"];
@@ -218,35 +218,35 @@ fn the_github_workflow_runs() {
         let steps = jobs[job]["steps"].as_vec().expect("steps");
         steps.iter().filter_map(|step| step["run"].as_str()).map(|run| format!("{run}\n")).collect()
     };
-    let place = runner("github");
-    let plan = script(&place, &steps("plan"), &[("GITHUB_RUN_NUMBER", "7")]);
+    let tmp = runner("github");
+    let plan = script(&tmp, &steps("plan"), &[("GITHUB_RUN_NUMBER", "7")]);
     let sweep = |shard: u64| {
         let lines = steps("sweep")
             .replace("${{ matrix.shard }}", &(shard + 1).to_string())
             .replace("${{ strategy.job-total }}", "8");
         assert!(!lines.contains("${{"), "{lines}");
-        script(&place, &lines, &[("GITHUB_ACTIONS", "true")])
+        script(&tmp, &lines, &[("GITHUB_ACTIONS", "true")])
     };
-    night(&place, &plan, &sweep, &|| script(&place, &steps("merge"), &[]));
+    run_nightly(&tmp, &plan, &sweep, &|| script(&tmp, &steps("merge"), &[]));
 }
 
 #[test]
-fn the_gitlab_pipeline_runs() {
+fn gitlab_pipeline_runs() {
     let pipeline = file("gitlab.yml");
     assert_eq!(pipeline["squall-sweep"]["parallel"].as_i64(), Some(8));
-    let lines = |job: &str| texts(&pipeline[job]["script"]).join("\n");
-    let place = runner("gitlab");
-    let plan = script(&place, &lines("squall-plan"), &[("CI_PIPELINE_IID", "7")]);
+    let lines = |job: &str| strings(&pipeline[job]["script"]).join("\n");
+    let tmp = runner("gitlab");
+    let plan = script(&tmp, &lines("squall-plan"), &[("CI_PIPELINE_IID", "7")]);
     let sweep = |shard: u64| {
         let index = (shard + 1).to_string();
         let node = [("GITLAB_CI", "true"), ("CI_NODE_INDEX", &*index), ("CI_NODE_TOTAL", "8")];
-        script(&place, &lines("squall-sweep"), &node)
+        script(&tmp, &lines("squall-sweep"), &node)
     };
-    night(&place, &plan, &sweep, &|| script(&place, &lines("squall-merge"), &[]));
+    run_nightly(&tmp, &plan, &sweep, &|| script(&tmp, &lines("squall-merge"), &[]));
 }
 
 #[test]
-fn the_buildkite_pipeline_runs() {
+fn buildkite_pipeline_runs() {
     let pipeline = file("buildkite.yml");
     let steps = pipeline["steps"].as_vec().expect("steps");
     let step = |label: &str| {
@@ -255,13 +255,13 @@ fn the_buildkite_pipeline_runs() {
     };
     assert_eq!(step("sweep")["parallelism"].as_i64(), Some(8));
     // The Buildkite agent unescapes `$$` when it uploads the pipeline.
-    let lines = |label: &str| texts(&step(label)["command"]).join("\n").replace("$$", "$");
-    let place = runner("buildkite");
-    let plan = script(&place, &lines("plan"), &[("BUILDKITE_BUILD_NUMBER", "7")]);
+    let lines = |label: &str| strings(&step(label)["command"]).join("\n").replace("$$", "$");
+    let tmp = runner("buildkite");
+    let plan = script(&tmp, &lines("plan"), &[("BUILDKITE_BUILD_NUMBER", "7")]);
     let sweep = |shard: u64| {
         let index = shard.to_string();
         let job = [("BUILDKITE_PARALLEL_JOB", &*index), ("BUILDKITE_PARALLEL_JOB_COUNT", "8")];
-        script(&place, &lines("sweep"), &job)
+        script(&tmp, &lines("sweep"), &job)
     };
-    night(&place, &plan, &sweep, &|| script(&place, &lines("merge"), &[]));
+    run_nightly(&tmp, &plan, &sweep, &|| script(&tmp, &lines("merge"), &[]));
 }

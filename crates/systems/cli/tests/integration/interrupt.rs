@@ -26,25 +26,25 @@ struct Running {
     child: Child,
     /// Holds the captured output, so that the working directory contains only files written by
     /// `squall`.
-    printed: TestDir,
+    output_dir: TestDir,
 }
 
 impl Running {
-    fn start(place: &TestDir, name: &str, arguments: &[&str]) -> Self {
+    fn start(tmp: &TestDir, name: &str, arguments: &[&str]) -> Self {
         let printed = TestDir::empty(&format!("{name}-printed"));
         let file = |name: &str| File::create(printed.path(name)).expect("cannot create file");
-        let mut command = place.squall(arguments);
+        let mut command = tmp.squall(arguments);
         command.stdin(Stdio::piped()).stdout(file("stdout")).stderr(file("stderr"));
-        Running { child: command.spawn().expect("cannot start squall"), printed }
+        Running { child: command.spawn().expect("cannot start squall"), output_dir: printed }
     }
 
     fn read(&self, stream: &str) -> String {
-        fs::read_to_string(self.printed.path(stream)).expect("UTF-8")
+        fs::read_to_string(self.output_dir.path(stream)).expect("UTF-8")
     }
 
     /// Returns whether the process has printed `text` to stderr and used at least 200 ms of CPU
     /// time.
-    fn works_on(&self, text: &str) -> bool {
+    fn is_busy_after(&self, text: &str) -> bool {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id())).expect("Linux");
         let ticks = stat.rsplit(')').next().and_then(|rest| rest.split(' ').nth(12)?.parse().ok());
         self.read("stderr").contains(text) && ticks.is_some_and(|ticks: u64| ticks >= 20)
@@ -82,8 +82,8 @@ impl Drop for Running {
 }
 
 /// Returns the first line of the file being written in the directory, once that line is complete.
-fn first_line(place: &TestDir) -> Option<String> {
-    let file = File::open(place.path(&place.entries().pop()?)).ok()?;
+fn first_line(tmp: &TestDir) -> Option<String> {
+    let file = File::open(tmp.path(&tmp.entries().pop()?)).ok()?;
     let mut line = String::new();
     BufReader::new(file).read_line(&mut line).ok()?;
     line.strip_suffix('\n').map(str::to_owned)
@@ -91,34 +91,34 @@ fn first_line(place: &TestDir) -> Option<String> {
 
 /// Starts a very long run, interrupts it, and returns its trace header.
 fn header(name: &str) -> String {
-    let place = TestDir::empty(name);
+    let tmp = TestDir::empty(name);
     let header = RefCell::new(None);
-    let running = Running::start(&place, name, &LONG);
+    let running = Running::start(&tmp, name, &LONG);
     running.interrupt("-INT", |_| {
-        *header.borrow_mut() = first_line(&place);
+        *header.borrow_mut() = first_line(&tmp);
         header.borrow().is_some()
     });
     header.into_inner().expect("the header was read before the signal")
 }
 
 #[test]
-fn an_interrupted_run_leaves_no_partial_trace() {
+fn interrupted_run_leaves_no_partial_trace() {
     for (signal, code) in [("-INT", 130), ("-TERM", 143)] {
         let name = format!("interrupted-run{signal}");
-        let place = TestDir::empty(&name);
-        let running = Running::start(&place, &name, &LONG);
-        let ran = running.interrupt(signal, |_| first_line(&place).is_some());
-        assert_eq!(ran.code, code, "{ran:?}");
-        assert_eq!(place.entries(), Vec::<String>::new(), "{ran:?}");
-        assert!(ran.stderr.contains("steady (built in)  seed 1"), "{ran:?}");
-        assert!(ran.stderr.contains(" stopped  by SIG"), "{ran:?}");
-        assert!(ran.stderr.contains(" events, at simulated time "), "{ran:?}");
+        let tmp = TestDir::empty(&name);
+        let running = Running::start(&tmp, &name, &LONG);
+        let result = running.interrupt(signal, |_| first_line(&tmp).is_some());
+        assert_eq!(result.code, code, "{result:?}");
+        assert_eq!(tmp.entries(), Vec::<String>::new(), "{result:?}");
+        assert!(result.stderr.contains("steady (built in)  seed 1"), "{result:?}");
+        assert!(result.stderr.contains(" stopped  by SIG"), "{result:?}");
+        assert!(result.stderr.contains(" events, at simulated time "), "{result:?}");
     }
 }
 
 #[test]
-fn an_interrupted_check_says_how_far_it_was() {
-    let place = TestDir::empty("interrupted-check");
+fn interrupted_check_reports_progress() {
+    let tmp = TestDir::empty("interrupted-check");
     // Sixty concurrent CAS operations with unknown outcome, and reads that depend on them, make the
     // search take many minutes.
     let mut state: u64 = 1;
@@ -136,89 +136,93 @@ fn an_interrupted_check_says_how_far_it_was() {
         text += "{:process 0 :type :invoke :f :read :value nil}\n";
         text += &format!("{{:process 0 :type :ok :f :read :value {}}}\n", draw());
     }
-    place.write("h.edn", text);
-    let running = Running::start(&place, "interrupted-check", &["check", "h.edn"]);
-    let ran = running.interrupt("-INT", |running| running.works_on("81 operations on 1 key"));
-    assert_eq!((ran.code, ran.stdout.as_str()), (130, ""), "{ran:?}");
-    assert!(ran.stderr.contains(" stopped  by SIGINT, after "), "{ran:?}");
+    tmp.write("h.edn", text);
+    let running = Running::start(&tmp, "interrupted-check", &["check", "h.edn"]);
+    let result =
+        running.interrupt("-INT", |running| running.is_busy_after("81 operations on 1 key"));
+    assert_eq!((result.code, result.stdout.as_str()), (130, ""), "{result:?}");
+    assert!(result.stderr.contains(" stopped  by SIGINT, after "), "{result:?}");
     assert!(
-        ran.stderr.contains(" events of the current key; partial files were removed"),
-        "{ran:?}"
+        result.stderr.contains(" events of the current key; partial files were removed"),
+        "{result:?}"
     );
-    assert_eq!(place.entries(), ["h.edn"]);
+    assert_eq!(tmp.entries(), ["h.edn"]);
 }
 
 #[test]
-fn an_interrupted_replay_says_how_far_it_was() {
-    let place = TestDir::empty("interrupted-replay");
-    place.write("long.case.toml", case("500m"));
+fn interrupted_replay_reports_progress() {
+    let tmp = TestDir::empty("interrupted-replay");
+    tmp.write("long.case.toml", case("500m"));
     let short = ["run", "steady", "--seed", "1", "--set", "limits.storm=100ms", "--trace", "t"];
-    assert_eq!(place.run(&short).code, 0);
+    assert_eq!(tmp.run(&short).code, 0);
     // Combine the header of a long run, which determines what is replayed, with the events of a
     // short one.
-    let trace = fs::read_to_string(place.path("t")).expect("cannot read the trace");
+    let trace = fs::read_to_string(tmp.path("t")).expect("cannot read the trace");
     let (_, events) = trace.split_once('\n').expect("the trace has a header");
-    place.write("t.jsonl", format!("{}\n{events}", header("interrupted-header")));
+    tmp.write("t.jsonl", format!("{}\n{events}", header("interrupted-header")));
     for target in ["long.case.toml", "t.jsonl"] {
-        let running = Running::start(&place, "interrupted-replay", &["replay", target]);
-        let ran = running.interrupt("-INT", |running| running.works_on("  replay  "));
-        assert_eq!((ran.code, ran.stdout.as_str()), (130, ""), "{ran:?}");
-        assert!(ran.stderr.contains(" stopped  by SIGINT, after "), "{ran:?}");
-        assert!(ran.stderr.contains(" events, at simulated time "), "{ran:?}");
+        let running = Running::start(&tmp, "interrupted-replay", &["replay", target]);
+        let result = running.interrupt("-INT", |running| running.is_busy_after("  replay  "));
+        assert_eq!((result.code, result.stdout.as_str()), (130, ""), "{result:?}");
+        assert!(result.stderr.contains(" stopped  by SIGINT, after "), "{result:?}");
+        assert!(result.stderr.contains(" events, at simulated time "), "{result:?}");
     }
 }
 
 #[test]
-fn an_interrupted_corpus_keeps_what_was_verified() {
-    let place = TestDir::empty("interrupted-corpus");
-    fs::create_dir(place.path("traces")).expect("cannot create directory");
-    place.write("traces/a.case.toml", case("100ms"));
-    place.write("traces/b.case.toml", case("500m"));
-    let running = Running::start(&place, "interrupted-corpus", &["corpus", "verify"]);
-    let ran = running.interrupt("-INT", |running| running.read("stdout").ends_with('\n'));
-    assert_eq!(ran.code, 130, "{ran:?}");
-    assert!(ran.stdout.contains("held  traces/a.case.toml") && !ran.stdout.contains("b.case"));
-    assert!(ran.stderr.contains(" stopped  by SIGINT, after 1 of 2 files"), "{ran:?}");
+fn interrupted_corpus_verify_prints_completed_results() {
+    let tmp = TestDir::empty("interrupted-corpus");
+    fs::create_dir(tmp.path("traces")).expect("cannot create directory");
+    tmp.write("traces/a.case.toml", case("100ms"));
+    tmp.write("traces/b.case.toml", case("500m"));
+    let running = Running::start(&tmp, "interrupted-corpus", &["corpus", "verify"]);
+    let result = running.interrupt("-INT", |running| running.read("stdout").ends_with('\n'));
+    assert_eq!(result.code, 130, "{result:?}");
+    assert!(
+        result.stdout.contains("held  traces/a.case.toml") && !result.stdout.contains("b.case")
+    );
+    assert!(result.stderr.contains(" stopped  by SIGINT, after 1 of 2 files"), "{result:?}");
     // `corpus add` runs the case before saving it, so an interrupt leaves no file.
     let add = ["corpus", "add", "traces/b.case.toml", "--title", "y"];
-    let running = Running::start(&place, "interrupted-corpus", &add);
-    let ran = running.interrupt("-INT", |running| running.works_on(""));
-    assert_eq!((ran.code, ran.stdout.as_str()), (130, ""), "{ran:?}");
-    assert_eq!(list(&place, "traces"), ["a.case.toml", "b.case.toml"]);
+    let running = Running::start(&tmp, "interrupted-corpus", &add);
+    let result = running.interrupt("-INT", |running| running.is_busy_after(""));
+    assert_eq!((result.code, result.stdout.as_str()), (130, ""), "{result:?}");
+    assert_eq!(list(&tmp, "traces"), ["a.case.toml", "b.case.toml"]);
 }
 
 #[test]
-fn an_interrupted_shrink_keeps_the_smallest_case_so_far() {
-    let place = TestDir::empty("interrupted-shrink");
+fn interrupted_shrink_saves_best_case() {
+    let tmp = TestDir::empty("interrupted-shrink");
     let found = ["run", "power-cuts", "--flaw", "no-fsync", "--seed"];
     let seed = (0..20).find(|seed| {
         let seed = seed.to_string();
         let run = [&found[..], &[seed.as_str(), "--trace", "t.jsonl", "--no-verify"]].concat();
-        place.run(&run).code == 100
+        tmp.run(&run).code == 100
     });
     assert!(seed.is_some(), "expected a failing seed");
     let shrink = ["shrink", "t.jsonl", "-o", "small.toml", "--budget", "10m"];
-    let running = Running::start(&place, "interrupted-shrink", &shrink);
-    let ran = running.interrupt("-INT", |running| running.read("stderr").contains("operations:"));
-    assert!(ran.code == 130 || ran.code == 0, "{ran:?}");
-    let replayed = place.run(&["replay", "small.toml"]);
+    let running = Running::start(&tmp, "interrupted-shrink", &shrink);
+    let result =
+        running.interrupt("-INT", |running| running.read("stderr").contains("operations:"));
+    assert!(result.code == 130 || result.code == 0, "{result:?}");
+    let replayed = tmp.run(&["replay", "small.toml"]);
     assert_eq!(replayed.code, 100, "{replayed:?}");
 }
 
-fn list(place: &TestDir, directory: &str) -> Vec<String> {
-    let entries = fs::read_dir(place.path(directory)).expect("cannot read directory").flatten();
+fn list(tmp: &TestDir, directory: &str) -> Vec<String> {
+    let entries = fs::read_dir(tmp.path(directory)).expect("cannot read directory").flatten();
     let mut names: Vec<_> = entries.map(|e| e.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     names
 }
 
 #[test]
-fn an_interrupted_export_leaves_no_partial_file() {
-    let place = TestDir::empty("interrupted-export");
+fn interrupted_export_leaves_no_partial_file() {
+    let tmp = TestDir::empty("interrupted-export");
     let export = ["export", "-", "--to", "jepsen-edn", "--out", "h.edn"];
-    let mut running = Running::start(&place, "interrupted-export", &export);
+    let mut running = Running::start(&tmp, "interrupted-export", &export);
     // Replace the temporary file with a pipe that is never drained, so that the write can't finish.
-    let partial = place.path(&format!(".h.edn.{}.partial", running.child.id()));
+    let partial = tmp.path(&format!(".h.edn.{}.partial", running.child.id()));
     assert!(Command::new("mkfifo").arg(&partial).status().is_ok_and(|status| status.success()));
     let mut pipe =
         File::options().read(true).write(true).open(&partial).expect("cannot open the pipe");
@@ -230,21 +234,21 @@ fn an_interrupted_export_leaves_no_partial_file() {
     }
     drop(stdin);
     assert_eq!(pipe.read(&mut [0; 10]).expect("cannot read from the pipe"), 10);
-    let ran = running.interrupt("-INT", |_| true);
-    assert_eq!(ran.code, 130, "{ran:?}");
-    assert!(ran.stderr.contains(" stopped  by SIGINT"), "{ran:?}");
-    assert_eq!(place.entries(), Vec::<String>::new());
+    let result = running.interrupt("-INT", |_| true);
+    assert_eq!(result.code, 130, "{result:?}");
+    assert!(result.stderr.contains(" stopped  by SIGINT"), "{result:?}");
+    assert_eq!(tmp.entries(), Vec::<String>::new());
 }
 
 #[test]
-fn a_process_that_runs_a_plan_again_ends_with_the_one_that_asked() {
-    let place = TestDir::empty("interrupted-again");
+fn hash_child_exits_when_stdin_closes() {
+    let tmp = TestDir::empty("interrupted-again");
     let header = header("interrupted-again-header");
-    let mut running = Running::start(&place, "interrupted-again", &["__hash"]);
+    let mut running = Running::start(&tmp, "interrupted-again", &["__hash"]);
     let mut stdin = running.child.stdin.take().expect("stdin was piped");
     writeln!(stdin, "{header}").expect("cannot write to the child");
     let until = Instant::now() + Duration::from_secs(60);
-    while !running.works_on("") {
+    while !running.is_busy_after("") {
         assert!(Instant::now() < until, "the child never started running");
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -257,9 +261,9 @@ fn a_process_that_runs_a_plan_again_ends_with_the_one_that_asked() {
 }
 
 #[test]
-fn an_interrupted_gauntlet_writes_no_table() {
-    let place = TestDir::empty("interrupted-gauntlet");
-    place.write("storm.toml", "about = 'calm'\n[limits]\nstorm = '10s'\n");
+fn interrupted_benchmark_writes_no_results() {
+    let tmp = TestDir::empty("interrupted-gauntlet");
+    tmp.write("storm.toml", "about = 'calm'\n[limits]\nstorm = '10s'\n");
     let arguments = [
         "gauntlet",
         "send-before-persist-votes",
@@ -270,9 +274,9 @@ fn an_interrupted_gauntlet_writes_no_table() {
         "--json",
         "t.json",
     ];
-    let running = Running::start(&place, "interrupted-gauntlet", &arguments);
-    let ran = running.interrupt("-INT", |running| running.works_on("bench  1 "));
-    assert_eq!(ran.code, 130, "{ran:?}");
-    assert!(ran.stderr.contains("the results are incomplete"), "{ran:?}");
-    assert_eq!(place.entries(), ["storm.toml"]);
+    let running = Running::start(&tmp, "interrupted-gauntlet", &arguments);
+    let result = running.interrupt("-INT", |running| running.is_busy_after("bench  1 "));
+    assert_eq!(result.code, 130, "{result:?}");
+    assert!(result.stderr.contains("the results are incomplete"), "{result:?}");
+    assert_eq!(tmp.entries(), ["storm.toml"]);
 }

@@ -33,52 +33,52 @@ fn pages() -> Vec<PathBuf> {
 }
 
 /// Runs the commands in a block and returns the block with their actual output.
-fn run(place: &TestDir, block: &str) -> String {
+fn run(tmp: &TestDir, block: &str) -> String {
     let mut text = String::new();
     for line in block.lines() {
         let Some(command) = line.strip_prefix("$ ") else { continue };
         let command = command.replacen(BY_CARGO, "squall ", 1);
-        let shell = place.shell(&format!("{{ {command}\n}} 2>&1")).output();
-        let ran = CompletedProcess::of(shell.expect("cannot start a shell"));
-        text.push_str(&format!("{line}\n{}", ran.stdout));
+        let shell = tmp.shell(&format!("{{ {command}\n}} 2>&1")).output();
+        let result = CompletedProcess::from_output(shell.expect("cannot start a shell"));
+        text.push_str(&format!("{line}\n{}", result.stdout));
     }
     text
 }
 
 /// Masks the wall-clock times and revisions in a line.
-fn lasting(line: &str) -> String {
+fn normalize(line: &str) -> String {
     let mut words: Vec<&str> = line.split_whitespace().collect();
-    for place in 0..words.len() {
-        if place > 0 && words[place - 1] == "wall" {
-            words[place] = "*";
+    for tmp in 0..words.len() {
+        if tmp > 0 && words[tmp - 1] == "wall" {
+            words[tmp] = "*";
         }
-        if words[place].starts_with(concat!(env!("CARGO_PKG_VERSION"), "+")) {
-            words[place] = "*";
+        if words[tmp].starts_with(concat!(env!("CARGO_PKG_VERSION"), "+")) {
+            words[tmp] = "*";
         }
     }
     words.join(" ")
 }
 
 /// Returns whether the expected lines, which may contain `[...]`, match the printed ones.
-fn shows(block: &[&str], printed: &[&str]) -> bool {
+fn matches_output(block: &[&str], printed: &[&str]) -> bool {
     match block.split_first() {
         None => printed.is_empty(),
         Some((line, rest)) if line.trim() == ANY => {
-            (0..=printed.len()).any(|skipped| shows(rest, &printed[skipped..]))
+            (0..=printed.len()).any(|skipped| matches_output(rest, &printed[skipped..]))
         }
-        Some((line, rest)) => printed
-            .split_first()
-            .is_some_and(|(first, others)| lasting(line) == lasting(first) && shows(rest, others)),
+        Some((line, rest)) => printed.split_first().is_some_and(|(first, others)| {
+            normalize(line) == normalize(first) && matches_output(rest, others)
+        }),
     }
 }
 
 #[test]
-fn pages_show_what_is_printed() {
+fn documented_output_matches_real_output() {
     let is_recording = std::env::var_os("SQUALL_RECORD").is_some();
     let (mut blocks, mut wrong) = (0, String::new());
     for page in pages() {
         let text = fs::read_to_string(&page).expect("cannot read the page");
-        let place = TestDir::with_scenarios("page");
+        let tmp = TestDir::with_scenarios("page");
         let mut made = String::new();
         for (number, part) in text.split("```text\n").enumerate() {
             let command = format!("```text\n{part}");
@@ -88,12 +88,12 @@ fn pages_show_what_is_printed() {
                 continue;
             }
             blocks += 1;
-            let printed = run(&place, block);
+            let printed = run(&tmp, block);
             let lines = |text: &'_ str| text.lines().map(str::to_owned).collect::<Vec<_>>();
             let (old, new) = (lines(block), lines(&printed));
             let [old, new] =
                 [&old, &new].map(|lines| lines.iter().map(String::as_str).collect::<Vec<_>>());
-            let is_right = shows(&old, &new);
+            let is_right = matches_output(&old, &new);
             if !is_right {
                 wrong.push_str(&format!("{}:\n{printed}\n", page.display()));
             }
@@ -119,8 +119,8 @@ fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
 
 /// Each TOML block must be a valid scenario fragment, or a list of faults with one per line.
 #[test]
-fn scenarios_on_pages_can_be_run() {
-    let place = TestDir::empty("page-scenarios");
+fn documented_scenarios_are_valid() {
+    let tmp = TestDir::empty("page-scenarios");
     let mut faults = 0;
     for page in pages() {
         let text = fs::read_to_string(&page).expect("cannot read the page");
@@ -130,9 +130,9 @@ fn scenarios_on_pages_can_be_run() {
                 false => block.lines().map(|line| format!("[[fault]]\n{line}")).collect(),
             };
             for entry in entries {
-                place.write("page.toml", format!("about = 'x'\nbudget.data-loss = 1\n{entry}"));
-                let ran = place.run(&["run", "page.toml", "--dry-run", "--seed", "1"]);
-                assert_eq!(ran.code, 0, "{}: {entry}\n{ran:?}", page.display());
+                tmp.write("page.toml", format!("about = 'x'\nbudget.data-loss = 1\n{entry}"));
+                let result = tmp.run(&["run", "page.toml", "--dry-run", "--seed", "1"]);
+                assert_eq!(result.code, 0, "{}: {entry}\n{result:?}", page.display());
                 faults += 1;
             }
         }
@@ -142,7 +142,7 @@ fn scenarios_on_pages_can_be_run() {
 
 /// The README's Rust example must match the template of `squall init --system`.
 #[test]
-fn the_code_in_the_readme_is_that_of_the_template() {
+fn readme_example_matches_init_template() {
     let readme = fs::read_to_string(&pages()[0]).expect("cannot read the README");
     let template = concat!(
         include_str!("../../../../tools/squall/src/cli/init/system/main.rs"),

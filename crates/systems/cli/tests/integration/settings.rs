@@ -3,16 +3,16 @@
 use crate::test_dir::{CompletedProcess, TestDir};
 
 #[test]
-fn a_variable_that_is_no_setting_is_named() {
-    let place = TestDir::empty("settings");
+fn unknown_variable_causes_a_warning() {
+    let tmp = TestDir::empty("settings");
     let with = |name: &str| {
-        let mut command = place.squall(&["list", "checks"]);
-        CompletedProcess::of(command.env(name, "7").output().expect("cannot start squall"))
+        let mut command = tmp.squall(&["list", "checks"]);
+        CompletedProcess::from_output(command.env(name, "7").output().expect("cannot start squall"))
     };
-    let slip = with("SQUALL_SEDE");
-    assert_eq!(slip.code, 0, "{slip:?}");
-    assert!(slip.stderr.contains("unknown environment variable SQUALL_SEDE"), "{slip:?}");
-    assert!(slip.stderr.contains("did you mean SQUALL_SEED?"), "{slip:?}");
+    let typo = with("SQUALL_SEDE");
+    assert_eq!(typo.code, 0, "{typo:?}");
+    assert!(typo.stderr.contains("unknown environment variable SQUALL_SEDE"), "{typo:?}");
+    assert!(typo.stderr.contains("did you mean SQUALL_SEED?"), "{typo:?}");
     let far = with("SQUALL_FAVOURITE_COLOUR_OF_THE_DAY");
     assert!(far.stderr.contains("--wall-limit is SQUALL_WALL_LIMIT"), "{far:?}");
     // `cargo run` exports the last four from the build script, so they must not cause a warning.
@@ -27,21 +27,21 @@ fn range(first: u64, end: u64) -> serde_json::Value {
 }
 
 /// Runs `squall` with extra environment variables.
-fn with(place: &TestDir, arguments: &[&str], variables: &[(&str, &str)]) -> CompletedProcess {
-    let mut command = place.squall(arguments);
-    CompletedProcess::of(
+fn with(tmp: &TestDir, arguments: &[&str], variables: &[(&str, &str)]) -> CompletedProcess {
+    let mut command = tmp.squall(arguments);
+    CompletedProcess::from_output(
         command.envs(variables.iter().copied()).output().expect("cannot start squall"),
     )
 }
 
 #[test]
-fn every_flag_can_be_a_variable_and_a_typed_one_goes_first() {
-    let place = TestDir::empty("settings-variables");
+fn command_line_overrides_environment() {
+    let tmp = TestDir::empty("settings-variables");
     let run = ["run", "steady", "--dry-run"];
     let seed = |arguments: &[&str], variables: &[(&str, &str)]| {
-        let ran = with(&place, &[&run, arguments].concat(), variables);
-        assert_eq!(ran.code, 0, "{ran:?}");
-        ran.json()["seed"].clone()
+        let result = with(&tmp, &[&run, arguments].concat(), variables);
+        assert_eq!(result.code, 0, "{result:?}");
+        result.json()["seed"].clone()
     };
     let json = ("SQUALL_FORMAT", "json");
     assert_eq!(seed(&[], &[json, ("SQUALL_SEED", "7")]), 7);
@@ -52,55 +52,56 @@ fn every_flag_can_be_a_variable_and_a_typed_one_goes_first() {
         "an overridden variable is not validated"
     );
     // A boolean flag can be set too, and an empty variable counts as unset.
-    let ran = with(
-        &place,
-        &["run", "steady", "--seed", "1"],
-        &[("SQUALL_QUIET", "1"), ("SQUALL_SET", "")],
-    );
-    assert_eq!((ran.code, ran.stderr.as_str()), (0, ""), "{ran:?}");
-    let ran = with(&place, &run, &[("SQUALL_SEED", "soon")]);
-    assert!(ran.code == 2 && ran.stderr.contains("--seed is set by SQUALL_SEED"), "{ran:?}");
-    let ran = with(&place, &run, &[("SQUALL_QUIET", "maybe")]);
+    let result =
+        with(&tmp, &["run", "steady", "--seed", "1"], &[("SQUALL_QUIET", "1"), ("SQUALL_SET", "")]);
+    assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
+    let result = with(&tmp, &run, &[("SQUALL_SEED", "soon")]);
     assert!(
-        ran.code == 2 && ran.stderr.contains("invalid value `maybe` for --quiet in SQUALL_QUIET"),
-        "{ran:?}"
+        result.code == 2 && result.stderr.contains("--seed is set by SQUALL_SEED"),
+        "{result:?}"
+    );
+    let result = with(&tmp, &run, &[("SQUALL_QUIET", "maybe")]);
+    assert!(
+        result.code == 2
+            && result.stderr.contains("invalid value `maybe` for --quiet in SQUALL_QUIET"),
+        "{result:?}"
     );
     // A setting that conflicts with a command-line flag is ignored.
     let sweep = ["plan", "steady", "-n", "3"];
-    let ran = with(&place, &sweep, &[("SQUALL_SEEDS", "0..9"), ("SQUALL_SEED", "4")]);
-    assert_eq!(ran.json()["seeds"], range(4, 7), "{ran:?}");
+    let result = with(&tmp, &sweep, &[("SQUALL_SEEDS", "0..9"), ("SQUALL_SEED", "4")]);
+    assert_eq!(result.json()["seeds"], range(4, 7), "{result:?}");
 }
 
 #[test]
-fn a_repository_agrees_on_flags_in_a_file() {
-    let place = TestDir::empty("settings-file");
-    std::fs::create_dir(place.path("mine")).expect("cannot create directory");
+fn settings_file_supplies_defaults_and_profiles() {
+    let tmp = TestDir::empty("settings-file");
+    std::fs::create_dir(tmp.path("mine")).expect("cannot create directory");
     for name in ["mine/a.toml", "mine/b.toml"] {
-        place.write(name, "about = 'mine'\n");
+        tmp.write(name, "about = 'mine'\n");
     }
-    place.write(
+    tmp.write(
         "squall.toml",
         "[default]\nscenarios = ['mine/*.toml', 'steady']\nseeds = 3\n\
          [profile.pr]\nseeds = 5\nset = ['limits.storm=1s', 'workload.keys=2']\n",
     );
     let plan = |arguments: &[&str]| {
-        let ran = place.run(&[&["plan", "--seed", "10"], arguments].concat());
-        assert_eq!(ran.code, 0, "{ran:?}");
-        ran.json()
+        let result = tmp.run(&[&["plan", "--seed", "10"], arguments].concat());
+        assert_eq!(result.code, 0, "{result:?}");
+        result.json()
     };
     assert_eq!(plan(&[])["seeds"], range(10, 13));
     assert_eq!(plan(&[])["scenarios"].as_array().map(Vec::len), Some(3));
     let of_profile = plan(&["--profile", "pr"]);
     assert_eq!(of_profile["seeds"], range(10, 15));
     assert!(of_profile.to_string().contains("limits.storm"), "{of_profile}");
-    let listed = place.run(&["list", "settings", "--profile", "pr"]).stdout;
+    let listed = tmp.run(&["list", "settings", "--profile", "pr"]).stdout;
     assert!(listed.contains("squall.toml [profile.pr]\n"), "{listed}");
     assert!(listed.contains("squall.toml [default] (overridden)\n"), "{listed}");
-    let ran = place.run(&["plan", "--profile", "prr"]);
-    assert!(ran.code == 2 && ran.stderr.contains("cannot find [profile.prr]"), "{ran:?}");
-    place.write("squall.toml", "about = 'x'\n[cluster]\nnodes = 1\n[limits]\nstorm = '1s'\n");
-    let ran = place.run(&["list", "checks"]);
-    assert!(ran.code == 2 && ran.stderr.contains("squall.toml: unknown table"), "{ran:?}");
-    let ran = place.run(&["run", "squall.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 0, "a scenario named squall.toml should still run: {ran:?}");
+    let result = tmp.run(&["plan", "--profile", "prr"]);
+    assert!(result.code == 2 && result.stderr.contains("cannot find [profile.prr]"), "{result:?}");
+    tmp.write("squall.toml", "about = 'x'\n[cluster]\nnodes = 1\n[limits]\nstorm = '1s'\n");
+    let result = tmp.run(&["list", "checks"]);
+    assert!(result.code == 2 && result.stderr.contains("squall.toml: unknown table"), "{result:?}");
+    let result = tmp.run(&["run", "squall.toml", "--seed", "1"]);
+    assert_eq!(result.code, 0, "a scenario named squall.toml should still run: {result:?}");
 }

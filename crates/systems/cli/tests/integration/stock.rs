@@ -7,29 +7,32 @@ use std::process::Command;
 use crate::test_dir::TestDir;
 
 #[test]
-fn stock_scenarios_run_in_any_folder() {
-    let place = TestDir::empty("stock");
-    let ran = place.run(&["run", "steady", "--seed", "1"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stderr.contains("steady (built in)  seed 1"), "{ran:?}");
-    let ran = place.run(&["run", "scenarios/steady.toml"]);
-    assert_eq!(ran.code, 2, "a path must not fall back to a built-in scenario: {ran:?}");
-    assert!(place.run(&["run", "staedy"]).stderr.contains("did you mean `steady`?"));
-    let list = place.run(&["list", "scenarios"]);
+fn builtin_scenarios_run_in_any_directory() {
+    let tmp = TestDir::empty("stock");
+    let result = tmp.run(&["run", "steady", "--seed", "1"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.stderr.contains("steady (built in)  seed 1"), "{result:?}");
+    let result = tmp.run(&["run", "scenarios/steady.toml"]);
+    assert_eq!(result.code, 2, "a path must not fall back to a built-in scenario: {result:?}");
+    assert!(tmp.run(&["run", "staedy"]).stderr.contains("did you mean `steady`?"));
+    let list = tmp.run(&["list", "scenarios"]);
     assert_eq!(list.code, 0, "{list:?}");
     assert!(list.stdout.contains("\nswarm                            (built in) "), "{list:?}");
     assert!(!list.stdout.contains("not supported by this binary"), "{list:?}");
 }
 
 #[test]
-fn a_scenario_here_goes_first() {
-    let place = TestDir::empty("stock-here");
-    fs::create_dir(place.path("scenarios")).expect("cannot create directory");
+fn local_scenario_shadows_builtin() {
+    let tmp = TestDir::empty("stock-here");
+    fs::create_dir(tmp.path("scenarios")).expect("cannot create directory");
     let own = "about = 'mine'\n[cluster]\nnodes = 1\n[limits]\nstorm = '1s'\n";
-    place.write("scenarios/steady.toml", own);
-    let ran = place.run(&["run", "steady", "--seed", "1"]);
-    assert!(ran.stderr.contains("steady  seed 1") && ran.stderr.contains("1 node"), "{ran:?}");
-    let list = place.run(&["list", "scenarios"]).stdout;
+    tmp.write("scenarios/steady.toml", own);
+    let result = tmp.run(&["run", "steady", "--seed", "1"]);
+    assert!(
+        result.stderr.contains("steady  seed 1") && result.stderr.contains("1 node"),
+        "{result:?}"
+    );
+    let list = tmp.run(&["list", "scenarios"]).stdout;
     assert!(list.contains("steady                           mine\n"), "{list}");
     let hidden = "(built in, shadowed by scenarios/steady.toml) ";
     assert!(list.contains(hidden) && list.contains("\nchaos "), "{list}");
@@ -38,13 +41,13 @@ fn a_scenario_here_goes_first() {
 }
 
 #[test]
-fn a_case_may_name_a_stock_scenario() {
-    let place = TestDir::empty("stock-case");
+fn case_can_refer_to_a_builtin_scenario() {
+    let tmp = TestDir::empty("stock-case");
     let case = "squall-case = \"1.0\"\ntitle = \"one\"\nexpect = { verdict = \"pass\" }\nscenario = \"steady\"\n\
                 seed = 1\n";
-    place.write("one.case.toml", case);
-    let ran = place.run(&["run", "one.case.toml"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
+    tmp.write("one.case.toml", case);
+    let result = tmp.run(&["run", "one.case.toml"]);
+    assert_eq!(result.code, 0, "{result:?}");
 }
 
 /// Returns the abbreviated hash of `HEAD`, or `None` outside a git repository.
@@ -56,31 +59,31 @@ fn head() -> Option<String> {
 }
 
 #[test]
-fn version_trace_and_plan_name_the_revision() {
-    let place = TestDir::empty("revision");
-    let said = place.run(&["-V"]).stdout;
+fn version_trace_and_plan_include_the_revision() {
+    let tmp = TestDir::empty("revision");
+    let stdout = tmp.run(&["-V"]).stdout;
     let version =
-        said.trim().strip_prefix("squall ").expect("the version starts with the program name");
+        stdout.trim().strip_prefix("squall ").expect("the version starts with the program name");
     let revision = version.strip_prefix(concat!(env!("CARGO_PKG_VERSION"), "+"));
-    let revision = revision.unwrap_or_else(|| panic!("no revision in {said}"));
+    let revision = revision.unwrap_or_else(|| panic!("no revision in {stdout}"));
     match head() {
         Some(head) => assert_eq!(revision.trim_end_matches("-dirty"), head),
         None => assert!(!revision.is_empty()),
     }
-    place.run(&["run", "steady", "--seed", "1", "--trace", "t.jsonl"]);
-    let trace = fs::read_to_string(place.path("t.jsonl")).expect("cannot read the trace");
+    tmp.run(&["run", "steady", "--seed", "1", "--trace", "t.jsonl"]);
+    let trace = fs::read_to_string(tmp.path("t.jsonl")).expect("cannot read the trace");
     let header = trace.lines().next().expect("the trace has a header");
     let header: serde_json::Value = serde_json::from_str(header).expect("JSON");
     assert!(header.to_string().contains(&format!("\"squall\":\"{version}\"")), "{header}");
-    assert_eq!(place.run(&["plan", "steady", "-n", "1"]).json()["squall"], version);
+    assert_eq!(tmp.run(&["plan", "steady", "-n", "1"]).json()["squall"], version);
     // Both `--version` and the trace header include the toolchain details.
-    let whole = place.run(&["--version"]).stdout;
+    let whole = tmp.run(&["--version"]).stdout;
     for (key, before) in [("rustc", "rustc "), ("target", ", "), ("lock", "Cargo.lock ")] {
         let value = header["build"][key].as_str().filter(|value| value.len() > 4);
         let value = value.unwrap_or_else(|| panic!("no {key} in {header}"));
         assert!(whole.contains(&format!("{before}{value}")), "{whole}");
     }
     // The header isn't hashed, so a different build can replay the trace.
-    place.write("other.jsonl", trace.replacen(version, "0.1.0+somebody-else", 1));
-    assert_eq!(place.run(&["replay", "other.jsonl"]).code, 0);
+    tmp.write("other.jsonl", trace.replacen(version, "0.1.0+somebody-else", 1));
+    assert_eq!(tmp.run(&["replay", "other.jsonl"]).code, 0);
 }

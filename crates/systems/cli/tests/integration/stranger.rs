@@ -15,92 +15,97 @@ pace = { closed = { think = '10ms' } }
 storm = '1s'
 ";
 
-fn run(place: &TestDir, mistakes: &str, arguments: &[&str]) -> CompletedProcess {
+fn run(tmp: &TestDir, bugs: &str, arguments: &[&str]) -> CompletedProcess {
     let mut command = Command::new(example("keeper"));
-    command.args(arguments).current_dir(place.path("")).env("KEEPER", mistakes);
-    CompletedProcess::of(command.output().expect("cannot start the example"))
+    command.args(arguments).current_dir(tmp.path("")).env("KEEPER", bugs);
+    CompletedProcess::from_output(command.output().expect("cannot start the example"))
 }
 
 #[test]
-fn somebody_elses_system_is_run_and_judged() {
-    let place = TestDir::empty("keeper");
-    place.write("s.toml", SCENARIO);
-    let ran = run(&place, "", &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stderr.contains("keeper 1"), "{ran:?}");
-    let ran = run(&place, "forget", &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 100, "{ran:?}");
-    assert!(ran.stdout.contains("same hash"), "{ran:?}");
-    let last = ran.stdout.lines().last().expect("the output is not empty");
+fn custom_system_is_run_and_checked() {
+    let tmp = TestDir::empty("keeper");
+    tmp.write("s.toml", SCENARIO);
+    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.stderr.contains("keeper 1"), "{result:?}");
+    let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
+    assert_eq!(result.code, 100, "{result:?}");
+    assert!(result.stdout.contains("same hash"), "{result:?}");
+    let last = result.stdout.lines().last().expect("the output is not empty");
     assert!(last.ends_with("keeper run s.toml --seed 1"), "{last}");
 }
 
 #[test]
-fn operations_of_ones_own_are_drawn_and_judged() {
-    let place = TestDir::empty("bank");
-    place.write("s.toml", SCENARIO.replace("[workload]\n", "[workload]\nmodel = 'bank'\n"));
-    let ran = run(&place, "", &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let ran = run(&place, "forget", &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 100, "{ran:?}");
-    assert!(ran.stdout.contains("linearizable/not-linearizable"), "{ran:?}");
-    assert!(ran.stdout.contains("which no order explains"), "{ran:?}");
-    let ran = run(&place, "", &["check", "latest"]);
-    assert!(ran.code == 100 && ran.stdout.contains("transfer"), "{ran:?}");
-    assert_eq!(run(&place, "", &["run", "s.toml", "--dry-run"]).code, 0);
+fn custom_model_is_generated_and_checked() {
+    let tmp = TestDir::empty("bank");
+    tmp.write("s.toml", SCENARIO.replace("[workload]\n", "[workload]\nmodel = 'bank'\n"));
+    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
+    assert_eq!(result.code, 100, "{result:?}");
+    assert!(result.stdout.contains("linearizable/not-linearizable"), "{result:?}");
+    assert!(result.stdout.contains("which no order explains"), "{result:?}");
+    let result = run(&tmp, "", &["check", "latest"]);
+    assert!(result.code == 100 && result.stdout.contains("transfer"), "{result:?}");
+    assert_eq!(run(&tmp, "", &["run", "s.toml", "--dry-run"]).code, 0);
     // The standard binary doesn't know the custom model.
-    let ran = place.run(&["run", "s.toml"]);
-    assert_eq!((ran.code, ran.stderr.contains("unknown model `bank`")), (2, true), "{ran:?}");
+    let result = tmp.run(&["run", "s.toml"]);
+    assert_eq!(
+        (result.code, result.stderr.contains("unknown model `bank`")),
+        (2, true),
+        "{result:?}"
+    );
 }
 
 #[test]
-fn the_template_passes_its_own_storm() {
-    let place = TestDir::empty("template");
+fn init_template_passes_its_scenario() {
+    let tmp = TestDir::empty("template");
     let scenario = include_str!("../../../../tools/squall/src/cli/init/scenario.toml");
-    place.write("storm.toml", scenario.replace("nodes = 3", "nodes = 1"));
-    let ran =
-        run(&place, "", &["sweep", "storm.toml", "-n", "50", "--seed", "0", "--sut", "my-raft"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("50 passed, 0 failed"), "{ran:?}");
+    tmp.write("storm.toml", scenario.replace("nodes = 3", "nodes = 1"));
+    let result =
+        run(&tmp, "", &["sweep", "storm.toml", "-n", "50", "--seed", "0", "--sut", "my-raft"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.stdout.contains("50 passed, 0 failed"), "{result:?}");
 }
 
 #[test]
-fn async_code_is_run_and_judged() {
-    let place = TestDir::empty("quorum");
+fn async_system_is_run_and_checked() {
+    let tmp = TestDir::empty("quorum");
     let sweep = ["sweep", "chaos", "partitions", "-n", "40", "--seed", "0", "--sut", "quorum"];
-    let ran = run(&place, "", &sweep);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("80 passed, 0 failed"), "{ran:?}");
-    let ran = run(&place, "once", &sweep);
-    assert_eq!(ran.code, 100, "{ran:?}");
-    assert!(ran.stdout.contains("linearizable/"), "{ran:?}");
+    let result = run(&tmp, "", &sweep);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.stdout.contains("80 passed, 0 failed"), "{result:?}");
+    let result = run(&tmp, "once", &sweep);
+    assert_eq!(result.code, 100, "{result:?}");
+    assert!(result.stdout.contains("linearizable/"), "{result:?}");
 }
 
 /// This system has no log or elections, so those checks must be reported as not exercised rather
 /// than as passed.
 #[test]
-fn what_was_not_exercised_is_not_called_passed() {
-    let place = TestDir::empty("idle");
+fn unexercised_checks_are_reported() {
+    let tmp = TestDir::empty("idle");
     let excuse = "[excuse]\nlease = 'it has no leases'\n";
-    place.write("s.toml", format!("{SCENARIO}{excuse}"));
-    let ran = run(&place, "", &["run", "s.toml", "--seed", "1"]);
-    let (_, idle) = ran.stdout.split_once("not exercised: ").unwrap_or_else(|| panic!("{ran:?}"));
-    let (idle, _) = idle.split_once("excused: ").unwrap_or_else(|| panic!("{ran:?}"));
+    tmp.write("s.toml", format!("{SCENARIO}{excuse}"));
+    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
+    let (_, idle) =
+        result.stdout.split_once("not exercised: ").unwrap_or_else(|| panic!("{result:?}"));
+    let (idle, _) = idle.split_once("excused: ").unwrap_or_else(|| panic!("{result:?}"));
     for check in ["config-safety", "log-matching", "commit-quorum", "vote-kept"] {
         assert!(idle.contains(check), "{check}: {idle}");
     }
     assert!(!idle.contains("linearizable") && !idle.contains("lease"), "{idle}");
-    assert!(ran.stdout.contains("          excused: lease: it has no leases\n"), "{ran:?}");
-    let ran = run(&place, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
-    let checks = &ran.json()["checks"];
+    assert!(result.stdout.contains("          excused: lease: it has no leases\n"), "{result:?}");
+    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
+    let checks = &result.json()["checks"];
     assert_eq!(checks["linearizable"], "exercised", "{checks}");
     assert_eq!(checks["vote-kept"], "not exercised", "{checks}");
     assert_eq!(checks["lease"], "excused: it has no leases", "{checks}");
     let sweep = ["sweep", "s.toml", "-n", "3", "--seed", "1", "--junit", "j.xml"];
-    let ran = run(&place, "", &sweep);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("\n  not exercised: "), "{ran:?}");
-    let junit = std::fs::read_to_string(place.path("j.xml")).expect("cannot read the report");
+    let result = run(&tmp, "", &sweep);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.stdout.contains("\n  not exercised: "), "{result:?}");
+    let junit = std::fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     let skipped =
         "<skipped message=\"not exercised: none of the 3 runs gave this check any input\"/>";
     assert!(junit.contains(skipped), "{junit}");
@@ -110,118 +115,125 @@ fn what_was_not_exercised_is_not_called_passed() {
 /// The example reads its bugs from the environment, so only the system's options distinguish the
 /// two sweeps.
 #[test]
-fn results_of_one_mode_are_not_taken_for_those_of_another() {
-    let place = TestDir::empty("modes");
-    place.write("s.toml", SCENARIO);
+fn results_are_not_reused_across_system_options() {
+    let tmp = TestDir::empty("modes");
+    tmp.write("s.toml", SCENARIO);
     let sweep = ["sweep", "s.toml", "-n", "5", "--seed", "1"];
-    assert_eq!(run(&place, "", &sweep).code, 0);
-    let ran = run(&place, "forget", &sweep);
-    assert_eq!(ran.code, 100, "the results of the bug-free sweep were reused: {ran:?}");
-    assert_eq!(run(&place, "", &sweep).code, 0);
+    assert_eq!(run(&tmp, "", &sweep).code, 0);
+    let result = run(&tmp, "forget", &sweep);
+    assert_eq!(result.code, 100, "the results of the bug-free sweep were reused: {result:?}");
+    assert_eq!(run(&tmp, "", &sweep).code, 0);
     // A results directory or plan can't be reused with different options.
     let out = [&sweep[..], &["--out", "out"]].concat();
-    assert_eq!(run(&place, "", &out).code, 0);
-    let ran = run(&place, "forget", &out);
-    assert_eq!(ran.code, 2, "{ran:?}");
+    assert_eq!(run(&tmp, "", &out).code, 0);
+    let result = run(&tmp, "forget", &out);
+    assert_eq!(result.code, 2, "{result:?}");
     let plan = ["plan", "s.toml", "-n", "5", "--seed", "1", "--out", "plan.json"];
-    assert_eq!(run(&place, "", &plan).code, 0);
-    let ran = run(&place, "forget", &["sweep", "--plan", "plan.json"]);
-    assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.stderr.contains("forget: false") && ran.stderr.contains("forget: true"), "{ran:?}");
+    assert_eq!(run(&tmp, "", &plan).code, 0);
+    let result = run(&tmp, "forget", &["sweep", "--plan", "plan.json"]);
+    assert_eq!(result.code, 2, "{result:?}");
+    assert!(
+        result.stderr.contains("forget: false") && result.stderr.contains("forget: true"),
+        "{result:?}"
+    );
 }
 
 #[test]
-fn a_check_that_does_not_exist_cannot_be_excused() {
-    let place = TestDir::empty("excuse");
-    place.write("s.toml", format!("{SCENARIO}[excuse]\nleese = 'it has none'\n"));
-    let ran = run(&place, "", &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.stderr.contains("s.toml:11: `leese` is not a known check"), "{ran:?}");
-    assert!(ran.stderr.contains("did you mean the check `lease`?"), "{ran:?}");
+fn unknown_check_cannot_be_excused() {
+    let tmp = TestDir::empty("excuse");
+    tmp.write("s.toml", format!("{SCENARIO}[excuse]\nleese = 'it has none'\n"));
+    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
+    assert_eq!(result.code, 2, "{result:?}");
+    assert!(result.stderr.contains("s.toml:11: `leese` is not a known check"), "{result:?}");
+    assert!(result.stderr.contains("did you mean the check `lease`?"), "{result:?}");
 }
 
 #[test]
-fn a_failure_that_no_other_process_repeats_is_non_determinism() {
-    let place = TestDir::empty("leak");
-    place.write("s.toml", SCENARIO);
-    let ran = run(&place, "forget,leak", &["run", "s.toml", "--seed", "1"]);
-    assert_eq!(ran.code, 8, "{ran:?}");
+fn unrepeatable_failure_is_nondeterminism() {
+    let tmp = TestDir::empty("leak");
+    tmp.write("s.toml", SCENARIO);
+    let result = run(&tmp, "forget,leak", &["run", "s.toml", "--seed", "1"]);
+    assert_eq!(result.code, 8, "{result:?}");
     // The output shows the first differing event, which is a message from n1 that contains a random
     // number.
-    assert!(ran.stdout.contains("diverged at event "), "{ran:?}");
-    assert!(ran.stdout.contains("\"k\":\"msg.send\""), "{ran:?}");
+    assert!(result.stdout.contains("diverged at event "), "{result:?}");
+    assert!(result.stdout.contains("\"k\":\"msg.send\""), "{result:?}");
 }
 
 #[test]
-fn a_trace_that_the_same_build_does_not_repeat_is_non_determinism() {
-    let place = TestDir::empty("leak-replay");
-    place.write("s.toml", SCENARIO);
-    let ran = run(&place, "leak", &["run", "s.toml", "--seed", "1", "--trace", "t.jsonl"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let ran = run(&place, "leak", &["replay", "t.jsonl"]);
-    assert_eq!(ran.code, 8, "{ran:?}");
-    assert!(ran.stdout.contains("diverged at event "), "{ran:?}");
+fn unrepeatable_trace_is_nondeterminism() {
+    let tmp = TestDir::empty("leak-replay");
+    tmp.write("s.toml", SCENARIO);
+    let result = run(&tmp, "leak", &["run", "s.toml", "--seed", "1", "--trace", "t.jsonl"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let result = run(&tmp, "leak", &["replay", "t.jsonl"]);
+    assert_eq!(result.code, 8, "{result:?}");
+    assert!(result.stdout.contains("diverged at event "), "{result:?}");
 }
 
 #[test]
 fn one_binary_tests_several_systems() {
-    let place = TestDir::empty("several");
-    place.write("s.toml", SCENARIO);
-    let ran = run(&place, "", &["list", "systems"]);
-    let names: Vec<&str> = ran.stdout.lines().filter_map(|line| line.split(' ').next()).collect();
-    assert_eq!(names[..2], ["keeper", "raft-rs"], "{ran:?}");
+    let tmp = TestDir::empty("several");
+    tmp.write("s.toml", SCENARIO);
+    let result = run(&tmp, "", &["list", "systems"]);
+    let names: Vec<&str> =
+        result.stdout.lines().filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(names[..2], ["keeper", "raft-rs"], "{result:?}");
     let arguments = ["run", "s.toml", "--seed", "1", "--sut", "raft-rs", "--trace", "t.jsonl"];
-    let ran = run(&place, "", &arguments);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stderr.contains("  raft-rs 0.7.0  "), "{ran:?}");
+    let result = run(&tmp, "", &arguments);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.stderr.contains("  raft-rs 0.7.0  "), "{result:?}");
     // The trace names its system, so any binary that includes that system can replay it.
-    assert_eq!(run(&place, "", &["replay", "t.jsonl"]).code, 0);
-    assert_eq!(place.run(&["replay", "t.jsonl"]).code, 0);
-    let ran = run(&place, "", &["sweep", "s.toml", "-n", "3", "--sut", "raft-rs"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
+    assert_eq!(run(&tmp, "", &["replay", "t.jsonl"]).code, 0);
+    assert_eq!(tmp.run(&["replay", "t.jsonl"]).code, 0);
+    let result = run(&tmp, "", &["sweep", "s.toml", "-n", "3", "--sut", "raft-rs"]);
+    assert_eq!(result.code, 0, "{result:?}");
 }
 
 #[test]
 fn third_party_binary_uses_only_the_bugs_that_its_systems_declare() {
-    let place = TestDir::empty("declared-bugs");
-    place.write("s.toml", SCENARIO);
-    let ran = run(&place, "", &["run", "s.toml", "--flaw", "no-fsync"]);
-    assert!(ran.code == 2 && ran.stderr.contains("keeper declares no injected bugs"), "{ran:?}");
-    assert_eq!(run(&place, "", &["gauntlet"]).code, 2);
-    let ran = run(&place, "", &["explain", "flaw/no-fsync"]);
-    assert!(ran.code == 0 && ran.stdout.contains("--sut raft-rs"), "{ran:?}");
+    let tmp = TestDir::empty("declared-bugs");
+    tmp.write("s.toml", SCENARIO);
+    let result = run(&tmp, "", &["run", "s.toml", "--flaw", "no-fsync"]);
+    assert!(
+        result.code == 2 && result.stderr.contains("keeper declares no injected bugs"),
+        "{result:?}"
+    );
+    assert_eq!(run(&tmp, "", &["gauntlet"]).code, 2);
+    let result = run(&tmp, "", &["explain", "flaw/no-fsync"]);
+    assert!(result.code == 0 && result.stdout.contains("--sut raft-rs"), "{result:?}");
 }
 
 #[test]
 fn unsupported_setting_is_reported_and_is_an_error_on_the_command_line() {
-    let place = TestDir::empty("unsupported-setting");
-    place.write("s.toml", format!("{SCENARIO}[node]\nsnapshot-every = 3\n"));
-    let ran = run(&place, "", &["run", "s.toml", "--seed", "1"]);
-    assert!(ran.code == 0 && ran.stdout.contains("node.snapshot-every"), "{ran:?}");
-    let json = run(&place, "", &["run", "s.toml", "--seed", "1", "--format", "json"]).json();
+    let tmp = TestDir::empty("unsupported-setting");
+    tmp.write("s.toml", format!("{SCENARIO}[node]\nsnapshot-every = 3\n"));
+    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
+    assert!(result.code == 0 && result.stdout.contains("node.snapshot-every"), "{result:?}");
+    let json = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]).json();
     assert!(json["left_out"].to_string().contains("node.snapshot-every"), "{json}");
-    let ran = run(&place, "", &["run", "s.toml", "--set", "node.snapshot-every=4"]);
-    assert!(ran.code == 2 && ran.stderr.contains("node.snapshot-every"), "{ran:?}");
+    let result = run(&tmp, "", &["run", "s.toml", "--set", "node.snapshot-every=4"]);
+    assert!(result.code == 2 && result.stderr.contains("node.snapshot-every"), "{result:?}");
 }
 
 #[test]
-fn a_system_that_does_not_exist_is_not_tested() {
-    let place = TestDir::empty("no-system");
-    place.write("s.toml", SCENARIO);
+fn unknown_system_is_rejected() {
+    let tmp = TestDir::empty("no-system");
+    tmp.write("s.toml", SCENARIO);
     for (name, hint) in [("keper", "did you mean `keeper`?"), ("x", "knows keeper, raft-rs")] {
-        let ran = run(&place, "", &["run", "s.toml", "--sut", name]);
-        assert_eq!(ran.code, 2, "{ran:?}");
-        assert!(ran.stderr.contains(&format!("no system `{name}`; ")), "{ran:?}");
-        assert!(ran.stderr.contains(hint), "{ran:?}");
+        let result = run(&tmp, "", &["run", "s.toml", "--sut", name]);
+        assert_eq!(result.code, 2, "{result:?}");
+        assert!(result.stderr.contains(&format!("no system `{name}`; ")), "{result:?}");
+        assert!(result.stderr.contains(hint), "{result:?}");
     }
 }
 
 #[test]
-fn a_state_machine_of_ones_own_survives_snapshots_in_pieces() {
-    let place = TestDir::empty("counters");
+fn custom_state_machine_survives_chunked_snapshots() {
+    let tmp = TestDir::empty("counters");
     let command = "run snapshots --seed 1 --sut counters --format json \
                    --set node.snapshot-piece-bytes=64 --set workload.keys=40";
-    let ran = run(&place, "", &command.split(' ').collect::<Vec<_>>());
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.json()["counters"]["snapshots-installed"].as_u64() > Some(0), "{ran:?}");
+    let result = run(&tmp, "", &command.split(' ').collect::<Vec<_>>());
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.json()["counters"]["snapshots-installed"].as_u64() > Some(0), "{result:?}");
 }

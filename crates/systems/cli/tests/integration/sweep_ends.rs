@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::sweep::{chunks, place, run, summary};
+use crate::sweep::{chunks, run, summary, sweep_dir};
 use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
 /// The default number of times to kill the sweep. Override it with `SQUALL_KILLS`.
@@ -17,8 +17,8 @@ const WHAT: &str = "wrong.toml short.toml --seeds 0..40 --chunk 3 --max-fail 0 -
 /// Seeds per scenario for each kill, chosen so that the sweep doesn't finish too early.
 const SEEDS_PER_KILL: u64 = 20;
 
-fn start(place: &TestDir, line: &str) -> Child {
-    let mut command = place.squall(&line.split_whitespace().collect::<Vec<_>>());
+fn start(tmp: &TestDir, line: &str) -> Child {
+    let mut command = tmp.squall(&line.split_whitespace().collect::<Vec<_>>());
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("cannot start squall")
 }
 
@@ -29,9 +29,9 @@ fn signal(child: &Child, name: &str) {
 }
 
 /// Waits until `directory` contains at least `count` chunks.
-fn until_chunks(place: &TestDir, directory: &str, count: usize) {
+fn wait_for_chunks(tmp: &TestDir, directory: &str, count: usize) {
     for _ in 0..2000 {
-        if place.path(directory).is_dir() && chunks(place, directory).len() >= count {
+        if tmp.path(directory).is_dir() && chunks(tmp, directory).len() >= count {
             return;
         }
         sleep(Duration::from_millis(10));
@@ -40,57 +40,59 @@ fn until_chunks(place: &TestDir, directory: &str, count: usize) {
 }
 
 #[test]
-fn a_sweep_that_is_killed_again_and_again_comes_to_the_same_result() {
-    let place = place("killed");
+fn repeatedly_killed_sweep_gives_same_result() {
+    let tmp = sweep_dir("killed");
     let kills = std::env::var("SQUALL_KILLS").ok().and_then(|text| text.parse().ok());
     let kills: u64 = kills.unwrap_or(KILLS);
     let seeds = kills * SEEDS_PER_KILL;
     let what = format!("wrong.toml short.toml --seeds 0..{seeds} --chunk 3 --max-fail 0 -j 2");
-    let whole = run(&place, &format!("sweep {what} --out whole"));
+    let whole = run(&tmp, &format!("sweep {what} --out whole"));
     assert_eq!(whole.code, 100, "{whole:?}");
     let (mut resumed, mut early) = (0, 0);
     // Kill at pseudorandom times that differ between test runs.
-    let mut luck = u64::from(std::process::id());
+    let mut rng_state = u64::from(std::process::id());
     for _ in 0..kills {
-        luck = luck.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let mut child = start(&place, &format!("sweep {what} --out out"));
-        sleep(Duration::from_millis(20 + (luck >> 33) % 400));
+        rng_state = rng_state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        let mut child = start(&tmp, &format!("sweep {what} --out out"));
+        sleep(Duration::from_millis(20 + (rng_state >> 33) % 400));
         early += u64::from(child.try_wait().expect("cannot poll the child").is_none());
         let _ = child.kill();
         let _ = child.wait();
-        let stored = if place.path("out").is_dir() { chunks(&place, "out").len() } else { 0 };
+        let stored = if tmp.path("out").is_dir() { chunks(&tmp, "out").len() } else { 0 };
         assert!(stored >= resumed, "a chunk was lost: {stored} remain of {resumed}");
         resumed = stored;
     }
     assert!(early > kills / 2, "only {early} of {kills} sweeps were still running when killed");
-    let last = run(&place, &format!("sweep {what} --out out"));
+    let last = run(&tmp, &format!("sweep {what} --out out"));
     assert_eq!((last.code, &last.stdout), (100, &whole.stdout), "{last:?}");
-    assert_eq!(chunks(&place, "out"), chunks(&place, "whole"));
+    assert_eq!(chunks(&tmp, "out"), chunks(&tmp, "whole"));
 }
 
 #[test]
-fn a_chunk_that_ends_everything_is_run_one_seed_at_a_time_and_a_seed_that_does_is_left_open() {
-    let place = place("inflight");
-    let whole = run(&place, &format!("sweep {WHAT} --out whole"));
+fn fatal_chunk_is_isolated_and_fatal_seed_is_skipped() {
+    let tmp = sweep_dir("inflight");
+    let whole = run(&tmp, &format!("sweep {WHAT} --out whole"));
     // Fake the crash record of earlier attempts that died in chunk 2, and later in seed 7.
     let line = format!("sweep {WHAT} --out out");
     let plan = run(
-        &place,
+        &tmp,
         &format!(
             "plan {} --out plan.json",
             WHAT.split(" --max").next().expect("split yields at least one part")
         ),
     );
     assert_eq!(plan.code, 0, "{plan:?}");
-    fs::create_dir(place.path("out")).expect("cannot create directory");
-    place.write("out/inflight-0-1", "{\"2\":2}");
-    let alone = run(&place, &line);
+    fs::create_dir(tmp.path("out")).expect("cannot create directory");
+    tmp.write("out/inflight-0-1", "{\"2\":2}");
+    let alone = run(&tmp, &line);
     assert!(alone.stderr.contains("a worker died in chunk 2"), "{alone:?}");
     assert_eq!((alone.code, &alone.stdout), (100, &whole.stdout));
-    assert_eq!(chunks(&place, "out"), chunks(&place, "whole"));
-    fs::remove_file(place.path("out/chunk-000002.jsonl")).expect("cannot remove the chunk");
-    place.write("out/inflight-0-1", "{\"2\":7,\"2/7\":5}");
-    let named = run(&place, &format!("{line} --format json"));
+    assert_eq!(chunks(&tmp, "out"), chunks(&tmp, "whole"));
+    fs::remove_file(tmp.path("out/chunk-000002.jsonl")).expect("cannot remove the chunk");
+    tmp.write("out/inflight-0-1", "{\"2\":7,\"2/7\":5}");
+    let named = run(&tmp, &format!("{line} --format json"));
     let found = summary(&named);
     // An external kill is not reported as a failure of the seed.
     assert!(!named.stdout.contains("sut/aborted"), "{named:?}");
@@ -99,22 +101,27 @@ fn a_chunk_that_ends_everything_is_run_one_seed_at_a_time_and_a_seed_that_does_i
     let reason = open["reason"].as_str().expect("expected a reason");
     assert!(reason.contains("killed externally on every attempt"), "{reason}");
     assert!(
-        !place.path("out/inflight-0-1").exists(),
+        !tmp.path("out/inflight-0-1").exists(),
         "the crash record should be removed on completion"
     );
 }
 
 #[test]
-fn a_signal_ends_a_sweep_in_good_order() {
+fn signal_stops_sweep_gracefully() {
     for name in ["-TERM", "-INT"] {
-        let place = place(&format!("signal{name}"));
-        let child = start(&place, "sweep short.toml --seeds 0..100000 --chunk 5 --out out");
-        until_chunks(&place, "out", 2);
+        let tmp = sweep_dir(&format!("signal{name}"));
+        let child = start(&tmp, "sweep short.toml --seeds 0..100000 --chunk 5 --out out");
+        wait_for_chunks(&tmp, "out", 2);
         signal(&child, name);
-        let ran = CompletedProcess::of(child.wait_with_output().expect("cannot wait for squall"));
-        assert_eq!(ran.code, 75, "{ran:?}");
-        assert!(ran.stdout.contains("missing") && ran.stdout.contains("finish"), "{ran:?}");
-        let partial: Vec<String> = fs::read_dir(place.path("out"))
+        let result = CompletedProcess::from_output(
+            child.wait_with_output().expect("cannot wait for squall"),
+        );
+        assert_eq!(result.code, 75, "{result:?}");
+        assert!(
+            result.stdout.contains("missing") && result.stdout.contains("finish"),
+            "{result:?}"
+        );
+        let partial: Vec<String> = fs::read_dir(tmp.path("out"))
             .expect("cannot read directory")
             .flatten()
             .map(|entry| entry.file_name().to_string_lossy().into_owned())
@@ -123,11 +130,11 @@ fn a_signal_ends_a_sweep_in_good_order() {
             })
             .collect();
         assert_eq!(partial, Vec::<String>::new(), "no partial files should remain");
-        let merged = run(&place, "merge out --allow-partial --format json");
+        let merged = run(&tmp, "merge out --allow-partial --format json");
         assert_eq!(merged.code, 0, "{merged:?}");
         assert_eq!(summary(&merged)["conclusion"], "pass");
-        assert_eq!(run(&place, "merge out").code, 75);
-        assert_eq!(run(&place, "status out").code, 75);
+        assert_eq!(run(&tmp, "merge out").code, 75);
+        assert_eq!(run(&tmp, "status out").code, 75);
     }
 }
 
@@ -145,9 +152,9 @@ fn child_of(parent: &str) -> Option<String> {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_worker_that_somebody_kills_is_no_finding() {
-    let place = place("worker");
-    let child = start(&place, "sweep short.toml --seeds 0..300 --chunk 50 --out out -j 1");
+fn externally_killed_worker_is_not_a_failure() {
+    let tmp = sweep_dir("worker");
+    let child = start(&tmp, "sweep short.toml --seeds 0..300 --chunk 50 --out out -j 1");
     let parent = child.id().to_string();
     let mut killed = false;
     for _ in 0..1000 {
@@ -159,46 +166,48 @@ fn a_worker_that_somebody_kills_is_no_finding() {
         sleep(Duration::from_millis(5));
     }
     assert!(killed, "found no worker to kill");
-    let ran = CompletedProcess::of(child.wait_with_output().expect("cannot wait for squall"));
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.stdout.contains("300 of 300 runs: 300 passed"), "{ran:?}");
-    assert!(ran.stderr.contains("a worker died"), "{ran:?}");
+    let result =
+        CompletedProcess::from_output(child.wait_with_output().expect("cannot wait for squall"));
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.stdout.contains("300 of 300 runs: 300 passed"), "{result:?}");
+    assert!(result.stderr.contains("a worker died"), "{result:?}");
 }
 
 #[test]
-fn a_full_disk_is_said_and_leaves_nothing_torn() {
-    let place = place("full");
-    let whole = run(&place, "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out whole");
-    let largest = chunks(&place, "whole").iter().map(|(_, bytes)| bytes.len()).max();
+fn file_size_limit_leaves_no_partial_chunks() {
+    let tmp = sweep_dir("full");
+    let whole = run(&tmp, "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out whole");
+    let largest = chunks(&tmp, "whole").iter().map(|(_, bytes)| bytes.len()).max();
     // Choose a file size limit below the largest chunk, whether `ulimit` counts blocks of 512 or
     // 1024 bytes.
     let blocks = largest.expect("the sweep wrote chunks") / 1024 - 1;
     let line = "sweep wrong.toml --seeds 0..40 --chunk 20 --max-fail 0 --out out";
     let mut limited = Command::new("bash");
     limited.args(["-c", &format!("ulimit -f {blocks}; exec \"$0\" {line}")]);
-    limited.arg(env!("CARGO_BIN_EXE_squall")).current_dir(place.path(""));
-    let ran = CompletedProcess::of(limited.output().expect("cannot start bash"));
-    assert_eq!(ran.code, 75, "{ran:?}");
-    assert!(ran.stderr.contains("not enough space to write out/chunk-"), "{ran:?}");
-    assert!(ran.stderr.contains("rerun with the same --out"), "{ran:?}");
-    let whole_chunks = chunks(&place, "whole");
-    for (name, bytes) in chunks(&place, "out") {
+    limited.arg(env!("CARGO_BIN_EXE_squall")).current_dir(tmp.path(""));
+    let result = CompletedProcess::from_output(limited.output().expect("cannot start bash"));
+    assert_eq!(result.code, 75, "{result:?}");
+    assert!(result.stderr.contains("not enough space to write out/chunk-"), "{result:?}");
+    assert!(result.stderr.contains("rerun with the same --out"), "{result:?}");
+    let whole_chunks = chunks(&tmp, "whole");
+    for (name, bytes) in chunks(&tmp, "out") {
         assert!(whole_chunks.contains(&(name.clone(), bytes)), "{name} is corrupt");
     }
-    assert!(chunks(&place, "out").len() < whole_chunks.len());
-    let again = run(&place, line);
+    assert!(chunks(&tmp, "out").len() < whole_chunks.len());
+    let again = run(&tmp, line);
     assert_eq!((again.code, &again.stdout), (100, &whole.stdout));
-    assert_eq!(chunks(&place, "out"), whole_chunks);
+    assert_eq!(chunks(&tmp, "out"), whole_chunks);
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_error_of_a_sweep() {
-    let place = place("reader");
-    let mut child = start(&place, "sweep short.toml --seeds 0..20 --format json");
+fn closed_stdout_does_not_fail_a_sweep() {
+    let tmp = sweep_dir("reader");
+    let mut child = start(&tmp, "sweep short.toml --seeds 0..20 --format json");
     drop(child.stdout.take());
-    let ran = CompletedProcess::of(child.wait_with_output().expect("cannot wait for squall"));
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(!ran.stderr.contains("panicked"), "{ran:?}");
+    let result =
+        CompletedProcess::from_output(child.wait_with_output().expect("cannot wait for squall"));
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(!result.stderr.contains("panicked"), "{result:?}");
 }
 
 /// A shell script that runs a sweep on a tmpfs of `$1` bytes, enlarges the tmpfs, and runs the
@@ -218,12 +227,12 @@ exit $code
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_file_system_without_room_is_said_and_the_sweep_goes_on_when_there_is_room() {
+fn sweep_resumes_after_disk_full() {
     const PAGE: u64 = 4096;
-    let place = place("enospc");
+    let tmp = sweep_dir("enospc");
     let line = "sweep wrong.toml --seeds 0..40 --chunk 5 --max-fail 0";
-    let whole = run(&place, &format!("{line} --out whole"));
-    let files = fs::read_dir(place.path("whole")).expect("cannot read directory").flatten();
+    let whole = run(&tmp, &format!("{line} --out whole"));
+    let files = fs::read_dir(tmp.path("whole")).expect("cannot read directory").flatten();
     let files = files.filter(|file| file.file_name() != "report.html");
     let sizes = files.map(|file| {
         file.metadata().expect("cannot read file metadata").len().next_multiple_of(PAGE)
@@ -233,39 +242,39 @@ fn a_file_system_without_room_is_said_and_the_sweep_goes_on_when_there_is_room()
     small.args(["--user", "--map-root-user", "--mount", "bash", "-c", SMALL_DISK]);
     small.args([env!("CARGO_BIN_EXE_squall"), &room.to_string()]);
     small.args(format!("{line} --out out").split_whitespace());
-    let ran = match small.current_dir(place.path("")).output() {
-        Ok(output) if place.path("mounted").exists() => CompletedProcess::of(output),
+    let result = match small.current_dir(tmp.path("")).output() {
+        Ok(output) if tmp.path("mounted").exists() => CompletedProcess::from_output(output),
         refused => {
             println!("skipped: cannot mount a private tmpfs here: {refused:?}");
             return;
         }
     };
     let read =
-        |name: &str| fs::read_to_string(place.path(name)).expect("cannot read the captured output");
-    let said = read("first.err");
-    assert_eq!(read("first.code").trim(), "75", "{said}");
-    assert!(said.contains("not enough space to write out/chunk-"), "{said}");
-    let whole_chunks = chunks(&place, "whole");
-    let first = chunks(&place, "first");
+        |name: &str| fs::read_to_string(tmp.path(name)).expect("cannot read the captured output");
+    let stderr = read("first.err");
+    assert_eq!(read("first.code").trim(), "75", "{stderr}");
+    assert!(stderr.contains("not enough space to write out/chunk-"), "{stderr}");
+    let whole_chunks = chunks(&tmp, "whole");
+    let first = chunks(&tmp, "first");
     assert!(!first.is_empty() && first.len() < whole_chunks.len(), "{} chunks", first.len());
     assert!(first.iter().all(|chunk| whole_chunks.contains(chunk)), "a chunk is corrupt");
-    assert_eq!((ran.code, &ran.stdout), (100, &whole.stdout), "{ran:?}");
-    assert_eq!(chunks(&place, "second"), whole_chunks);
+    assert_eq!((result.code, &result.stdout), (100, &whole.stdout), "{result:?}");
+    assert_eq!(chunks(&tmp, "second"), whole_chunks);
 }
 
 #[test]
 #[cfg(unix)]
-fn two_that_write_the_same_chunk_at_once_do_no_harm() {
+fn concurrent_writers_of_one_chunk_are_safe() {
     use std::os::unix::fs::MetadataExt;
-    let place = place("twins");
+    let tmp = sweep_dir("twins");
     // With a single chunk, both processes must work on the same one.
     let line = "sweep wrong.toml --seeds 0..60 --chunk 60 --max-fail 0 --shard 1/1";
-    let whole = run(&place, &format!("{line} --out whole"));
-    let number_of = |path: &str| fs::metadata(place.path(path)).ok().map(|file| file.ino());
+    let whole = run(&tmp, &format!("{line} --out whole"));
+    let number_of = |path: &str| fs::metadata(tmp.path(path)).ok().map(|file| file.ino());
     // Observing the file between the two renames depends on timing, so allow five attempts.
     let twice = (0..5).any(|attempt| {
         let out = format!("out-{attempt}");
-        let twins = [0, 1].map(|_| start(&place, &format!("{line} --out {out}")));
+        let twins = [0, 1].map(|_| start(&tmp, &format!("{line} --out {out}")));
         let chunk = format!("{out}/chunk-000000.jsonl");
         let mut first = None;
         for _ in 0..20_000 {
@@ -276,11 +285,12 @@ fn two_that_write_the_same_chunk_at_once_do_no_harm() {
             sleep(Duration::from_millis(1));
         }
         for twin in twins {
-            let ran =
-                CompletedProcess::of(twin.wait_with_output().expect("cannot wait for squall"));
-            assert_eq!((ran.code, &ran.stdout), (100, &whole.stdout), "{ran:?}");
+            let result = CompletedProcess::from_output(
+                twin.wait_with_output().expect("cannot wait for squall"),
+            );
+            assert_eq!((result.code, &result.stdout), (100, &whole.stdout), "{result:?}");
         }
-        assert_eq!(chunks(&place, &out), chunks(&place, "whole"));
+        assert_eq!(chunks(&tmp, &out), chunks(&tmp, "whole"));
         first != number_of(&chunk)
     });
     assert!(twice, "the chunk was never written twice");

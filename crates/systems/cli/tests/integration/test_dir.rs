@@ -24,15 +24,15 @@ impl TestDir {
 
     /// Creates a directory with a copy of the built-in scenarios.
     pub(crate) fn with_scenarios(name: &str) -> Self {
-        let place = TestDir::empty(name);
-        fs::create_dir(place.path("scenarios")).expect("cannot create directory");
+        let tmp = TestDir::empty(name);
+        fs::create_dir(tmp.path("scenarios")).expect("cannot create directory");
         for entry in fs::read_dir(scenarios()).expect("scenarios").flatten() {
             if entry.path().is_file() {
-                let to = place.path("scenarios").join(entry.file_name());
+                let to = tmp.path("scenarios").join(entry.file_name());
                 fs::copy(entry.path(), to).expect("copied");
             }
         }
-        place
+        tmp
     }
 
     /// Returns the path of `name` inside the directory.
@@ -79,7 +79,7 @@ impl TestDir {
                 "GITHUB_",
             ]
             .iter()
-            .any(|beginning| text.starts_with(beginning))
+            .any(|prefix| text.starts_with(prefix))
             {
                 command.env_remove(&name);
             }
@@ -101,7 +101,7 @@ impl TestDir {
     /// Runs a shell line in an 80-column pseudoterminal, with `typed` as keyboard input. Both
     /// output streams are returned in `stdout`.
     #[cfg(target_os = "linux")]
-    pub(crate) fn at_terminal(&self, line: &str, typed: &str) -> CompletedProcess {
+    pub(crate) fn run_in_terminal(&self, line: &str, typed: &str) -> CompletedProcess {
         let mut terminal = self.shell("exec script --quiet --return --command \"$LINE\" /dev/null");
         terminal.env("LINE", format!("stty cols 80 rows 24 -echo; {line}")).env("TERM", "xterm");
         let mut terminal = terminal
@@ -114,12 +114,14 @@ impl TestDir {
         keyboard.write_all(typed.as_bytes()).expect("it is typed");
         // Close the input, so that an unexpected prompt can't block forever.
         drop(keyboard);
-        CompletedProcess::of(terminal.wait_with_output().expect("cannot wait for `script`"))
+        CompletedProcess::from_output(
+            terminal.wait_with_output().expect("cannot wait for `script`"),
+        )
     }
 
     /// Runs `squall` to completion and captures its output.
     pub(crate) fn run(&self, arguments: &[&str]) -> CompletedProcess {
-        CompletedProcess::of(self.squall(arguments).output().expect("cannot start squall"))
+        CompletedProcess::from_output(self.squall(arguments).output().expect("cannot start squall"))
     }
 }
 
@@ -139,7 +141,7 @@ pub(crate) struct CompletedProcess {
 
 impl CompletedProcess {
     /// Converts the output of a process that exited normally.
-    pub(crate) fn of(output: Output) -> Self {
+    pub(crate) fn from_output(output: Output) -> Self {
         CompletedProcess {
             code: output.status.code().expect("the process was killed by a signal"),
             stdout: String::from_utf8(output.stdout).expect("UTF-8"),

@@ -26,17 +26,17 @@ fn processes(path: &Path) -> Vec<PathBuf> {
     entries.filter(names).collect()
 }
 
-fn torture(place: &TestDir, arguments: &[&str]) -> CompletedProcess {
-    place.run(&[&["torture", "--program", raftkv()], arguments].concat())
+fn torture(tmp: &TestDir, arguments: &[&str]) -> CompletedProcess {
+    tmp.run(&[&["torture", "--program", raftkv()], arguments].concat())
 }
 
 #[test]
-fn the_plan_follows_from_the_seed_and_is_the_simulators() {
-    let place = TestDir::with_scenarios("torture-plan");
+fn torture_plan_matches_simulator_plan() {
+    let tmp = TestDir::with_scenarios("torture-plan");
     let plan = |seed, command: &[&str]| {
-        let ran = place.run(&[command, &["--seed", seed, "--dry-run"]].concat());
-        assert_eq!(ran.code, 0, "{ran:?}");
-        ran.stdout
+        let result = tmp.run(&[command, &["--seed", seed, "--dry-run"]].concat());
+        assert_eq!(result.code, 0, "{result:?}");
+        result.stdout
     };
     let one = plan("3", &["torture", "processes", "--time", "10s"]);
     assert_eq!(one, plan("3", &["torture", "processes", "--time", "10s"]));
@@ -51,10 +51,10 @@ fn the_plan_follows_from_the_seed_and_is_the_simulators() {
 }
 
 #[test]
-fn what_is_wrong_is_said_before_anything_starts() {
-    let place = TestDir::empty("torture-wrong");
-    fs::create_dir(place.path("kept")).expect("cannot create directory");
-    place.write("kept/file", "");
+fn invalid_arguments_are_rejected_before_starting() {
+    let tmp = TestDir::empty("torture-wrong");
+    fs::create_dir(tmp.path("kept")).expect("cannot create directory");
+    tmp.write("kept/file", "");
     for (arguments, words) in [
         (&["--program", "nowhere"][..], "cannot find the --program executable `nowhere`"),
         (&["--program", raftkv(), "--keep", "kept"], "is not empty"),
@@ -62,20 +62,20 @@ fn what_is_wrong_is_said_before_anything_starts() {
         (&["--time", "2"], "expected a number and a unit"),
         (&["--nodes", "64"], "64"),
     ] {
-        let ran = place.run(&[&["torture"], arguments].concat());
-        assert!(ran.code == 2 && ran.stderr.contains(words), "{words}: {ran:?}");
+        let result = tmp.run(&[&["torture"], arguments].concat());
+        assert!(result.code == 2 && result.stderr.contains(words), "{words}: {result:?}");
     }
 }
 
 #[test]
-fn real_processes_bear_kills_cuts_and_stops() {
-    let place = TestDir::empty("torture-passes");
+fn raftkv_survives_kills_partitions_and_pauses() {
+    let tmp = TestDir::empty("torture-passes");
     // Six seconds is enough for each fault to fire several times, although not for membership
     // changes.
-    let ran =
-        torture(&place, &["--seed", "2", "--time", "6s", "--keep", "kept", "--format", "json"]);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    let output = ran.json();
+    let result =
+        torture(&tmp, &["--seed", "2", "--time", "6s", "--keep", "kept", "--format", "json"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    let output = result.json();
     let count = |name: &str| output[name].as_u64().unwrap_or(0);
     assert!(count("ok") > 100 && count("kills") > 3, "{output}");
     assert_eq!(
@@ -83,17 +83,17 @@ fn real_processes_bear_kills_cuts_and_stops() {
         3,
         "every killed node should be restarted: {output}"
     );
-    assert!(ran.stderr.contains("the run cannot be replayed"), "{ran:?}");
+    assert!(result.stderr.contains("the run cannot be replayed"), "{result:?}");
     let history =
-        fs::read_to_string(place.path("kept/history.jsonl")).expect("cannot read the history");
+        fs::read_to_string(tmp.path("kept/history.jsonl")).expect("cannot read the history");
     for client in 1..=5 {
         let wrote = history.contains(&format!("\"key\":\"end{client}\""));
         assert!(wrote, "c{client} completed no write after healing");
     }
-    let checked = place.run(&["check", "kept/history.jsonl", "--format", "json"]);
+    let checked = tmp.run(&["check", "kept/history.jsonl", "--format", "json"]);
     assert_eq!(checked.code, 0, "{checked:?}");
     assert_eq!(checked.json()["operations"], output["check"]["operations"]);
-    assert_eq!(processes(&place.path("kept")), Vec::<PathBuf>::new());
+    assert_eq!(processes(&tmp.path("kept")), Vec::<PathBuf>::new());
 }
 
 /// A scenario that wipes disks. Exactly one wipe fires, because later ones are skipped once the
@@ -107,28 +107,28 @@ disk = { on = 1, every = '200ms', for = '100ms', target = 'any', what = 'wipe' }
 ";
 
 #[test]
-fn a_wiped_member_is_refused_and_replaced_while_clients_use_tls() {
-    let place = TestDir::empty("torture-wipe");
-    place.write("wipes.toml", WIPES);
+fn wiped_member_is_replaced_while_clients_use_tls() {
+    let tmp = TestDir::empty("torture-wipe");
+    tmp.write("wipes.toml", WIPES);
     let flags = "wipes.toml --seed 1 --client-tls --ballast-mib 2 --keep kept --format json";
-    let ran = torture(&place, &flags.split(' ').collect::<Vec<_>>());
-    assert_eq!((ran.code, ran.json()["faults"]["disk"].as_u64()), (0, Some(1)), "{ran:?}");
-    let spare =
-        fs::read_to_string(place.path("kept/n4.log")).expect("the spare should have started");
+    let result = torture(&tmp, &flags.split(' ').collect::<Vec<_>>());
+    assert_eq!((result.code, result.json()["faults"]["disk"].as_u64()), (0, Some(1)), "{result:?}");
+    let spare = fs::read_to_string(tmp.path("kept/n4.log")).expect("the spare should have started");
     assert!(spare.contains("serving clients at https://"), "{spare}");
 }
 
 #[test]
-fn the_semantics_of_raftexample_are_found_wanting() {
-    let place = TestDir::empty("torture-compat");
+fn raftexample_compatibility_mode_fails() {
+    let tmp = TestDir::empty("torture-compat");
     let seeds = ["1", "2", "3", "4"];
     let flags = ["--compat", "raftexample", "--time", "2s", "--format", "json", "--seed"];
-    let ran = seeds.iter().map(|seed| torture(&place, &[&flags[..], &[*seed]].concat()));
-    let failed = ran.into_iter().find(|ran| ran.code == 100).expect("expected a failing seed");
+    let result = seeds.iter().map(|seed| torture(&tmp, &[&flags[..], &[*seed]].concat()));
+    let failed =
+        result.into_iter().find(|result| result.code == 100).expect("expected a failing seed");
     let output = failed.json();
     assert!(output["sig"].as_str().is_some_and(|sig| sig.starts_with("linearizable/")), "{output}");
     let history = output["history"].as_str().expect("the history should be saved");
-    assert_eq!(place.run(&["check", history]).code, 100);
+    assert_eq!(tmp.run(&["check", history]).code, 100);
 }
 
 /// An `--interface` file that describes raftkv as if it were a third-party store.
@@ -139,26 +139,26 @@ get = { method = "GET", path = "/v1/kv/{key}", done = [200], absent = [404] }
 "#;
 
 #[test]
-fn a_file_describes_any_store() {
-    let place = TestDir::empty("torture-described");
-    place.write("store.toml", STORE);
+fn interface_file_describes_a_third_party_store() {
+    let tmp = TestDir::empty("torture-described");
+    tmp.write("store.toml", STORE);
     let flags = ["--interface", "store.toml", "--seed", "1", "--time", "2s", "--format", "json"];
-    let ran = torture(&place, &flags);
-    assert_eq!(ran.code, 0, "{ran:?}");
-    assert!(ran.json()["ok"].as_u64() > Some(50), "{ran:?}");
-    place.write("store.toml", STORE.replace("absent", "missing"));
-    let ran = torture(&place, &flags);
-    assert!(ran.code == 2 && ran.stderr.contains("unknown field `missing`"), "{ran:?}");
+    let result = torture(&tmp, &flags);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.json()["ok"].as_u64() > Some(50), "{result:?}");
+    tmp.write("store.toml", STORE.replace("absent", "missing"));
+    let result = torture(&tmp, &flags);
+    assert!(result.code == 2 && result.stderr.contains("unknown field `missing`"), "{result:?}");
 }
 
 #[test]
-fn an_interrupted_torture_leaves_nothing_behind() {
-    let place = TestDir::empty("torture-interrupted");
-    let mut command = place.squall(&["torture", "--program", raftkv(), "--time", "5m"]);
-    command.env("TMPDIR", place.path("")).stdout(Stdio::null()).stderr(Stdio::null());
+fn interrupted_torture_cleans_up() {
+    let tmp = TestDir::empty("torture-interrupted");
+    let mut command = tmp.squall(&["torture", "--program", raftkv(), "--time", "5m"]);
+    command.env("TMPDIR", tmp.path("")).stdout(Stdio::null()).stderr(Stdio::null());
     let mut squall = command.spawn().expect("cannot start squall");
     let until = Instant::now() + Duration::from_secs(30);
-    while processes(&place.path("")).len() < 3 {
+    while processes(&tmp.path("")).len() < 3 {
         assert!(Instant::now() < until, "timed out waiting for three processes");
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -167,6 +167,6 @@ fn an_interrupted_torture_leaves_nothing_behind() {
     assert!(sent.success());
     let status = squall.wait().expect("cannot wait for squall");
     assert_eq!(status.code(), Some(130));
-    assert_eq!(processes(&place.path("")), Vec::<PathBuf>::new());
-    assert_eq!(place.entries(), Vec::<String>::new());
+    assert_eq!(processes(&tmp.path("")), Vec::<PathBuf>::new());
+    assert_eq!(tmp.entries(), Vec::<String>::new());
 }

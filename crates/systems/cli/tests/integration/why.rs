@@ -3,18 +3,18 @@
 use crate::test_dir::TestDir;
 
 #[test]
-fn the_failure_block_leads_to_the_cause() {
+fn suggested_inspect_command_explains_the_failure() {
     let dir = TestDir::with_scenarios("why");
-    let ran = dir.run(&["run", "raftexample", "--seed", "3", "--trace", "t.jsonl"]);
-    assert_eq!(ran.code, 100, "{ran:?}");
-    let line = ran.stdout.lines().find(|line| line.starts_with("  inspect"));
+    let result = dir.run(&["run", "raftexample", "--seed", "3", "--trace", "t.jsonl"]);
+    assert_eq!(result.code, 100, "{result:?}");
+    let line = result.stdout.lines().find(|line| line.starts_with("  inspect"));
     let words: Vec<&str> =
         line.expect("the failure suggests an inspect command").split_whitespace().collect();
-    let why = dir.run(&words[2..]);
-    let sentence = why.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(why.code == 0 && sentence.contains("without asking whether"), "{why:?}");
+    let reason = dir.run(&words[2..]);
+    let message = reason.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(reason.code == 0 && message.contains("without asking whether"), "{reason:?}");
     // Every kind of reference in the explanation is a valid `--why` target.
-    let seq = why.stdout.split("seq ").nth(1).and_then(|rest| rest.split_whitespace().next());
+    let seq = reason.stdout.split("seq ").nth(1).and_then(|rest| rest.split_whitespace().next());
     for target in [seq.expect("the explanation cites an event"), "n1", "n1@1", "n1>n2#1", "c1.1"] {
         let asked = dir.run(&["inspect", "t.jsonl", "--why", target]);
         assert!(asked.code == 0 && asked.stdout.contains("seq "), "{target}: {asked:?}");
@@ -24,7 +24,7 @@ fn the_failure_block_leads_to_the_cause() {
 }
 
 #[test]
-fn lanes_stand_side_by_side() {
+fn lanes_show_one_column_per_node() {
     let dir = TestDir::with_scenarios("lanes");
     dir.run(&["run", "steady", "--seed", "4", "--trace", "t.jsonl"]);
     let lanes = dir.run(&["inspect", "t.jsonl", "--lanes"]);

@@ -1,144 +1,143 @@
 //! Tests of `--help`, `list`, `explain`, `schema`, completions and color output.
 
-use squall_history::linearizability::Kind;
+use squall_history::linearizability::AnomalyKind;
 use squall_history::violation::ViolationKind;
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
 #[test]
-fn help_is_short_and_says_the_exit_codes() {
-    let place = TestDir::empty("help");
-    let ran = place.run(&["--help"]);
-    assert_eq!(ran.code, 0);
-    assert!(ran.stdout.lines().count() <= 50, "{}", ran.stdout);
+fn help_is_short_and_lists_exit_codes() {
+    let tmp = TestDir::empty("help");
+    let result = tmp.run(&["--help"]);
+    assert_eq!(result.code, 0);
+    assert!(result.stdout.lines().count() <= 50, "{}", result.stdout);
     for word in ["Exit codes", "100  a failure was found", "  8  nondeterminism", "run", "replay"] {
-        assert!(ran.stdout.contains(word), "{word}: {}", ran.stdout);
+        assert!(result.stdout.contains(word), "{word}: {}", result.stdout);
     }
-    assert!(!ran.stdout.contains("__hash"));
-    let run = place.run(&["run", "--help"]);
+    assert!(!result.stdout.contains("__hash"));
+    let run = tmp.run(&["run", "--help"]);
     assert!(run.stdout.lines().count() <= 60, "{}", run.stdout);
     assert!(!run.stdout.contains("timeout"));
 }
 
 #[test]
-fn colour_is_used_only_where_it_is_wanted() {
-    let place = TestDir::with_scenarios("colour");
+fn color_follows_flag_and_environment() {
+    let tmp = TestDir::with_scenarios("colour");
     let arguments = ["run", "steady", "--seed", "3"];
     let with = |name: &str, value: &str| {
-        CompletedProcess::of(
-            place.squall(&arguments).env(name, value).output().expect("cannot start squall"),
+        CompletedProcess::from_output(
+            tmp.squall(&arguments).env(name, value).output().expect("cannot start squall"),
         )
     };
-    let plain = place.run(&arguments);
+    let plain = tmp.run(&arguments);
     assert!(
         !plain.stdout.contains('\x1b') && !plain.stderr.contains('\x1b'),
         "piped output should have no color: {plain:?}"
     );
     let forced = with("CLICOLOR_FORCE", "1");
     assert!(forced.stdout.contains('\x1b'), "{forced:?}");
-    let never = CompletedProcess::of(
-        place
-            .squall(&arguments)
+    let never = CompletedProcess::from_output(
+        tmp.squall(&arguments)
             .env("CLICOLOR_FORCE", "1")
             .env("NO_COLOR", "1")
             .output()
             .expect("cannot start squall"),
     );
     assert!(!never.stdout.contains('\x1b'), "{never:?}");
-    let always = place.run(&["run", "steady", "--seed", "3", "--color", "always"]);
+    let always = tmp.run(&["run", "steady", "--seed", "3", "--color", "always"]);
     assert!(always.stdout.contains('\x1b'), "{always:?}");
 }
 
 #[test]
-fn what_there_is_can_be_listed() {
-    let place = TestDir::with_scenarios("lists");
-    let scenarios = place.run(&["list", "scenarios"]);
+fn list_schema_and_explain_cover_each_topic() {
+    let tmp = TestDir::with_scenarios("lists");
+    let scenarios = tmp.run(&["list", "scenarios"]);
     assert!(scenarios.stdout.contains("steady ") && scenarios.code == 0, "{scenarios:?}");
     assert!(!scenarios.stdout.contains("invalid; for details"), "{scenarios:?}");
-    let checks = place.run(&["list", "checks"]).stdout;
+    let checks = tmp.run(&["list", "checks"]).stdout;
     assert!(checks.contains("election-safety ") && checks.contains("determinism "), "{checks}");
-    let faults = place.run(&["list", "faults"]).stdout;
+    let faults = tmp.run(&["list", "faults"]).stdout;
     assert!(
         faults.contains("partition ") && faults.contains("another node (scripted only)"),
         "{faults}"
     );
-    let situations = place.run(&["list", "situations"]).stdout;
+    let situations = tmp.run(&["list", "situations"]).stdout;
     assert!(situations.lines().count() >= 40, "{situations}");
     for what in ["scenario", "trace", "summary"] {
-        let schema = place.run(&["schema", what]);
+        let schema = tmp.run(&["schema", what]);
         assert!(schema.json().is_object(), "{schema:?}");
     }
-    let explained = place.run(&["explain", "s021"]);
+    let explained = tmp.run(&["explain", "s021"]);
     assert!(explained.stdout.contains("no such node"), "{explained:?}");
-    assert_eq!(place.run(&["explain", "S999"]).code, 2);
-    let explained = place.run(&["explain", "situation/snapshot-installed"]).stdout;
+    assert_eq!(tmp.run(&["explain", "S999"]).code, 2);
+    let explained = tmp.run(&["explain", "situation/snapshot-installed"]).stdout;
     assert!(explained.contains("needs node.snapshot-every above 0"), "{explained}");
-    let unknown = place.run(&["explain", "situation/snapshot-instaled"]);
+    let unknown = tmp.run(&["explain", "situation/snapshot-instaled"]);
     assert_eq!(unknown.code, 2);
     assert!(unknown.stderr.contains("`snapshot-installed`"), "{unknown:?}");
-    assert!(place.run(&["explain", "check/durability"]).stdout.contains("acknowledged"));
-    assert_eq!(place.run(&["explain", "check/taste"]).code, 2);
+    assert!(tmp.run(&["explain", "check/durability"]).stdout.contains("acknowledged"));
+    assert_eq!(tmp.run(&["explain", "check/taste"]).code, 2);
     // Both a check and its signatures explain when the check is not exercised.
     for word in ["vote-kept", "vote-kept/forgotten"] {
-        let explained = place.run(&["explain", word]).stdout;
+        let explained = tmp.run(&["explain", word]).stdout;
         let needs =
             "  needs  a vote that a node grants; a run without that reports `not exercised`";
         assert!(explained.contains(needs), "{explained}");
     }
-    assert!(place.run(&["explain", "liveness"]).stdout.contains("  needs  a run that continues"));
-    for (kind, about) in Kind::CHECK.kinds {
+    assert!(tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a run that continues"));
+    for (kind, about) in AnomalyKind::CHECK.kinds {
         let signature = format!("linearizable/{kind}");
-        let explained = place.run(&["explain", &signature]);
+        let explained = tmp.run(&["explain", &signature]);
         let words = explained.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(words.starts_with(&format!("{signature}: {about} ")), "{explained:?}");
     }
-    assert_eq!(place.run(&["explain", "linearizable/taste"]).code, 2);
+    assert_eq!(tmp.run(&["explain", "linearizable/taste"]).code, 2);
 }
 
 #[test]
 fn keys_and_events_are_explained() {
-    let place = TestDir::empty("keys");
-    let explain = |word: &str| place.run(&["explain", word]).stdout;
+    let tmp = TestDir::empty("keys");
+    let explain = |word: &str| tmp.run(&["explain", word]).stdout;
     let key = "cluster.nodes = 5  (1 to 63)\n    How many voters the cluster has at first";
     assert!(explain("cluster.nodes").starts_with(key), "{}", explain("cluster.nodes"));
     let table = explain("cluster");
     assert!(table.contains("\ncluster.spares = 0  (0 to 62)\n") && !table.contains("\nnode"));
     assert!(explain("raft.vote").contains("  for        The candidate."));
-    for text in [&table, &explain("check/commit-quorum"), &place.run(&["list", "keys"]).stdout] {
+    for text in [&table, &explain("check/commit-quorum"), &tmp.run(&["list", "keys"]).stdout] {
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     }
 }
 
 /// Completions and man pages cover the visible commands and omit the hidden ones.
 #[test]
-fn shells_and_manuals_know_the_commands() {
-    let place = TestDir::empty("completions");
+fn completions_and_man_pages_cover_visible_commands() {
+    let tmp = TestDir::empty("completions");
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
-        let script = place.run(&["completions", shell]).stdout;
+        let script = tmp.run(&["completions", shell]).stdout;
         assert!(script.contains("wall-limit") && !script.contains("__worker"), "{shell}");
     }
-    assert_eq!(place.run(&["man", "man1"]).code, 0);
-    let page = std::fs::read_to_string(place.path("man1/squall-sweep.1"))
-        .expect("cannot read the man page");
+    assert_eq!(tmp.run(&["man", "man1"]).code, 0);
+    let page =
+        std::fs::read_to_string(tmp.path("man1/squall-sweep.1")).expect("cannot read the man page");
     assert!(page.contains("wall\\-limit"), "{page}");
-    assert!(!place.path("man1/squall-__worker.1").exists());
+    assert!(!tmp.path("man1/squall-__worker.1").exists());
 }
 
 #[test]
-fn json_is_one_object_with_all_that_is_known() {
-    let place = TestDir::with_scenarios("json");
-    let ran = place.run(&["run", "steady", "--seed", "3", "--format", "json"]);
-    let output = ran.json();
+fn json_result_is_a_single_object() {
+    let tmp = TestDir::with_scenarios("json");
+    let result = tmp.run(&["run", "steady", "--seed", "3", "--format", "json"]);
+    let output = result.json();
     assert_eq!(output["verdict"], "pass");
     assert_eq!(output["exit"], 0);
     assert_eq!(output["seed"], 3);
     assert!(output["counters"]["ops-ok"].as_u64().is_some_and(|ok| ok > 0), "{output}");
-    assert_eq!(ran.stdout.lines().count(), 1);
+    assert_eq!(result.stdout.lines().count(), 1);
 }
 
 #[test]
-fn every_word_that_is_printed_can_be_explained() {
-    let place = TestDir::empty("explain");
+fn every_signature_and_verdict_can_be_explained() {
+    let tmp = TestDir::empty("explain");
     let signatures = squall_testbed::signatures().map(|(signature, _)| signature);
     let others = squall_torture::SIGNATURES.iter().chain(squall_sweep::SIGNATURES);
     let others = others.map(|(signature, _)| (*signature).to_owned());
@@ -146,23 +145,23 @@ fn every_word_that_is_printed_can_be_explained() {
                  PASS FAIL UNKNOWN NONDET BLIND INCOMPLETE GONE 0 100 exit/75 130 durability";
     let words = words.split(' ').map(str::to_owned);
     for word in signatures.chain(others).chain(words) {
-        let ran = place.run(&["explain", &word]);
-        assert_eq!(ran.code, 0, "{word}: {ran:?}");
-        assert!(ran.stdout.contains(": "), "{word}: {ran:?}");
+        let result = tmp.run(&["explain", &word]);
+        assert_eq!(result.code, 0, "{word}: {result:?}");
+        assert!(result.stdout.contains(": "), "{word}: {result:?}");
     }
-    for (slip, words) in [
+    for (typo, words) in [
         ("vote-kept/chagned", "did you mean `vote-kept/changed`?"),
         ("vote-kept/eaten", "expected one of vote-kept/changed, vote-kept/forgotten"),
         ("exit/77", "exit/CODE"),
     ] {
-        let ran = place.run(&["explain", slip]);
-        assert!(ran.code == 2 && ran.stderr.contains(words), "{slip}: {ran:?}");
+        let result = tmp.run(&["explain", typo]);
+        assert!(result.code == 2 && result.stderr.contains(words), "{typo}: {result:?}");
     }
 }
 
 #[test]
-fn a_kind_that_no_check_reports_cannot_be_expected() {
-    let place = TestDir::empty("expect-kind");
+fn unknown_signature_cannot_be_expected() {
+    let tmp = TestDir::empty("expect-kind");
     for (signature, words) in [
         ("vote-kept/forgoten", "s.toml:4: `vote-kept/forgoten`"),
         ("vote-kept/forgoten", "did you mean `vote-kept/forgotten`?"),
@@ -171,14 +170,14 @@ fn a_kind_that_no_check_reports_cannot_be_expected() {
     ] {
         let text =
             format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");
-        place.write("s.toml", text);
-        let ran = place.run(&["run", "s.toml", "--dry-run"]);
-        assert!(ran.code == 2 && ran.stderr.contains(words), "{signature}: {ran:?}");
+        tmp.write("s.toml", text);
+        let result = tmp.run(&["run", "s.toml", "--dry-run"]);
+        assert!(result.code == 2 && result.stderr.contains(words), "{signature}: {result:?}");
     }
     for signature in ["vote-kept/*", "sut/halt#corrupt", "liveness/no-write"] {
         let text =
             format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");
-        place.write("s.toml", text);
-        assert_eq!(place.run(&["run", "s.toml", "--dry-run"]).code, 0, "{signature}");
+        tmp.write("s.toml", text);
+        assert_eq!(tmp.run(&["run", "s.toml", "--dry-run"]).code, 0, "{signature}");
     }
 }

@@ -68,7 +68,7 @@ impl RaftNode {
     /// On the leader, appends the next change that moves the log toward the forced members.
     pub(super) fn log_forced_members(&mut self) {
         self.force_members();
-        if !self.is_forcing() || !self.leads() || self.raw.raft.has_pending_conf() {
+        if !self.is_forcing() || !self.is_leader() || self.raw.raft.has_pending_conf() {
             return;
         }
         let Some(change) = self.next_forced_change() else { return };

@@ -22,13 +22,13 @@ use raft::Ready;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
 use squall_kit::command::Command;
 use squall_system::{
-    Effect, Nanos, NodeId, Note, Output, ReadPath, Refusal, Reply, RequestId, Response, Role,
+    Effect, Nanos, NodeId, Output, RaftEvent, ReadPath, Refusal, Reply, RequestId, Response, Role,
 };
 
 use super::snapshots::Halted;
 use super::{Lifecycle, RaftNode, ok};
 use crate::conf::{ChangeContext, Conf};
-use crate::semantics::{Acknowledge, Apply};
+use crate::semantics::{AckMode, ApplyMode};
 use crate::store::{Effects, entry_bytes};
 use crate::{format, message};
 
@@ -45,26 +45,26 @@ impl RaftNode {
             if !self.raw.raft.msgs.is_empty() && self.has_only_messages() {
                 self.send_without_ready(effects);
             } else if self.raw.has_ready() {
-                self.cycle(effects);
-            } else if self.leads_without_vote() {
+                self.handle_ready(effects);
+            } else if self.is_demoted_leader() {
                 let term = self.raw.raft.term;
                 self.raw.raft.become_follower(term, raft::INVALID_ID);
                 continue;
             } else {
                 break;
             }
-            self.answer_reads(effects);
+            self.serve_reads(effects);
         }
-        self.pieces.offered = None;
+        self.chunked.offered = None;
         if self.lifecycle == Lifecycle::Halted {
             return;
         }
         if !effects.is_empty() {
-            self.assert_settled();
+            self.assert_consistent();
         }
-        self.settle_transfer(effects);
+        self.resolve_transfer(effects);
         self.take_snapshot(effects);
-        self.compact_further(effects);
+        self.compact_step(effects);
         self.leave_if_removed(effects);
     }
 
@@ -74,7 +74,7 @@ impl RaftNode {
         let messages = std::mem::take(&mut self.raw.raft.msgs);
         let has_more = self.raw.has_ready();
         self.raw.raft.msgs = messages;
-        !has_more && self.unsaved.is_empty()
+        !has_more && self.pending_readies.is_empty()
     }
 
     /// Sends the library's messages without the overhead of building a `Ready`.
@@ -88,9 +88,9 @@ impl RaftNode {
     }
 
     #[inline(never)]
-    fn cycle(&mut self, effects: &Effects) {
+    fn handle_ready(&mut self, effects: &Effects) {
         let ready = self.raw.ready();
-        if self.may_go_on(&ready) {
+        if self.can_persist_async(&ready) {
             self.submit(ready, effects);
         } else {
             self.save_and_send(ready, effects);
@@ -101,8 +101,8 @@ impl RaftNode {
     /// and confirms pending reads.
     fn begin_ready(&mut self, ready: &mut Ready, effects: &Effects) {
         if ready.snapshot().is_empty() {
-            self.note_entries(ready.entries(), effects);
-            self.note_commit(effects);
+            self.report_entries(ready.entries(), effects);
+            self.report_commit(effects);
         }
         let until = |index| self.config.semantics.read.until(index);
         for read in ready.take_read_states() {
@@ -119,7 +119,7 @@ impl RaftNode {
         let mut messages = ready.take_messages();
         let early = messages.len();
         assert!(
-            early == 0 || self.leads(),
+            early == 0 || self.is_leader(),
             "a non-leader has {early} messages to send before persisting"
         );
         // A sole voter becomes leader before its vote is durable, and must not send anything yet.
@@ -132,7 +132,7 @@ impl RaftNode {
         // A membership change may remove this node from the library's progress table, which the
         // library still needs when entries become durable. Apply such entries after
         // `advance_append`.
-        if !has_change(&committed) {
+        if !has_conf_change(&committed) {
             self.deliver(std::mem::take(&mut committed), effects);
         }
         self.save(&mut ready, effects);
@@ -150,7 +150,7 @@ impl RaftNode {
             self.save_commit_of_change(light.committed_entries());
         }
         self.observe(effects);
-        self.note_commit(effects);
+        self.report_commit(effects);
         self.send(light.take_messages(), effects);
         committed.append(&mut light.take_committed_entries());
         self.deliver(committed, effects);
@@ -177,7 +177,7 @@ impl RaftNode {
     /// A removed member halts as soon as it learns of the commit. If this node then crashed and
     /// forgot the commit, it would wait forever for that member's vote.
     fn save_commit_of_change(&mut self, committed: &[Entry]) {
-        let Some(last) = committed.last().filter(|_| has_change(committed)) else { return };
+        let Some(last) = committed.last().filter(|_| has_conf_change(committed)) else { return };
         let commit = self.raw.raft.raft_log.committed;
         assert!(
             last.index <= commit,
@@ -202,9 +202,9 @@ impl RaftNode {
         );
         if let Some(new) = &hard_state {
             let old = self.raw.store().hard_state();
-            let promises = (new.term, new.vote) != (old.term, old.vote);
+            let changes_vote = (new.term, new.vote) != (old.term, old.vote);
             assert!(
-                must_sync || !promises,
+                must_sync || !changes_vote,
                 "a Ready that changes the hard state to {new:?} from {old:?} does not require a \
                  sync"
             );
@@ -214,29 +214,29 @@ impl RaftNode {
                 self.raw.mut_store().save(entries, hard_state.as_ref(), must_sync);
             }
         } else {
-            let draft = match self.install(ready.snapshot(), effects) {
-                Ok(draft) => draft,
+            let temp_file = match self.install(ready.snapshot(), effects) {
+                Ok(temp_file) => temp_file,
                 Err(Halted) => return,
             };
-            self.note_entries(&entries, effects);
-            self.note_commit(effects);
+            self.report_entries(&entries, effects);
+            self.report_commit(effects);
             let store = self.raw.mut_store();
-            let is_large = draft.is_some();
-            let marked = store.install(ready.snapshot(), draft, entries, hard_state.as_ref());
+            let is_large = temp_file.is_some();
+            let marked = store.install(ready.snapshot(), temp_file, entries, hard_state.as_ref());
             if is_large {
                 effects.submit_since(marked, self.next_submission());
             }
         }
         if must_sync {
-            effects.note(self.saved());
+            effects.emit(self.persisted_event());
         }
     }
 
     /// Returns the event that reports the library's current state as durable.
-    pub(super) fn saved(&self) -> Note {
+    pub(super) fn persisted_event(&self) -> RaftEvent {
         let raft = &self.raw.raft;
         let (commit, last_index) = (raft.raft_log.committed, raft.raft_log.last_index());
-        Note::Persisted { term: raft.term, vote: raft.vote, commit, last_index }
+        RaftEvent::Persisted { term: raft.term, vote: raft.vote, commit, last_index }
     }
 
     /// Sends messages, sorted by recipient because the library emits them in hash map order.
@@ -264,14 +264,14 @@ impl RaftNode {
                 self.id
             );
             if message.get_msg_type() == MessageType::MsgSnapshot
-                && let Some(state) = self.pieces.offered.clone()
+                && let Some(state) = self.chunked.offered.clone()
             {
                 self.begin_sending(*message, state, effects);
                 continue;
             }
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 let index = message.get_snapshot().get_metadata().index;
-                effects.note(Note::SnapshotSent { to, index });
+                effects.emit(RaftEvent::SnapshotSent { to, index });
                 let deadline = self.snapshot_deadline();
                 let report = Some(self.deliveries.begin(to, deadline));
                 effects.push(Effect::Send { to, message, report });
@@ -283,8 +283,8 @@ impl RaftNode {
 
     /// Returns whether this node is still the leader after being demoted to a learner, which the
     /// library allows.
-    fn leads_without_vote(&self) -> bool {
-        self.leads()
+    fn is_demoted_leader(&self) -> bool {
+        self.is_leader()
             && self.lifecycle == Lifecycle::Member
             && !self.is_forcing()
             && !self.conf.is_voter(self.id)
@@ -299,12 +299,12 @@ impl RaftNode {
     ///   and the library looks the node up in its progress table when entries become durable.
     /// * The node is the only voter. It then becomes leader without any message that could be held
     ///   back.
-    fn may_go_on(&self, ready: &Ready) -> bool {
+    fn can_persist_async(&self, ready: &Ready) -> bool {
         self.config.async_persist
             && self.lifecycle == Lifecycle::Member
             && self.conf.voters.len() > 1
             && ready.snapshot().is_empty()
-            && !has_change(ready.committed_entries())
+            && !has_conf_change(ready.committed_entries())
     }
 
     /// Handles a `Ready` asynchronously: submits its writes, and holds the messages that depend on
@@ -316,7 +316,7 @@ impl RaftNode {
         // A leader's messages only depend on its vote, which was durable before it was elected.
         let messages = ready.take_messages();
         assert!(
-            messages.is_empty() || self.leads(),
+            messages.is_empty() || self.is_leader(),
             "only a leader may send messages before persisting"
         );
         self.send(messages, effects);
@@ -330,28 +330,28 @@ impl RaftNode {
         }
         let is_submitted = effects.submit_since(from, number);
         self.assert_saved();
-        let held = Held {
+        let held = PendingReady {
             number,
             is_submitted,
             messages: ready.take_persisted_messages(),
-            note: ready.must_sync().then(|| self.saved()),
+            event: ready.must_sync().then(|| self.persisted_event()),
         };
         self.raw.advance_append_async(ready);
         self.raw.advance_apply_to(self.applied);
-        let is_durable = !is_submitted && self.unsaved.is_empty();
-        self.unsaved.push(held);
+        let is_durable = !is_submitted && self.pending_readies.is_empty();
+        self.pending_readies.push(held);
         if is_durable {
-            self.persisted(number, effects);
+            self.on_persisted(number, effects);
         }
     }
 
     /// Handles the completion of the submission for `Ready` `number` by releasing the held
     /// messages. Does nothing if a synchronous save has already released them.
-    pub(super) fn persisted(&mut self, number: u64, effects: &Effects) {
+    pub(super) fn on_persisted(&mut self, number: u64, effects: &Effects) {
         let mut last = None;
-        while let Some(held) = self.unsaved.take_saved(number) {
+        while let Some(held) = self.pending_readies.pop_completed(number) {
             last = Some(held.number);
-            held.note.into_iter().for_each(|note| effects.note(note));
+            held.event.into_iter().for_each(|event| effects.emit(event));
             self.send(held.messages, effects);
         }
         if let Some(last) = last {
@@ -366,9 +366,9 @@ impl RaftNode {
     /// If `is_reported`, a newer `Persisted` event has just been reported, so the held ones are
     /// dropped.
     fn release_held(&mut self, is_reported: bool, effects: &Effects) {
-        while let Some(held) = self.unsaved.take_saved(u64::MAX) {
-            let note = held.note.filter(|_| !is_reported);
-            note.into_iter().for_each(|note| effects.note(note));
+        while let Some(held) = self.pending_readies.pop_completed(u64::MAX) {
+            let event = held.event.filter(|_| !is_reported);
+            event.into_iter().for_each(|event| effects.emit(event));
             self.send(held.messages, effects);
         }
     }
@@ -377,7 +377,7 @@ impl RaftNode {
     /// tick.
     fn deliver(&mut self, entries: Vec<Entry>, effects: &Effects) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
-        let next = self.applied + self.waiting.len() as u64 + 1;
+        let next = self.applied + self.deferred_entries.len() as u64 + 1;
         assert!(first.index == next, "got committed entry {}, expected entry {next}", first.index);
         let committed = self.raw.raft.raft_log.committed;
         assert!(
@@ -391,22 +391,22 @@ impl RaftNode {
             "got entry {} to apply, but the saved log ends at {saved}",
             last.index
         );
-        if self.config.semantics.acknowledge == Acknowledge::Committed {
+        if self.config.semantics.acknowledge == AckMode::Committed {
             self.acknowledge(&entries, effects);
         }
         match self.config.semantics.apply {
-            Apply::AtOnce => self.apply(entries, effects),
-            Apply::WithTick => self.waiting.extend(entries),
+            ApplyMode::Immediately => self.apply(entries, effects),
+            ApplyMode::NextTick => self.deferred_entries.extend(entries),
         }
     }
 
     /// Applies the entries deferred by [`ApplyMode::NextTick`].
-    pub(super) fn apply_waiting(&mut self, effects: &Effects) {
-        if !self.waiting.is_empty() {
-            let entries = std::mem::take(&mut self.waiting);
+    pub(super) fn apply_deferred(&mut self, effects: &Effects) {
+        if !self.deferred_entries.is_empty() {
+            let entries = std::mem::take(&mut self.deferred_entries);
             self.apply(entries, effects);
             self.raw.advance_apply_to(self.applied);
-            self.answer_reads(effects);
+            self.serve_reads(effects);
         }
     }
 
@@ -414,7 +414,7 @@ impl RaftNode {
     fn acknowledge(&mut self, entries: &[Entry], effects: &Effects) {
         for entry in entries {
             let Some(command) = format::command(&entry.data) else { continue };
-            if command.action.needs_no_state()
+            if command.action.is_blind_write()
                 && let Some(request) = self.proposals.take(command.id)
             {
                 effects.reply(request, ok(Response::Output(Output::Done), entry.index));
@@ -435,12 +435,12 @@ impl RaftNode {
             self.applied_bytes += entry_bytes(&entry);
             let (now, term) = (self.raw.raft.term, entry.term);
             assert!(term <= now, "applying entry {index} of term {term} in the earlier term {now}");
-            let passes = self.config.semantics.pass_empty && entry.data.is_empty();
+            let passes = self.config.semantics.skip_empty && entry.data.is_empty();
             let is_command = passes || entry.get_entry_type() == EntryType::EntryNormal;
             let command = if is_command { self.command(&entry) } else { None };
             let reply = command.as_ref().map(|command| self.machine.apply(index, command));
             let digest = self.machine.digest();
-            effects.note(Note::Apply { index, term: entry.term, digest });
+            effects.emit(RaftEvent::Apply { index, term: entry.term, digest });
             let context = if is_command { None } else { ChangeContext::decode(&entry.context) };
             let id = command.as_ref().map(|command| command.id).or(context.map(|c| c.id));
             let request = id.and_then(|id| self.proposals.take(id));
@@ -449,7 +449,7 @@ impl RaftNode {
             if !is_command {
                 self.apply_change(&entry, context, request, effects);
             } else if let (Some(request), Some(command), Some(reply)) = (request, &command, reply) {
-                answer(request, command, reply, effects);
+                reply_to_command(request, command, reply, effects);
             }
         }
     }
@@ -458,7 +458,7 @@ impl RaftNode {
     /// format.
     fn command(&self, entry: &Entry) -> Option<Command> {
         let is_unknown =
-            self.config.semantics.skip_newer && self.config.format < format::of(&entry.data);
+            self.config.semantics.skip_newer && self.config.format < format::detect(&entry.data);
         if is_unknown { None } else { format::command(&entry.data) }
     }
 
@@ -496,8 +496,8 @@ impl RaftNode {
         self.raw.mut_store().set_applied_conf(self.conf.state.clone());
         self.force_members();
         if self.conf.is_joint() {
-            (self.joint, self.joint_deadline) = (request, self.proposal_deadline());
-        } else if let Some(request) = request.or_else(|| self.joint.take()) {
+            (self.joint_request, self.joint_deadline) = (request, self.proposal_deadline());
+        } else if let Some(request) = request.or_else(|| self.joint_request.take()) {
             effects.reply(request, ok(Response::Changed, entry.index));
         }
     }
@@ -506,16 +506,16 @@ impl RaftNode {
     pub(super) fn enter_conf(&mut self, conf: Conf, effects: &Effects) {
         self.conf = conf;
         self.was_member |= self.conf.contains(self.id);
-        self.lease.forget(self.reads.last_number());
+        self.lease.revoke(self.reads.last_number());
         if matches!(self.lifecycle, Lifecycle::Leaving { .. }) && self.conf.contains(self.id) {
             self.lifecycle = Lifecycle::Member;
         }
-        effects.note(self.conf.note());
+        effects.emit(self.conf.event());
     }
 
     /// Abandons the proposals covered by an installed snapshot. Their outcome is unknown, because
     /// the snapshot may or may not include them.
-    pub(super) fn give_up_covered(&mut self, index: u64, effects: &Effects) {
+    pub(super) fn abandon_covered_proposals(&mut self, index: u64, effects: &Effects) {
         let unknown = |request| {
             effects.reply(request, Reply::Unknown("a snapshot replaced the entry"));
         };
@@ -523,7 +523,7 @@ impl RaftNode {
         assert!(index == applied, "installed snapshot {index}, but the applied index is {applied}");
         self.proposals.take_overwritten(index, unknown);
         if !self.conf.is_joint() {
-            self.joint.take().into_iter().for_each(unknown);
+            self.joint_request.take().into_iter().for_each(unknown);
         }
     }
 
@@ -535,12 +535,12 @@ impl RaftNode {
         if (self.role(), raft.term, raft.leader_id) != self.reported.role
             || (raft.term, raft.vote) != self.reported.vote
         {
-            self.note_election(effects);
+            self.report_election(effects);
         }
     }
 
     #[cold]
-    fn note_election(&mut self, effects: &Effects) {
+    fn report_election(&mut self, effects: &Effects) {
         let role = (self.role(), self.raw.raft.term, self.raw.raft.leader_id);
         let raft = &self.raw.raft;
         let vote = (raft.term, raft.vote);
@@ -555,39 +555,39 @@ impl RaftNode {
             );
             self.reported.vote = vote;
             if raft.vote != 0 {
-                effects.note(Note::Vote { term: raft.term, candidate: raft.vote });
+                effects.emit(RaftEvent::Vote { term: raft.term, candidate: raft.vote });
             }
         }
         if role != self.reported.role {
             self.reported.role = role;
             let (role, term, leader) = role;
-            let (leads, id) = (role == Role::Leader, self.id);
+            let (is_leader, id) = (role == Role::Leader, self.id);
             assert!(
-                leads == (leader == id),
+                is_leader == (leader == id),
                 "n{id} is {role:?} in term {term}, but its leader is n{leader}"
             );
             assert!(
-                !leads || raft.vote == id,
+                !is_leader || raft.vote == id,
                 "n{id} is the leader of term {term}, but its term and vote are {vote:?}"
             );
-            effects.note(Note::Role { role, term, leader });
+            effects.emit(RaftEvent::Role { role, term, leader });
         }
     }
 
     /// Reports an increase of the commit index. Must be called after [`RaftNode::report_entries`],
     /// because the committed entries may be new.
-    fn note_commit(&mut self, effects: &Effects) {
+    fn report_commit(&mut self, effects: &Effects) {
         let committed = self.raw.raft.raft_log.committed;
         let before = self.reported.commit;
         assert!(committed >= before, "the commit index decreased from {before} to {committed}");
         if committed > self.reported.commit {
             self.reported.commit = committed;
-            effects.note(Note::Commit { index: committed });
+            effects.emit(RaftEvent::Commit { index: committed });
         }
     }
 
     /// Reports appended entries, preceded by a truncation if they overwrite existing ones.
-    fn note_entries(&mut self, entries: &[Entry], effects: &Effects) {
+    fn report_entries(&mut self, entries: &[Entry], effects: &Effects) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let Reported { commit, last_index: end, .. } = self.reported;
         assert!(
@@ -597,23 +597,23 @@ impl RaftNode {
         );
         assert!(first.index <= end + 1, "entry {} leaves a gap after index {end}", first.index);
         if first.index <= self.reported.last_index {
-            self.unsaved.replace_from(first.index);
-            effects.note(Note::Truncate { from: first.index });
+            self.pending_readies.truncate(first.index);
+            effects.emit(RaftEvent::Truncate { from: first.index });
         }
-        entries.iter().for_each(|entry| effects.note(message::appended(entry)));
+        entries.iter().for_each(|entry| effects.emit(message::appended(entry)));
         self.reported.last_index = last.index;
     }
 
     /// Asserts that the library, the store, the state machine and the reported events agree. This
     /// holds at the end of every turn.
-    fn assert_settled(&self) {
+    fn assert_consistent(&self) {
         let (log, store) = (&self.raw.raft.raft_log, self.raw.store());
         let (applied, committed, last) = (self.applied, log.committed, store.last_index());
         assert!(applied <= committed, "applied index {applied} is past commit index {committed}");
         assert!(committed <= last, "commit index {committed} is past the last index {last}");
         let (taken, durable) = (log.applied, log.persisted);
         assert!(taken == applied, "applied index is {applied}, but the library has {taken}");
-        let is_saved = durable == last || !self.unsaved.is_empty();
+        let is_saved = durable == last || !self.pending_readies.is_empty();
         assert!(
             is_saved,
             "the log is saved up to {last}, but the library's persisted index is {durable}"
@@ -621,16 +621,16 @@ impl RaftNode {
         let Reported { commit, last_index, .. } = self.reported;
         assert!(commit == committed, "commit index is {committed}, but {commit} was reported");
         assert!(last_index == last, "last index is {last}, but {last_index} was reported");
-        let waiting = self.waiting.len() as u64;
+        let waiting = self.deferred_entries.len() as u64;
         assert!(
             applied + waiting <= committed,
             "{waiting} deferred entries after index {applied} extend past the commit index"
         );
-        let (noted, now) =
+        let (recorded, now) =
             ((self.reported.role.0, self.reported.vote), (self.role(), self.raw.raft.vote));
         assert!(
-            (noted.0, noted.1.1) == now,
-            "role and vote are {now:?}, but {noted:?} was reported"
+            (recorded.0, recorded.1.1) == now,
+            "role and vote are {now:?}, but {recorded:?} was reported"
         );
         let is_leaving = matches!(self.lifecycle, Lifecycle::Leaving { .. });
         assert!(
@@ -643,7 +643,7 @@ impl RaftNode {
             is_answered,
             "a proposal is waiting for entry {next:?}, but the applied index is {applied}"
         );
-        let is_awaited = self.joint.is_some();
+        let is_awaited = self.joint_request.is_some();
         assert!(
             !is_awaited || self.conf.is_joint(),
             "a request is waiting for a joint configuration that has ended"
@@ -651,15 +651,16 @@ impl RaftNode {
     }
 }
 
-fn has_change(entries: &[Entry]) -> bool {
+fn has_conf_change(entries: &[Entry]) -> bool {
     entries.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal)
 }
 
-fn answer(request: RequestId, command: &Command, reply: Reply, effects: &Effects) {
-    let is_read = matches!(&command.action, squall_kit::command::Action::Op(op) if op.is_read());
+fn reply_to_command(request: RequestId, command: &Command, reply: Reply, effects: &Effects) {
+    let is_read =
+        matches!(&command.action, squall_kit::command::CommandAction::Op(op) if op.is_read());
     if let (true, Reply::Ok { index, path, .. }) = (is_read, &reply) {
         let (index, path): (u64, ReadPath) = (*index, *path);
-        effects.note(Note::Read { request, path, index });
+        effects.emit(RaftEvent::Read { request, path, index });
     }
     effects.reply(request, reply);
 }
@@ -684,10 +685,10 @@ pub(super) struct Reported {
 
 /// The `Ready`s whose writes are still in flight, oldest first.
 #[derive(Default)]
-pub(super) struct Unsaved(VecDeque<Held>);
+pub(super) struct PendingReadies(VecDeque<PendingReady>);
 
 /// The output that is held back until one `Ready` is durable.
-struct Held {
+struct PendingReady {
     /// The library's number for the `Ready`, also used as the submission token.
     number: u64,
     /// Whether the `Ready` had any writes. If not, it is complete as soon as its predecessor is.
@@ -695,15 +696,15 @@ struct Held {
     /// The messages that acknowledge the writes.
     pub(super) messages: Vec<Message>,
     /// The `Persisted` event to report on completion.
-    pub(super) note: Option<Note>,
+    pub(super) event: Option<RaftEvent>,
 }
 
-impl Unsaved {
+impl PendingReadies {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    fn push(&mut self, held: Held) {
+    fn push(&mut self, held: PendingReady) {
         let last = self.0.back().map(|last| last.number);
         assert!(last < Some(held.number), "Ready {} is not after Ready {last:?}", held.number);
         self.0.push_back(held);
@@ -711,9 +712,9 @@ impl Unsaved {
 
     /// Lowers the held `Persisted` events after the log was truncated at `index`, so that they
     /// don't cover replaced entries.
-    fn replace_from(&mut self, index: u64) {
+    fn truncate(&mut self, index: u64) {
         for held in &mut self.0 {
-            if let Some(Note::Persisted { last_index, .. }) = &mut held.note {
+            if let Some(RaftEvent::Persisted { last_index, .. }) = &mut held.event {
                 *last_index = (*last_index).min(index - 1);
             }
         }
@@ -721,8 +722,8 @@ impl Unsaved {
 
     /// Removes and returns the oldest `Ready` if it is complete, given that `Ready` `number` is
     /// durable.
-    fn take_saved(&mut self, number: u64) -> Option<Held> {
-        let is_saved = |first: &Held| first.number <= number || !first.is_submitted;
+    fn pop_completed(&mut self, number: u64) -> Option<PendingReady> {
+        let is_saved = |first: &PendingReady| first.number <= number || !first.is_submitted;
         self.0.front().is_some_and(is_saved).then(|| self.0.pop_front()).flatten()
     }
 }

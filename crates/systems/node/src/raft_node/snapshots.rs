@@ -17,14 +17,17 @@ use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType, Snapshot};
 use raft::{ProgressState, SnapshotStatus};
 use squall_kit::stream::StateWriter;
-use squall_system::{HaltReason, NodeId, NodeSet, Note};
+use squall_system::{HaltReason, NodeId, NodeSet, RaftEvent};
 
 use super::RaftNode;
-use crate::chunked::{Arrived, BACKGROUND, PiecePlace, Progress, Receiving, Sending, Taking};
+use crate::chunked::{
+    BACKGROUND, ChunkAck, ChunkHeader, ReceivedSnapshot, SnapshotReceiver, SnapshotSender,
+    SnapshotWriter,
+};
 use crate::conf::Conf;
 use crate::config::Config;
 use crate::format;
-use crate::store::{Draft, Effects, Place, SnapshotFile};
+use crate::store::{Effects, LogPosition, SnapshotFile, TempSnapshot};
 
 /// The approximate number of log bytes dropped per turn after a large snapshot.
 const COMPACTED_BYTES: u64 = 4 << 20;
@@ -43,7 +46,7 @@ impl RaftNode {
         &mut self,
         snapshot: &Snapshot,
         effects: &Effects,
-    ) -> Result<Option<Draft>, Halted> {
+    ) -> Result<Option<TempSnapshot>, Halted> {
         let metadata = snapshot.get_metadata();
         let (index, term) = (metadata.index, metadata.term);
         assert!(
@@ -51,15 +54,15 @@ impl RaftNode {
             "installing snapshot {index}, but the applied index is already {}",
             self.applied
         );
-        let (conf_index, draft) = match self.pieces.arrived.take() {
-            Some(Arrived { draft, conf_index, machine }) => {
-                let place = draft.place();
+        let (conf_index, temp_file) = match self.chunked.received.take() {
+            Some(ReceivedSnapshot { file: temp_file, conf_index, machine }) => {
+                let header = temp_file.position();
                 assert!(
-                    place == Place { index, term },
-                    "received snapshot {place:?}, but the library is installing {index}"
+                    header == LogPosition { index, term },
+                    "received snapshot {header:?}, but the library is installing {index}"
                 );
                 self.machine = machine;
-                (Some(conf_index), Some(draft))
+                (Some(conf_index), Some(temp_file))
             }
             None => {
                 let state = format::read(&snapshot.data);
@@ -75,25 +78,25 @@ impl RaftNode {
         assert!(index <= commit, "installing snapshot {index}, but the commit index is {commit}");
         (self.applied, self.reported.last_index) = (index, index);
         self.applied_bytes = 0;
-        self.waiting.clear();
-        effects.note(Note::SnapshotInstalled { index, term, digest: self.machine.digest() });
+        self.deferred_entries.clear();
+        effects.emit(RaftEvent::SnapshotInstalled { index, term, digest: self.machine.digest() });
         let conf = Conf::new(conf_index, metadata.get_conf_state().clone());
         self.enter_conf(conf, effects);
-        self.give_up_covered(index, effects);
-        Ok(draft)
+        self.abandon_covered_proposals(index, effects);
+        Ok(temp_file)
     }
 
     /// If the library asked for a snapshot, builds one from the current state and sends it to the
     /// lagging followers right away. It is not cached, because compaction would soon make it
     /// useless.
     pub(super) fn offer_snapshot(&mut self) {
-        if !self.raw.mut_store().take_snapshot_request() || !self.leads() {
+        if !self.raw.mut_store().take_snapshot_request() || !self.is_leader() {
             return;
         }
         assert!(!self.conf.is_empty(), "n{} is the leader but has an empty configuration", self.id);
         let mut snapshot = Snapshot::default();
         if self.is_large() {
-            self.pieces.offered = Some(self.machine.writer(self.conf.index));
+            self.chunked.offered = Some(self.machine.writer(self.conf.index));
         } else {
             snapshot.data = self.state();
         }
@@ -123,17 +126,17 @@ impl RaftNode {
             return;
         }
         self.applied_bytes = 0;
-        let label = self.config.semantics.label;
-        let index = label.of(self.applied, self.raw.raft.raft_log.committed);
+        let label = self.config.semantics.snapshot_index;
+        let index = label.select(self.applied, self.raw.raft.raft_log.committed);
         let term = self.raw.raft.raft_log.term(index).expect("the applied entry is in the log");
         let conf_state = self.conf.state.clone();
         if self.is_large() {
-            let draft = Draft::new(Place { index, term }, &conf_state, "tmp");
-            return self.begin_taking(draft, effects);
+            let temp_file = TempSnapshot::new(LogPosition { index, term }, &conf_state, "tmp");
+            return self.start_snapshot_write(temp_file, effects);
         }
         let data = self.state();
         self.raw.mut_store().take_snapshot(&SnapshotFile { index, term, conf_state, data });
-        effects.note(Note::SnapshotTaken { index, term, digest: self.machine.digest() });
+        effects.emit(RaftEvent::SnapshotTaken { index, term, digest: self.machine.digest() });
         self.compact(index, effects);
     }
 
@@ -151,10 +154,10 @@ impl RaftNode {
     fn compact(&mut self, index: u64, effects: &Effects) {
         let Config { catch_up_entries, catch_up_bytes, .. } = self.config;
         let by_entries = index.saturating_sub(catch_up_entries.max(1)) + 1;
-        let by_bytes = self.raw.store().first_within(index, catch_up_bytes).min(index);
+        let by_bytes = self.raw.store().suffix_start(index, catch_up_bytes).min(index);
         let first_index = self.needed_by_followers(by_entries.max(by_bytes));
         if self.is_large() {
-            self.pieces.first_kept = first_index;
+            self.chunked.compact_to = first_index;
             return;
         }
         let store = self.raw.mut_store();
@@ -165,22 +168,22 @@ impl RaftNode {
                 first <= index && index <= last,
                 "the log {first}..={last} does not contain snapshot index {index}"
             );
-            effects.note(Note::Compact { first_index });
+            effects.emit(RaftEvent::Compact { first_index });
         }
     }
 
     /// Performs one step of incremental compaction after a large snapshot. Dropping millions of
     /// entries and thousands of files at once would stall the node.
-    pub(super) fn compact_further(&mut self, effects: &Effects) {
+    pub(super) fn compact_step(&mut self, effects: &Effects) {
         let store = self.raw.mut_store();
-        if self.pieces.first_kept <= store.first_index() {
+        if self.chunked.compact_to <= store.first_index() {
             return;
         }
-        let first_index = store.first_after(COMPACTED_BYTES).min(self.pieces.first_kept);
+        let first_index = store.index_after_prefix(COMPACTED_BYTES).min(self.chunked.compact_to);
         let from = effects.len();
         store.compact(first_index);
         effects.submit_since(from, self.next_submission());
-        effects.note(Note::Compact { first_index });
+        effects.emit(RaftEvent::Compact { first_index });
     }
 
     /// Lowers the compaction point `first_index` to the first entry that a connected follower
@@ -190,7 +193,7 @@ impl RaftNode {
     /// another.
     fn needed_by_followers(&self, first_index: u64) -> u64 {
         let bytes = self.config.catch_up_bytes;
-        if bytes == u64::MAX || !self.leads() {
+        if bytes == u64::MAX || !self.is_leader() {
             return first_index;
         }
         let followers = self.raw.raft.prs().iter();
@@ -199,7 +202,7 @@ impl RaftNode {
         let held = connected.map(|(_, progress)| progress.matched.max(progress.pending_snapshot));
         let needed = held.min().map_or(first_index, |held| held + 1).min(first_index);
         let store = self.raw.store();
-        let affordable = store.first_within(store.last_index(), bytes.max(self.machine.bytes()));
+        let affordable = store.suffix_start(store.last_index(), bytes.max(self.machine.bytes()));
         if needed >= affordable { needed } else { first_index }
     }
 
@@ -207,7 +210,7 @@ impl RaftNode {
     fn is_snapshot_due(&self) -> bool {
         let Config { snapshot_every, snapshot_bytes, .. } = self.config;
         let is_long = self.applied >= self.raw.store().snapshot_index() + snapshot_every;
-        if self.pieces.taking.is_some() {
+        if self.chunked.writer.is_some() {
             return false;
         }
         if snapshot_every == 0 || snapshot_bytes == u64::MAX {
@@ -227,56 +230,59 @@ impl RaftNode {
 
     /// Allocates a token for a background submission.
     pub(super) fn next_submission(&mut self) -> u64 {
-        self.pieces.last_submission += 1;
-        BACKGROUND | self.pieces.last_submission
+        self.chunked.last_submission += 1;
+        BACKGROUND | self.chunked.last_submission
     }
 
     /// Starts writing a snapshot of the current state in chunks.
-    fn begin_taking(&mut self, draft: Draft, effects: &Effects) {
-        assert!(self.pieces.taking.is_none(), "a local snapshot is already being written");
+    fn start_snapshot_write(&mut self, temp_file: TempSnapshot, effects: &Effects) {
+        assert!(self.chunked.writer.is_none(), "a local snapshot is already being written");
         let (state, digest) = (self.machine.writer(self.conf.index), self.machine.digest());
-        self.go_on_taking(Taking { draft, state, is_sealed: false, digest, token: 0 }, effects);
+        self.write_next_chunk(
+            SnapshotWriter { file: temp_file, state, is_sealed: false, digest, token: 0 },
+            effects,
+        );
     }
 
-    fn go_on_taking(&mut self, mut taking: Taking, effects: &Effects) {
-        assert!(!taking.is_sealed, "writing to a snapshot that is already sealed");
-        taking.token = self.next_submission();
-        taking.is_sealed = taking.state.has_ended();
-        let files = if taking.is_sealed {
-            taking.draft.seal()
+    fn write_next_chunk(&mut self, mut writer: SnapshotWriter, effects: &Effects) {
+        assert!(!writer.is_sealed, "writing to a snapshot that is already sealed");
+        writer.token = self.next_submission();
+        writer.is_sealed = writer.state.is_finished();
+        let files = if writer.is_sealed {
+            writer.file.seal()
         } else {
-            taking.draft.append(taking.state.next(self.piece_bytes()))
+            writer.file.append(writer.state.next_chunk(self.chunk_bytes()))
         };
-        effects.submit(taking.token, files);
-        self.pieces.taking = Some(taking);
+        effects.submit(writer.token, files);
+        self.chunked.writer = Some(writer);
     }
 
     /// Handles the completion of a background submission: continues or finishes the local snapshot,
     /// or acknowledges a received chunk.
-    pub(super) fn snapshot_saved(&mut self, token: u64, effects: &Effects) {
+    pub(super) fn on_background_completed(&mut self, token: u64, effects: &Effects) {
         assert!(
-            token & !BACKGROUND <= self.pieces.last_submission,
+            token & !BACKGROUND <= self.chunked.last_submission,
             "token {token:x} was never submitted"
         );
-        let Some(taking) = self.pieces.taking.take_if(|taking| taking.token == token) else {
-            return self.piece_saved(token, effects);
+        let Some(writer) = self.chunked.writer.take_if(|writer| writer.token == token) else {
+            return self.on_chunk_saved(token, effects);
         };
-        if !taking.is_sealed {
-            return self.go_on_taking(taking, effects);
+        if !writer.is_sealed {
+            return self.write_next_chunk(writer, effects);
         }
-        let Taking { draft, digest, .. } = taking;
-        let (index, term) = (draft.place().index, draft.place().term);
+        let SnapshotWriter { file: temp_file, digest, .. } = writer;
+        let (index, term) = (temp_file.position().index, temp_file.position().term);
         if index <= self.raw.store().snapshot_index() {
             // A newer snapshot from the leader was installed in the meantime.
-            return effects.submit(self.next_submission(), draft.discard());
+            return effects.submit(self.next_submission(), temp_file.discard());
         }
         assert!(
             index <= self.raw.raft.raft_log.committed,
             "snapshot index {index} is not committed"
         );
-        let marked = self.raw.mut_store().take_draft(&draft);
+        let marked = self.raw.mut_store().publish_snapshot(&temp_file);
         effects.submit_since(marked, self.next_submission());
-        effects.note(Note::SnapshotTaken { index, term, digest });
+        effects.emit(RaftEvent::SnapshotTaken { index, term, digest });
         self.compact(index, effects);
     }
 
@@ -288,45 +294,51 @@ impl RaftNode {
             "sending snapshot {index}, but the applied index is {}",
             self.applied
         );
-        effects.note(Note::SnapshotSent { to, index });
-        let sending = Sending::new(message, rest, self.ticks);
-        self.pieces.sending.insert(to, sending);
+        effects.emit(RaftEvent::SnapshotSent { to, index });
+        let sender = SnapshotSender::new(message, rest, self.ticks);
+        self.chunked.senders.insert(to, sender);
         self.fill_window(to, effects);
     }
 
     /// Handles a follower's progress report by sliding the window, resending it or giving up.
-    fn take_progress(&mut self, from: NodeId, about: Place, progress: Progress, effects: &Effects) {
-        let (now, piece_bytes) = (self.ticks, self.piece_bytes());
-        let Some(sending) = self.pieces.sending.get_mut(&from).filter(|s| s.about() == about)
+    fn on_chunk_ack(
+        &mut self,
+        from: NodeId,
+        position: LogPosition,
+        progress: ChunkAck,
+        effects: &Effects,
+    ) {
+        let (now, chunk_bytes) = (self.ticks, self.chunk_bytes());
+        let Some(sender) = self.chunked.senders.get_mut(&from).filter(|s| s.position() == position)
         else {
             return;
         };
         match progress {
-            Progress::Durable(durable) if durable > sending.durable => {
-                sending.advance(durable, piece_bytes);
-                sending.moved = now;
+            ChunkAck::Durable(durable) if durable > sender.durable => {
+                sender.advance(durable, chunk_bytes);
+                sender.last_progress_tick = now;
             }
             // Resend at most once per tick, because every chunk after a gap triggers this report.
-            Progress::Missing(at) if at == sending.durable && sending.repeated < now => {
-                sending.repeated = now;
-                let messages = sending.messages(0);
-                return self.send_pieces(messages, effects);
+            ChunkAck::Missing(at) if at == sender.durable && sender.last_resend_tick < now => {
+                sender.last_resend_tick = now;
+                let messages = sender.messages(0);
+                return self.send_chunks(messages, effects);
             }
-            Progress::Missing(0) if sending.durable > 0 => return self.fail_sending(from),
+            ChunkAck::Missing(0) if sender.durable > 0 => return self.fail_sending(from),
             _ => return,
         }
         self.fill_window(from, effects);
     }
 
     fn fill_window(&mut self, to: NodeId, effects: &Effects) {
-        let (now, piece_bytes) = (self.ticks, self.piece_bytes());
-        let Some(sending) = self.pieces.sending.get_mut(&to) else { return };
-        sending.sent = now;
-        let messages = sending.fill_window(piece_bytes);
-        self.send_pieces(messages, effects);
+        let (now, chunk_bytes) = (self.ticks, self.chunk_bytes());
+        let Some(sender) = self.chunked.senders.get_mut(&to) else { return };
+        sender.last_send_tick = now;
+        let messages = sender.fill_window(chunk_bytes);
+        self.send_chunks(messages, effects);
     }
 
-    fn send_pieces(&self, messages: Vec<Message>, effects: &Effects) {
+    fn send_chunks(&self, messages: Vec<Message>, effects: &Effects) {
         for message in messages {
             effects.send(message.to, Box::new(message));
         }
@@ -334,51 +346,53 @@ impl RaftNode {
 
     /// Runs on every tick. Drops finished transfers, resends a chunk to followers that have been
     /// silent for an election timeout, and fails transfers that have stalled.
-    pub(super) fn keep_sending(&mut self, effects: &Effects) {
-        if self.pieces.sending.is_empty() {
+    pub(super) fn tick_senders(&mut self, effects: &Effects) {
+        if self.chunked.senders.is_empty() {
             return;
         }
         let (now, timeout) = (self.ticks, u64::from(self.config.election_ticks));
         let patience = timeout * u64::from(self.config.snapshot_patience.max(1));
         let raft = &self.raw.raft;
-        let leads = self.leads();
-        self.pieces.sending.retain(|to, sending| {
+        let is_leader = self.is_leader();
+        self.chunked.senders.retain(|to, sender| {
             let progress = raft.prs().get(*to).map(|progress| progress.state);
-            leads && progress == Some(ProgressState::Snapshot) && sending.message.term == raft.term
+            is_leader
+                && progress == Some(ProgressState::Snapshot)
+                && sender.message.term == raft.term
         });
         let (mut silent, mut again) = (Vec::new(), Vec::new());
-        for (to, sending) in &mut self.pieces.sending {
-            if now >= sending.moved + patience {
+        for (to, sender) in &mut self.chunked.senders {
+            if now >= sender.last_progress_tick + patience {
                 silent.push(*to);
-            } else if now >= sending.sent + timeout {
-                sending.sent = now;
-                again.extend(sending.messages(0).into_iter().next());
+            } else if now >= sender.last_send_tick + timeout {
+                sender.last_send_tick = now;
+                again.extend(sender.messages(0).into_iter().next());
             }
         }
-        self.send_pieces(again, effects);
+        self.send_chunks(again, effects);
         silent.into_iter().for_each(|to| self.fail_sending(to));
     }
 
     fn fail_sending(&mut self, to: NodeId) {
-        let failed = self.pieces.sending.remove(&to);
+        let failed = self.chunked.senders.remove(&to);
         assert!(failed.is_some(), "no snapshot is being sent to n{to}");
         self.raw.report_snapshot(to, SnapshotStatus::Failure);
     }
 
-    fn piece_bytes(&self) -> usize {
+    fn chunk_bytes(&self) -> usize {
         usize::try_from(self.config.snapshot_piece_bytes).unwrap_or(usize::MAX)
     }
 
     /// Handles a snapshot chunk or a chunk acknowledgment. Returns the message if it should go to
     /// the library instead.
-    pub(super) fn take_piece_message(
+    pub(super) fn intercept_chunk_message(
         &mut self,
         message: Box<Message>,
         effects: &Effects,
     ) -> Option<Box<Message>> {
         let kind = message.get_msg_type();
-        let is_piece = kind == MessageType::MsgSnapshot && !message.context.is_empty();
-        if !is_piece && kind != MessageType::MsgSnapStatus {
+        let is_chunk = kind == MessageType::MsgSnapshot && !message.context.is_empty();
+        if !is_chunk && kind != MessageType::MsgSnapStatus {
             return Some(message);
         }
         let is_known = message.to == self.id && (1..=NodeSet::MAX).contains(&message.from);
@@ -386,21 +400,21 @@ impl RaftNode {
         if !is_known || message.from == self.id || message.term != self.raw.raft.term {
             return None;
         }
-        if is_piece {
-            let place = PiecePlace::decode(&message.context)?;
-            return self.take_piece(*message, place, effects).map(Box::new);
+        if is_chunk {
+            let header = ChunkHeader::decode(&message.context)?;
+            return self.on_chunk(*message, header, effects).map(Box::new);
         }
-        let about = Place { index: message.index, term: message.log_term };
-        self.take_progress(message.from, about, Progress::decode(&message.context)?, effects);
+        let position = LogPosition { index: message.index, term: message.log_term };
+        self.on_chunk_ack(message.from, position, ChunkAck::decode(&message.context)?, effects);
         None
     }
 
     /// Handles a snapshot chunk. If the node doesn't need the snapshot, returns the message without
     /// its data, so that the library can tell the leader.
-    fn take_piece(
+    fn on_chunk(
         &mut self,
         mut message: Message,
-        place: PiecePlace,
+        header: ChunkHeader,
         effects: &Effects,
     ) -> Option<Message> {
         assert_eq!(message.term, self.raw.raft.term, "handling a snapshot chunk from another term");
@@ -408,41 +422,42 @@ impl RaftNode {
         let from = message.from;
         let data = std::mem::take(&mut message.mut_snapshot().data);
         let metadata = message.get_snapshot().get_metadata();
-        let about = Place { index: metadata.index, term: metadata.term };
+        let position = LogPosition { index: metadata.index, term: metadata.term };
         let log = &self.raw.raft.raft_log;
-        if about.index <= log.committed || log.match_term(about.index, about.term) {
-            self.give_up_receiving(effects);
+        if position.index <= log.committed || log.match_term(position.index, position.term) {
+            self.discard_incoming_snapshot(effects);
             message.context.clear();
             return Some(message);
         }
-        let is_known = self.pieces.receiving.as_ref().is_some_and(|known| known.about() == about);
-        if !is_known && place.offset > 0 {
-            self.report_progress(from, about, Progress::Missing(0), effects);
+        let is_known =
+            self.chunked.receiver.as_ref().is_some_and(|known| known.position() == position);
+        if !is_known && header.offset > 0 {
+            self.report_progress(from, position, ChunkAck::Missing(0), effects);
             return None;
         }
         if !is_known {
-            self.give_up_receiving(effects);
-            let new = Receiving::new(message.take_snapshot(), self.machine.reader());
-            self.pieces.receiving = Some(new);
+            self.discard_incoming_snapshot(effects);
+            let new = SnapshotReceiver::new(message.take_snapshot(), self.machine.reader());
+            self.chunked.receiver = Some(new);
         }
         let token = self.next_submission();
-        let receiving =
-            self.pieces.receiving.as_mut().expect("the receiver exists or was just created");
-        match receiving.take(place, data.into(), token) {
+        let receiver =
+            self.chunked.receiver.as_mut().expect("the receiver exists or was just created");
+        match receiver.accept(header, data.into(), token) {
             Ok(files) => effects.submit(token, files),
-            Err(progress) => self.report_progress(from, about, progress, effects),
+            Err(progress) => self.report_progress(from, position, progress, effects),
         }
         None
     }
 
     /// Acknowledges a received chunk that has become durable, and installs the snapshot if it is
     /// complete.
-    fn piece_saved(&mut self, token: u64, effects: &Effects) {
-        let Some(receiving) = &mut self.pieces.receiving else { return };
-        let Some(durable) = receiving.saved(token) else { return };
-        let (about, leader) = (receiving.about(), self.raw.raft.leader_id);
+    fn on_chunk_saved(&mut self, token: u64, effects: &Effects) {
+        let Some(receiver) = &mut self.chunked.receiver else { return };
+        let Some(durable) = receiver.on_write_completed(token) else { return };
+        let (position, leader) = (receiver.position(), self.raw.raft.leader_id);
         if leader != 0 {
-            self.report_progress(leader, about, Progress::Durable(durable), effects);
+            self.report_progress(leader, position, ChunkAck::Durable(durable), effects);
         }
         self.install_received(effects);
     }
@@ -452,14 +467,14 @@ impl RaftNode {
     /// later terms.
     pub(super) fn install_received(&mut self, effects: &Effects) {
         let leader = self.raw.raft.leader_id;
-        let is_due = |receiving: &mut Receiving| receiving.is_complete() && leader != 0;
-        let Some(receiving) = self.pieces.receiving.take_if(is_due) else { return };
-        let index = receiving.about().index;
-        let (snapshot, Some(arrived)) = receiving.finish() else {
+        let is_due = |receiver: &mut SnapshotReceiver| receiver.is_complete() && leader != 0;
+        let Some(receiver) = self.chunked.receiver.take_if(is_due) else { return };
+        let index = receiver.position().index;
+        let (snapshot, Some(received)) = receiver.finish() else {
             let detail = format!("the leader's snapshot {index} holds no state");
             return self.halt(HaltReason::Inconsistent, detail, effects);
         };
-        self.pieces.arrived = Some(arrived);
+        self.chunked.received = Some(received);
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgSnapshot);
         (message.from, message.to, message.term) = (leader, self.id, self.raw.raft.term);
@@ -469,20 +484,26 @@ impl RaftNode {
         let _ = self.raw.step(message);
         self.observe(effects);
         if self.raw.raft.raft_log.unstable_snapshot().is_none() {
-            let arrived = self.pieces.arrived.take().expect("it was stored above");
-            effects.submit(self.next_submission(), arrived.draft.discard());
+            let received = self.chunked.received.take().expect("it was stored above");
+            effects.submit(self.next_submission(), received.file.discard());
         }
     }
 
     /// Discards the incoming snapshot, if there is one.
-    fn give_up_receiving(&mut self, effects: &Effects) {
-        if let Some(receiving) = self.pieces.receiving.take() {
-            effects.submit(self.next_submission(), receiving.discard());
+    fn discard_incoming_snapshot(&mut self, effects: &Effects) {
+        if let Some(receiver) = self.chunked.receiver.take() {
+            effects.submit(self.next_submission(), receiver.discard());
         }
     }
 
-    fn report_progress(&self, to: NodeId, about: Place, progress: Progress, effects: &Effects) {
-        let mut message = progress.message(about);
+    fn report_progress(
+        &self,
+        to: NodeId,
+        position: LogPosition,
+        progress: ChunkAck,
+        effects: &Effects,
+    ) {
+        let mut message = progress.message(position);
         (message.from, message.to, message.term) = (self.id, to, self.raw.raft.term);
         effects.send(to, Box::new(message));
     }
@@ -494,9 +515,9 @@ impl RaftNode {
 /// outcome, and it never times out. So each snapshot is sent with a delivery token, and is reported
 /// as failed if the host doesn't respond by a deadline.
 #[derive(Default)]
-pub(super) struct Deliveries {
+pub(super) struct SnapshotDeliveries {
     last_token: u64,
-    under_way: BTreeMap<NodeId, Delivery>,
+    in_flight: BTreeMap<NodeId, Delivery>,
 }
 
 struct Delivery {
@@ -504,27 +525,27 @@ struct Delivery {
     deadline: u64,
 }
 
-impl Deliveries {
+impl SnapshotDeliveries {
     /// Records a snapshot sent to `to` that expires at tick `deadline`, and returns its delivery
     /// token.
     pub(super) fn begin(&mut self, to: NodeId, deadline: u64) -> u64 {
         self.last_token += 1;
-        self.under_way.insert(to, Delivery { token: self.last_token, deadline });
+        self.in_flight.insert(to, Delivery { token: self.last_token, deadline });
         self.last_token
     }
 
     /// Handles a delivery report. Returns false if it refers to a superseded or expired snapshot.
     pub(super) fn end(&mut self, to: NodeId, token: u64) -> bool {
-        let is_latest = self.under_way.get(&to).is_some_and(|delivery| delivery.token == token);
-        is_latest && self.under_way.remove(&to).is_some()
+        let is_latest = self.in_flight.get(&to).is_some_and(|delivery| delivery.token == token);
+        is_latest && self.in_flight.remove(&to).is_some()
     }
 
     /// Removes a snapshot whose deadline has passed, and returns its recipient.
     pub(super) fn take_expired(&mut self, tick: u64) -> Option<NodeId> {
         let expired =
             |(to, delivery): (&NodeId, &Delivery)| (delivery.deadline <= tick).then_some(*to);
-        let to = self.under_way.iter().find_map(expired)?;
-        self.under_way.remove(&to);
+        let to = self.in_flight.iter().find_map(expired)?;
+        self.in_flight.remove(&to);
         Some(to)
     }
 }

@@ -7,16 +7,16 @@ use std::fmt::Write;
 
 use raft::eraftpb::{ConfState, Entry, EntryType};
 
-use super::item::{self, Item};
-use super::log::Place;
+use super::item::{self, WalItem};
+use super::log::LogPosition;
 use super::snapshot::{self, SnapshotFile};
 use super::wal;
 use crate::format;
-use squall_kit::command::{Action, Command};
+use squall_kit::command::{Command, CommandAction};
 use squall_kit::frame;
 
 /// The number of bytes of a key or value to display.
-const SHOWN: usize = 40;
+const MAX_DISPLAY_BYTES: usize = 40;
 
 /// The directories that contain WAL segments and snapshots.
 pub const DIRECTORIES: [&str; 2] = [wal::DIRECTORY, snapshot::DIRECTORY];
@@ -29,7 +29,7 @@ pub struct SegmentPart {
     /// The length of the region in bytes.
     pub bytes: u64,
     /// A description of the region's contents.
-    pub what: PartContent,
+    pub content: PartContent,
 }
 
 /// The contents of a region of a WAL segment.
@@ -51,12 +51,12 @@ pub enum PartContent {
 
 /// Describes WAL segments. Pass them in order, so that it can verify the CRC chain.
 #[derive(Debug, Default)]
-pub struct Inspector {
+pub struct WalInspector {
     /// The CRC of the previous frame, if known.
     chain: Option<u32>,
 }
 
-impl Inspector {
+impl WalInspector {
     /// Splits a segment into records and damaged regions. Returns `None` if `path` is not the name
     /// of a segment.
     pub fn segment(&mut self, path: &str, bytes: &[u8]) -> Option<Vec<SegmentPart>> {
@@ -65,7 +65,7 @@ impl Inspector {
         let mut offset = 0;
         while offset < bytes.len() {
             let start = offset;
-            let what = match frame::read(bytes, sequence, offset) {
+            let content = match frame::read(bytes, sequence, offset) {
                 Some(frame) => {
                     offset = frame.end;
                     self.record(&frame, &bytes[frame.payload.clone()])
@@ -77,7 +77,11 @@ impl Inspector {
                 }
             };
             assert!(offset > start, "no progress at byte {start} of {path}");
-            found.push(SegmentPart { offset: start as u64, bytes: (offset - start) as u64, what });
+            found.push(SegmentPart {
+                offset: start as u64,
+                bytes: (offset - start) as u64,
+                content,
+            });
         }
         Some(found)
     }
@@ -87,10 +91,13 @@ impl Inspector {
         match item::read_items(payload) {
             Ok(items) => {
                 // The link to the next segment is not part of the CRC chain.
-                if !matches!(items[..], [Item::Next(_)]) {
+                if !matches!(items[..], [WalItem::Next(_)]) {
                     self.chain = Some(frame.crc);
                 }
-                PartContent::Record { items: items.iter().flat_map(words).collect(), follows }
+                PartContent::Record {
+                    items: items.iter().flat_map(describe_item).collect(),
+                    follows,
+                }
             }
             Err(reason) => {
                 self.chain = Some(frame.crc);
@@ -106,14 +113,14 @@ impl Inspector {
 ///
 /// Returns the reason if `path` is not the name of a snapshot or the contents are invalid.
 pub fn read_snapshot(path: &str, bytes: Vec<u8>) -> Result<SnapshotFile, &'static str> {
-    let place = snapshot::place_of(path).ok_or("not a snapshot file name")?;
+    let place = snapshot::parse_path(path).ok_or("not a snapshot file name")?;
     snapshot::decode(bytes, place)
         .ok_or("damaged: bad checksum, or the contents don't match the file name")
 }
 
 /// Formats a cluster configuration for display.
 #[must_use]
-pub fn conf_words(conf_state: &ConfState) -> String {
+pub fn describe_conf(conf_state: &ConfState) -> String {
     let mut text = format!("voters {:?}", conf_state.voters);
     let others = [
         ("outgoing", &conf_state.voters_outgoing),
@@ -134,53 +141,57 @@ fn next_frame(bytes: &[u8], sequence: u64, bad: usize) -> usize {
 }
 
 fn explain(bytes: &[u8], sequence: u64, bad: usize) -> String {
-    if let Some(later) = frame::durable_beyond(bytes, sequence, bad) {
+    if let Some(later) = frame::find_sync_evidence(bytes, sequence, bad) {
         format!("corrupt: the record at byte {later} shows that this data was synced")
-    } else if frame::explained_by_tear(bytes, sequence, bad) {
+    } else if frame::looks_torn(bytes, sequence, bad) {
         "looks like a torn, unsynced write".to_owned()
     } else {
         "corrupt: the damage is not a torn write".to_owned()
     }
 }
 
-fn words(item: &Item) -> Vec<String> {
+fn describe_item(item: &WalItem) -> Vec<String> {
     vec![match item {
-        Item::Header { sequence, last } => {
-            format!("header of segment {sequence}, after {}", place(*last))
+        WalItem::Header { sequence, last } => {
+            format!("header of segment {sequence}, after {}", format_position(*last))
         }
-        Item::HardState(state) => {
+        WalItem::HardState(state) => {
             format!("term {}, vote {}, commit {}", state.term, state.vote, state.commit)
         }
-        Item::Entries(entries) => return entries.iter().map(entry_words).collect(),
-        Item::Mark(at) => format!("snapshot {} taken", place(*at)),
-        Item::Install(at) => format!("snapshot {} installed in place of the log", place(*at)),
-        Item::Founding(conf_state) => format!("bootstrapped with {}", conf_words(conf_state)),
-        Item::Next(sequence) => format!("segment {sequence} follows"),
+        WalItem::Entries(entries) => return entries.iter().map(describe_entry).collect(),
+        WalItem::SnapshotTaken(at) => format!("snapshot {} taken", format_position(*at)),
+        WalItem::SnapshotInstalled(at) => {
+            format!("snapshot {} installed in place of the log", format_position(*at))
+        }
+        WalItem::Bootstrap(conf_state) => {
+            format!("bootstrapped with {}", describe_conf(conf_state))
+        }
+        WalItem::Next(sequence) => format!("segment {sequence} follows"),
     }]
 }
 
-fn place(place: Place) -> String {
+fn format_position(place: LogPosition) -> String {
     format!("{} of term {}", place.index, place.term)
 }
 
-fn entry_words(entry: &Entry) -> String {
-    let what = match entry.get_entry_type() {
+fn describe_entry(entry: &Entry) -> String {
+    let content = match entry.get_entry_type() {
         EntryType::EntryNormal if entry.data.is_empty() => "empty".to_owned(),
         EntryType::EntryNormal => match format::command(&entry.data) {
-            Some(command) => command_words(&command),
+            Some(command) => describe_command(&command),
             None => format!("{} bytes that are not a command", entry.data.len()),
         },
         EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
             format!("membership change, {} bytes", entry.data.len())
         }
     };
-    format!("entry {} of term {}: {what}", entry.index, entry.term)
+    format!("entry {} of term {}: {content}", entry.index, entry.term)
 }
 
-fn command_words(command: &Command) -> String {
+fn describe_command(command: &Command) -> String {
     let mut text = match &command.action {
-        Action::OpenSession => "open a session".to_owned(),
-        Action::Op(op) => op.words(shown),
+        CommandAction::OpenSession => "open a session".to_owned(),
+        CommandAction::Op(op) => op.describe(quote),
     };
     if let Some(place) = command.session {
         let (session, seq) = (place.session, place.seq);
@@ -191,8 +202,8 @@ fn command_words(command: &Command) -> String {
 }
 
 /// Formats bytes as an escaped, quoted string, truncated if long.
-fn shown(bytes: &[u8]) -> String {
-    let part = &bytes[..bytes.len().min(SHOWN)];
+fn quote(bytes: &[u8]) -> String {
+    let part = &bytes[..bytes.len().min(MAX_DISPLAY_BYTES)];
     let rest = bytes.len() - part.len();
     let more = if rest > 0 { format!(" and {rest} more bytes") } else { String::new() };
     format!("\"{}\"{more}", part.escape_ascii())
@@ -207,7 +218,7 @@ mod tests {
 
     /// Builds a segment with a header, an entry and a hard state. Also returns the record offsets.
     fn segment() -> (Vec<u8>, Vec<usize>) {
-        let action = Action::Op(Op::Put { key: "k".into(), value: vec![0; 50].into() });
+        let action = CommandAction::Op(Op::Put { key: "k".into(), value: vec![0; 50].into() });
         let id = ProposalId { origin: 1, nonce: 0, counter: 1 };
         let data = Command { id, session: None, action }.encode().into();
         let entry = Entry { index: 1, term: 2, data, ..Entry::default() };
@@ -218,13 +229,13 @@ mod tests {
         for number in 0..3 {
             let mut record = frame::begin(64);
             match number {
-                0 => item::put_header(&mut record, 1, Place::default()),
+                0 => item::put_header(&mut record, 1, LogPosition::default()),
                 1 => item::put_entries(&mut record, std::slice::from_ref(&entry)),
                 _ => item::put_hard_state(&mut record, &state),
             }
             let offset = bytes.len() as u64;
             offsets.push(bytes.len());
-            let at = frame::Position { sequence: 1, offset, watermark: offset, chain };
+            let at = frame::FramePosition { sequence: 1, offset, watermark: offset, chain };
             chain = frame::seal(&mut record, at);
             bytes.extend(record);
         }
@@ -232,37 +243,37 @@ mod tests {
     }
 
     fn read(bytes: &[u8]) -> Vec<SegmentPart> {
-        Inspector::default().segment("wal/0000000000000001.wal", bytes).unwrap()
+        WalInspector::default().segment("wal/0000000000000001.wal", bytes).unwrap()
     }
 
     #[test]
-    fn records_are_told_in_words() {
+    fn records_are_described() {
         let (bytes, offsets) = segment();
         let found = read(&bytes);
         let record =
             |text: &str| PartContent::Record { items: vec![text.to_owned()], follows: true };
-        assert_eq!(found[0].what, record("header of segment 1, after 0 of term 0"));
-        let zeros = "\\x00".repeat(SHOWN);
+        assert_eq!(found[0].content, record("header of segment 1, after 0 of term 0"));
+        let zeros = "\\x00".repeat(MAX_DISPLAY_BYTES);
         let entry = format!("entry 1 of term 2: put \"k\" \"{zeros}\" and 10 more bytes");
-        assert_eq!(found[1].what, record(&entry));
-        assert_eq!(found[2].what, record("term 2, vote 1, commit 1"));
+        assert_eq!(found[1].content, record(&entry));
+        assert_eq!(found[2].content, record("term 2, vote 1, commit 1"));
         assert!(found.iter().map(|found| found.offset as usize).eq(offsets));
     }
 
     #[test]
-    fn damage_is_told_and_what_is_behind_it_is_read() {
+    fn damage_is_described_and_later_records_are_read() {
         let (mut bytes, offsets) = segment();
-        bytes[offsets[1] + frame::HEAD_BYTES + 3] ^= 1;
+        bytes[offsets[1] + frame::HEADER_BYTES + 3] ^= 1;
         let found = read(&bytes);
         let reason =
             format!("corrupt: the record at byte {} shows that this data was synced", offsets[2]);
-        assert_eq!(found[1].what, PartContent::Damage { reason });
+        assert_eq!(found[1].content, PartContent::Damage { reason });
         assert_eq!((found[1].bytes as usize, found.len()), (offsets[2] - offsets[1], 3));
 
         let (bytes, offsets) = segment();
         let found = read(&bytes[..offsets[2] + 9]);
         let reason = "looks like a torn, unsynced write".to_owned();
-        assert_eq!(found[2].what, PartContent::Damage { reason });
-        assert_eq!(Inspector::default().segment("wal/x", &bytes), None);
+        assert_eq!(found[2].content, PartContent::Damage { reason });
+        assert_eq!(WalInspector::default().segment("wal/x", &bytes), None);
     }
 }

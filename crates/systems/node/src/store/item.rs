@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 
-use super::log::Place;
+use super::log::LogPosition;
 use squall_kit::codec::{Reader, put_bytes, put_u64};
 
 /// The format version, stored in every segment header.
@@ -18,34 +18,34 @@ const HARD_STATE: u8 = 2;
 const ENTRIES: u8 = 3;
 const MARK: u8 = 4;
 const INSTALL: u8 = 5;
-const FOUNDING: u8 = 6;
+const BOOTSTRAP: u8 = 6;
 const NEXT: u8 = 7;
 
 /// One item in a WAL record.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Item {
+pub(super) enum WalItem {
     /// The first item of a segment: its sequence number and the last log position before it.
-    Header { sequence: u64, last: Place },
+    Header { sequence: u64, last: LogPosition },
     /// The new term, vote and commit index.
     HardState(HardState),
     /// Entries that replace any existing ones from the first index onward.
     Entries(Vec<Entry>),
     /// Records that a local snapshot is durable. The log is unaffected.
-    Mark(Place),
+    SnapshotTaken(LogPosition),
     /// Records that a leader's snapshot replaced the whole log.
-    Install(Place),
+    SnapshotInstalled(LogPosition),
     /// The cluster's initial configuration.
-    Founding(ConfState),
+    Bootstrap(ConfState),
     /// The last item of a segment. Records that the next segment's header and name are durable.
     Next(u64),
 }
 
-pub(super) fn put_header(out: &mut Vec<u8>, sequence: u64, last: Place) {
+pub(super) fn put_header(out: &mut Vec<u8>, sequence: u64, last: LogPosition) {
     assert!(sequence > 0, "segment numbers start at 1");
     out.push(HEADER);
     put_u64(out, VERSION);
     put_u64(out, sequence);
-    put_place(out, last);
+    put_position(out, last);
 }
 
 pub(super) fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
@@ -55,20 +55,20 @@ pub(super) fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
     put_u64(out, state.commit);
 }
 
-pub(super) fn put_mark(out: &mut Vec<u8>, place: Place) {
-    assert!(place.index > 0, "snapshot index must be positive");
+pub(super) fn put_mark(out: &mut Vec<u8>, position: LogPosition) {
+    assert!(position.index > 0, "snapshot index must be positive");
     out.push(MARK);
-    put_place(out, place);
+    put_position(out, position);
 }
 
-pub(super) fn put_install(out: &mut Vec<u8>, place: Place) {
-    assert!(place.index > 0, "snapshot index must be positive");
+pub(super) fn put_install(out: &mut Vec<u8>, position: LogPosition) {
+    assert!(position.index > 0, "snapshot index must be positive");
     out.push(INSTALL);
-    put_place(out, place);
+    put_position(out, position);
 }
 
-pub(super) fn put_founding(out: &mut Vec<u8>, conf_state: &ConfState) {
-    out.push(FOUNDING);
+pub(super) fn put_bootstrap(out: &mut Vec<u8>, conf_state: &ConfState) {
+    out.push(BOOTSTRAP);
     put_conf_state(out, conf_state);
 }
 
@@ -130,13 +130,13 @@ pub(crate) fn sorted(mut conf_state: ConfState) -> ConfState {
     conf_state
 }
 
-fn put_place(out: &mut Vec<u8>, place: Place) {
-    put_u64(out, place.index);
-    put_u64(out, place.term);
+fn put_position(out: &mut Vec<u8>, position: LogPosition) {
+    put_u64(out, position.index);
+    put_u64(out, position.term);
 }
 
 /// Decodes all items in a payload, or describes why it is malformed.
-pub(super) fn read_items(payload: &[u8]) -> Result<Vec<Item>, &'static str> {
+pub(super) fn read_items(payload: &[u8]) -> Result<Vec<WalItem>, &'static str> {
     let mut reader = Reader::new(Bytes::copy_from_slice(payload));
     let mut items = Vec::new();
     while !reader.is_empty() {
@@ -145,26 +145,26 @@ pub(super) fn read_items(payload: &[u8]) -> Result<Vec<Item>, &'static str> {
     Ok(items)
 }
 
-fn item(reader: &mut Reader) -> Result<Item, &'static str> {
+fn item(reader: &mut Reader) -> Result<WalItem, &'static str> {
     let tag = reader.u8();
     if tag == Some(HEADER) && reader.u64() != Some(VERSION) {
         return Err("an unknown format version");
     }
     let item = match tag {
         Some(HEADER) => header(reader),
-        Some(HARD_STATE) => hard_state(reader).map(Item::HardState),
-        Some(ENTRIES) => entries(reader).map(Item::Entries),
-        Some(MARK) => place(reader).map(Item::Mark),
-        Some(INSTALL) => place(reader).map(Item::Install),
-        Some(FOUNDING) => conf_state(reader).map(Item::Founding),
-        Some(NEXT) => reader.u64().map(Item::Next),
+        Some(HARD_STATE) => hard_state(reader).map(WalItem::HardState),
+        Some(ENTRIES) => entries(reader).map(WalItem::Entries),
+        Some(MARK) => position(reader).map(WalItem::SnapshotTaken),
+        Some(INSTALL) => position(reader).map(WalItem::SnapshotInstalled),
+        Some(BOOTSTRAP) => conf_state(reader).map(WalItem::Bootstrap),
+        Some(NEXT) => reader.u64().map(WalItem::Next),
         _ => return Err("an unknown item"),
     };
     item.ok_or("a malformed item")
 }
 
-fn header(reader: &mut Reader) -> Option<Item> {
-    Some(Item::Header { sequence: reader.u64()?, last: place(reader)? })
+fn header(reader: &mut Reader) -> Option<WalItem> {
+    Some(WalItem::Header { sequence: reader.u64()?, last: position(reader)? })
 }
 
 fn hard_state(reader: &mut Reader) -> Option<HardState> {
@@ -205,8 +205,8 @@ pub(super) fn conf_state(reader: &mut Reader) -> Option<ConfState> {
     Some(ConfState { voters, learners, voters_outgoing, learners_next, auto_leave, ..rest })
 }
 
-fn place(reader: &mut Reader) -> Option<Place> {
-    Some(Place { index: reader.u64()?, term: reader.u64()? })
+fn position(reader: &mut Reader) -> Option<LogPosition> {
+    Some(LogPosition { index: reader.u64()?, term: reader.u64()? })
 }
 
 #[cfg(test)]
@@ -214,8 +214,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn items_are_read_as_they_were_written() {
-        let place = Place { index: u64::MAX, term: 127 };
+    fn items_round_trip() {
+        let position = LogPosition { index: u64::MAX, term: 127 };
         let state = HardState { term: 128, vote: 3, commit: 1 << 40, ..HardState::default() };
         let entry = |index, kind| Entry {
             index,
@@ -237,21 +237,21 @@ mod tests {
         assert_eq!((&conf.voters[..], &conf.learners[..]), (&[1, 2, 3][..], &[4, 9][..]));
 
         let mut out = Vec::new();
-        put_header(&mut out, 4, place);
+        put_header(&mut out, 4, position);
         put_hard_state(&mut out, &state);
         let before = out.len();
         put_entries(&mut out, &entries);
         assert!(out.len() - before <= entries_bytes_max(&entries));
-        put_mark(&mut out, place);
-        put_install(&mut out, place);
-        put_founding(&mut out, &conf);
+        put_mark(&mut out, position);
+        put_install(&mut out, position);
+        put_bootstrap(&mut out, &conf);
         let items = [
-            Item::Header { sequence: 4, last: place },
-            Item::HardState(state),
-            Item::Entries(entries),
-            Item::Mark(place),
-            Item::Install(place),
-            Item::Founding(conf),
+            WalItem::Header { sequence: 4, last: position },
+            WalItem::HardState(state),
+            WalItem::Entries(entries),
+            WalItem::SnapshotTaken(position),
+            WalItem::SnapshotInstalled(position),
+            WalItem::Bootstrap(conf),
         ];
         assert_eq!(read_items(&out).unwrap(), items);
         for len in 0..out.len() {

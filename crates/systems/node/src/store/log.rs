@@ -9,15 +9,15 @@ use raft::eraftpb::Entry;
 
 /// The index and term of a log entry. The default value is the position before the first entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct LogPosition {
     pub(crate) index: u64,
     pub(crate) term: u64,
 }
 
 /// The contiguous entries that follow a base position.
 #[derive(Debug, Default)]
-pub(super) struct Log {
-    base: Place,
+pub(super) struct MemLog {
+    base: LogPosition,
     entries: VecDeque<Entry>,
     /// The sum of [`entry_bytes`] over `entries`.
     bytes: u64,
@@ -28,14 +28,14 @@ pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
     (size_of::<Entry>() + entry.data.len() + entry.context.len()) as u64
 }
 
-impl Log {
+impl MemLog {
     /// Creates an empty log that continues after `base`.
-    pub(super) fn new(base: Place) -> Self {
-        Log { base, ..Log::default() }
+    pub(super) fn new(base: LogPosition) -> Self {
+        MemLog { base, ..MemLog::default() }
     }
 
     /// Returns the position just before the first entry.
-    pub(super) fn base(&self) -> Place {
+    pub(super) fn base(&self) -> LogPosition {
         self.base
     }
 
@@ -54,7 +54,7 @@ impl Log {
 
     /// Returns the index just past the shortest prefix that occupies at least `bytes`, or past the
     /// whole log if it is smaller.
-    pub(super) fn first_after(&self, bytes: u64) -> u64 {
+    pub(super) fn index_after_prefix(&self, bytes: u64) -> u64 {
         let mut sum = 0;
         let mut is_within = |entry: &&Entry| {
             let is_within = sum < bytes;
@@ -67,7 +67,7 @@ impl Log {
 
     /// Returns the lowest index such that the entries from there through `end` occupy at most
     /// `bytes`.
-    pub(super) fn first_within(&self, end: u64, bytes: u64) -> u64 {
+    pub(super) fn suffix_start(&self, end: u64, bytes: u64) -> u64 {
         let mut sum = 0;
         let mut fits = |index: &u64| {
             sum += self.get(*index).map_or(0, entry_bytes);
@@ -76,9 +76,9 @@ impl Log {
         (self.first_index()..=end).rev().take_while(|index| fits(index)).last().unwrap_or(end + 1)
     }
 
-    pub(super) fn last(&self) -> Place {
+    pub(super) fn last(&self) -> LogPosition {
         match self.entries.back() {
-            Some(entry) => Place { index: entry.index, term: entry.term },
+            Some(entry) => LogPosition { index: entry.index, term: entry.term },
             None => self.base,
         }
     }
@@ -147,7 +147,7 @@ impl Log {
         });
         let count = usize::try_from(index - self.base.index).expect("count fits in usize");
         self.bytes -= self.entries.drain(..count).map(|entry| entry_bytes(&entry)).sum::<u64>();
-        self.base = Place { index, term };
+        self.base = LogPosition { index, term };
         let end = self.last_index();
         assert!(end == last, "compaction moved the end of the log from {last} to {end}");
     }
@@ -163,17 +163,17 @@ mod tests {
 
     #[test]
     fn a_conflicting_tail_is_replaced() {
-        let mut log = Log::default();
+        let mut log = MemLog::default();
         log.append(vec![entry(1, 1), entry(2, 1), entry(3, 1)]);
         log.append(vec![entry(2, 2)]);
-        assert_eq!(log.last(), Place { index: 2, term: 2 });
+        assert_eq!(log.last(), LogPosition { index: 2, term: 2 });
         assert_eq!(log.term(1), Some(1));
         assert_eq!(log.term(3), None);
     }
 
     #[test]
     fn compaction_remembers_the_term_before_the_first_entry() {
-        let mut log = Log::default();
+        let mut log = MemLog::default();
         log.append(vec![entry(1, 1), entry(2, 2), entry(3, 2)]);
         log.compact(3);
         assert_eq!((log.first_index(), log.last_index(), log.term(2)), (3, 3, Some(2)));
@@ -185,21 +185,21 @@ mod tests {
     }
 
     #[test]
-    fn the_last_entries_are_found_by_their_bytes() {
-        let mut log = Log::default();
+    fn prefix_and_suffix_are_found_by_size() {
+        let mut log = MemLog::default();
         log.append((1..=5).map(|index| entry(index, 1)).collect());
         let one = entry_bytes(&entry(1, 1));
         for (bytes, first) in [(0, 5), (one, 4), (3 * one - 1, 3), (u64::MAX, 1)] {
-            assert_eq!(log.first_within(4, bytes), first, "{bytes} bytes");
+            assert_eq!(log.suffix_start(4, bytes), first, "{bytes} bytes");
         }
         for (bytes, first) in [(0, 1), (1, 2), (one, 2), (one + 1, 3), (u64::MAX, 6)] {
-            assert_eq!(log.first_after(bytes), first, "{bytes} bytes");
+            assert_eq!(log.index_after_prefix(bytes), first, "{bytes} bytes");
         }
     }
 
     #[test]
     #[should_panic(expected = "leaves a gap")]
-    fn a_gap_is_refused() {
-        Log::default().append(vec![entry(2, 1)]);
+    fn appending_after_a_gap_panics() {
+        MemLog::default().append(vec![entry(2, 1)]);
     }
 }

@@ -37,14 +37,14 @@ use squall_kit::frame;
 use squall_system::FilePath;
 
 use crate::config::Config;
-use crate::semantics::CommitMemory;
-use log::Log;
-use wal::{HeaderContent, Wal};
+use crate::semantics::CommitPersistence;
+use log::MemLog;
+use wal::{HeaderContent, SegmentedWal};
 
 pub(crate) use item::sorted;
-pub(crate) use log::{Place, entry_bytes};
-pub(crate) use snapshot::Draft;
+pub(crate) use log::{LogPosition, entry_bytes};
 pub use snapshot::SnapshotFile;
+pub(crate) use snapshot::TempSnapshot;
 
 /// The effect queue of a reference node. Messages are boxed because they are about 300 bytes and
 /// are moved often.
@@ -55,11 +55,11 @@ const SNAPSHOTS_KEPT: usize = 2;
 
 /// The outcome of recovering a [`Store`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct Recovered {
+pub struct Recovery {
     /// The snapshot from which to restore the state machine, if there is one.
     pub snapshot: Option<SnapshotFile>,
     /// The size in bytes of the torn tail that was removed from the WAL.
-    pub cut_bytes: u64,
+    pub truncated_bytes: u64,
     /// Whether the store has no entries, hard state, configuration or snapshot.
     pub is_new: bool,
     /// Whether there was no WAL at all, either because this is the first start or because the data
@@ -71,16 +71,16 @@ pub struct Recovered {
 pub struct Store {
     config: Config,
     effects: Effects,
-    wal: Wal,
-    log: Log,
+    wal: SegmentedWal,
+    log: MemLog,
     hard_state: HardState,
     /// The configuration after the last applied change. The library reads it at startup.
     conf_state: ConfState,
-    founding: Option<ConfState>,
+    initial_conf: Option<ConfState>,
     /// The newest snapshot that is durable and recorded in the WAL.
-    mark: Option<Place>,
+    mark: Option<LogPosition>,
     /// The retained snapshot files, oldest first.
-    files: Vec<Place>,
+    files: Vec<LogPosition>,
     outgoing: Option<Snapshot>,
     snapshot_requested: Cell<bool>,
 }
@@ -102,7 +102,7 @@ impl Store {
     pub fn open(
         config: &Config,
         effects: &Effects,
-    ) -> Result<(Store, Recovered), squall_system::Halt> {
+    ) -> Result<(Store, Recovery), squall_system::Halt> {
         recover::open(config, effects)
     }
 
@@ -137,13 +137,13 @@ impl Store {
     }
 
     /// See [`MemLog::index_after_prefix`].
-    pub(crate) fn first_after(&self, bytes: u64) -> u64 {
-        self.log.first_after(bytes)
+    pub(crate) fn index_after_prefix(&self, bytes: u64) -> u64 {
+        self.log.index_after_prefix(bytes)
     }
 
     /// See [`MemLog::suffix_start`].
-    pub(crate) fn first_within(&self, end: u64, bytes: u64) -> u64 {
-        self.log.first_within(end, bytes)
+    pub(crate) fn suffix_start(&self, end: u64, bytes: u64) -> u64 {
+        self.log.suffix_start(end, bytes)
     }
 
     /// Returns the term at `index`, if it is in `first_index() - 1..=last_index()`.
@@ -198,18 +198,21 @@ impl Store {
     /// # Panics
     ///
     /// Panics if the store is not empty or the configuration has no voters.
-    pub fn found(&mut self, conf_state: ConfState) {
+    pub fn bootstrap(&mut self, conf_state: ConfState) {
         assert!(
-            self.founding.is_none() && self.mark.is_none(),
+            self.initial_conf.is_none() && self.mark.is_none(),
             "the store is already bootstrapped"
         );
-        assert!(self.log.last() == Place::default(), "cannot bootstrap a store that has entries");
+        assert!(
+            self.log.last() == LogPosition::default(),
+            "cannot bootstrap a store that has entries"
+        );
         assert!(!conf_state.voters.is_empty(), "the initial configuration has no voters");
         let conf_state = sorted(conf_state);
         let mut record = frame::begin(64);
-        item::put_founding(&mut record, &conf_state);
+        item::put_bootstrap(&mut record, &conf_state);
         self.append(record, true);
-        self.founding = Some(conf_state.clone());
+        self.initial_conf = Some(conf_state.clone());
         self.conf_state = conf_state;
     }
 
@@ -222,7 +225,7 @@ impl Store {
     /// or if the hard state moves backwards.
     pub fn save(&mut self, entries: Vec<Entry>, hard_state: Option<&HardState>, sync: bool) {
         let is_kept = |state: &&HardState| {
-            self.config.semantics.commit.keeps(&self.hard_state, state, !entries.is_empty())
+            self.config.semantics.commit.should_save(&self.hard_state, state, !entries.is_empty())
         };
         let hard_state = hard_state.filter(is_kept);
         if !entries.is_empty() || hard_state.is_some() {
@@ -274,7 +277,7 @@ impl Store {
 
     /// Asserts that `snapshot index <= commit index <= last index`, that the log connects to the
     /// snapshot, and that the list of snapshot files is consistent.
-    fn assert_whole(&self) {
+    fn assert_invariants(&self) {
         let [snapshot, commit] = [self.snapshot_index(), self.hard_state.commit];
         let [base, last] = [self.log.base().index, self.log.last_index()];
         assert!(
@@ -282,7 +285,7 @@ impl Store {
             "the log starts after index {base}, but the snapshot ends at {snapshot}"
         );
         assert!(commit <= last, "commit index {commit} is past the last index {last}");
-        let forgets = self.config.semantics.commit == CommitMemory::WithEntries;
+        let forgets = self.config.semantics.commit == CommitPersistence::WithEntries;
         assert!(
             forgets || snapshot <= commit,
             "snapshot index {snapshot} is past commit index {commit}"
@@ -332,45 +335,45 @@ impl Store {
     pub(crate) fn install(
         &mut self,
         snapshot: &Snapshot,
-        draft: Option<Draft>,
+        temp_file: Option<TempSnapshot>,
         entries: Vec<Entry>,
         hard_state: Option<&HardState>,
     ) -> usize {
         let metadata = snapshot.get_metadata();
-        let place = Place { index: metadata.index, term: metadata.term };
+        let position = LogPosition { index: metadata.index, term: metadata.term };
         assert!(
-            place.index > self.snapshot_index(),
+            position.index > self.snapshot_index(),
             "snapshot {} is not newer than the current one",
-            place.index
+            position.index
         );
         let conf_state = sorted(metadata.get_conf_state().clone());
         if self.config.semantics.hard_state_first && hard_state.is_some() {
             self.save(Vec::new(), hard_state, true);
         }
         let mut record = frame::begin(item::entries_bytes_max(&entries) + 64);
-        item::put_install(&mut record, place);
+        item::put_install(&mut record, position);
         item::put_entries(&mut record, &entries);
         if let Some(state) = hard_state {
             item::put_hard_state(&mut record, state);
         }
-        self.append_mark(record, |effects| match draft {
-            Some(draft) => draft.publish(effects),
+        self.append_mark(record, |effects| match temp_file {
+            Some(temp_file) => temp_file.publish(effects),
             None => {
                 let (conf_state, data) = (conf_state.clone(), snapshot.data.clone());
-                let Place { index, term } = place;
+                let LogPosition { index, term } = position;
                 snapshot::write(effects, &SnapshotFile { index, term, conf_state, data });
             }
         });
-        self.log = Log::new(place);
+        self.log = MemLog::new(position);
         self.log.append(entries);
         if let Some(state) = hard_state {
             self.assert_follows(state);
             self.hard_state = state.clone();
         }
-        self.hard_state.commit = self.hard_state.commit.max(place.index);
+        self.hard_state.commit = self.hard_state.commit.max(position.index);
         self.conf_state = conf_state;
         let marked = self.effects.len();
-        self.note_snapshot(place);
+        self.set_current_snapshot(position);
         marked
     }
 
@@ -381,34 +384,34 @@ impl Store {
     /// Panics if the snapshot is not newer than the current one, or if its last entry is not in the
     /// log.
     pub fn take_snapshot(&mut self, snapshot: &SnapshotFile) {
-        self.mark_snapshot(snapshot.place(), |effects| snapshot::write(effects, snapshot));
+        self.mark_snapshot(snapshot.position(), |effects| snapshot::write(effects, snapshot));
     }
 
     /// Works like [`Store::take_snapshot`] for a snapshot that was written in chunks.
     ///
     /// Returns the queue position from which the effects only delete obsolete files, and so can run
     /// in the background.
-    pub(crate) fn take_draft(&mut self, draft: &Draft) -> usize {
-        self.mark_snapshot(draft.place(), |effects| draft.publish(effects))
+    pub(crate) fn publish_snapshot(&mut self, temp_file: &TempSnapshot) -> usize {
+        self.mark_snapshot(temp_file.position(), |effects| temp_file.publish(effects))
     }
 
-    fn mark_snapshot(&mut self, place: Place, write: impl FnOnce(&Effects)) -> usize {
+    fn mark_snapshot(&mut self, position: LogPosition, write: impl FnOnce(&Effects)) -> usize {
         assert!(
-            place.index > self.snapshot_index(),
+            position.index > self.snapshot_index(),
             "snapshot {} is not newer than the current one",
-            place.index
+            position.index
         );
         assert!(
-            self.log.term(place.index) == Some(place.term),
+            self.log.term(position.index) == Some(position.term),
             "snapshot at index {} and term {} does not match the log",
-            place.index,
-            place.term
+            position.index,
+            position.term
         );
         let mut record = frame::begin(32);
-        item::put_mark(&mut record, place);
+        item::put_mark(&mut record, position);
         self.append_mark(record, write);
         let marked = self.effects.len();
-        self.note_snapshot(place);
+        self.set_current_snapshot(position);
         marked
     }
 
@@ -444,7 +447,7 @@ impl Store {
     /// Appends a record to the WAL, starting a new segment first if the current one is full.
     fn append(&mut self, record: Vec<u8>, sync: bool) {
         if self.wal.position() >= self.config.segment_bytes {
-            self.cut_segment();
+            self.start_segment();
         }
         self.wal.append(&self.effects, record);
         if sync {
@@ -452,28 +455,28 @@ impl Store {
         }
     }
 
-    fn cut_segment(&mut self) {
+    fn start_segment(&mut self) {
         let content = HeaderContent {
             last: self.log.last(),
             hard_state: &self.hard_state,
             mark: self.mark,
-            founding: self.founding.as_ref(),
+            initial_conf: self.initial_conf.as_ref(),
         };
-        self.wal.cut(&self.effects, &content);
+        self.wal.start_segment(&self.effects, &content);
     }
 
     /// Makes a durable, recorded snapshot the current one, and removes obsolete snapshot files.
-    fn note_snapshot(&mut self, place: Place) {
+    fn set_current_snapshot(&mut self, position: LogPosition) {
         let old = self.snapshot_index();
-        assert!(place.index > old, "recording snapshot {} after snapshot {old}", place.index);
-        self.mark = Some(place);
-        self.files.retain(|&file| file != place);
-        self.files.push(place);
+        assert!(position.index > old, "recording snapshot {} after snapshot {old}", position.index);
+        self.mark = Some(position);
+        self.files.retain(|&file| file != position);
+        self.files.push(position);
         let surplus = self.files.len().saturating_sub(SNAPSHOTS_KEPT);
         for file in self.files.drain(..surplus) {
             self.effects.push(squall_system::Effect::Remove { path: snapshot::path(file) });
         }
-        self.assert_whole();
+        self.assert_invariants();
     }
 }
 
@@ -549,16 +552,16 @@ impl Storage for Store {
     }
 }
 
-/// Formats `DIRECTORY/NUMBER-NUMBER.ENDING`, with 16 hex digits per number so that names sort
+/// Formats `DIRECTORY/DEFAULT_SEED_COUNT-DEFAULT_SEED_COUNT.CASE_SUFFIX`, with 16 hex digits per number so that names sort
 /// numerically.
 ///
 /// This avoids `format!`, whose padding costs 3 % of a run with small segments.
-fn numbered(directory: &str, numbers: &[u64], ending: &str) -> FilePath {
+fn numbered_path(directory: &str, numbers: &[u64], ending: &str) -> FilePath {
     assert!(!numbers.is_empty(), "a file name in {directory} needs at least one number");
     let mut name = String::with_capacity(directory.len() + 17 * numbers.len() + ending.len());
     name.push_str(directory);
-    for (place, number) in numbers.iter().enumerate() {
-        name.push(if place == 0 { '/' } else { '-' });
+    for (position, number) in numbers.iter().enumerate() {
+        name.push(if position == 0 { '/' } else { '-' });
         let digit = |at: usize| b"0123456789abcdef"[(number >> (60 - 4 * at)) as usize % 16];
         name.push_str(str::from_utf8(&std::array::from_fn::<_, 16, _>(digit)).expect("digits"));
     }
@@ -571,7 +574,7 @@ mod tests {
 
     #[test]
     fn numbers_are_padded() {
-        let name = super::numbered("snap", &[10, 0xfedc_ba98_7654_3210], ".tmp");
+        let name = super::numbered_path("snap", &[10, 0xfedc_ba98_7654_3210], ".tmp");
         assert_eq!(&*name, "snap/000000000000000a-fedcba9876543210.tmp");
     }
 }

@@ -62,34 +62,35 @@ use raft::eraftpb::{ConfState, Entry, HardState};
 use squall_kit::frame;
 use squall_system::{DiskError, Effect, Halt, HaltReason};
 
-use super::{Effects, Recovered, SNAPSHOTS_KEPT, Store, item, snapshot, wal};
+use super::{Effects, Recovery, SNAPSHOTS_KEPT, Store, item, snapshot, wal};
 use crate::config::Config;
-use crate::store::item::Item;
-use crate::store::log::{Log, Place};
+use crate::store::item::WalItem;
+use crate::store::log::{LogPosition, MemLog};
 use crate::store::snapshot::SnapshotFile;
-use crate::store::wal::{ClosedSegment, Segment, Wal};
+use crate::store::wal::{ClosedSegment, Segment, SegmentedWal};
 
 /// Implements [`Store::open`].
-pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recovered), Halt> {
-    let replay = Replay::read(config.record_bytes_max, effects)?;
-    let noted = replay.mark.map_or(0, |mark| mark.index);
-    let commit = config.semantics.commit.recovered(replay.hard_state.commit, noted);
+pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recovery), Halt> {
+    let replay = WalReplay::read(config.record_bytes_max, effects)?;
+    let recorded = replay.mark.map_or(0, |mark| mark.index);
+    let commit = config.semantics.commit.recovered(replay.hard_state.commit, recorded);
     let last = replay.log.last_index();
     if commit > last {
         let sequence = replay.segments.back().map_or(1, |segment| segment.sequence);
-        let end = at(sequence, replay.position as usize);
+        let end = location(sequence, replay.position as usize);
         return Err(corrupt(&end, format!("commit {commit} is beyond the last index {last}")));
     }
     // This is the last step that can fail, and it pushes no effects if it does.
     let (chosen, files) = choose_snapshot(effects, &replay)?;
-    let Replay { log, mut hard_state, founding, mark, segments, chain, position, .. } = replay;
+    let WalReplay { log, mut hard_state, initial_conf, mark, segments, chain, position, .. } =
+        replay;
     hard_state.commit = commit;
     if let Some(unfinished) = replay.unfinished {
         effects.push(Effect::Remove { path: wal::path(unfinished) });
     }
     if let Some(segment) = segments.back() {
         let path = wal::path(segment.sequence);
-        if replay.cut_bytes > 0 {
+        if replay.truncated_bytes > 0 {
             effects.push(Effect::Truncate { path: path.clone(), len: position });
         }
         let data = replay.unsynced;
@@ -109,52 +110,56 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
     }
 
     let is_blank = segments.is_empty();
-    let is_new = log.last() == Place::default()
+    let is_new = log.last() == LogPosition::default()
         && hard_state == HardState::default()
-        && founding.is_none()
+        && initial_conf.is_none()
         && mark.is_none();
     let conf_state = match &chosen {
         Some(snapshot) => snapshot.conf_state.clone(),
-        None => founding.clone().unwrap_or_default(),
+        None => initial_conf.clone().unwrap_or_default(),
     };
     let mut store = Store {
         config: *config,
         effects: effects.clone(),
-        wal: Wal::new(segments, position, chain),
+        wal: SegmentedWal::new(segments, position, chain),
         log,
         hard_state,
         conf_state,
-        founding,
-        mark: chosen.as_ref().map(SnapshotFile::place),
+        initial_conf,
+        mark: chosen.as_ref().map(SnapshotFile::position),
         files,
         outgoing: None,
         snapshot_requested: Cell::new(false),
     };
     if store.wal.segments.is_empty() {
-        store.cut_segment();
+        store.start_segment();
     }
-    store.assert_whole();
-    Ok((store, Recovered { snapshot: chosen, cut_bytes: replay.cut_bytes, is_new, is_blank }))
+    store.assert_invariants();
+    Ok((
+        store,
+        Recovery { snapshot: chosen, truncated_bytes: replay.truncated_bytes, is_new, is_blank },
+    ))
 }
 
 /// Picks the newest valid snapshot that matches the log, and removes unneeded files. Returns it
 /// together with the retained snapshots, oldest first.
 fn choose_snapshot(
     effects: &Effects,
-    replay: &Replay,
-) -> Result<(Option<SnapshotFile>, Vec<Place>), Halt> {
+    replay: &WalReplay,
+) -> Result<(Option<SnapshotFile>, Vec<LogPosition>), Halt> {
     let dir = snapshot::DIRECTORY;
     let names = effects.list(dir).map_err(|error| unreadable(dir, error))?;
-    if replay.segments.is_empty() && names.iter().any(|name| snapshot::place_of(name).is_some()) {
-        return Err(corrupt(&at(1, 0), "there are snapshots, but no log"));
+    if replay.segments.is_empty() && names.iter().any(|name| snapshot::parse_path(name).is_some()) {
+        return Err(corrupt(&location(1, 0), "there are snapshots, but no log"));
     }
-    let noted = replay.mark.unwrap_or_default();
-    let mut places: Vec<Place> = names.iter().filter_map(|name| snapshot::place_of(name)).collect();
-    places.retain(|place| place.index <= noted.index);
-    places.sort_by_key(|place| (place.index, place.term));
+    let recorded = replay.mark.unwrap_or_default();
+    let mut positions: Vec<LogPosition> =
+        names.iter().filter_map(|name| snapshot::parse_path(name)).collect();
+    positions.retain(|place| place.index <= recorded.index);
+    positions.sort_by_key(|place| (place.index, place.term));
 
     let mut chosen = None;
-    while let Some(&place) = places.last() {
+    while let Some(&place) = positions.last() {
         if replay.log.term(place.index) == Some(place.term) {
             let bytes = read_file(effects, &snapshot::path(place))?;
             chosen = bytes.and_then(|bytes| snapshot::decode(bytes, place));
@@ -162,44 +167,44 @@ fn choose_snapshot(
                 break;
             }
         }
-        places.pop();
+        positions.pop();
     }
     let base = replay.log.base().index;
     if chosen.is_none() && base > 0 {
-        let place = snapshot::path(noted);
+        let place = snapshot::path(recorded);
         return Err(corrupt(
             &place,
             format!("the log begins behind {base} and no snapshot reaches it"),
         ));
     }
-    let (newest, used) = (places.last().copied(), chosen.as_ref().map(SnapshotFile::place));
+    let (newest, used) = (positions.last().copied(), chosen.as_ref().map(SnapshotFile::position));
     assert!(newest == used, "the newest retained snapshot is {newest:?}, but {used:?} was chosen");
-    places.drain(..places.len().saturating_sub(SNAPSHOTS_KEPT));
-    let kept: Vec<_> = places.iter().map(|&place| snapshot::path(place)).collect();
+    positions.drain(..positions.len().saturating_sub(SNAPSHOTS_KEPT));
+    let kept: Vec<_> = positions.iter().map(|&place| snapshot::path(place)).collect();
     for path in names.iter().filter(|name| !kept.contains(name)) {
         effects.push(Effect::Remove { path: path.clone() });
     }
     if !names.is_empty() {
         effects.push(Effect::SyncDir { dir: dir.into() });
     }
-    Ok((chosen, places))
+    Ok((chosen, positions))
 }
 
 /// The state accumulated while replaying the WAL segments in order.
 #[derive(Default)]
-struct Replay {
+struct WalReplay {
     /// The size above which a record is treated as corrupt.
     record_bytes_max: u64,
-    log: Log,
+    log: MemLog,
     hard_state: HardState,
-    founding: Option<ConfState>,
-    mark: Option<Place>,
+    initial_conf: Option<ConfState>,
+    mark: Option<LogPosition>,
     segments: VecDeque<Segment>,
     /// The CRC of the last frame, excluding links.
     chain: u32,
     /// The offset just past the last valid frame in the last segment read, excluding its link.
     position: u64,
-    cut_bytes: u64,
+    truncated_bytes: u64,
     /// The valid bytes of the newest segment that lie after its last watermark.
     unsynced: Vec<u8>,
     /// The sequence number of the newest segment, if its creation was interrupted.
@@ -211,9 +216,9 @@ struct Replay {
     closed: Option<ClosedSegment>,
 }
 
-impl Replay {
+impl WalReplay {
     fn read(record_bytes_max: u64, effects: &Effects) -> Result<Self, Halt> {
-        let mut replay = Replay { record_bytes_max, ..Replay::default() };
+        let mut replay = WalReplay { record_bytes_max, ..WalReplay::default() };
         let sequences = sequences(effects)?;
         let Some((&newest, older)) = sequences.split_last() else { return Ok(replay) };
         let newest_bytes = read_file(effects, &wal::path(newest))?.unwrap_or_default();
@@ -226,29 +231,29 @@ impl Replay {
             replay.segment(&bytes, sequence, may_be_torn)?;
             if !(replay.has_next || is_bare && sequence + 1 == newest) {
                 let reason = "a record that told of the next segment is missing";
-                return Err(corrupt(&at(sequence, bytes.len()), reason));
+                return Err(corrupt(&location(sequence, bytes.len()), reason));
             }
         }
         if header.is_none() {
-            refuse_unless_torn(&newest_bytes, newest, 0)?;
+            ensure_torn(&newest_bytes, newest, 0)?;
             if older.is_empty() && newest != 1 {
-                return Err(corrupt(&at(newest, 0), "the segments before it are missing"));
+                return Err(corrupt(&location(newest, 0), "the segments before it are missing"));
             }
             if replay.has_next {
                 let reason = "the header is missing that was durable, as the segment before tells";
-                return Err(corrupt(&at(newest, 0), reason));
+                return Err(corrupt(&location(newest, 0), reason));
             }
             replay.unfinished = Some(newest);
             return Ok(replay);
         }
         if let (true, Some(&sequence)) = (is_bare, older.last()) {
-            let Replay { position, chain, .. } = replay;
+            let WalReplay { position, chain, .. } = replay;
             replay.closed = Some(ClosedSegment { sequence, position, chain });
         }
         replay.segment(&newest_bytes, newest, true)?;
         if replay.has_next {
             let reason = format!("the segment is missing, as {} tells", wal::path(newest));
-            return Err(corrupt(&at(newest + 1, 0), reason));
+            return Err(corrupt(&location(newest + 1, 0), reason));
         }
         Ok(replay)
     }
@@ -257,32 +262,35 @@ impl Replay {
         let mut offset = 0;
         let mut watermark = 0;
         self.has_next = false;
-        self.cut_bytes = 0;
+        self.truncated_bytes = 0;
         while offset < bytes.len() || offset == 0 {
             if self.has_next {
-                return Err(corrupt(&at(sequence, offset), "a record behind the segment's last"));
+                return Err(corrupt(
+                    &location(sequence, offset),
+                    "a record behind the segment's last",
+                ));
             }
             let Some(frame) = frame::read(bytes, sequence, offset) else {
                 if !may_be_torn {
                     let reason = "damage in front of a later segment";
-                    return Err(corrupt(&at(sequence, offset), reason));
+                    return Err(corrupt(&location(sequence, offset), reason));
                 }
-                refuse_unless_torn(bytes, sequence, offset)?;
-                self.cut_bytes = (bytes.len() - offset) as u64;
+                ensure_torn(bytes, sequence, offset)?;
+                self.truncated_bytes = (bytes.len() - offset) as u64;
                 break;
             };
             if frame.payload.len() as u64 > self.record_bytes_max {
                 let reason = format!("a record of {} bytes", frame.payload.len());
-                return Err(corrupt(&at(sequence, offset), reason));
+                return Err(corrupt(&location(sequence, offset), reason));
             }
             let is_first = self.segments.is_empty();
             if !is_first && frame.chain != self.chain {
                 let reason = "the record does not follow the one before it";
-                return Err(corrupt(&at(sequence, offset), reason));
+                return Err(corrupt(&location(sequence, offset), reason));
             }
             let items = item::read_items(&bytes[frame.payload]);
             let applied = items.and_then(|items| self.record(sequence, offset, items));
-            applied.map_err(|reason| corrupt(&at(sequence, offset), reason))?;
+            applied.map_err(|reason| corrupt(&location(sequence, offset), reason))?;
             offset = frame.end;
             if !self.has_next {
                 (self.chain, watermark) = (frame.crc, frame.watermark);
@@ -299,12 +307,12 @@ impl Replay {
         &mut self,
         sequence: u64,
         offset: usize,
-        items: Vec<Item>,
+        items: Vec<WalItem>,
     ) -> Result<(), &'static str> {
         if offset == 0 {
             self.header(sequence, &items)?;
         }
-        if let [Item::Next(next)] = items[..] {
+        if let [WalItem::Next(next)] = items[..] {
             self.has_next = true;
             return if next == sequence + 1 { Ok(()) } else { Err("a wrong next segment") };
         }
@@ -312,15 +320,15 @@ impl Replay {
     }
 
     /// Checks that a segment's first record is its header and continues the log replayed so far.
-    fn header(&mut self, sequence: u64, items: &[Item]) -> Result<(), &'static str> {
-        let Some(&Item::Header { sequence: written, last }) = items.first() else {
+    fn header(&mut self, sequence: u64, items: &[WalItem]) -> Result<(), &'static str> {
+        let Some(&WalItem::Header { sequence: written, last }) = items.first() else {
             return Err("a segment without a header");
         };
         if written != sequence {
             return Err("the header of another segment");
         }
         if self.segments.is_empty() {
-            self.log = Log::new(last);
+            self.log = MemLog::new(last);
         } else if self.log.last() != last {
             return Err("the log does not end where the segment says it did");
         }
@@ -331,18 +339,18 @@ impl Replay {
         Ok(())
     }
 
-    fn item(&mut self, item: Item) -> Result<(), &'static str> {
+    fn item(&mut self, item: WalItem) -> Result<(), &'static str> {
         match item {
-            Item::Header { .. } => {}
-            Item::HardState(state) => self.hard_state = state,
-            Item::Entries(entries) => self.entries(entries)?,
-            Item::Mark(place) => self.mark = Some(place),
-            Item::Install(place) => {
+            WalItem::Header { .. } => {}
+            WalItem::HardState(state) => self.hard_state = state,
+            WalItem::Entries(entries) => self.entries(entries)?,
+            WalItem::SnapshotTaken(place) => self.mark = Some(place),
+            WalItem::SnapshotInstalled(place) => {
                 self.mark = Some(place);
-                self.log = Log::new(place);
+                self.log = MemLog::new(place);
             }
-            Item::Founding(conf_state) => self.founding = Some(conf_state),
-            Item::Next(_) => return Err("the next segment is told of beside something else"),
+            WalItem::Bootstrap(conf_state) => self.initial_conf = Some(conf_state),
+            WalItem::Next(_) => return Err("the next segment is told of beside something else"),
         }
         Ok(())
     }
@@ -361,7 +369,7 @@ impl Replay {
             return Err("an entry without an index");
         }
         if first.index <= self.log.base().index {
-            self.log = Log::new(Place { index: first.index, term: first.term });
+            self.log = MemLog::new(LogPosition { index: first.index, term: first.term });
             entries.remove(0);
         }
         self.log.append(entries);
@@ -375,20 +383,20 @@ fn sequences(effects: &Effects) -> Result<Vec<u64>, Halt> {
     let sequences: Vec<u64> = names.iter().filter_map(|name| wal::sequence_of(name)).collect();
     for pair in sequences.windows(2) {
         if pair[0] + 1 != pair[1] {
-            return Err(corrupt(&at(pair[0] + 1, 0), "the segment is missing"));
+            return Err(corrupt(&location(pair[0] + 1, 0), "the segment is missing"));
         }
     }
     Ok(sequences)
 }
 
 /// Fails unless the invalid frame at offset `bad` can be explained by a torn, unsynced write.
-fn refuse_unless_torn(bytes: &[u8], sequence: u64, bad: usize) -> Result<(), Halt> {
-    if let Some(later) = frame::durable_beyond(bytes, sequence, bad) {
+fn ensure_torn(bytes: &[u8], sequence: u64, bad: usize) -> Result<(), Halt> {
+    if let Some(later) = frame::find_sync_evidence(bytes, sequence, bad) {
         let reason = format!("damage to what was durable, as the record at {later} tells");
-        return Err(corrupt(&at(sequence, bad), reason));
+        return Err(corrupt(&location(sequence, bad), reason));
     }
-    if !frame::explained_by_tear(bytes, sequence, bad) {
-        return Err(corrupt(&at(sequence, bad), "damage that no lost write explains"));
+    if !frame::looks_torn(bytes, sequence, bad) {
+        return Err(corrupt(&location(sequence, bad), "damage that no lost write explains"));
     }
     Ok(())
 }
@@ -397,7 +405,7 @@ fn read_file(effects: &Effects, path: &str) -> Result<Option<Vec<u8>>, Halt> {
     effects.read(path).map_err(|error| unreadable(path, error))
 }
 
-fn at(sequence: u64, offset: usize) -> String {
+fn location(sequence: u64, offset: usize) -> String {
     format!("{} at byte {offset}", wal::path(sequence))
 }
 

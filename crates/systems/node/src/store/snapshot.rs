@@ -24,15 +24,15 @@ use squall_system::{Effect, FileEffect, FilePath};
 
 use super::{Effects, item};
 use crate::store::item::{put_conf_state, sorted};
-use crate::store::log::Place;
-use crate::store::numbered;
+use crate::store::log::LogPosition;
+use crate::store::numbered_path;
 
 /// The directory that contains snapshot files.
 pub(super) const DIRECTORY: &str = "snap";
 
 const MAGIC: [u8; 4] = *b"SqSn";
 
-const HEAD_BYTES: usize = 28;
+const HEADER_BYTES: usize = 28;
 
 /// The location of the checksum, which covers everything after it.
 const CRC_RANGE: Range<usize> = 4..8;
@@ -51,34 +51,37 @@ pub struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    pub(super) fn place(&self) -> Place {
-        Place { index: self.index, term: self.term }
+    pub(super) fn position(&self) -> LogPosition {
+        LogPosition { index: self.index, term: self.term }
     }
 }
 
 /// Returns the path of the snapshot with the given index and term.
-pub(super) fn path(place: Place) -> FilePath {
-    numbered(DIRECTORY, &[place.term, place.index], ".snap")
+pub(super) fn path(position: LogPosition) -> FilePath {
+    numbered_path(DIRECTORY, &[position.term, position.index], ".snap")
 }
 
 /// Parses the index and term from a snapshot's path. Returns `None` for any other file, including
 /// temporary ones.
-pub(super) fn place_of(path: &str) -> Option<Place> {
+pub(super) fn parse_path(path: &str) -> Option<LogPosition> {
     let name = path.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".snap")?;
     let (term, index) = name.split_once('-')?;
     let number = |text: &str| u64::from_str_radix(text, 16).ok();
-    let place = Place { index: number(index)?, term: number(term)? };
-    (*self::path(place) == *path).then_some(place)
+    let position = LogPosition { index: number(index)?, term: number(term)? };
+    (*self::path(position) == *path).then_some(position)
 }
 
 /// Writes a snapshot file atomically and durably.
 pub(super) fn write(effects: &Effects, snapshot: &SnapshotFile) {
-    let name = path(snapshot.place());
-    let place = snapshot.place();
-    assert!(place.index > 0, "snapshot index must be positive");
-    debug_assert!(place_of(&name) == Some(place), "{name} does not parse back to {place:?}");
-    debug_assert!(decode(encode(snapshot), place).is_some(), "{name} does not round-trip");
-    let temporary: FilePath = numbered(DIRECTORY, &[snapshot.term, snapshot.index], ".tmp");
+    let name = path(snapshot.position());
+    let position = snapshot.position();
+    assert!(position.index > 0, "snapshot index must be positive");
+    debug_assert!(
+        parse_path(&name) == Some(position),
+        "{name} does not parse back to {position:?}"
+    );
+    debug_assert!(decode(encode(snapshot), position).is_some(), "{name} does not round-trip");
+    let temporary: FilePath = numbered_path(DIRECTORY, &[snapshot.term, snapshot.index], ".tmp");
     effects.push(Effect::Append { path: temporary.clone(), data: encode(snapshot) });
     effects.push(Effect::Sync { path: temporary.clone() });
     effects.push(Effect::Rename { from: temporary, to: name });
@@ -86,7 +89,7 @@ pub(super) fn write(effects: &Effects, snapshot: &SnapshotFile) {
 }
 
 fn encode(snapshot: &SnapshotFile) -> Vec<u8> {
-    let mut out = head(snapshot.place(), &snapshot.conf_state);
+    let mut out = header(snapshot.position(), &snapshot.conf_state);
     out.extend_from_slice(&snapshot.data);
     let crc = crc32fast::hash(&out[CRC_RANGE.end..]);
     out[CRC_RANGE].copy_from_slice(&crc.to_le_bytes());
@@ -94,24 +97,24 @@ fn encode(snapshot: &SnapshotFile) -> Vec<u8> {
 }
 
 /// Encodes everything that precedes the data, leaving the checksum zeroed.
-fn head(place: Place, conf_state: &ConfState) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEAD_BYTES + 64);
+fn header(position: LogPosition, conf_state: &ConfState) -> Vec<u8> {
+    let mut out = Vec::with_capacity(HEADER_BYTES + 64);
     out.extend_from_slice(&MAGIC);
     out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&place.index.to_le_bytes());
-    out.extend_from_slice(&place.term.to_le_bytes());
+    out.extend_from_slice(&position.index.to_le_bytes());
+    out.extend_from_slice(&position.term.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
     put_conf_state(&mut out, &sorted(conf_state.clone()));
     let conf_bytes =
-        u32::try_from(out.len() - HEAD_BYTES).expect("the configuration is smaller than 4 GiB");
+        u32::try_from(out.len() - HEADER_BYTES).expect("the configuration is smaller than 4 GiB");
     out[24..28].copy_from_slice(&conf_bytes.to_le_bytes());
     out
 }
 
 /// Decodes a snapshot file. Returns `None` if it is damaged or doesn't have the expected index and
 /// term.
-pub(super) fn decode(bytes: Vec<u8>, place: Place) -> Option<SnapshotFile> {
-    let head = bytes.get(..HEAD_BYTES)?;
+pub(super) fn decode(bytes: Vec<u8>, position: LogPosition) -> Option<SnapshotFile> {
+    let head = bytes.get(..HEADER_BYTES)?;
     let number =
         |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("slice is 8 bytes long"));
     let word =
@@ -119,40 +122,42 @@ pub(super) fn decode(bytes: Vec<u8>, place: Place) -> Option<SnapshotFile> {
     if head[..4] != MAGIC || word(4) != crc32fast::hash(&bytes[8..]) {
         return None;
     }
-    if (Place { index: number(8), term: number(16) }) != place {
+    if (LogPosition { index: number(8), term: number(16) }) != position {
         return None;
     }
-    let data_start = HEAD_BYTES.checked_add(word(24) as usize)?;
+    let data_start = HEADER_BYTES.checked_add(word(24) as usize)?;
     let mut data = Bytes::from(bytes);
-    let conf = (data.len() >= data_start).then(|| data.split_to(data_start).slice(HEAD_BYTES..))?;
+    let conf =
+        (data.len() >= data_start).then(|| data.split_to(data_start).slice(HEADER_BYTES..))?;
     let conf_state = item::conf_state(&mut Reader::new(conf))?;
-    Some(SnapshotFile { index: place.index, term: place.term, conf_state, data })
+    Some(SnapshotFile { index: position.index, term: position.term, conf_state, data })
 }
 
 /// A snapshot file that is written in chunks under a temporary name.
 ///
 /// The file is renamed just before the WAL records it, and recovery removes any that are left over.
 /// All writes to it are background submissions ([`Effect::Submit`]), which keeps them in order.
-pub(crate) struct Draft {
-    place: Place,
+pub(crate) struct TempSnapshot {
+    position: LogPosition,
     path: FilePath,
     crc: Hasher,
     /// The file header, until it is written together with the first chunk.
-    head: Vec<u8>,
+    header: Vec<u8>,
 }
 
-impl Draft {
+impl TempSnapshot {
     /// Prepares a temporary file for a snapshot, with `kind` as its extension.
-    pub(crate) fn new(place: Place, conf_state: &ConfState, kind: &str) -> Self {
-        let path = format!("{DIRECTORY}/{:016x}-{:016x}.{kind}", place.term, place.index).into();
-        let head = self::head(place, conf_state);
+    pub(crate) fn new(position: LogPosition, conf_state: &ConfState, kind: &str) -> Self {
+        let path =
+            format!("{DIRECTORY}/{:016x}-{:016x}.{kind}", position.term, position.index).into();
+        let head = self::header(position, conf_state);
         let mut crc = Hasher::new();
         crc.update(&head[CRC_RANGE.end..]);
-        Draft { place, path, crc, head }
+        TempSnapshot { position, path, crc, header: head }
     }
 
-    pub(crate) fn place(&self) -> Place {
-        self.place
+    pub(crate) fn position(&self) -> LogPosition {
+        self.position
     }
 
     /// Returns the effects that append and sync the next chunk.
@@ -160,10 +165,10 @@ impl Draft {
         self.crc.update(&data);
         let path = self.path.clone();
         let sync = Effect::Sync { path: path.clone() };
-        if self.head.is_empty() {
+        if self.header.is_empty() {
             return vec![Effect::Append { path, data }, sync];
         }
-        let mut first = std::mem::take(&mut self.head);
+        let mut first = std::mem::take(&mut self.header);
         first.extend(data);
         // An abandoned earlier attempt may have left a file with this name.
         vec![Effect::Remove { path: path.clone() }, Effect::Append { path, data: first }, sync]
@@ -171,7 +176,7 @@ impl Draft {
 
     /// Returns the effects that write and sync the checksum, which makes the file valid.
     pub(crate) fn seal(&self) -> Vec<FileEffect> {
-        assert!(self.head.is_empty(), "sealing a snapshot before its first chunk");
+        assert!(self.header.is_empty(), "sealing a snapshot before its first chunk");
         let path = self.path.clone();
         let data = self.crc.clone().finalize().to_le_bytes().to_vec();
         let write = Effect::Write { path: path.clone(), offset: CRC_RANGE.start as u64, data };
@@ -185,8 +190,8 @@ impl Draft {
 
     /// Renames the sealed file to its final name and syncs the directory.
     pub(super) fn publish(&self, effects: &Effects) {
-        assert!(self.head.is_empty(), "publishing a snapshot before its first chunk");
-        let (from, to) = (self.path.clone(), path(self.place));
+        assert!(self.header.is_empty(), "publishing a snapshot before its first chunk");
+        let (from, to) = (self.path.clone(), path(self.position));
         effects.push(Effect::Rename { from, to });
         effects.push(Effect::SyncDir { dir: DIRECTORY.into() });
     }
@@ -202,50 +207,50 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_read_as_it_was_written() {
+    fn snapshot_round_trips() {
         let bytes = encode(&snapshot());
-        assert_eq!(decode(bytes.clone(), snapshot().place()), Some(snapshot()));
-        assert_eq!(decode(bytes, Place { index: 301, term: 4 }), None);
+        assert_eq!(decode(bytes.clone(), snapshot().position()), Some(snapshot()));
+        assert_eq!(decode(bytes, LogPosition { index: 301, term: 4 }), None);
     }
 
     #[test]
-    fn a_damaged_snapshot_is_skipped() {
+    fn damaged_snapshot_is_rejected() {
         let bytes = encode(&snapshot());
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(decode(damaged, snapshot().place()), None, "bit {bit}");
+            assert_eq!(decode(damaged, snapshot().position()), None, "bit {bit}");
         }
         for len in 0..bytes.len() {
-            assert_eq!(decode(bytes[..len].to_vec(), snapshot().place()), None, "{len} bytes");
+            assert_eq!(decode(bytes[..len].to_vec(), snapshot().position()), None, "{len} bytes");
         }
     }
 
     #[test]
-    fn names_tell_the_place() {
-        let place = snapshot().place();
-        assert_eq!(&*path(place), "snap/0000000000000004-000000000000012c.snap");
-        assert_eq!(place_of(&path(place)), Some(place));
+    fn path_encodes_term_and_index() {
+        let position = snapshot().position();
+        assert_eq!(&*path(position), "snap/0000000000000004-000000000000012c.snap");
+        assert_eq!(parse_path(&path(position)), Some(position));
         for foreign in ["snap/4-12c.snap", "snap/x.snap", "snap/a.tmp", "wal/1.wal"] {
-            assert_eq!(place_of(foreign), None, "{foreign}");
+            assert_eq!(parse_path(foreign), None, "{foreign}");
         }
     }
 
     #[test]
-    fn pieces_give_the_same_file_as_the_whole() {
+    fn chunked_file_is_valid_only_after_sealing() {
         let conf_state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
-        let place = Place { index: 300, term: 4 };
-        let mut draft = Draft::new(place, &conf_state, "tmp");
-        let mut effects = draft.append(b"sta".to_vec());
-        effects.extend(draft.append(b"te".to_vec()));
-        effects.extend(draft.seal());
+        let position = LogPosition { index: 300, term: 4 };
+        let mut temp_file = TempSnapshot::new(position, &conf_state, "tmp");
+        let mut effects = temp_file.append(b"sta".to_vec());
+        effects.extend(temp_file.append(b"te".to_vec()));
+        effects.extend(temp_file.seal());
         let mut file = Vec::new();
         for effect in effects {
             match effect {
                 Effect::Append { data, .. } => file.extend(data),
                 Effect::Write { offset, data, .. } => {
                     assert_eq!(
-                        decode(file.clone(), place),
+                        decode(file.clone(), position),
                         None,
                         "an unsealed file must be invalid"
                     );
@@ -254,7 +259,7 @@ mod tests {
                 _ => {}
             }
         }
-        let read = decode(file, place).unwrap();
+        let read = decode(file, position).unwrap();
         assert_eq!((&read.data[..], read.conf_state), (&b"state"[..], conf_state));
     }
 }

@@ -21,9 +21,9 @@ use squall_system::{Effect, FilePath};
 
 use super::Effects;
 use super::item;
-use super::log::Place;
-use super::numbered;
-use squall_kit::frame::{self, Position};
+use super::log::LogPosition;
+use super::numbered_path;
+use squall_kit::frame::{self, FramePosition};
 
 /// The directory that contains WAL segments.
 pub(super) const DIRECTORY: &str = "wal";
@@ -33,7 +33,7 @@ pub(super) const DIRECTORY: &str = "wal";
 pub(super) struct Segment {
     pub(super) sequence: u64,
     /// The last log position at the time the segment was started.
-    pub(super) last: Place,
+    pub(super) last: LogPosition,
 }
 
 /// The end of a segment that is about to be linked to its successor.
@@ -52,7 +52,7 @@ impl ClosedSegment {
         let ClosedSegment { sequence, position: offset, chain } = self;
         let mut data = frame::begin(16);
         item::put_next(&mut data, sequence + 1);
-        frame::seal(&mut data, Position { sequence, offset, watermark: offset, chain });
+        frame::seal(&mut data, FramePosition { sequence, offset, watermark: offset, chain });
         effects.push(Effect::Append { path: path(sequence), data });
         effects.push(Effect::Sync { path: path(sequence) });
     }
@@ -60,14 +60,14 @@ impl ClosedSegment {
 
 /// The state that is repeated in each segment header.
 pub(super) struct HeaderContent<'a> {
-    pub(super) last: Place,
+    pub(super) last: LogPosition,
     pub(super) hard_state: &'a HardState,
-    pub(super) mark: Option<Place>,
-    pub(super) founding: Option<&'a ConfState>,
+    pub(super) mark: Option<LogPosition>,
+    pub(super) initial_conf: Option<&'a ConfState>,
 }
 
 /// Appends records to the write-ahead log and manages its segments.
-pub(super) struct Wal {
+pub(super) struct SegmentedWal {
     /// All segments, oldest first. The last one is the active segment.
     pub(super) segments: VecDeque<Segment>,
     /// The path of the active segment.
@@ -82,7 +82,7 @@ pub(super) struct Wal {
 
 /// Returns the path of a segment.
 pub(super) fn path(sequence: u64) -> FilePath {
-    numbered(DIRECTORY, &[sequence], ".wal")
+    numbered_path(DIRECTORY, &[sequence], ".wal")
 }
 
 /// Parses the sequence number from a segment's path. Returns `None` for any other file.
@@ -92,7 +92,7 @@ pub(super) fn sequence_of(path: &str) -> Option<u64> {
     (*self::path(sequence) == *path).then_some(sequence)
 }
 
-impl Wal {
+impl SegmentedWal {
     /// Resumes writing after recovery. The last segment must be `position` bytes long and durable.
     /// If there are no segments, call [`SegmentedWal::start_segment`] before appending.
     pub(super) fn new(segments: VecDeque<Segment>, position: u64, chain: u32) -> Self {
@@ -103,7 +103,7 @@ impl Wal {
             "{} segments are inconsistent with position {position}",
             segments.len()
         );
-        Wal { segments, path, position, synced: position, chain }
+        SegmentedWal { segments, path, position, synced: position, chain }
     }
 
     /// Returns the length of the active segment in bytes.
@@ -115,7 +115,7 @@ impl Wal {
     pub(super) fn append(&mut self, effects: &Effects, mut data: Vec<u8>) {
         let sequence = self.segments.back().expect("there is an active segment").sequence;
         let (offset, watermark) = (self.position, self.synced);
-        let at = Position { sequence, offset, watermark, chain: self.chain };
+        let at = FramePosition { sequence, offset, watermark, chain: self.chain };
         self.chain = frame::seal(&mut data, at);
         self.position += data.len() as u64;
         effects.push(Effect::Append { path: self.path.clone(), data });
@@ -130,7 +130,7 @@ impl Wal {
     }
 
     /// Closes the active segment, if any, and starts the next one.
-    pub(super) fn cut(&mut self, effects: &Effects, content: &HeaderContent<'_>) {
+    pub(super) fn start_segment(&mut self, effects: &Effects, content: &HeaderContent<'_>) {
         self.sync(effects);
         let closed = self.segments.back().map(|segment| ClosedSegment {
             sequence: segment.sequence,
@@ -153,8 +153,8 @@ impl Wal {
         if let Some(mark) = content.mark {
             item::put_mark(&mut header, mark);
         }
-        if let Some(founding) = content.founding {
-            item::put_founding(&mut header, founding);
+        if let Some(initial_conf) = content.initial_conf {
+            item::put_bootstrap(&mut header, initial_conf);
         }
         self.append(effects, header);
         self.sync(effects);
@@ -182,7 +182,7 @@ impl Wal {
 
     /// Deletes the oldest segments whose entries all precede `first_index` and are covered by the
     /// durable snapshot at `mark`.
-    pub(super) fn release(&mut self, effects: &Effects, mark: Place, first_index: u64) {
+    pub(super) fn release(&mut self, effects: &Effects, mark: LogPosition, first_index: u64) {
         let index = mark.index;
         assert!(
             first_index <= index + 1,

@@ -7,13 +7,13 @@
 use std::error::Error;
 use std::fmt::Write as _;
 
-use crate::cluster_support::World;
+use crate::cluster_support::TestCluster;
 use goldenscript::{ArgumentConsumer, Command, Context};
 use squall_node::Config;
-use squall_node::semantics::{Acknowledge, Apply, ReadWait};
+use squall_node::semantics::{AckMode, ApplyMode, ReadWait};
 use squall_system::{
-    Admin, ConfChange, NodeId, NodeSet, OpKind, ReadMode, Request, SessionSeq, Start, System as _,
-    Transition, Value,
+    AdminRequest, ConfChange, NodeId, NodeSet, OpKind, ReadMode, Request, SessionSeq, StartMode,
+    System as _, Transition, Value,
 };
 
 #[test]
@@ -24,7 +24,7 @@ fn scripts() {
     scripts.sort();
     assert!(!scripts.is_empty(), "no scripts found");
     for script in scripts {
-        let mut runner = Runner { world: World::new(config()) };
+        let mut runner = Runner { world: TestCluster::new(config()) };
         goldenscript::run(&mut runner, &script)
             .unwrap_or_else(|error| panic!("{}: {error}", script.display()));
     }
@@ -46,7 +46,7 @@ fn config() -> Config {
 }
 
 struct Runner {
-    world: World,
+    world: TestCluster,
 }
 
 impl goldenscript::Runner for Runner {
@@ -54,11 +54,11 @@ impl goldenscript::Runner for Runner {
 
     fn run(&mut self, command: &Command, context: &Context) -> Result<String, Box<dyn Error>> {
         let mut args = command.consume_args();
-        self.world.shows_all = context.tags.contains("all");
+        self.world.verbose = context.tags.contains("all");
         match command.name.as_str() {
             "config" => self.configure(&mut args)?,
             "cluster" => self.cluster(&mut args)?,
-            "join" => self.world.add(next_id(&mut args)?, Start::Join),
+            "join" => self.world.add(next_id(&mut args)?, StartMode::Join),
             "tick" => (0..next_or(&mut args, 1)?).for_each(|_| self.world.tick()),
             "deliver" => self.world.deliver(next_or(&mut args, u64::MAX)?),
             "run" => {
@@ -75,19 +75,19 @@ impl goldenscript::Runner for Runner {
                 }
             }
             "partition" => self.partition(&mut args)?,
-            "heal" => self.world.cut.clear(),
+            "heal" => self.world.partitioned.clear(),
             "crash" => {
                 let id = next_id(&mut args)?;
                 let power = args.next_pos().is_some_and(|how| how == "power");
                 self.world.crash(id, power);
             }
             "disks" => {
-                self.world.disks_wait = args.next_pos().is_some_and(|what| what == "wait");
+                self.world.disks_paused = args.next_pos().is_some_and(|content| content == "wait");
             }
             "save" => {
                 let id = next_id(&mut args)?;
                 assert!(self.world.save(id), "n{id} has no pending submission");
-                let all = args.next_pos().is_some_and(|what| what == "all");
+                let all = args.next_pos().is_some_and(|content| content == "all");
                 while all && self.world.save(id) {}
             }
             "restart" => self.world.boot(next_id(&mut args)?),
@@ -96,7 +96,7 @@ impl goldenscript::Runner for Runner {
             "conf" => self.conf(&mut args)?,
             "transfer" => {
                 let asked = next_id(&mut args)?;
-                let admin = Admin::Transfer { to: next_id(&mut args)? };
+                let admin = AdminRequest::Transfer { to: next_id(&mut args)? };
                 self.world.request(asked, Request::Admin(admin));
             }
             "open" => {
@@ -109,7 +109,7 @@ impl goldenscript::Runner for Runner {
             }
         }
         args.reject_next()?;
-        Ok(std::mem::take(&mut self.world.story))
+        Ok(std::mem::take(&mut self.world.transcript))
     }
 }
 
@@ -127,9 +127,9 @@ impl Runner {
                 "async_persist" => config.async_persist = arg.parse()?,
                 "forward" => config.forward = arg.parse()?,
                 "acknowledge_committed" if arg.parse()? => {
-                    config.semantics.acknowledge = Acknowledge::Committed;
+                    config.semantics.acknowledge = AckMode::Committed;
                 }
-                "apply_with_tick" if arg.parse()? => config.semantics.apply = Apply::WithTick,
+                "apply_with_tick" if arg.parse()? => config.semantics.apply = ApplyMode::NextTick,
                 "read_at_once" if arg.parse()? => config.semantics.read = ReadWait::Nothing,
                 "raftexample" => config.semantics = Config::raftexample().semantics,
                 _ => return Err(format!("unknown option {name}").into()),
@@ -141,18 +141,18 @@ impl Runner {
     fn cluster(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<(), Box<dyn Error>> {
         let count = next_or(args, 3)?;
         let learners: u64 = args.take_key("learners").map(str::parse).transpose()?.unwrap_or(0);
-        let voters = NodeSet::first(count);
+        let voters = NodeSet::first_n(count);
         let learners: NodeSet = (count + 1..=count + learners).collect();
         for id in voters.union(learners).iter() {
-            self.world.add(id, Start::Found { voters, learners });
+            self.world.add(id, StartMode::Bootstrap { voters, learners });
         }
-        self.world.story.clear();
+        self.world.transcript.clear();
         if args.take_key("idle") != Some("true") {
             (0..11).for_each(|_| self.world.tick());
             self.world.deliver(u64::MAX);
             (0..2).for_each(|_| self.world.tick());
             self.world.deliver(u64::MAX);
-            self.world.story.clear();
+            self.world.transcript.clear();
         }
         Ok(())
     }
@@ -168,7 +168,7 @@ impl Runner {
         for group in &groups {
             for other in groups.iter().filter(|other| *other != group) {
                 for from in group {
-                    self.world.cut.extend(other.iter().map(|to| (*from, *to)));
+                    self.world.partitioned.extend(other.iter().map(|to| (*from, *to)));
                 }
             }
         }
@@ -189,7 +189,7 @@ impl Runner {
                 _ => return Err(format!("unknown change {name}").into()),
             });
         }
-        let admin = Admin::Reconfigure { changes, transition };
+        let admin = AdminRequest::Reconfigure { changes, transition };
         self.world.request(asked, Request::Admin(admin));
         Ok(())
     }
@@ -197,7 +197,7 @@ impl Runner {
     fn status(&mut self) -> Result<(), Box<dyn Error>> {
         for id in self.world.ids() {
             let Some(view) = self.world.view(id) else {
-                writeln!(self.world.story, "n{id} down")?;
+                writeln!(self.world.transcript, "n{id} down")?;
                 continue;
             };
             let node = self.world.node(id).expect("the node is running");
@@ -206,7 +206,7 @@ impl Runner {
                 .map(|mark| mark.term.to_string())
                 .collect();
             writeln!(
-                self.world.story,
+                self.world.transcript,
                 "n{id} {} t{} commit={} applied={} log {}:[{}] state={:04x}",
                 view.role.name(),
                 view.term,

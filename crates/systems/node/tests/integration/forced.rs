@@ -2,28 +2,32 @@
 
 use squall_node::Config;
 use squall_system::ConfChange::{AddLearner, AddVoter, Remove};
-use squall_system::{Admin, ConfChange, NodeSet, Reply, Request, Role, Start, Transition};
+use squall_system::{
+    AdminRequest, ConfChange, NodeSet, Reply, Request, Role, StartMode, Transition,
+};
 
-use crate::cluster_support::World;
+use crate::cluster_support::TestCluster;
 
-fn run(world: &mut World, ticks: u32) {
+fn run(world: &mut TestCluster, ticks: u32) {
     for _ in 0..ticks {
         world.tick();
         world.deliver(u64::MAX);
     }
 }
 
-fn reconfigure(world: &mut World, changes: &[ConfChange]) {
-    let admin = Admin::Reconfigure { changes: changes.to_vec(), transition: Transition::Auto };
+fn reconfigure(world: &mut TestCluster, changes: &[ConfChange]) {
+    let admin =
+        AdminRequest::Reconfigure { changes: changes.to_vec(), transition: Transition::Auto };
     world.request(1, Request::Admin(admin));
 }
 
 /// Completes all but the last of `changes`, crashes every node after `messages` deliveries of the
 /// last one, and forces `survivor` to be the only member.
 fn force(voters: u64, changes: &[&[ConfChange]], messages: u64, survivor: u64, config: Config) {
-    let mut world = World::new(config);
-    let founder = Start::Found { voters: NodeSet::first(voters), learners: NodeSet::EMPTY };
-    (1..=4).for_each(|id| world.add(id, if id <= voters { founder } else { Start::Join }));
+    let mut world = TestCluster::new(config);
+    let founder =
+        StartMode::Bootstrap { voters: NodeSet::first_n(voters), learners: NodeSet::EMPTY };
+    (1..=4).for_each(|id| world.add(id, if id <= voters { founder } else { StartMode::Join }));
     for change in changes {
         run(&mut world, 15);
         reconfigure(&mut world, change);

@@ -8,7 +8,7 @@ use raft::eraftpb::Message;
 const GROUP: u8 = 15 << 3 | 3;
 
 #[test]
-fn nested_groups_are_refused_at_once() {
+fn nested_groups_are_rejected_without_recursion() {
     // With this small stack, any recursion per group would overflow.
     let parse =
         || Message::parse_from_bytes(&vec![GROUP; 32 << 20]).map_err(|error| error.to_string());

@@ -4,28 +4,29 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster_support::World;
+use crate::cluster_support::TestCluster;
 use squall_node::Config;
-use squall_sim::{Chance, Stream, StreamName};
+use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{
-    Admin, ConfChange, NodeSet, Op, ReadMode, Request, SessionSeq, Start, Transition, View,
+    AdminRequest, ConfChange, NodeSet, NodeStatus, Op, ReadMode, Request, SessionSeq, StartMode,
+    Transition,
 };
 
 const NODES: u64 = 5;
 
 #[test]
-fn nodes_agree_through_a_storm() {
+fn nodes_agree_and_converge_under_random_faults() {
     let seeds = crate::scaled(40);
-    let installed: u64 = (0..seeds).filter(|seed| seed % 2 == 1).map(storm).sum();
+    let installed: u64 = (0..seeds).filter(|seed| seed % 2 == 1).map(run_seed).sum();
     assert!(installed > seeds / 4, "only {installed} chunked snapshots were installed");
     (0..seeds).filter(|seed| seed % 2 == 0).for_each(|seed| {
-        storm(seed);
+        run_seed(seed);
     });
 }
 
 /// Runs one seed and returns the number of snapshots installed.
-fn storm(seed: u64) -> u64 {
-    let mut rng = Chance::new(seed).stream(StreamName::Nemesis(0));
+fn run_seed(seed: u64) -> u64 {
+    let mut rng = KeyedRng::new(seed).stream(StreamKey::Nemesis(0));
     let config = Config {
         tick: 10,
         election_ticks: 10,
@@ -44,29 +45,32 @@ fn storm(seed: u64) -> u64 {
         async_persist: seed % 4 == 1,
         ..Config::default()
     };
-    let mut world = World::new(config);
-    world.rng = Some(Chance::new(seed));
-    let voters = NodeSet::first(3);
+    let mut world = TestCluster::new(config);
+    world.rng = Some(KeyedRng::new(seed));
+    let voters = NodeSet::first_n(3);
     for id in 1..=NODES {
-        let founds = voters.contains(id);
-        let start =
-            if founds { Start::Found { voters, learners: NodeSet::EMPTY } } else { Start::Join };
+        let is_initial = voters.contains(id);
+        let start = if is_initial {
+            StartMode::Bootstrap { voters, learners: NodeSet::EMPTY }
+        } else {
+            StartMode::Join
+        };
         world.add(id, start);
     }
     let (mut states, mut installed) = (BTreeMap::new(), 0);
     for step in 0..3_000 {
         act(&mut world, &mut rng);
         // On odd seeds, delay submissions for a third of the time.
-        world.disks_wait = seed % 2 == 1 && step % 600 < 200;
-        if world.disks_wait {
+        world.disks_paused = seed % 2 == 1 && step % 600 < 200;
+        if world.disks_paused {
             world.save(1 + rng.below(NODES));
         }
         check(&world, &mut states, seed);
-        installed += world.story.matches("installs snapshot").count() as u64;
-        world.story.clear();
+        installed += world.transcript.matches("installs snapshot").count() as u64;
+        world.transcript.clear();
     }
-    world.cut.clear();
-    world.disks_wait = false;
+    world.partitioned.clear();
+    world.disks_paused = false;
     for id in 1..=NODES {
         if world.view(id).is_none() {
             world.boot(id);
@@ -85,7 +89,7 @@ fn storm(seed: u64) -> u64 {
     installed
 }
 
-fn act(world: &mut World, rng: &mut Stream) {
+fn act(world: &mut TestCluster, rng: &mut RngStream) {
     let id = 1 + rng.below(NODES);
     match rng.below(1_000) {
         0..300 => world.tick(),
@@ -95,7 +99,7 @@ fn act(world: &mut World, rng: &mut Stream) {
                 let link = links[rng.below(links.len() as u64) as usize];
                 match rng.below(20) {
                     0 => world.drop_one(link),
-                    1 => world.repeat_one(link),
+                    1 => world.duplicate_one(link),
                     _ => world.deliver_one(link),
                 }
             }
@@ -114,14 +118,14 @@ fn act(world: &mut World, rng: &mut Stream) {
         }
         950..955 => {
             let other = 1 + rng.below(NODES);
-            world.cut.extend([(id, other), (other, id)]);
+            world.partitioned.extend([(id, other), (other, id)]);
         }
-        955..970 => world.cut.clear(),
+        955..970 => world.partitioned.clear(),
         _ => world.deliver(u64::MAX),
     }
 }
 
-fn request(rng: &mut Stream) -> Request {
+fn request(rng: &mut RngStream) -> Request {
     let key = ["a", "b", "c"][rng.below(3) as usize].into();
     let value = rng.below(1_000).to_string().into();
     let op = match rng.below(10) {
@@ -136,7 +140,7 @@ fn request(rng: &mut Stream) -> Request {
     let read = [ReadMode::ReadIndex, ReadMode::Lease, ReadMode::Log, ReadMode::Local];
     match rng.below(40) {
         0 => Request::OpenSession,
-        1 => Request::Admin(Admin::Transfer { to: id }),
+        1 => Request::Admin(AdminRequest::Transfer { to: id }),
         2 => {
             let change = |id, kind| match kind {
                 0 => ConfChange::Remove(id),
@@ -148,7 +152,7 @@ fn request(rng: &mut Stream) -> Request {
                 changes.push(change(other, rng.below(5)));
             }
             let transition = if rng.below(2) == 0 { Transition::Auto } else { Transition::Joint };
-            Request::Admin(Admin::Reconfigure { changes, transition })
+            Request::Admin(AdminRequest::Reconfigure { changes, transition })
         }
         _ => {
             let session = (rng.below(3) == 0)
@@ -159,9 +163,9 @@ fn request(rng: &mut Stream) -> Request {
 }
 
 /// Asserts that all nodes have the same state at the same applied index.
-fn check(world: &World, states: &mut BTreeMap<u64, u64>, seed: u64) {
+fn check(world: &TestCluster, states: &mut BTreeMap<u64, u64>, seed: u64) {
     for id in world.ids() {
-        let Some(View { applied, digest, .. }) = world.view(id) else { continue };
+        let Some(NodeStatus { applied, digest, .. }) = world.view(id) else { continue };
         let first = *states.entry(applied).or_insert(digest);
         assert!(first == digest, "seed {seed}: n{id} differs at {applied}");
     }
@@ -169,7 +173,7 @@ fn check(world: &World, states: &mut BTreeMap<u64, u64>, seed: u64) {
 
 /// Asserts that there is a leader and that the running voters have caught up, provided that a
 /// quorum is running.
-fn converged(world: &World, seed: u64) {
+fn converged(world: &TestCluster, seed: u64) {
     let views = || world.ids().into_iter().filter_map(|id| Some((id, world.view(id)?)));
     let Some((_, latest)) = views().max_by_key(|(_, view)| view.applied) else { return };
     let up: NodeSet = views().map(|(id, _)| id).collect();

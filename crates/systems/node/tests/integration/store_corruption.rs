@@ -15,7 +15,7 @@ fn save(back: u64, terms: &[u64], bytes: usize, commit: u64) -> Call {
 fn settled(segment_bytes: u64) -> Run {
     let mut run = Run::new(Config { segment_bytes, ..Config::default() });
     let calls = [
-        Call::Found,
+        Call::Bootstrap,
         save(0, &[1, 0, 0], 10, 2),
         Call::Take,
         save(0, &[0, 1], 10, 2),
@@ -30,8 +30,9 @@ fn settled(segment_bytes: u64) -> Run {
     }
     // Snapshot removals are not synced, so make them durable here.
     let mut disk = run.disk.0.borrow_mut();
-    let fates = disk.fate_sets().pop().expect("the last combination keeps every change");
-    disk.crash(&fates);
+    let outcomes =
+        disk.outcome_combinations().pop().expect("the last combination keeps every change");
+    disk.crash(&outcomes);
     drop(disk);
     run
 }
@@ -60,7 +61,7 @@ fn files(disk: &Disk, dir: &str) -> Vec<(String, usize)> {
 }
 
 #[test]
-fn no_flipped_bit_of_the_log_goes_unnoticed() {
+fn wal_bit_flips_never_lose_data_silently() {
     for segment_bytes in [1, 150, 1 << 20] {
         let run = settled(segment_bytes);
         let disk = run.disk.0.borrow().clone();
@@ -82,7 +83,7 @@ fn no_flipped_bit_of_the_log_goes_unnoticed() {
 }
 
 #[test]
-fn a_lost_segment_is_noticed() {
+fn missing_segment_is_detected() {
     let run = settled(1);
     let disk = run.disk.0.borrow().clone();
     let segments = files(&disk, "wal/");
@@ -96,7 +97,7 @@ fn a_lost_segment_is_noticed() {
 }
 
 #[test]
-fn a_lost_end_of_a_segment_is_noticed_unless_it_is_the_end_of_the_log() {
+fn truncated_older_segment_is_detected() {
     let run = settled(1);
     let disk = run.disk.0.borrow().clone();
     let mut segments = files(&disk, "wal/");
@@ -116,7 +117,7 @@ fn a_lost_end_of_a_segment_is_noticed_unless_it_is_the_end_of_the_log() {
 }
 
 #[test]
-fn an_emptied_log_is_not_a_new_node() {
+fn snapshots_without_wal_are_rejected() {
     let run = settled(1 << 20);
     let mut disk = run.disk.0.borrow().clone();
     for (path, _) in files(&disk, "wal/") {
@@ -126,11 +127,11 @@ fn an_emptied_log_is_not_a_new_node() {
 }
 
 #[test]
-fn a_record_of_another_history_does_not_fit_into_the_chain() {
+fn stale_record_breaks_the_crc_chain() {
     let history = |step: u64| {
         let mut run = Run::new(Config::default());
         let mut lengths = Vec::new();
-        for call in [Call::Found, save(0, &[step], 10, 0), save(0, &[0], 10, 1)] {
+        for call in [Call::Bootstrap, save(0, &[step], 10, 0), save(0, &[0], 10, 1)] {
             assert!(run.call(&call));
             run.settle();
             lengths.push(files(&run.disk.0.borrow(), "wal/")[0].1);

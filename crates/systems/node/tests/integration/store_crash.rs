@@ -1,7 +1,7 @@
 //! Crash tests for the store. After a power failure at any point, with any subset of unsynced
 //! changes lost, it must recover to a state that it actually had, no older than the last sync.
 
-use crate::store_support::disk::Fate;
+use crate::store_support::disk::CrashOutcome;
 use crate::store_support::model::{Call, Run};
 use proptest::prelude::*;
 use squall_node::Config;
@@ -21,9 +21,9 @@ fn crash_everywhere(run: &mut Run, depth: u32) -> u64 {
     let mut crashes = 0;
     loop {
         let disk = run.disk.0.borrow().clone();
-        for fates in disk.fate_sets() {
+        for outcomes in disk.outcome_combinations() {
             let mut disk = disk.clone();
-            disk.crash(&fates);
+            disk.crash(&outcomes);
             let (mut recovered, _) = run.recover(disk);
             crashes += 1;
             if depth > 0 {
@@ -57,9 +57,9 @@ fn crash_after(segment_bytes: u64, calls: &[Call]) -> u64 {
 }
 
 #[test]
-fn a_save_survives_from_its_sync_on() {
+fn synced_save_survives_any_crash() {
     let calls = [
-        Call::Found,
+        Call::Bootstrap,
         save(0, &[1, 0], 20, 0, true),
         save(0, &[], 0, 2, false),
         save(0, &[0, 1], 700, 1, false),
@@ -70,7 +70,7 @@ fn a_save_survives_from_its_sync_on() {
 }
 
 #[test]
-fn a_segment_is_cut_without_a_gap() {
+fn segment_rotation_survives_any_crash() {
     let calls = [
         save(0, &[1, 0], 300, 1, false),
         save(0, &[0], 300, 1, false),
@@ -81,9 +81,9 @@ fn a_segment_is_cut_without_a_gap() {
 }
 
 #[test]
-fn a_snapshot_counts_once_it_is_noted() {
+fn snapshot_takes_effect_once_recorded_in_wal() {
     let calls = [
-        Call::Found,
+        Call::Bootstrap,
         save(0, &[1, 0, 0], 20, 2, true),
         Call::Take,
         Call::Compact { keep: 1 },
@@ -99,7 +99,7 @@ fn a_snapshot_counts_once_it_is_noted() {
 }
 
 #[test]
-fn a_leaders_snapshot_replaces_the_log_at_once() {
+fn snapshot_install_is_atomic() {
     let calls = [
         save(0, &[1, 0, 0], 20, 1, true),
         save(0, &[0], 20, 0, false),
@@ -116,9 +116,9 @@ fn a_leaders_snapshot_replaces_the_log_at_once() {
 }
 
 #[test]
-fn entries_over_a_released_segment_are_read_again() {
+fn entries_overwriting_a_deleted_segment_are_recovered() {
     let calls = [
-        Call::Found,
+        Call::Bootstrap,
         save(0, &[1, 0, 0, 0], 20, 1, true),
         save(3, &[1, 0, 0, 0, 0], 20, 5, true),
         Call::Take,
@@ -135,7 +135,7 @@ fn calls() -> impl Strategy<Value = Vec<Call>> {
         |(back, terms, bytes, commit, sync)| Call::Save { back, terms, bytes, commit, sync },
     );
     let call = prop_oneof![
-        1 => Just(Call::Found),
+        1 => Just(Call::Bootstrap),
         12 => save,
         1 => (1..4u64, 0..3u64).prop_map(|(ahead, entries)| Call::Install { ahead, entries }),
         3 => Just(Call::Take),
@@ -154,13 +154,13 @@ fn crashes() -> impl Strategy<Value = Vec<(usize, Vec<u8>)>> {
 fn crash(run: &Run, rng: &[u8]) -> Run {
     let mut disk = run.disk.0.borrow().clone();
     if rng[0] != 0 {
-        let fates: Vec<Fate> = (0..disk.dirty())
+        let outcomes: Vec<CrashOutcome> = (0..disk.dirty())
             .map(|i| {
-                let fates = disk.fates(i);
-                fates[usize::from(rng[i % rng.len()]) % fates.len()]
+                let outcomes = disk.outcomes(i);
+                outcomes[usize::from(rng[i % rng.len()]) % outcomes.len()]
             })
             .collect();
-        disk.crash(&fates);
+        disk.crash(&outcomes);
     }
     run.recover(disk).0
 }
@@ -169,7 +169,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: crate::scaled(100) as u32, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_life_forgets_what_an_earlier_one_synced(
+    fn synced_state_survives_repeated_crashes(
         calls in calls(),
         crashes in crashes(),
         segment_bytes in prop_oneof![Just(1u64), Just(300), Just(2000), Just(1 << 20)],

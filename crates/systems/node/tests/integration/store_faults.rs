@@ -9,14 +9,15 @@ use raft::eraftpb::HardState;
 use squall_node::Config;
 use squall_node::store::{Effects, Store};
 use squall_sim::{
-    Chance, Delay, Disk, DiskOptions, Rates, SharedDisk, Stream, StreamName, Trouble,
+    Delay, Disk, DiskFaultRates, DiskFaultSpec, DiskOptions, KeyedRng, RngStream, SharedDisk,
+    StreamKey,
 };
 use squall_system::HaltReason;
 
 /// Repeatedly opens a store on one faulty disk and writes to it.
-struct Life {
+struct FaultyStore {
     disk: SharedDisk,
-    stream: Stream,
+    stream: RngStream,
     segment_bytes: u64,
     /// The last index and the term that have been reported as durable.
     durable: (u64, u64),
@@ -29,21 +30,21 @@ enum End {
     Power,
 }
 
-impl Life {
+impl FaultyStore {
     fn new(seed: u64, segment_bytes: u64) -> Self {
-        let chance = Chance::new(seed);
+        let chance = KeyedRng::new(seed);
         let [write, sync] = [Delay::Fixed(0); 2];
-        let options = DiskOptions::sound(write, sync, 512, 300_000, 300_000);
+        let options = DiskOptions::fault_free(write, sync, 512, 300_000, 300_000);
         let disk = SharedDisk::new(Disk::new(options, 1, &chance));
-        let stream = chance.stream(StreamName::Target(1));
-        Life { disk, stream, segment_bytes, durable: (0, 0) }
+        let stream = chance.stream(StreamKey::Target(1));
+        FaultyStore { disk, stream, segment_bytes, durable: (0, 0) }
     }
 
     /// Executes the queued effects, stopping at the first error or at a random power failure.
     fn perform(&mut self, effects: &Effects) -> Result<(), End> {
         while let Some(effect) = effects.pop() {
             if self.stream.chance(10_000) {
-                self.disk.borrow_mut().perform_inside(&effect);
+                self.disk.borrow_mut().perform_interrupted(&effect);
                 return Err(End::Power);
             }
             if self.disk.borrow_mut().perform(&effect).is_err() {
@@ -55,7 +56,7 @@ impl Life {
     }
 
     /// Opens the store and writes to it until a fault occurs.
-    fn live(&mut self) -> End {
+    fn run_incarnation(&mut self) -> End {
         let effects = Effects::new(Rc::new(self.disk.clone()));
         let options = Config { segment_bytes: self.segment_bytes, ..Config::default() };
         let (mut store, recovered) = match Store::open(&options, &effects) {
@@ -78,7 +79,7 @@ impl Life {
         // From here on, a node would treat everything it recovered as durable.
         self.durable = found;
         if recovered.is_new {
-            store.found(conf_state(&[1, 2, 3]));
+            store.bootstrap(conf_state(&[1, 2, 3]));
         }
         let term = found.1 + 1;
         for number in 0..30 {
@@ -115,24 +116,25 @@ impl Life {
 
 /// Runs 12 incarnations per seed and segment size, injecting faults into most of them. Returns how
 /// many ended with a disk error.
-fn lives(rates: Rates, full: bool, seeds: u64) -> u64 {
+fn count_disk_failures(rates: DiskFaultRates, full: bool, seeds: u64) -> u64 {
     let mut failed = 0;
     for seed in 0..seeds {
         for segment_bytes in [1, 3_000] {
-            let mut life = Life::new(seed, segment_bytes);
+            let mut harness = FaultyStore::new(seed, segment_bytes);
             for round in 0..12 {
                 if round % 3 != 2 {
-                    let room =
-                        (full && life.stream.chance(500_000)).then(|| life.stream.below(5_000));
-                    life.disk
-                        .borrow_mut()
-                        .set_fault(1, Trouble { rates, room, ..Trouble::default() });
+                    let room = (full && harness.stream.chance(500_000))
+                        .then(|| harness.stream.below(5_000));
+                    harness.disk.borrow_mut().set_fault(
+                        1,
+                        DiskFaultSpec { rates, free_bytes: room, ..DiskFaultSpec::default() },
+                    );
                 }
-                let end = life.live();
-                life.disk.borrow_mut().clear_fault(1);
+                let end = harness.run_incarnation();
+                harness.disk.borrow_mut().clear_fault(1);
                 failed += u64::from(end == End::DiskFailed);
-                if end == End::Power || life.stream.chance(300_000) {
-                    life.disk.borrow_mut().power_loss();
+                if end == End::Power || harness.stream.chance(300_000) {
+                    harness.disk.borrow_mut().power_loss();
                 }
             }
         }
@@ -143,40 +145,40 @@ fn lives(rates: Rates, full: bool, seeds: u64) -> u64 {
 const RATE: u32 = 30_000;
 
 #[test]
-fn no_sync_that_drops_pages_takes_what_was_durable() {
-    let rates = Rates { sync_drops: RATE, ..Rates::default() };
+fn durable_data_survives_fsync_failure_that_drops_pages() {
+    let rates = DiskFaultRates { sync_drops: RATE, ..DiskFaultRates::default() };
     let seeds = crate::scaled(20);
-    assert!(lives(rates, false, seeds) > 5 * seeds);
+    assert!(count_disk_failures(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
-fn no_sync_that_keeps_pages_takes_what_was_durable() {
-    let rates = Rates { sync_keeps: RATE, ..Rates::default() };
+fn durable_data_survives_fsync_failure_that_keeps_pages() {
+    let rates = DiskFaultRates { sync_keeps: RATE, ..DiskFaultRates::default() };
     let seeds = crate::scaled(20);
-    assert!(lives(rates, false, seeds) > 5 * seeds);
+    assert!(count_disk_failures(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
-fn no_error_of_the_medium_takes_what_was_durable() {
-    let rates = Rates { io_error: RATE, ..Rates::default() };
+fn durable_data_survives_io_errors() {
+    let rates = DiskFaultRates { io_error: RATE, ..DiskFaultRates::default() };
     let seeds = crate::scaled(20);
-    assert!(lives(rates, false, seeds) > 5 * seeds);
+    assert!(count_disk_failures(rates, false, seeds) > 5 * seeds);
 }
 
 #[test]
-fn no_full_disk_takes_what_was_durable() {
+fn durable_data_survives_full_disk() {
     let seeds = crate::scaled(20);
-    assert!(lives(Rates::default(), true, seeds) > 3 * seeds);
+    assert!(count_disk_failures(DiskFaultRates::default(), true, seeds) > 3 * seeds);
 }
 
 #[test]
-fn nothing_takes_what_was_durable() {
-    let rates = Rates {
+fn durable_data_survives_combined_faults() {
+    let rates = DiskFaultRates {
         io_error: RATE / 4,
         sync_drops: RATE / 2,
         sync_keeps: RATE / 4,
-        ..Rates::default()
+        ..DiskFaultRates::default()
     };
     let seeds = crate::scaled(40);
-    assert!(lives(rates, true, seeds) > 5 * seeds);
+    assert!(count_disk_failures(rates, true, seeds) > 5 * seeds);
 }

@@ -23,12 +23,12 @@
 use std::error::Error;
 use std::fmt::Write as _;
 
-use crate::store_support::disk::{Fate, SharedDisk};
+use crate::store_support::disk::{CrashOutcome, SharedDisk};
 use crate::store_support::{conf_state, entry, hard_state, snapshot_file, snapshot_message};
 use goldenscript::{ArgumentConsumer, Command, Context};
 use raft::eraftpb::{Entry, HardState, Message};
 use squall_node::Config;
-use squall_node::semantics::CommitMemory;
+use squall_node::semantics::CommitPersistence;
 use squall_node::store::{Effects, Store};
 use squall_system::Effect;
 
@@ -87,8 +87,8 @@ impl Runner {
         options.record_bytes_max = number("record")?.unwrap_or(options.record_bytes_max);
         while let Some(flag) = args.next_pos() {
             match flag {
-                "commit-with-entries" => options.semantics.commit = CommitMemory::WithEntries,
-                "commit-of-snapshot" => options.semantics.commit = CommitMemory::Snapshot,
+                "commit-with-entries" => options.semantics.commit = CommitPersistence::WithEntries,
+                "commit-of-snapshot" => options.semantics.commit = CommitPersistence::Snapshot,
                 "mark-first" => options.semantics.mark_before_snapshot = true,
                 "state-first" => options.semantics.hard_state_first = true,
                 other => return Err(format!("unknown flag {other}").into()),
@@ -104,8 +104,8 @@ impl Runner {
         if let Some(snapshot) = recovered.snapshot {
             writeln!(out, "snapshot {}@{}", snapshot.index, snapshot.term)?;
         }
-        if recovered.cut_bytes > 0 {
-            writeln!(out, "cut {} bytes", recovered.cut_bytes)?;
+        if recovered.truncated_bytes > 0 {
+            writeln!(out, "cut {} bytes", recovered.truncated_bytes)?;
         }
         self.life = Some((store, effects));
         Ok(out + &self.state())
@@ -122,18 +122,18 @@ impl Runner {
             "found" => {
                 let voters = std::iter::from_fn(|| args.next_pos()).map(str::parse);
                 let voters: Result<Vec<u64>, _> = voters.collect();
-                store.found(conf_state(&voters?));
+                store.bootstrap(conf_state(&voters?));
             }
             "save" => {
                 let sync = args.next_pos().is_some_and(|flag| flag == "sync");
                 store.save(parse_entries(args)?, hard.as_ref(), sync);
             }
             "take" => {
-                let (index, term) = parse_place(args.next_pos().ok_or("missing INDEX@TERM")?)?;
+                let (index, term) = parse_position(args.next_pos().ok_or("missing INDEX@TERM")?)?;
                 store.take_snapshot(&snapshot_file(index, term));
             }
             "install" => {
-                let (index, term) = parse_place(args.next_pos().ok_or("missing INDEX@TERM")?)?;
+                let (index, term) = parse_position(args.next_pos().ok_or("missing INDEX@TERM")?)?;
                 let entries = parse_entries(args)?;
                 store.install_snapshot(&snapshot_message(index, term), entries, hard.as_ref());
             }
@@ -145,19 +145,20 @@ impl Runner {
 
     fn power_loss(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<(), Box<dyn Error>> {
         let mut disk = self.disk.0.borrow_mut();
-        let mut fates = vec![Fate::Vanishes; disk.dirty()];
-        while let Some((fate, number)) = args.next_key() {
-            let fate = match fate {
-                "keep" => Fate::Survives,
-                "even" => Fate::Even,
-                "odd" => Fate::Odd,
-                _ => return Err(format!("unknown outcome {fate}").into()),
+        let mut outcomes = vec![CrashOutcome::Vanishes; disk.dirty()];
+        while let Some((outcome, number)) = args.next_key() {
+            let outcome = match outcome {
+                "keep" => CrashOutcome::Survives,
+                "even" => CrashOutcome::Even,
+                "odd" => CrashOutcome::Odd,
+                _ => return Err(format!("unknown outcome {outcome}").into()),
             };
             let number: usize = number.parse()?;
-            *fates.get_mut(number).ok_or(format!("no unsynced change with number {number}"))? =
-                fate;
+            *outcomes
+                .get_mut(number)
+                .ok_or(format!("no unsynced change with number {number}"))? = outcome;
         }
-        disk.crash(&fates);
+        disk.crash(&outcomes);
         self.life = None;
         Ok(())
     }
@@ -211,7 +212,7 @@ fn render(effect: &Effect<Box<Message>>) -> String {
     }
 }
 
-fn parse_place(text: &str) -> Result<(u64, u64), Box<dyn Error>> {
+fn parse_position(text: &str) -> Result<(u64, u64), Box<dyn Error>> {
     let (index, term) = text.split_once('@').ok_or("expected INDEX@TERM")?;
     Ok((index.parse()?, term.parse()?))
 }
@@ -219,7 +220,7 @@ fn parse_place(text: &str) -> Result<(u64, u64), Box<dyn Error>> {
 fn parse_entries(args: &mut ArgumentConsumer<'_>) -> Result<Vec<Entry>, Box<dyn Error>> {
     let mut entries = Vec::new();
     while let Some((place, data)) = args.next_key() {
-        let (index, term) = parse_place(place)?;
+        let (index, term) = parse_position(place)?;
         let data = match data.split_once('*') {
             Some((text, count)) => text.repeat(count.parse()?),
             None => data.to_owned(),

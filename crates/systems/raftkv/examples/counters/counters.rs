@@ -9,7 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use squall_node::{Records, StateMachine};
-use squall_system::{Calls, Digest, Key, Op, Output, Value};
+use squall_system::{CallSupport, Digest, Key, Op, Output, Value};
 
 /// A set of named counters.
 #[derive(Default)]
@@ -35,8 +35,8 @@ impl Counters {
 }
 
 impl StateMachine for Counters {
-    fn calls() -> Calls {
-        Calls::Only("counter")
+    fn calls() -> CallSupport {
+        CallSupport::Only("counter")
     }
 
     fn apply(&mut self, op: &Op) -> Output {

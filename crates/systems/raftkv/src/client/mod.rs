@@ -146,7 +146,7 @@ fn write(
     text: Option<&str>,
 ) -> Result<(), Failure> {
     let method = kind
-        .method()
+        .http_method()
         .and_then(|name| name.parse().ok())
         .expect("every write operation has an HTTP method");
     let body = text.map(value).transpose();

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use squall_system::{
-    Called, DiskAnswer, DiskError, DiskFailure, Effect, FileEffect, FilePath, Files,
+    DiskError, DiskFailure, DiskOutcome, Effect, FileEffect, FilePath, Files, ResolvedEffect,
 };
 
 use crate::metrics::Metrics;
@@ -63,14 +63,14 @@ impl Disk {
             Effect::Rename { from, to } => self.rename(from, to),
             Effect::Remove { path } => self.remove(path),
             Effect::SyncDir { dir } => self.sync_dir(dir),
-            Effect::Called(called) => return unreported_error(called),
+            Effect::Resolved(called) => return unreported_error(called),
             _ => unreachable!("{} is not a file effect", effect.name()),
         };
         result.map_err(|error| {
             self.open.borrow_mut().clear();
             let file = self.root.join(&**path);
             slog::error!(self.log, "{} of {} failed: {error}", effect.name(), file.display());
-            DiskFailure::of(effect, disk_error(&error))
+            DiskFailure::new(effect, disk_error(&error))
         })
     }
 
@@ -164,11 +164,11 @@ impl Disk {
     }
 }
 
-/// Handles an effect that was already executed through [`Files::call`]. Reports its error only if
+/// Handles an effect that was already executed through [`Files::resolve`]. Reports its error only if
 /// the node has not seen it yet.
-fn unreported_error(called: &Called) -> Result<(), DiskFailure> {
+fn unreported_error(called: &ResolvedEffect) -> Result<(), DiskFailure> {
     match called.error {
-        Some(error) if !called.is_answered => Err(DiskFailure::of(&called.effect, error)),
+        Some(error) if !called.is_result_returned => Err(DiskFailure::new(&called.effect, error)),
         _ => Ok(()),
     }
 }
@@ -219,8 +219,8 @@ impl Files for Disk {
         self.optional(path, metadata.map(|metadata| metadata.len()))
     }
 
-    fn call(&self, effect: &FileEffect) -> DiskAnswer {
-        DiskAnswer { number: 0, result: self.perform(effect).map_err(|failure| failure.error) }
+    fn resolve(&self, effect: &FileEffect) -> DiskOutcome {
+        DiskOutcome { ticket: 0, result: self.perform(effect).map_err(|failure| failure.error) }
     }
 }
 
@@ -251,9 +251,9 @@ mod tests {
     use std::rc::Rc;
 
     use squall_node::{Config, RaftNode};
-    use squall_sim::{Chance, Delay, DiskOptions, SharedDisk};
+    use squall_sim::{Delay, DiskOptions, KeyedRng, SharedDisk};
     use squall_system::{
-        Boot, Effects, Input, NodeSet, Op, Random, ReadMode, Request, Role, SharedFiles, Start,
+        Boot, Effects, Input, NodeSet, Op, Random, ReadMode, Request, Role, SharedFiles, StartMode,
         System, Timer,
     };
 
@@ -297,13 +297,13 @@ mod tests {
     fn exercise_node(files: &SharedFiles, perform: impl Fn(&Effect<Message>)) {
         for incarnation in 0..2 {
             let effects = Effects::new(Rc::clone(files));
-            let voters = NodeSet::first(1);
+            let voters = NodeSet::first_n(1);
             let boot = Boot {
                 id: 1,
                 incarnation,
                 now: 0,
-                start: Start::Found { voters, learners: NodeSet::EMPTY },
-                has_lived: incarnation > 0,
+                start: StartMode::Bootstrap { voters, learners: NodeSet::EMPTY },
+                has_prior_state: incarnation > 0,
                 random: Box::new(Fixed),
             };
             let config = Config {
@@ -319,7 +319,7 @@ mod tests {
                 session: None,
             };
             for number in 0..200 {
-                let leads = node.view().role == Role::Leader;
+                let leads = node.status().role == Role::Leader;
                 let input = if leads && number % 2 == 0 {
                     Input::Request { id: number, request: put(number) }
                 } else {
@@ -334,7 +334,7 @@ mod tests {
                 }
             }
             assert!(
-                node.view().applied > 60 * (incarnation + 1),
+                node.status().applied > 60 * (incarnation + 1),
                 "the node made too little progress"
             );
         }
@@ -347,8 +347,8 @@ mod tests {
         let files: SharedFiles = real.clone();
         exercise_node(&files, |effect| real.perform(effect).unwrap());
 
-        let options = DiskOptions::sound(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
-        let simulated = SharedDisk::new(squall_sim::Disk::new(options, 1, &Chance::new(1)));
+        let options = DiskOptions::fault_free(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
+        let simulated = SharedDisk::new(squall_sim::Disk::new(options, 1, &KeyedRng::new(1)));
         let files: SharedFiles = Rc::new(simulated.clone());
         exercise_node(&files, |effect| {
             simulated.borrow_mut().perform(effect).unwrap();

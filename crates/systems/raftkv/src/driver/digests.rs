@@ -85,7 +85,7 @@ impl Driver {
                 );
             }
         }
-        let voters = self.node.view().voters;
+        let voters = self.node.status().voters;
         let lacks_majority = !voters.has_majority_in(voters.difference(differing));
         self.shared.set_comparison(StateComparison { differing, lacks_majority });
         // Send even if this node is about to halt, because the peers may not have its digest yet.

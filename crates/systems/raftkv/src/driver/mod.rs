@@ -29,8 +29,8 @@ use std::time::{Duration, Instant};
 use squall_node::store::Effects;
 use squall_node::{BACKGROUND, RaftNode};
 use squall_system::{
-    Admin, Boot, DiskError, DiskFailure, Effect, FileEffect, Halt, HaltReason, Input, Nanos,
-    NodeId, NodeSet, Note, Op, Output, ReadMode, Refusal, Reply, Request, RequestId, Response,
+    AdminRequest, Boot, DiskError, DiskFailure, Effect, FileEffect, Halt, HaltReason, Input, Nanos,
+    NodeId, NodeSet, Op, Output, RaftEvent, ReadMode, Refusal, Reply, Request, RequestId, Response,
     Role, System,
 };
 use tokio::sync::oneshot;
@@ -94,7 +94,7 @@ pub(crate) fn run(
         incarnation: meta.starts,
         now: 0,
         start: shared.settings.start,
-        has_lived: meta.lived,
+        has_prior_state: meta.lived,
         random: Box::new(OsRandom::new()),
     };
     let root = &shared.settings.data_dir;
@@ -105,7 +105,7 @@ pub(crate) fn run(
         Err(halt) => return Ok(halt),
     };
     let is_forced = !shared.settings.config.forced_members.is_empty();
-    if is_forced && node.view().last_index == 0 {
+    if is_forced && node.status().last_index == 0 {
         return Err(format!(
             "{}: the log is empty; --force-new-cluster needs the data of a surviving member",
             root.display()
@@ -168,7 +168,7 @@ impl Driver {
             if let Some(halt) = self.perform() {
                 return halt;
             }
-            self.shared.set_view(self.node.view());
+            self.shared.set_view(self.node.status());
             self.shared.state_bytes.store(self.node.state_bytes(), Relaxed);
             self.shared.log_bytes.store(self.node.log_bytes(), Relaxed);
             if let Some(halt) = self.halt.take() {
@@ -251,7 +251,7 @@ impl Driver {
                 Input::Request { id, request }
             }
             Event::Pairs { from, reply_to } => {
-                let index = self.node.view().applied;
+                let index = self.node.status().applied;
                 let pairs = Box::new(self.node.pairs(&from));
                 // The client may have disconnected.
                 return drop(reply_to.send(StoreScan { index, pairs }));
@@ -285,7 +285,7 @@ impl Driver {
     fn perform(&mut self) -> Option<Halt> {
         while let Some(effect) = self.effects.pop() {
             match effect {
-                Effect::Note(note) => self.observe(note),
+                Effect::RaftEvent(note) => self.observe(note),
                 Effect::Send { to, message, report } => {
                     if self.ensure_marked_active()
                         && !self.shared.send(to, Frame::Message { message, report })
@@ -305,7 +305,7 @@ impl Driver {
                 Effect::CancelTimer { timer } => self.timers.cancel(timer),
                 Effect::Submit { token, effects } => self.submit(token, effects),
                 Effect::Halt(halt) => {
-                    self.shared.set_view(self.node.view());
+                    self.shared.set_view(self.node.status());
                     return Some(halt);
                 }
                 effect => {
@@ -398,7 +398,7 @@ impl Driver {
     fn forward(
         &mut self,
         leader: NodeId,
-        admin: Admin,
+        admin: AdminRequest,
         reply_to: tokio::sync::oneshot::Sender<Reply>,
         refused: Reply,
     ) {
@@ -408,25 +408,30 @@ impl Driver {
         }
     }
 
-    fn observe(&mut self, note: Note) {
+    fn observe(&mut self, note: RaftEvent) {
         let Shared { metrics, log, .. } = &*self.shared;
         match note {
-            Note::Apply { index, digest, .. } => {
+            RaftEvent::Apply { index, digest, .. } => {
                 metrics.applied.add(1);
                 self.digests.push(index, digest);
             }
-            Note::Proposed { .. } => metrics.proposals.add(1),
-            Note::Read { request, .. } if !self.requesters.is_internal(request) => {
+            RaftEvent::Proposed { .. } => metrics.proposals.add(1),
+            RaftEvent::Read { request, .. } if !self.requesters.is_internal(request) => {
                 metrics.reads.add(1)
             }
-            Note::Role { role, term, leader } => {
+            RaftEvent::Role { role, term, leader } => {
                 if role == Role::Leader {
                     metrics.elected.add(1);
                 }
                 slog::info!(log, "role changed"; "role" => role.name(), "term" => term, "leader" => leader);
             }
-            Note::Recovered {
-                term, commit, first_index, snapshot_index, snapshot_digest, ..
+            RaftEvent::Recovered {
+                term,
+                commit,
+                first_index,
+                snapshot_index,
+                snapshot_digest,
+                ..
             } => {
                 if snapshot_index > 0 {
                     self.digests.push(snapshot_index, snapshot_digest);
@@ -437,10 +442,10 @@ impl Driver {
                          index {first_index}, snapshot index {snapshot_index}"
                 );
             }
-            Note::TailCut { bytes } => {
+            RaftEvent::TailCut { bytes } => {
                 slog::warn!(log, "truncated a torn write of {bytes} bytes at the end of the log");
             }
-            Note::Conf { index, voters, outgoing, learners } => {
+            RaftEvent::Conf { index, voters, outgoing, learners } => {
                 self.next_refresh = Instant::now();
                 slog::info!(
                     log,
@@ -449,15 +454,15 @@ impl Driver {
                     "learners" => %learners
                 );
             }
-            Note::SnapshotTaken { index, .. } => {
+            RaftEvent::SnapshotTaken { index, .. } => {
                 metrics.snapshots_taken.add(1);
                 slog::info!(log, "snapshot taken"; "index" => index);
             }
-            Note::SnapshotSent { to, index } => {
+            RaftEvent::SnapshotSent { to, index } => {
                 metrics.snapshots_sent.add(1);
                 slog::info!(log, "snapshot sent"; "index" => index, "peer" => to);
             }
-            Note::SnapshotInstalled { index, digest, .. } => {
+            RaftEvent::SnapshotInstalled { index, digest, .. } => {
                 self.digests.push(index, digest);
                 metrics.snapshots_installed.add(1);
                 slog::info!(log, "snapshot installed"; "index" => index);
@@ -481,7 +486,7 @@ impl Driver {
     /// next restart.
     fn finish_forcing(&mut self) {
         let forced = self.shared.settings.config.forced_members;
-        let view = self.node.view();
+        let view = self.node.status();
         let has_caught_up = view.role == Role::Leader && view.applied == view.last_index;
         if forced.is_empty() || self.node.is_forcing() || !has_caught_up {
             return;
@@ -542,7 +547,7 @@ impl Driver {
     }
 
     fn members(&self) -> NodeSet {
-        let view = self.node.view();
+        let view = self.node.status();
         view.voters.union(view.outgoing).union(view.learners)
     }
 
@@ -553,7 +558,7 @@ impl Driver {
         if let Some(to) = self.node.successor(connected) {
             slog::info!(self.shared.log, "transferring leadership to node {to}");
             self.handle_event(Event::Request {
-                request: Request::Admin(Admin::Transfer { to }),
+                request: Request::Admin(AdminRequest::Transfer { to }),
                 reply_to,
             });
         }
@@ -602,7 +607,7 @@ impl Driver {
         let is_removed = |id| self.shared.book(|book| book.is_removed(id));
         let foreign = self.foreign_peers.difference(members).iter().filter(|&id| !is_removed(id));
         let foreign: NodeSet = foreign.collect();
-        let listed = NodeSet::first(settings.cluster.len() as u64);
+        let listed = NodeSet::first_n(settings.cluster.len() as u64);
         if members.contains(settings.id) && listed.has_majority_in(foreign) {
             let detail = format!(
                 "cluster id mismatch: {} holds a cluster whose members are {members}, but the nodes \
@@ -639,7 +644,7 @@ enum Requester {
     Client {
         reply_to: oneshot::Sender<Reply>,
         /// The administrative request, if any, to forward when another node is the leader.
-        admin: Option<Admin>,
+        admin: Option<AdminRequest>,
     },
     /// A peer that forwarded an administrative request, and the peer's id for that request.
     Peer { from: NodeId, id: u64 },

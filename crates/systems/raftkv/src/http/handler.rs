@@ -15,8 +15,8 @@ use hyper::header::HeaderMap;
 use hyper::{Request as HttpRequest, StatusCode};
 use serde_json::{Value, json};
 use squall_system::{
-    Admin, ConfChange, NodeId, NodeSet, Op, OpKind, ReadMode, Refusal, Reply, Request, SessionSeq,
-    Transition, View,
+    AdminRequest, ConfChange, NodeId, NodeSet, NodeStatus, Op, OpKind, ReadMode, Refusal, Reply,
+    Request, SessionSeq, Transition,
 };
 use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::timeout;
@@ -114,7 +114,9 @@ async fn attempt(
         Route::RemoveMember { id, force } => {
             change_members(shared, ConfChange::Remove(id), None, force).await
         }
-        Route::Transfer { to } => respond(shared, Request::Admin(Admin::Transfer { to })).await,
+        Route::Transfer { to } => {
+            respond(shared, Request::Admin(AdminRequest::Transfer { to })).await
+        }
         Route::Status => status(shared),
         Route::Members => members(shared),
         Route::Health => health(shared),
@@ -253,11 +255,11 @@ async fn propose_change(shared: &Shared, change: ConfChange, url: Option<Url>) -
         return response::empty(StatusCode::NO_CONTENT);
     }
     let (changes, transition) = (vec![change], Transition::Auto);
-    respond(shared, Request::Admin(Admin::Reconfigure { changes, transition })).await
+    respond(shared, Request::Admin(AdminRequest::Reconfigure { changes, transition })).await
 }
 
 /// Returns whether the node already has the requested role, in which case only its address changes.
-fn is_already_applied(view: &View, change: ConfChange) -> bool {
+fn is_already_applied(view: &NodeStatus, change: ConfChange) -> bool {
     match change {
         ConfChange::AddVoter(id) => view.voters.contains(id),
         ConfChange::AddLearner(id) => view.learners.contains(id),
@@ -359,12 +361,12 @@ pub(super) fn health(shared: &Shared) -> HttpResponse {
     response::body(StatusCode::OK, "text/plain; charset=utf-8", "ok\n")
 }
 
-fn member_list(shared: &Shared, view: &View) -> Vec<Value> {
+fn member_list(shared: &Shared, view: &NodeStatus) -> Vec<Value> {
     let members = view.voters.union(view.outgoing).union(view.learners);
     members.iter().map(|id| member(shared, view, id)).collect()
 }
 
-fn member(shared: &Shared, view: &View, id: NodeId) -> Value {
+fn member(shared: &Shared, view: &NodeStatus, id: NodeId) -> Value {
     let is_self = id == shared.settings.id;
     let (address, client) = shared
         .book(|book| (book.url(id).map(ToString::to_string), book.client(id).map(str::to_owned)));
@@ -426,7 +428,7 @@ mod tests {
 
     #[test]
     fn change_must_leave_a_connected_majority() {
-        let three = NodeSet::first(3);
+        let three = NodeSet::first_n(3);
         let is_refused = |voters, connected: &[u64], change| {
             quorum_loss(voters, connected.iter().copied().collect(), change).is_some()
         };
@@ -438,6 +440,6 @@ mod tests {
         // These changes leave the set of voters as it is.
         assert!(!is_refused(three, &[1], ConfChange::AddVoter(3)));
         assert!(!is_refused(three, &[1], ConfChange::Remove(9)));
-        assert!(!is_refused(NodeSet::first(1), &[1], ConfChange::AddVoter(2)));
+        assert!(!is_refused(NodeSet::first_n(1), &[1], ConfChange::AddVoter(2)));
     }
 }

@@ -145,7 +145,8 @@ fn member(method: &Method, id: &str, query: &mut Query) -> Result<Route, HttpErr
 
 fn pair(method: &Method, key: &str, query: &mut Query) -> Result<Route, HttpError> {
     let key = checked(decode(key)?)?;
-    let mut kinds = OpKind::ALL.into_iter().filter(|kind| kind.method() == Some(method.as_str()));
+    let mut kinds =
+        OpKind::ALL.into_iter().filter(|kind| kind.http_method() == Some(method.as_str()));
     let (Some(plain), comparing) = (kinds.next(), kinds.next()) else {
         return Err(not_allowed(&[&Method::GET, &Method::PUT, &Method::POST, &Method::DELETE]));
     };

@@ -2,7 +2,7 @@
 //! from the leader.
 
 use squall_system::{
-    Admin, ConfChange, NodeId, NodeSet, ReadPath, Refusal, Reply, Response, Transition,
+    AdminRequest, ConfChange, NodeId, NodeSet, ReadPath, Refusal, Reply, Response, Transition,
 };
 
 const TRANSFER: u8 = 1;
@@ -24,10 +24,10 @@ const REFUSALS: [Refusal; 8] = [
     Refusal::Unsupported,
 ];
 
-pub(super) fn encode(admin: &Admin, out: &mut Vec<u8>) {
+pub(super) fn encode(admin: &AdminRequest, out: &mut Vec<u8>) {
     match admin {
-        Admin::Transfer { to } => out.extend_from_slice(&[TRANSFER, node_byte(*to)]),
-        Admin::Reconfigure { changes, transition } => {
+        AdminRequest::Transfer { to } => out.extend_from_slice(&[TRANSFER, node_byte(*to)]),
+        AdminRequest::Reconfigure { changes, transition } => {
             out.extend_from_slice(&[RECONFIGURE, u8::from(*transition == Transition::Joint)]);
             for change in changes {
                 let kind = match change {
@@ -46,9 +46,9 @@ fn node_byte(id: NodeId) -> u8 {
     u8::try_from(id).expect("node ids are at most 63")
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Option<Admin> {
+pub(super) fn decode(bytes: &[u8]) -> Option<AdminRequest> {
     match *bytes {
-        [TRANSFER, to] => Some(Admin::Transfer { to: node(to)? }),
+        [TRANSFER, to] => Some(AdminRequest::Transfer { to: node(to)? }),
         [RECONFIGURE, transition, ref changes @ ..] => {
             let transition = match transition {
                 0 => Transition::Auto,
@@ -63,7 +63,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Admin> {
                 _ => None,
             };
             let changes = pairs.iter().map(change).collect::<Option<Vec<_>>>()?;
-            Some(Admin::Reconfigure { changes, transition })
+            Some(AdminRequest::Reconfigure { changes, transition })
         }
         _ => None,
     }
@@ -117,9 +117,9 @@ mod tests {
         let changes =
             vec![ConfChange::AddVoter(4), ConfChange::AddLearner(63), ConfChange::Remove(1)];
         for admin in [
-            Admin::Transfer { to: 63 },
-            Admin::Reconfigure { changes: changes.clone(), transition: Transition::Auto },
-            Admin::Reconfigure { changes, transition: Transition::Joint },
+            AdminRequest::Transfer { to: 63 },
+            AdminRequest::Reconfigure { changes: changes.clone(), transition: Transition::Auto },
+            AdminRequest::Reconfigure { changes, transition: Transition::Joint },
         ] {
             let mut bytes = Vec::new();
             encode(&admin, &mut bytes);

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use squall_node::RaftNode;
-use squall_system::{Admin, Reply, System};
+use squall_system::{AdminRequest, Reply, System};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -72,7 +72,7 @@ pub(crate) enum Frame {
     /// A Raft message. If `report` holds a token, the receiver responds with [`Frame::Ack`].
     Message { message: Message, report: Option<u64> },
     /// An administrative request, forwarded to the leader.
-    Admin { id: u64, admin: Admin },
+    Admin { id: u64, admin: AdminRequest },
     /// The reply to a forwarded request.
     AdminReply { id: u64, reply: Reply },
     /// The sender's state digest after applying the entry at `index`.
@@ -288,7 +288,7 @@ fn timed_out() -> io::Error {
 mod tests {
     use super::*;
     use crate::peers::wire::Frame;
-    use squall_system::Admin;
+    use squall_system::AdminRequest;
 
     #[test]
     fn decoding_garbage_does_not_panic() {
@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn frames_round_trip() {
-        let admin = Admin::Transfer { to: 3 };
+        let admin = AdminRequest::Transfer { to: 3 };
         let mut bytes = Vec::new();
         assert!(Frame::Admin { id: 7, admin: admin.clone() }.encode(&mut bytes));
         assert!(Frame::Ack { token: 9 }.encode(&mut bytes));

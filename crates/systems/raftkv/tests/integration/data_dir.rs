@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use squall_node::{Config, RaftNode};
-use squall_sim::{Chance, Delay, Disk, DiskOptions, SharedDisk};
+use squall_sim::{Delay, Disk, DiskOptions, KeyedRng, SharedDisk};
 use squall_system::{
     Boot, Effect, Effects, Input, NodeSet, Op, Output, Random, ReadMode, Reply, Request, Response,
-    Role, Start, System,
+    Role, StartMode, System,
 };
 
 use crate::support::{Cluster, curl, raftkv};
@@ -134,25 +134,25 @@ struct Simulated {
 
 impl Simulated {
     fn disk() -> SharedDisk {
-        let options = DiskOptions::sound(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
-        SharedDisk::new(Disk::new(options, 1, &Chance::new(1)))
+        let options = DiskOptions::fault_free(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
+        SharedDisk::new(Disk::new(options, 1, &KeyedRng::new(1)))
     }
 
     fn boot(disk: SharedDisk) -> Simulated {
         let effects = Effects::new(Rc::new(disk.clone()));
-        let voters = NodeSet::first(1);
+        let voters = NodeSet::first_n(1);
         let boot = Boot {
             id: 1,
             incarnation: 0,
             now: 0,
-            start: Start::Found { voters, learners: NodeSet::EMPTY },
-            has_lived: false,
+            start: StartMode::Bootstrap { voters, learners: NodeSet::EMPTY },
+            has_prior_state: false,
             random: Box::new(ConstantRng),
         };
         let node = RaftNode::boot(&Config::default(), boot, &effects).unwrap();
         let mut simulated = Simulated { disk, effects, node, replies: Vec::new(), now: 0 };
         simulated.perform();
-        while simulated.node.view().role != Role::Leader {
+        while simulated.node.status().role != Role::Leader {
             simulated.deliver(Input::Timer(squall_system::Timer("tick")));
             assert!(simulated.now < 10_000, "the node never elected itself");
         }
@@ -225,7 +225,7 @@ fn files_are_interchangeable_with_the_simulator() {
     }
     let put = Op::Put { key: "key-1".into(), value: "from the simulator".into() };
     assert!(matches!(simulated.request(put, ReadMode::Log), Reply::Ok { .. }));
-    let term = simulated.node.view().term;
+    let term = simulated.node.status().term;
 
     for part in ["wal", "snap"] {
         let _ = fs::remove_dir_all(node.directory.join(part));

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use squall_scenario::Scenario;
 use squall_system::EffectKind;
-use squall_trace::{Event, Kind, Verdict};
+use squall_trace::{Event, EventKind, Verdict};
 
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn scenario(name: &str) -> Scenario {
@@ -13,19 +13,19 @@ fn scenario(name: &str) -> Scenario {
     let text = std::fs::read_to_string(root.join(name)).expect("the scenario file exists");
     let mut scenario = squall_scenario::parse_scenario(name, &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    scenario.system_options.set("async-persist", squall_system::options::Value::Flag(true));
+    scenario.system_options.set("async-persist", squall_system::options::OptionValue::Flag(true));
     scenario
 }
 
 #[test]
-fn no_storm_finds_a_broken_promise_and_crashes_strike_submitted_effects() {
-    let mut struck = BTreeSet::new();
+fn async_node_survives_crashes_during_submissions() {
+    let mut injected = BTreeSet::new();
     for name in ["swarm.toml", "crashes.toml", "disk-storm.toml", "membership-storm.toml"] {
         let storm = scenario(name);
         for seed in 0..25 {
             let mut observer = |event: &Event| {
-                if let Kind::Crash { during: Some(effect), .. } = event.kind {
-                    struck.insert(effect.name());
+                if let EventKind::Crash { during: Some(effect), .. } = event.kind {
+                    injected.insert(effect.name());
                 }
             };
             let report = squall_bugs::run(&squall_testbed::plan(&storm, seed), &mut observer);
@@ -33,7 +33,7 @@ fn no_storm_finds_a_broken_promise_and_crashes_strike_submitted_effects() {
         }
     }
     for effect in [EffectKind::Append, EffectKind::Sync, EffectKind::SyncDir] {
-        assert!(struck.contains(effect.name()), "no crash at {}: {struck:?}", effect.name());
+        assert!(injected.contains(effect.name()), "no crash at {}: {injected:?}", effect.name());
     }
 }
 
@@ -54,13 +54,13 @@ fn with_fault(target: &str, what: &str, is_async: bool) -> Scenario {
 }
 
 #[test]
-fn a_submission_that_fails_ends_the_node_as_any_other_effect_does() {
+fn failed_submission_halts_node() {
     for what in ["io-error", "sync-drops", "sync-keeps", "full"] {
         let ends = [false, true].map(|is_async| {
             let plan = squall_testbed::plan(&with_fault("node = \"n2\"", what, is_async), 1);
             let mut halts = Vec::new();
             let report = squall_bugs::run(&plan, &mut |event| {
-                if let Kind::Halt { node: 2, reason, .. } = event.kind {
+                if let EventKind::Halt { node: 2, reason, .. } = event.kind {
                     halts.push(reason.name());
                 }
             });
@@ -72,15 +72,15 @@ fn a_submission_that_fails_ends_the_node_as_any_other_effect_does() {
 }
 
 #[test]
-fn a_slow_disk_keeps_a_leader_from_nothing_but_its_own_vote_for_an_entry() {
+fn async_leader_survives_disk_stall() {
     // During a one-second disk stall, a synchronous leader is deposed. An asynchronous one keeps
     // committing through its followers.
     let leads_on = [false, true].map(|is_async| {
         let plan = squall_testbed::plan(&with_fault("target = \"leader\"", "stall", is_async), 1);
         let mut elections = 0;
         squall_bugs::run(&plan, &mut |event| {
-            if let Kind::Note {
-                note: squall_system::Note::Role { role: squall_system::Role::Leader, .. },
+            if let EventKind::Note {
+                note: squall_system::RaftEvent::Role { role: squall_system::Role::Leader, .. },
                 ..
             } = event.kind
             {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::shelf::{Engine, Trouble, corrupt, disk_failed};
+use super::shelf::{Engine, EngineError, corrupt, disk_failed};
 use squall_system::{Digest, DiskError, DiskHandle, Halt, Key, Value};
 
 const LOG: &str = "data/log";
@@ -44,29 +44,28 @@ impl Engine for Log {
         Ok(log)
     }
 
-    fn get(&self, key: &Key) -> Result<Option<Value>, Trouble> {
+    fn get(&self, key: &Key) -> Result<Option<Value>, EngineError> {
         let Some(&(at, len)) = self.places.get(key) else { return Ok(None) };
         let mut bytes = vec![0; len];
         match self.disk.read_at(LOG, at, &mut bytes) {
             Ok(read) => assert_eq!(read, Some(len), "the log was truncated unexpectedly"),
-            Err(_) => return Err(Trouble::Refused),
+            Err(_) => return Err(EngineError::Refused),
         }
         match record(&bytes) {
             Some((found, value, _)) if found == *key => Ok(value),
-            _ => Err(Trouble::Broken(corrupt("a value is damaged"))),
+            _ => Err(EngineError::Broken(corrupt("a value is damaged"))),
         }
     }
 
-    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), Trouble> {
+    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), EngineError> {
         let bytes = encoded(key, value);
         if self.disk.append(LOG, &bytes).is_err() {
             // Truncate the partial record, so that the write definitely had no effect.
             let undone = self.disk.truncate(LOG, self.len);
-            return Err(
-                undone.map_or_else(|e| Trouble::Broken(disk_failed(e)), |()| Trouble::Refused)
-            );
+            return Err(undone
+                .map_or_else(|e| EngineError::Broken(disk_failed(e)), |()| EngineError::Refused));
         }
-        self.disk.sync(LOG).map_err(|error| Trouble::Broken(disk_failed(error)))?;
+        self.disk.sync(LOG).map_err(|error| EngineError::Broken(disk_failed(error)))?;
         self.places.insert(key.clone(), (self.len, bytes.len()));
         self.len += bytes.len() as u64;
         Ok(())
@@ -118,6 +117,6 @@ fn record(bytes: &[u8]) -> Option<(Key, Option<Value>, &[u8])> {
 }
 
 #[test]
-fn every_fault_and_crash_strikes_a_call_and_no_answer_is_wrong() {
-    super::shelf::storms::<Log>(0..60, (4, 700), &[]);
+fn log_store_survives_every_disk_fault() {
+    super::shelf::assert_tolerates_faults::<Log>(0..60, (4, 700), &[]);
 }

@@ -6,10 +6,10 @@
 
 mod guard;
 
-use guard::{Declared, Guard, Guarded};
+use guard::{ContractMonitor, Declared, Restricted};
 use squall_scenario::{Expect, Scenario};
-use squall_system::{Calls, Capabilities, Contract, LinkContract, RestartContract};
-use squall_testbed::Report;
+use squall_system::{CallSupport, Capabilities, Contract, LinkContract, RestartContract};
+use squall_testbed::RunReport;
 use squall_trace::Verdict;
 
 /// The full set of capabilities.
@@ -17,29 +17,29 @@ const ALL: Capabilities = Capabilities {
     delete: true,
     cas: true,
     append: true,
-    calls: Calls::All,
+    calls: CallSupport::All,
     sessions: true,
     membership: true,
     joint: true,
     learners: true,
     transfer: true,
     lease_reads: true,
-    answers: true,
-    undisturbed: true,
+    always_replies: true,
+    tolerates_partial_partitions: true,
 };
 
-const WHOLE: Contract = Contract {
+const FULL: Contract = Contract {
     link: LinkContract::DATAGRAMS,
     restart: RestartContract::Durable,
     capabilities: ALL,
     settings: squall_node::Config::SUPPORT,
-    ..Contract::LEAST
+    ..Contract::MINIMAL
 };
 
 /// Five contracts that are each weaker than the full one.
-const DECLARATIONS: [(&str, Contract); 5] = [
-    ("streams", Contract { link: LinkContract::STREAMS, ..WHOLE }),
-    ("volatile", Contract { restart: RestartContract::Volatile, ..WHOLE }),
+const CONTRACTS: [(&str, Contract); 5] = [
+    ("streams", Contract { link: LinkContract::STREAMS, ..FULL }),
+    ("volatile", Contract { restart: RestartContract::Volatile, ..FULL }),
     (
         "put and get",
         Contract {
@@ -51,7 +51,7 @@ const DECLARATIONS: [(&str, Contract); 5] = [
                 lease_reads: false,
                 ..ALL
             },
-            ..WHOLE
+            ..FULL
         },
     ),
     (
@@ -64,14 +64,14 @@ const DECLARATIONS: [(&str, Contract); 5] = [
                 transfer: false,
                 ..ALL
             },
-            ..WHOLE
+            ..FULL
         },
     ),
-    ("the least", Contract::LEAST),
+    ("the least", Contract::MINIMAL),
 ];
 
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
-fn stock() -> Vec<Scenario> {
+fn built_in() -> Vec<Scenario> {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scenarios");
     let entries = std::fs::read_dir(directory).expect("the scenarios directory exists").flatten();
     let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
@@ -94,23 +94,24 @@ fn run(
     promised: Contract,
     notes: bool,
     seed: u64,
-) -> (Report, Option<String>) {
+) -> (RunReport, Option<String>) {
     let plan = squall_testbed::plan(scenario, seed);
     let mut node = squall_node::Config::from_settings(&plan.scenario.node_settings());
     // Without sessions, a duplicated forwarded write would be applied twice.
     node.forward &= contract.capabilities.sessions;
     let declared = Declared { node, contract, notes };
-    let mut guard = Guard::new(promised);
-    let report =
-        squall_testbed::run_system::<Guarded>(&plan, &declared, &mut |event| guard.observe(event));
+    let mut guard = ContractMonitor::new(promised);
+    let report = squall_testbed::run_system::<Restricted>(&plan, &declared, &mut |event| {
+        guard.observe(event)
+    });
     (report, guard.breach)
 }
 
 /// Runs every built-in scenario under every contract, with and without Raft events. Returns all
 /// failures and contract breaches.
-fn convicted(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
-    let mut convicted = Vec::new();
-    for mut scenario in stock() {
+fn failures(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
+    let mut failures = Vec::new();
+    for mut scenario in built_in() {
         // Skip scenarios that are expected to fail.
         if scenario.expect != Expect::Pass {
             continue;
@@ -120,74 +121,74 @@ fn convicted(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
             // Triggers may not fire in the shortened run.
             scenario.faults.retain(|fault| fault.at < storm && fault.when.is_none());
         }
-        for (name, contract) in DECLARATIONS {
+        for (name, contract) in CONTRACTS {
             for (seed, notes) in seeds.clone().flat_map(|seed| [(seed, true), (seed, false)]) {
                 let (report, breach) = run(&scenario, contract, contract, notes, seed);
-                let place = format!("{}, {name}, notes {notes}, seed {seed}", scenario.name);
+                let index = format!("{}, {name}, notes {notes}, seed {seed}", scenario.name);
                 if report.verdict != Verdict::Pass {
-                    convicted.push(format!("{place}: {:?}", report.verdict));
+                    failures.push(format!("{index}: {:?}", report.verdict));
                 }
-                convicted.extend(breach.map(|event| format!("{place}: {event}")));
+                failures.extend(breach.map(|event| format!("{index}: {event}")));
             }
         }
     }
-    convicted
+    failures
 }
 
 /// By default, runs one seed with a shortened fault phase. Set `SEEDS=A..B` to run those seeds in
 /// full.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the seed range comes from the environment")]
-fn a_system_that_declares_less_is_not_convicted_for_it() {
+fn weaker_contracts_cause_no_false_alarms() {
     let number = |text: &str| text.parse().expect("SEEDS contains numbers");
-    let convicted = match std::env::var("SEEDS") {
+    let failures = match std::env::var("SEEDS") {
         Ok(seeds) => {
             let (first, end) = seeds.split_once("..").expect("A..B");
-            convicted(number(first)..number(end), None)
+            failures(number(first)..number(end), None)
         }
-        Err(_) => convicted(0..1, Some(1_500_000_000)),
+        Err(_) => failures(0..1, Some(1_500_000_000)),
     };
-    assert!(convicted.is_empty(), "{}: {convicted:#?}", convicted.len());
+    assert!(failures.is_empty(), "{}: {failures:#?}", failures.len());
 }
 
 /// With this seed, n3 has been removed but is still running when another member is to be replaced.
 #[test]
-fn a_node_that_cannot_restart_is_not_added_again() {
-    let swarm = stock().into_iter().find(|scenario| scenario.name == "swarm").expect("swarm");
-    let volatile = DECLARATIONS[1].1;
+fn volatile_node_is_not_readded() {
+    let swarm = built_in().into_iter().find(|scenario| scenario.name == "swarm").expect("swarm");
+    let volatile = CONTRACTS[1].1;
     let (report, breach) = run(&swarm, volatile, volatile, true, 162);
     assert_eq!((report.verdict, breach), (Verdict::Pass, None));
 }
 
 fn membership() -> Scenario {
-    let mut all = stock().into_iter();
+    let mut all = built_in().into_iter();
     all.find(|scenario| scenario.name == "membership").expect("the `membership` scenario exists")
 }
 
 #[test]
-fn what_is_left_out_is_said() {
-    let fixed = DECLARATIONS[3].1;
+fn skipped_faults_are_reported() {
+    let fixed = CONTRACTS[3].1;
     let (report, _) = run(&membership(), fixed, fixed, true, 1);
     assert_eq!(report.verdict, Verdict::Pass);
     assert_eq!((report.counters.outside, report.counters.missed), (7, 0));
-    assert!(report.missed.iter().all(|fault| fault.outside && !fault.optional));
-    let sentence = report.missed[0].sentence();
-    let why = "unsupported by this system, because it does not support membership changes";
-    assert!(sentence.ends_with(why), "{sentence}");
-    let left_out = report.left_out.iter().map(|(left, times)| (left.what.as_ref(), *times));
+    assert!(report.missed.iter().all(|fault| fault.unsupported && !fault.optional));
+    let sentence = report.missed[0].message();
+    let reason = "unsupported by this system, because it does not support membership changes";
+    assert!(sentence.ends_with(reason), "{sentence}");
+    let left_out = report.unsupported.iter().map(|(left, times)| (left.item.as_ref(), *times));
     assert_eq!(left_out.collect::<Vec<_>>(), [("reconfigure", 6), ("transfer", 1)]);
     // Nothing is skipped under the full contract.
-    let (report, _) = run(&membership(), WHOLE, WHOLE, true, 1);
-    assert!(report.left_out.is_empty() && report.counters.outside == 0);
+    let (report, _) = run(&membership(), FULL, FULL, true, 1);
+    assert!(report.unsupported.is_empty() && report.counters.outside == 0);
 }
 
 /// Validates the monitor: it must report a breach if the simulator is given the full contract
 /// instead.
 #[test]
-fn the_guard_sees_what_it_is_there_for() {
-    for (name, promised) in DECLARATIONS {
-        let mut scenarios = stock().into_iter();
-        let breaks = |scenario: Scenario| run(&scenario, WHOLE, promised, true, 1).1.is_some();
+fn monitor_detects_contract_breaches() {
+    for (name, promised) in CONTRACTS {
+        let mut scenarios = built_in().into_iter();
+        let breaks = |scenario: Scenario| run(&scenario, FULL, promised, true, 1).1.is_some();
         assert!(scenarios.any(breaks), "{name}");
     }
 }

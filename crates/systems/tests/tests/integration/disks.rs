@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use squall_scenario::{DiskFaultKind, Loss, Scenario};
-use squall_system::{DiskFault, EffectKind, Note};
-use squall_trace::{Event, Kind, Verdict};
+use squall_scenario::{DataLoss, DiskFaultKind, Scenario};
+use squall_system::{DiskFault, EffectKind, RaftEvent};
+use squall_trace::{Event, EventKind, Verdict};
 
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn scenario(name: &str) -> Scenario {
@@ -35,7 +35,7 @@ fn with_fault(fault: &str) -> Scenario {
         .unwrap_or_else(|p| panic!("{}", p.render(false)))
 }
 
-fn run(scenario: &Scenario, seed: u64) -> (squall_testbed::Report, Vec<Event>) {
+fn run(scenario: &Scenario, seed: u64) -> (squall_testbed::RunReport, Vec<Event>) {
     let mut events = Vec::new();
     let plan = squall_testbed::plan(scenario, seed);
     let report = squall_bugs::run(&plan, &mut |event| events.push(event.clone()));
@@ -43,18 +43,18 @@ fn run(scenario: &Scenario, seed: u64) -> (squall_testbed::Report, Vec<Event>) {
 }
 
 /// Returns the sequence of n2's starts, crashes and exit reasons.
-fn life_of_n2(events: &[Event]) -> Vec<&'static str> {
+fn lifecycle_of_n2(events: &[Event]) -> Vec<&'static str> {
     let of_n2 = |event: &Event| match &event.kind {
-        Kind::Start { node: 2, .. } => Some("start"),
-        Kind::Halt { node: 2, reason, .. } => Some(reason.name()),
-        Kind::Crash { node: 2, .. } => Some("crash"),
+        EventKind::Start { node: 2, .. } => Some("start"),
+        EventKind::Halt { node: 2, reason, .. } => Some(reason.name()),
+        EventKind::Crash { node: 2, .. } => Some("crash"),
         _ => None,
     };
     events.iter().filter_map(of_n2).collect()
 }
 
 #[test]
-fn the_disk_of_a_node_that_is_down_is_damaged() {
+fn disk_can_be_damaged_while_node_is_down() {
     for (fault, ends) in [
         ("what = \"wipe\"", vec!["start", "crash", "corrupt"]),
         ("what = \"wipe\", unnoticed = true", vec!["start", "crash", "start"]),
@@ -65,15 +65,15 @@ fn the_disk_of_a_node_that_is_down_is_damaged() {
         // Inject the disk fault between the crash and the restart.
         one.faults[0].at = 2_050_000_000;
         let (_, events) = run(&one, 1);
-        let struck = events.iter().filter(|event| match &event.kind {
-            Kind::DiskFault { node: 2, what, .. } => {
+        let injected = events.iter().filter(|event| match &event.kind {
+            EventKind::DiskFault { node: 2, what, .. } => {
                 matches!(what, DiskFault::Wipe | DiskFault::BitRot)
             }
             _ => false,
         });
-        let times: BTreeSet<u64> = struck.map(|event| event.at).collect();
+        let times: BTreeSet<u64> = injected.map(|event| event.at).collect();
         assert_eq!(times, BTreeSet::from([2_050_000_000]), "{fault}");
-        let life = life_of_n2(&events);
+        let life = lifecycle_of_n2(&events);
         assert!(
             life.starts_with(&ends) || life == ["start", "crash", "start", "corrupt"],
             "{life:?}"
@@ -82,12 +82,12 @@ fn the_disk_of_a_node_that_is_down_is_damaged() {
 }
 
 #[test]
-fn a_slow_disk_takes_its_time() {
+fn slow_disk_reduces_sync_rate() {
     let (_, events) =
         run(&with_fault("for = \"1s\", what = \"slow\", times = 50, files = \"wal\""), 1);
     let syncs = |from: u64, to: u64| {
         let is_one = |event: &&Event| {
-            matches!(&event.kind, Kind::Disk { node: 2, act: EffectKind::Sync, .. })
+            matches!(&event.kind, EventKind::Disk { node: 2, act: EffectKind::Sync, .. })
         };
         events.iter().filter(|event| (from..to).contains(&event.at)).filter(is_one).count()
     };
@@ -97,17 +97,17 @@ fn a_slow_disk_takes_its_time() {
         "{slow} syncs on the slow disk, {sound} before the fault"
     );
     let is_struck = |event: &&Event| {
-        matches!(event.kind, Kind::DiskFault { node: 2, what: DiskFault::Slow, .. })
+        matches!(event.kind, EventKind::DiskFault { node: 2, what: DiskFault::Slow, .. })
     };
     assert_eq!(events.iter().filter(is_struck).count(), 1);
 }
 
 #[test]
-fn a_sync_takes_as_long_as_a_fault_says() {
+fn slow_disk_enforces_minimum_sync_time() {
     let (_, events) = run(&with_fault("for = \"1s\", what = \"slow\", sync = \"50ms\""), 1);
     let syncs = events.iter().filter(|event| {
         (1_000_000_000..2_000_000_000).contains(&event.at)
-            && matches!(&event.kind, Kind::Disk { node: 2, act: EffectKind::Sync, .. })
+            && matches!(&event.kind, EventKind::Disk { node: 2, act: EffectKind::Sync, .. })
     });
     let times: Vec<u64> = syncs.map(|event| event.at).collect();
     assert!(
@@ -117,14 +117,18 @@ fn a_sync_takes_as_long_as_a_fault_says() {
 
 /// Returns n2's last log index before its crash and after its recovery.
 fn logs_of_n2(events: &[Event]) -> (u64, u64) {
-    let crash = events.iter().position(|event| matches!(event.kind, Kind::Crash { node: 2, .. }));
+    let crash =
+        events.iter().position(|event| matches!(event.kind, EventKind::Crash { node: 2, .. }));
     let (before, after) = events.split_at(crash.expect("n2 crashes"));
-    let is_start =
-        |event: &&Event| matches!(event.kind, Kind::Note { node: 2, note: Note::Recovered { .. } });
+    let is_start = |event: &&Event| {
+        matches!(event.kind, EventKind::Note { node: 2, note: RaftEvent::Recovered { .. } })
+    };
     let start = after.iter().find(is_start).expect("n2 restarts").at;
     let last = |events: &[Event], until: u64| {
         let indexes = events.iter().filter_map(|event| match event.kind {
-            Kind::Note { node: 2, note: Note::Append { index, .. } } => Some((event.at, index)),
+            EventKind::Note { node: 2, note: RaftEvent::Append { index, .. } } => {
+                Some((event.at, index))
+            }
             _ => None,
         });
         indexes.take_while(|(at, _)| *at <= until).last().map_or(0, |(_, index)| index)
@@ -133,7 +137,7 @@ fn logs_of_n2(events: &[Event]) -> (u64, u64) {
 }
 
 #[test]
-fn a_backup_brings_an_earlier_log_back() {
+fn restore_rolls_back_log() {
     let restored = |budget, source: &str| {
         let mut one = with_fault(&format!("for = \"100ms\", what = \"restore\", {source}"));
         one.budget.silent_loss = budget;
@@ -144,20 +148,22 @@ fn a_backup_brings_an_earlier_log_back() {
     let (report, events) = restored(0, "age = \"500ms\"");
     assert_eq!(report.verdict, Verdict::Pass);
     assert_eq!((report.counters.disks_restored, report.counters.kept_out), (1, 1));
-    assert_eq!(life_of_n2(&events), ["start", "crash", "start"]);
+    assert_eq!(lifecycle_of_n2(&events), ["start", "crash", "start"]);
     let (_, events) = restored(1, "age = \"500ms\"");
     let (had, has) = logs_of_n2(&events);
     assert!(0 < has && has < had, "the last index should decrease, but went from {had} to {has}");
 }
 
 #[test]
-fn a_node_starts_on_the_files_of_another_one() {
+fn restore_copies_files_of_another_node() {
     let mut one = with_fault("for = \"100ms\", what = \"restore\", from = \"n1\"");
     one.budget.silent_loss = 1;
     let (_, events) = run(&one, 1);
     let vote_of = |id: u64, events: &[Event]| {
         let votes = events.iter().rev().find_map(|event| match event.kind {
-            Kind::Note { node, note: Note::Persisted { term, vote, .. } } if node == id => {
+            EventKind::Note { node, note: RaftEvent::Persisted { term, vote, .. } }
+                if node == id =>
+            {
                 Some((term, vote))
             }
             _ => None,
@@ -165,54 +171,56 @@ fn a_node_starts_on_the_files_of_another_one() {
         votes.expect("the node has persisted a vote")
     };
     let at = events.iter().position(|event| {
-        matches!(event.kind, Kind::DiskFault { node: 2, what: DiskFault::Restore, .. })
+        matches!(event.kind, EventKind::DiskFault { node: 2, what: DiskFault::Restore, .. })
     });
     let (before, after) = events.split_at(at.expect("the restore fault takes effect"));
     let recovered = after.iter().find_map(|event| match event.kind {
-        Kind::Note { node: 2, note: Note::Recovered { term, vote, .. } } => Some((term, vote)),
+        EventKind::Note { node: 2, note: RaftEvent::Recovered { term, vote, .. } } => {
+            Some((term, vote))
+        }
         _ => None,
     });
     assert_eq!(recovered, Some(vote_of(1, before)));
 }
 
 #[test]
-fn a_fault_strikes_the_files_that_it_names() {
-    let struck = |fault: &str| {
+fn disk_fault_respects_file_prefix() {
+    let injected = |fault: &str| {
         let mut one = with_fault(&format!("for = \"900ms\", {fault}"));
         one.node.snapshot_every = 10;
         let paths = run(&one, 1).1.into_iter().filter_map(|event| match event.kind {
-            Kind::DiskFault { node: 2, path, .. } => path.split('/').next().map(str::to_owned),
+            EventKind::DiskFault { node: 2, path, .. } => path.split('/').next().map(str::to_owned),
             _ => None,
         });
         paths.collect::<BTreeSet<_>>()
     };
     let rot = "what = \"bit-rot\", count = 40";
-    assert_eq!(struck(rot), BTreeSet::from(["snap".to_owned(), "wal".to_owned()]));
+    assert_eq!(injected(rot), BTreeSet::from(["snap".to_owned(), "wal".to_owned()]));
     for what in [rot, "what = \"io-error\""] {
         for files in ["snap", "wal"] {
-            let only = struck(&format!("{what}, files = \"{files}\""));
+            let only = injected(&format!("{what}, files = \"{files}\""));
             assert_eq!(only, BTreeSet::from([files.to_owned()]), "{what}");
         }
     }
 }
 
 #[test]
-fn every_fault_of_a_disk_strikes() {
+fn every_disk_fault_takes_effect() {
     let storm = scenario("disk-storm.toml");
-    let mut struck: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut injected: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..150 {
         let (report, _) = run(&storm, seed);
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
-        for (name, count) in report.counters.each() {
-            *struck.entry(name).or_default() += count;
+        for (name, count) in report.counters.entries() {
+            *injected.entry(name).or_default() += count;
         }
     }
     for what in DiskFaultKind::ALL {
         let name = format!("disk-{}", what.name());
-        assert!(struck[name.as_str()] > 0, "{name} never took effect");
+        assert!(injected[name.as_str()] > 0, "{name} never took effect");
     }
     for name in ["torn-writes", "lost-names", "tails-cut", "disk-kept-out"] {
-        assert!(struck[name] > 0, "{name} never occurred");
+        assert!(injected[name] > 0, "{name} never occurred");
     }
 }
 
@@ -223,8 +231,9 @@ fn no_more_nodes_lose_data_than_the_budget_allows() {
     for seed in 0..40 {
         let mut losers = BTreeSet::new();
         for event in run(&storm, seed).1 {
-            let Kind::DiskFault { node, what, .. } = event.kind else { continue };
-            let losing = DiskFaultKind::ALL.into_iter().filter(|what| what.loss() != Loss::Nothing);
+            let EventKind::DiskFault { node, what, .. } = event.kind else { continue };
+            let losing =
+                DiskFaultKind::ALL.into_iter().filter(|what| what.loss() != DataLoss::Nothing);
             if losing.map(DiskFaultKind::name).any(|name| name == what.name()) {
                 losers.insert(node);
             }
@@ -236,41 +245,41 @@ fn no_more_nodes_lose_data_than_the_budget_allows() {
 }
 
 #[test]
-fn without_a_budget_nothing_is_lost() {
+fn zero_budget_prevents_data_loss() {
     let mut one = with_fault("what = \"wipe\", for = \"100ms\"");
     one.budget.data_loss = 0;
     one.faults[0].optional = true;
     let (report, _) = run(&one, 1);
     assert_eq!((report.verdict, report.counters.disks_wiped), (Verdict::Pass, 0));
-    assert_eq!(report.missed[0].why, "it would have exceeded `budget.data-loss`");
+    assert_eq!(report.missed[0].reason, "it would have exceeded `budget.data-loss`");
 }
 
 #[test]
-fn a_node_stops_at_an_error_and_comes_back_when_the_disk_does() {
+fn node_halts_on_io_error_and_recovers() {
     for what in ["io-error", "sync-drops", "sync-keeps", "full"] {
         let (report, events) = run(&with_fault(&format!("what = \"{what}\", for = \"1500ms\"")), 1);
         assert_eq!(report.verdict, Verdict::Pass, "{what}");
-        let life = life_of_n2(&events);
+        let life = lifecycle_of_n2(&events);
         assert_eq!(life[..3], ["start", "disk-failed", "start"], "{what}: {life:?}");
         assert_eq!(life.last(), Some(&"start"), "{what}: {life:?}");
     }
 }
 
 #[test]
-fn a_node_with_a_disk_that_stands_still_waits() {
+fn stalled_disk_blocks_node() {
     let (report, events) = run(&with_fault("what = \"stall\", for = \"700ms\""), 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!(life_of_n2(&events), ["start", "crash", "start"]);
+    assert_eq!(lifecycle_of_n2(&events), ["start", "crash", "start"]);
     let stalled = events.iter().position(|event| {
-        matches!(event.kind, Kind::DiskFault { node: 2, what: DiskFault::Stall, .. })
+        matches!(event.kind, EventKind::DiskFault { node: 2, what: DiskFault::Stall, .. })
     });
     let behind = &events[stalled.expect("the disk stalls")..];
-    let next = behind.iter().find(|event| matches!(event.kind, Kind::Disk { node: 2, .. }));
+    let next = behind.iter().find(|event| matches!(event.kind, EventKind::Disk { node: 2, .. }));
     assert!(next.expect("the disk resumes").at >= 1_700_000_000);
 }
 
 #[test]
-fn a_node_that_finds_damage_stays_down_and_the_others_go_on() {
+fn node_stays_down_after_detecting_corruption() {
     for (what, reason) in
         [("bit-rot", "corrupt"), ("unreadable", "disk-failed"), ("wipe", "corrupt")]
     {
@@ -278,14 +287,14 @@ fn a_node_that_finds_damage_stays_down_and_the_others_go_on() {
         let found = (0..20).any(|seed| {
             let (report, events) = run(&with_fault(&fault), seed);
             assert_eq!(report.verdict, Verdict::Pass, "{what}, seed {seed}");
-            life_of_n2(&events).last() == Some(&reason)
+            lifecycle_of_n2(&events).last() == Some(&reason)
         });
         assert!(found, "{what} was never detected");
     }
 }
 
 #[test]
-fn a_node_that_does_not_know_what_it_lost_is_kept_out() {
+fn node_with_silent_loss_is_kept_down() {
     for what in ["lying-sync", "misdirect"] {
         let fault = format!("what = \"{what}\", for = \"2s\", chance = 1");
         let (report, _) = run(&with_fault(&fault), 1);
@@ -296,7 +305,7 @@ fn a_node_that_does_not_know_what_it_lost_is_kept_out() {
 }
 
 #[test]
-fn a_cluster_that_has_shrunk_loses_no_disk_that_it_needs() {
+fn wipe_spares_last_quorum_of_shrunk_cluster() {
     // The membership change is requested either before or after the disk is wiped.
     let wiped = |change_at: &str, budget: u64| {
         let text = format!(
@@ -315,8 +324,9 @@ fn a_cluster_that_has_shrunk_loses_no_disk_that_it_needs() {
         let scenario = squall_scenario::parse_scenario("shrunk.toml", &text, &[]);
         let scenario = scenario.unwrap_or_else(|problems| panic!("{}", problems.render(false)));
         let (report, events) = run(&scenario, 1);
-        let wipes =
-            |event: &&Event| matches!(event.kind, Kind::DiskFault { what: DiskFault::Wipe, .. });
+        let wipes = |event: &&Event| {
+            matches!(event.kind, EventKind::DiskFault { what: DiskFault::Wipe, .. })
+        };
         (report.verdict == Verdict::Pass, events.iter().filter(wipes).count())
     };
     assert_eq!(wiped("500ms", 1), (true, 0));

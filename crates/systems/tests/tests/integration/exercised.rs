@@ -1,36 +1,36 @@
 //! Tests the tracking of which checks a run exercised, both for the reference node and for one that
 //! reports almost nothing.
 
-use squall_bugs::{Effect, Plant};
+use squall_bugs::{Effect, InjectionPoint};
 use squall_scenario::Scenario;
-use squall_system::Note;
+use squall_system::RaftEvent;
 use squall_trace::Verdict;
 
 /// Suppresses all Raft events except role changes.
-const NO_NOTES: Plant = Plant::Effects(|_, effects| {
+const NO_NOTES: InjectionPoint = InjectionPoint::Effects(|_, effects| {
     effects.retain(|effect| match effect {
-        Effect::Note(note) => matches!(note, Note::Role { .. }),
+        Effect::RaftEvent(note) => matches!(note, RaftEvent::Role { .. }),
         _ => true,
     });
 });
 
-fn report(text: &str, plant: Option<Plant>) -> squall_testbed::Report {
+fn report(text: &str, bug: Option<InjectionPoint>) -> squall_testbed::RunReport {
     let text = format!("about = \"a test\"\n{text}");
     let scenario: Scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let plan = squall_testbed::plan(&scenario, 1);
-    match plant {
+    match bug {
         None => squall_bugs::run(&plan, &mut |_| {}),
-        Some(plant) => squall_bugs::run_with(plant, &plan, &mut |_| {}),
+        Some(bug) => squall_bugs::run_with(bug, &plan, &mut |_| {}),
     }
 }
 
-fn idle(report: &squall_testbed::Report) -> Vec<&'static str> {
+fn idle(report: &squall_testbed::RunReport) -> Vec<&'static str> {
     report.exercised.iter().filter(|(_, fed)| !fed).map(|(check, _)| *check).collect()
 }
 
 #[test]
-fn a_quiet_run_leaves_some_checks_idle_and_a_storm_does_not() {
+fn faults_exercise_checks_that_fault_free_run_does_not() {
     let quiet = report("[limits]\nstorm = \"2s\"", None);
     let waits = ["config-safety", "log-kept", "lease", "admin-answers"];
     assert_eq!(quiet.verdict, Verdict::Pass);
@@ -46,7 +46,7 @@ fn a_quiet_run_leaves_some_checks_idle_and_a_storm_does_not() {
 }
 
 #[test]
-fn liveness_is_not_exercised_if_nothing_was_demanded() {
+fn truncated_run_does_not_exercise_liveness() {
     let is_idle =
         |limits: &str| idle(&report(&format!("[limits]\n{limits}"), None)).contains(&"liveness");
     assert!(!is_idle("storm = \"1s\""));
@@ -55,7 +55,7 @@ fn liveness_is_not_exercised_if_nothing_was_demanded() {
 }
 
 #[test]
-fn a_node_that_says_nothing_is_judged_by_its_clients_alone() {
+fn node_without_raft_events_is_checked_by_history() {
     let mute = report("[limits]\nstorm = \"2s\"", Some(NO_NOTES));
     let idle = idle(&mute);
     for check in ["vote-kept", "log-matching", "commit-quorum", "convergence"] {
@@ -65,11 +65,11 @@ fn a_node_that_says_nothing_is_judged_by_its_clients_alone() {
 }
 
 #[test]
-fn a_run_in_which_nothing_could_go_wrong_has_not_passed() {
+fn vacuous_run_is_inconclusive() {
     let text = "[workload]\nmix = { get = 1 }\n[limits]\nstorm = \"2s\"";
-    let Verdict::Unknown(why) = report(text, Some(NO_NOTES)).verdict else {
+    let Verdict::Unknown(reason) = report(text, Some(NO_NOTES)).verdict else {
         panic!("a run that only reads an empty store should be inconclusive");
     };
-    assert!(why.starts_with("the run tested nothing"), "{why}");
+    assert!(reason.starts_with("the run tested nothing"), "{reason}");
     assert_eq!(report(text, None).verdict, Verdict::Pass);
 }

@@ -26,7 +26,7 @@ fn events(plan: &Plan) -> Vec<(u64, String)> {
 }
 
 #[test]
-fn a_branch_is_the_same_run_up_to_its_moment() {
+fn branch_matches_original_until_reseed() {
     let text = include_str!("../../../../../scenarios/chaos.toml");
     let storm = ("limits.storm".to_owned(), "2s".to_owned());
     let scenario = parse_scenario("chaos.toml", text, &[storm]).expect("valid built-in scenario");
@@ -50,7 +50,7 @@ fn a_branch_is_the_same_run_up_to_its_moment() {
 }
 
 #[test]
-fn a_failure_becomes_certain() {
+fn failure_rate_rises_to_certainty() {
     let scenario = parse_scenario("stale.toml", STALE_READ, &[]).expect("valid scenario");
     let fails = |seed: &u64| {
         let report = squall_bugs::run(&squall_testbed::plan(&scenario, *seed), &mut |_| {});
@@ -61,13 +61,14 @@ fn a_failure_becomes_certain() {
     let signature = "linearizable/stale-read";
     let found = explore(&plan, signature, 40, &mut squall_bugs::run, &mut |_| true)
         .expect("the plan fails");
-    let [first, last] = [found.moments[0].1, found.moments[found.moments.len() - 1].1];
+    let [first, last] = [found.by_time[0].1, found.by_time[found.by_time.len() - 1].1];
     assert!(first.percent() < 90 && last.percent() == 100, "{found:?}");
-    assert!(found.moments.is_sorted_by_key(|(at, _)| *at), "{found:?}");
+    assert!(found.by_time.is_sorted_by_key(|(at, _)| *at), "{found:?}");
     // The operations are scripted and there are no faults, so reseeding clients or the nemesis
     // changes nothing.
-    let part =
-        |name| found.parts.iter().find(|(part, _)| *part == name).expect("the source is listed").1;
+    let part = |name| {
+        found.by_source.iter().find(|(part, _)| *part == name).expect("the source is listed").1
+    };
     assert_eq!([part("clients").percent(), part("nemesis").percent()], [100, 100], "{found:?}");
     assert!(part("links").percent() < 100, "{found:?}");
     let gone = explore(&plan, "liveness/no-leader", 4, &mut squall_bugs::run, &mut |_| true);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use squall_scenario::{DiskFaultKind, FAULTS, Fault, Plan};
-use squall_trace::Kind;
+use squall_trace::EventKind;
 
 use crate::runs::scenarios;
 
@@ -28,12 +28,14 @@ fn names(kind: &str, variants: Vec<&str>) -> Vec<String> {
 }
 
 /// Returns the planned fault that an event proves to have taken effect.
-fn fired<'a>(plan: &'a Plan, event: &Kind) -> Option<&'a Fault> {
-    let (Kind::FaultStart { fault, .. } | Kind::Crash { fault, .. }) = event else { return None };
+fn fired<'a>(plan: &'a Plan, event: &EventKind) -> Option<&'a Fault> {
+    let (EventKind::FaultStart { fault, .. } | EventKind::Crash { fault, .. }) = event else {
+        return None;
+    };
     let fault = &plan.faults.get((*fault as usize).checked_sub(1)?)?.fault;
     // A crash that waits for an effect can start without ever firing.
     let is_crash = matches!(fault, Fault::Crash(_) | Fault::CrashLoop(_) | Fault::Restart(_));
-    (is_crash == matches!(event, Kind::Crash { .. }) || is_graceful(fault)).then_some(fault)
+    (is_crash == matches!(event, EventKind::Crash { .. }) || is_graceful(fault)).then_some(fault)
 }
 
 /// Returns `true` for a graceful stop, which normally ends in an exit instead of a crash.
@@ -70,7 +72,7 @@ fn every_fault_fires_in_a_built_in_scenario() {
                 }
             }
         });
-        for (counter, _) in report.counters.each().into_iter().filter(|(_, count)| *count > 0) {
+        for (counter, _) in report.counters.entries().into_iter().filter(|(_, count)| *count > 0) {
             missing.remove(counter);
         }
         if missing.is_empty() {

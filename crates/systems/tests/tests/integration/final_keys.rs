@@ -1,14 +1,14 @@
 //! Tests that the final checks cover every key of a workload, whatever the keys are called.
 
-use squall_bugs::{Effect, Plant};
+use squall_bugs::{Effect, InjectionPoint};
 use squall_scenario::{Plan, Scenario, parse_scenario};
 use squall_system::{Op, Refusal, Reply, Response};
-use squall_testbed::Report;
-use squall_trace::{Event, Kind, Phase, Verdict};
+use squall_testbed::RunReport;
+use squall_trace::{Event, EventKind, Phase, Verdict};
 
 /// Hides the recovered log, so that durability has to be checked by reading the keys back.
-const NO_RECOVERY_EVENTS: Plant = Plant::Effects(|_, effects| {
-    effects.retain(|effect| !matches!(effect, Effect::Note(_)));
+const NO_RECOVERY_EVENTS: InjectionPoint = InjectionPoint::Effects(|_, effects| {
+    effects.retain(|effect| !matches!(effect, Effect::RaftEvent(_)));
 });
 
 /// A node acknowledges writes to `$a` and `$b` while it is isolated, and both are lost.
@@ -46,16 +46,16 @@ fn scenario(text: &str, [a, b]: [&str; 2]) -> Scenario {
         .unwrap_or_else(|error| panic!("{}", error.render(false)))
 }
 
-fn run(scenario: &Scenario, seed: u64) -> Report {
+fn run(scenario: &Scenario, seed: u64) -> RunReport {
     squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {})
 }
 
 /// Runs a plan with a modified node, and returns the verdict and the operations of one phase.
-fn operations_in(phase: Phase, plant: Plant, plan: &Plan) -> (Verdict, Vec<Op>) {
-    let (mut current, mut operations) = (Phase::Storm, Vec::new());
-    let report = squall_bugs::run_with(plant, plan, &mut |event: &Event| match &event.kind {
-        Kind::Phase { name } => current = *name,
-        Kind::Invoke { op, .. } if current == phase => operations.push((**op).clone()),
+fn operations_in(phase: Phase, bug: InjectionPoint, plan: &Plan) -> (Verdict, Vec<Op>) {
+    let (mut current, mut operations) = (Phase::Faults, Vec::new());
+    let report = squall_bugs::run_with(bug, plan, &mut |event: &Event| match &event.kind {
+        EventKind::Phase { name } => current = *name,
+        EventKind::Invoke { op, .. } if current == phase => operations.push((**op).clone()),
         _ => {}
     });
     (report.verdict, operations)
@@ -102,7 +102,7 @@ fn read_back_covers_scripted_keys_and_final_writes_avoid_them() {
     let plan = squall_testbed::plan(&scenario(FAILOVER, ["end1", "x"]), 1);
     let (_, writes) = operations_in(Phase::FinalWrites, NO_RECOVERY_EVENTS, &plan);
     assert_eq!(keys(&writes), ["end1_", "end2"]);
-    let (verdict, reads) = operations_in(Phase::Autopsy, NO_RECOVERY_EVENTS, &plan);
+    let (verdict, reads) = operations_in(Phase::DurabilityCheck, NO_RECOVERY_EVENTS, &plan);
     assert_eq!(keys(&reads), ["end1", "end1_", "end2", "x"]);
     assert_eq!(verdict, Verdict::Pass);
 }
@@ -118,7 +118,8 @@ fn scripted_objects_are_read_through_their_own_model() {
         ]
     "#;
     let plan = squall_testbed::plan(&scenario(text, ["q", "c"]), 1);
-    let (verdict, reads) = operations_in(Phase::FinalReads, Plant::Effects(|_, _| {}), &plan);
+    let (verdict, reads) =
+        operations_in(Phase::FinalReads, InjectionPoint::Effects(|_, _| {}), &plan);
     let read = |key: &'static str, call: &'static str| Op::Call {
         key: key.into(),
         call: call.into(),
@@ -130,7 +131,7 @@ fn scripted_objects_are_read_through_their_own_model() {
 
 #[test]
 fn key_that_is_too_large_to_read_is_not_a_liveness_failure() {
-    let reject_operations = Plant::Effects(|_, effects| {
+    let reject_operations = InjectionPoint::Effects(|_, effects| {
         for effect in effects {
             if let Effect::Reply { reply, .. } = effect
                 && let Reply::Ok { response: Response::Output(output), .. } = reply

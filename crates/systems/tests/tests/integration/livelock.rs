@@ -1,7 +1,9 @@
 //! Tests that a node that keeps working without advancing time is reported as a livelock.
 
 use super::keeper::{Keeper, Options};
-use squall_system::{Boot, Contract, Effects, Halt, Input, Nanos, Summary, System, Timer, View};
+use squall_system::{
+    Boot, Contract, Effects, Halt, Input, MessageSummary, Nanos, NodeStatus, System, Timer,
+};
 
 /// A system whose second node starts resetting a zero-length timer forever after 500 ms.
 struct Spinner {
@@ -36,11 +38,11 @@ impl System for Spinner {
         }
     }
 
-    fn view(&self) -> View {
-        self.keeper.view()
+    fn status(&self) -> NodeStatus {
+        self.keeper.status()
     }
 
-    fn summary(message: &u64) -> Summary {
+    fn summary(message: &u64) -> MessageSummary {
         Keeper::summary(message)
     }
 
@@ -54,12 +56,12 @@ impl System for Spinner {
 }
 
 #[test]
-fn a_node_that_lets_no_time_pass_is_found() {
+fn zero_delay_timer_loop_is_a_livelock() {
     let text = "about = 'spins'\n[cluster]\nnodes = 3\nclients = 2\n[workload]\nsessions = false\n";
     let scenario = squall_scenario::parse_scenario("spinner.toml", text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let plan = squall_testbed::plan(&scenario, 1);
     let report = squall_testbed::run_system::<Spinner>(&plan, &Options::default(), &mut |_| {});
     assert_eq!(report.verdict.signature().as_deref(), Some("liveness/livelock"));
-    assert_eq!(report.at, 500_000_000);
+    assert_eq!(report.end_time, 500_000_000);
 }

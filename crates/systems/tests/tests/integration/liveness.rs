@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use squall_bugs::{Effect, Plant};
+use squall_bugs::{Effect, InjectionPoint};
 use squall_history::Violation;
 use squall_node::RaftNode;
 use squall_scenario::Scenario;
 use squall_system::{MessageKind, NodeSet, ReadPath, Refusal, Reply, Response, System};
-use squall_trace::{Event, Kind, Verdict};
+use squall_trace::{Event, EventKind, Verdict};
 
 /// Drops outgoing messages of the given type.
 fn drop_messages(effects: &mut Vec<Effect>, kind: MessageKind) {
@@ -32,29 +32,29 @@ fn drop_outputs(effects: &mut Vec<Effect>, paths: &[ReadPath]) {
 }
 
 /// Drops vote responses.
-const NO_VOTES: Option<Plant> =
-    Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::VoteResponse)));
+const NO_VOTES: Option<InjectionPoint> =
+    Some(InjectionPoint::Effects(|_, effects| drop_messages(effects, MessageKind::VoteResponse)));
 
 /// Drops append responses.
-const NO_ACKNOWLEDGEMENTS: Option<Plant> =
-    Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::AppendResponse)));
+const NO_ACKNOWLEDGEMENTS: Option<InjectionPoint> =
+    Some(InjectionPoint::Effects(|_, effects| drop_messages(effects, MessageKind::AppendResponse)));
 
 /// Drops the message that completes a leadership transfer.
-const NO_TRANSFERS: Option<Plant> =
-    Some(Plant::Effects(|_, effects| drop_messages(effects, MessageKind::TimeoutNow)));
+const NO_TRANSFERS: Option<InjectionPoint> =
+    Some(InjectionPoint::Effects(|_, effects| drop_messages(effects, MessageKind::TimeoutNow)));
 
 /// Drops replies to writes.
-const NO_WRITES: Option<Plant> = Some(Plant::Effects(|_, effects| {
+const NO_WRITES: Option<InjectionPoint> = Some(InjectionPoint::Effects(|_, effects| {
     drop_outputs(effects, &[ReadPath::Log, ReadPath::Session]);
 }));
 
 /// Drops replies to reads.
-const NO_READS: Option<Plant> = Some(Plant::Effects(|_, effects| {
+const NO_READS: Option<InjectionPoint> = Some(InjectionPoint::Effects(|_, effects| {
     drop_outputs(effects, &[ReadPath::ReadIndex, ReadPath::FollowerReadIndex]);
 }));
 
 /// Drops replies to membership changes.
-const NO_CHANGES: Option<Plant> = Some(Plant::Effects(|_, effects| {
+const NO_CHANGES: Option<InjectionPoint> = Some(InjectionPoint::Effects(|_, effects| {
     drop_replies(effects, |reply| {
         matches!(
             reply,
@@ -65,12 +65,12 @@ const NO_CHANGES: Option<Plant> = Some(Plant::Effects(|_, effects| {
 }));
 
 /// Drops "not leader" replies.
-const NO_HINTS: Option<Plant> = Some(Plant::Effects(|_, effects| {
+const NO_HINTS: Option<InjectionPoint> = Some(InjectionPoint::Effects(|_, effects| {
     drop_replies(effects, |reply| matches!(reply, Reply::Failed(Refusal::NotLeader { .. })));
 }));
 
 /// Withholds snapshots and all entries after index 20 from n3, but still sends it heartbeats.
-const STARVED_N3: Option<Plant> = Some(Plant::Effects(|_, effects| {
+const STARVED_N3: Option<InjectionPoint> = Some(InjectionPoint::Effects(|_, effects| {
     effects.retain_mut(|effect| {
         let Effect::Send { message, .. } = effect else { return true };
         if message.to == 3 {
@@ -82,7 +82,7 @@ const STARVED_N3: Option<Plant> = Some(Plant::Effects(|_, effects| {
 }));
 
 /// Leaves the node unmodified.
-const NOTHING: Option<Plant> = None;
+const NOTHING: Option<InjectionPoint> = None;
 
 fn scenario(text: &str) -> Scenario {
     let text = format!("about = \"a test\"\n{text}");
@@ -91,21 +91,21 @@ fn scenario(text: &str) -> Scenario {
 }
 
 fn run(
-    plant: Option<Plant>,
+    bug: Option<InjectionPoint>,
     scenario: &Scenario,
     seed: u64,
     observer: &mut dyn FnMut(&Event),
 ) -> Verdict {
     let plan = squall_testbed::plan(scenario, seed);
-    match plant {
+    match bug {
         None => squall_bugs::run(&plan, observer),
-        Some(plant) => squall_bugs::run_with(plant, &plan, observer),
+        Some(bug) => squall_bugs::run_with(bug, &plan, observer),
     }
     .verdict
 }
 
-fn verdict(plant: Option<Plant>, scenario: &Scenario, seed: u64) -> Verdict {
-    run(plant, scenario, seed, &mut |_| {})
+fn verdict(bug: Option<InjectionPoint>, scenario: &Scenario, seed: u64) -> Verdict {
+    run(bug, scenario, seed, &mut |_| {})
 }
 
 /// Returns the signature and message of the verdict's only violation.
@@ -119,7 +119,7 @@ fn found(verdict: Verdict) -> (String, String) {
 }
 
 #[test]
-fn a_quorum_that_elects_nobody_is_found_in_the_storm() {
+fn detects_missing_election_in_fault_phase() {
     let quiet = scenario("[limits]\nstorm = \"8s\"");
     let (signature, message) = found(verdict(NO_VOTES, &quiet, 1));
     assert_eq!(signature, "liveness/no-progress");
@@ -129,7 +129,7 @@ fn a_quorum_that_elects_nobody_is_found_in_the_storm() {
 }
 
 #[test]
-fn a_quorum_that_commits_nothing_is_found_in_the_storm() {
+fn detects_missing_commits_in_fault_phase() {
     let quiet = scenario("[limits]\nstorm = \"8s\"");
     let (signature, message) = found(verdict(NO_ACKNOWLEDGEMENTS, &quiet, 1));
     assert_eq!(signature, "liveness/no-progress");
@@ -159,7 +159,7 @@ fn each_kind_of_operation_must_make_progress() {
 }
 
 #[test]
-fn a_change_of_the_cluster_that_is_never_done_is_found() {
+fn detects_stalled_admin_requests() {
     let with = |fault: &str| {
         scenario(&format!(
             "[cluster]\nspares = 1\n[[fault]]\n{fault}\noptional = true\n[limits]\nstorm = \"9s\""
@@ -184,7 +184,7 @@ fn a_change_of_the_cluster_that_is_never_done_is_found() {
 }
 
 #[test]
-fn every_client_completes_a_write_when_all_is_healed() {
+fn detects_failed_final_write() {
     // Disable the liveness check during the fault phase.
     let text = "[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
     let silent = scenario(text);
@@ -203,7 +203,7 @@ fn every_client_completes_a_write_when_all_is_healed() {
 }
 
 #[test]
-fn every_key_can_be_read_when_all_is_healed() {
+fn detects_failed_final_read() {
     let silent = scenario("[limits]\nstorm = \"2s\"\navailable-within = \"0s\"");
     let (signature, message) = found(verdict(NO_READS, &silent, 1));
     assert_eq!(signature, "liveness/no-read");
@@ -211,7 +211,7 @@ fn every_key_can_be_read_when_all_is_healed() {
 }
 
 #[test]
-fn every_request_is_answered_in_the_end() {
+fn detects_unanswered_request() {
     let text = "[node]\nforward = false\n[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
     let silent = scenario(text);
     assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
@@ -221,7 +221,7 @@ fn every_request_is_answered_in_the_end() {
 }
 
 #[test]
-fn a_violation_points_to_the_moment_from_which_nothing_moved() {
+fn violation_cites_start_of_stall() {
     let quiet = scenario("[limits]\nstorm = \"4s\"");
     let mut times = Vec::new();
     let verdict = run(STARVED_N3, &quiet, 1, &mut |event| times.push(event.at));
@@ -232,8 +232,8 @@ fn a_violation_points_to_the_moment_from_which_nothing_moved() {
 }
 
 /// Asserts that the run has a liveness violation that cites exactly one event, and returns it.
-fn proven(plant: Option<Plant>, text: &str) -> Violation {
-    let Verdict::Fail(found) = verdict(plant, &scenario(text), 1) else { panic!("{text}") };
+fn proven(bug: Option<InjectionPoint>, text: &str) -> Violation {
+    let Verdict::Fail(found) = verdict(bug, &scenario(text), 1) else { panic!("{text}") };
     let found =
         found.into_iter().find(|found| found.check == "liveness").expect("a liveness violation");
     assert_eq!(found.core.len(), 1, "{found:?}");
@@ -241,7 +241,7 @@ fn proven(plant: Option<Plant>, text: &str) -> Violation {
 }
 
 #[test]
-fn a_violation_names_the_nodes_and_operations_concerned() {
+fn violation_names_affected_nodes_and_operations() {
     let soon = "[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
     assert_eq!(proven(NO_VOTES, soon).nodes, [1, 2, 3, 4, 5]);
     assert_eq!(proven(NO_WRITES, soon).ops.len(), 1);
@@ -251,7 +251,7 @@ fn a_violation_names_the_nodes_and_operations_concerned() {
 }
 
 #[test]
-fn a_node_that_stands_still_is_named_with_the_moment_from_which_it_does() {
+fn lagging_node_is_reported_with_stall_time() {
     let quiet = scenario("[limits]\nstorm = \"4s\"");
     let (signature, message) = found(verdict(STARVED_N3, &quiet, 1));
     assert_eq!(signature, "liveness/not-converged");
@@ -261,7 +261,7 @@ fn a_node_that_stands_still_is_named_with_the_moment_from_which_it_does() {
 }
 
 #[test]
-fn nothing_is_demanded_of_half_a_cluster() {
+fn no_progress_required_without_quorum() {
     let with = |groups: &str| {
         let fault = format!("partition = {{ at = \"0s\", for = \"8s\", groups = {groups} }}");
         scenario(&format!("[cluster]\nnodes = 4\n[[fault]]\n{fault}\n[limits]\nstorm = \"8s\"\n"))
@@ -277,7 +277,7 @@ fn nothing_is_demanded_of_half_a_cluster() {
 }
 
 #[test]
-fn a_demand_can_be_taken_back() {
+fn zero_bound_disables_fault_phase_check() {
     let none = scenario("[limits]\nstorm = \"8s\"\navailable-within = \"0s\"");
     let (signature, _) = found(verdict(NO_VOTES, &none, 1));
     assert_eq!(signature, "liveness/no-leader");
@@ -294,7 +294,7 @@ fn a_healed_quorum_must_elect() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
-fn what_is_not_healed_stays_broken() {
+fn unhealed_nodes_stay_down_or_isolated() {
     let text = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../../scenarios/quorum-only.toml"
@@ -310,18 +310,18 @@ fn what_is_not_healed_stays_broken() {
             squall_bugs::run(
                 &squall_testbed::plan(&scenario, seed),
                 &mut |event| match &event.kind {
-                    Kind::FaultStart { name, detail, .. } if name == "broken" => {
+                    EventKind::FaultStart { name, detail, .. } if name == "broken" => {
                         broken = Some(detail.nodes);
                     }
-                    Kind::Start { node, .. } => {
+                    EventKind::Start { node, .. } => {
                         up.insert(*node, true);
                         let stays = broken.is_some_and(|broken| broken.contains(*node));
                         assert!(!stays, "seed {seed}: n{node} was not healed but restarted");
                     }
-                    Kind::Crash { node, .. } | Kind::Halt { node, .. } => {
+                    EventKind::Crash { node, .. } | EventKind::Halt { node, .. } => {
                         up.insert(*node, false);
                     }
-                    Kind::Receive { message, .. } => {
+                    EventKind::Receive { message, .. } => {
                         let cut = broken.is_some_and(|broken| broken.contains(message.to));
                         assert!(
                             !cut,
@@ -354,23 +354,25 @@ fn recoveries_are_measured() {
     let scenario = scenario(crashes);
     let mut all = squall_trace::Histogram::default();
     for seed in 0..5 {
-        all.join(&squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries);
+        all.merge(
+            &squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries,
+        );
     }
     // There is one recovery at startup and one after each cluster-wide crash.
     assert!(all.count() > 20, "{} recoveries", all.count());
-    let median = all.at_most(500).expect("recoveries were recorded");
+    let median = all.quantile_upper_bound(500).expect("recoveries were recorded");
     // A recovery takes between one and a few election timeouts.
     assert!((100_000_000..2_000_000_000).contains(&median), "the median is {median} ns");
 }
 
 #[test]
-fn a_leader_that_takes_more_than_it_was_told_to_is_found() {
+fn detects_unbounded_backlog() {
     let text = "[node]\nuncommitted-bytes-max = 2048\n[cluster]\nclients = 12\n\
                 [workload]\nkeys = 12\nvalue-bytes = 500\nmix = { put = 1 }\n[limits]\nstorm = \"2s\"";
     let sound = scenario(text);
     assert_eq!(verdict(NOTHING, &sound, 1), Verdict::Pass);
-    let flaw = squall_bugs::named("unbounded-uncommitted").expect("the bug exists");
-    let (signature, message) = found(verdict(Some(flaw.injection), &sound, 1));
+    let bug = squall_bugs::named("unbounded-uncommitted").expect("the bug exists");
+    let (signature, message) = found(verdict(Some(bug.injection), &sound, 1));
     assert_eq!(signature, "liveness/backlog");
     assert!(message.contains(", but its declared limit is 2048"), "{message}");
 }
@@ -383,7 +385,7 @@ const STRANDED: &str = "[budget]\nunavailable = 5\ndata-loss = 1\n\
                         [[fault]]\nreconfigure = { at = \"6s\", for = \"2s\", remove = [\"n5\"] }\n";
 
 #[test]
-fn nothing_is_demanded_of_members_that_cannot_decide() {
+fn no_progress_required_after_quorum_loss() {
     let stranded = scenario(STRANDED);
     for seed in 0..5 {
         assert_eq!(verdict(NOTHING, &stranded, seed), Verdict::Pass, "seed {seed}");
@@ -396,7 +398,7 @@ fn nothing_is_demanded_of_members_that_cannot_decide() {
 }
 
 #[test]
-fn an_operator_does_not_rely_on_nodes_that_lost_their_disks() {
+fn random_changes_keep_an_intact_majority() {
     let text = "[cluster]\nspares = 1\n[budget]\ndata-loss = 1\n\
                 [[fault]]\noptional = true\ndisk = { at = \"500ms\", for = \"50ms\", node = \"n3\", what = \"wipe\" }\n\
                 [[swarm]]\nmembership = { on = 1, every = \"300ms\", for = \"300ms\", kind = [\"demote\", \"remove\", \"add\"], voters = [1, 6] }\n\
@@ -408,8 +410,9 @@ fn an_operator_does_not_rely_on_nodes_that_lost_their_disks() {
             squall_bugs::run(
                 &squall_testbed::plan(&scenario, seed),
                 &mut |event| match &event.kind {
-                    Kind::Note {
-                        note: squall_system::Note::Conf { index, voters, .. }, ..
+                    EventKind::Note {
+                        note: squall_system::RaftEvent::Conf { index, voters, .. },
+                        ..
                     } if *index > last.0 => {
                         last = (*index, *voters);
                     }
@@ -417,7 +420,7 @@ fn an_operator_does_not_rely_on_nodes_that_lost_their_disks() {
                 },
             );
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
-        let fit: NodeSet = NodeSet::first(6).iter().filter(|&id| id != 3).collect();
+        let fit: NodeSet = NodeSet::first_n(6).iter().filter(|&id| id != 3).collect();
         assert!(last.0 == 0 || last.1.has_majority_in(fit), "seed {seed}: {}", last.1);
     }
 }

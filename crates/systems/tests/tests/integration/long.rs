@@ -2,15 +2,15 @@
 
 use std::cell::Cell;
 
-use squall_bugs::{Effect, Effects, Filter, Input, Plant};
-use squall_checker::{Founding, Judge};
+use squall_bugs::{Effect, Effects, Filter, InjectionPoint, Input};
+use squall_checker::{Checker, InitialMembers};
 use squall_history::HistoryBuilder;
-use squall_history::linearizability::Limits;
+use squall_history::linearizability::SearchLimits;
 use squall_node::RaftNode;
 use squall_scenario::Plan;
-use squall_system::{Nanos, NodeSet, Note, Output, Reply, Response, System};
-use squall_testbed::Report;
-use squall_trace::{Kind, RunHash, Verdict};
+use squall_system::{Nanos, NodeSet, Output, RaftEvent, Reply, Response, System};
+use squall_testbed::RunReport;
+use squall_trace::{EventKind, RunHash, Verdict};
 
 const SECOND: Nanos = 1_000_000_000;
 
@@ -47,23 +47,24 @@ impl Filter for Late {
 }
 
 /// Returns the run's report, and the verdict of a separate checker that never prunes.
-fn run(filter: fn() -> Box<dyn Filter>) -> (Report, Verdict) {
-    let mut judge = Judge::new(Founding { voters: NodeSet::first(3), learners: NodeSet::EMPTY });
+fn run(filter: fn() -> Box<dyn Filter>) -> (RunReport, Verdict) {
+    let mut checker =
+        Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
     let (mut history, mut hash, mut events) = (HistoryBuilder::new(), RunHash::new(), 0);
-    let report = squall_bugs::run_with(Plant::Filter(filter), &plan(), &mut |event| {
+    let report = squall_bugs::run_with(InjectionPoint::Filter(filter), &plan(), &mut |event| {
         assert_eq!(event.seq, events);
         events += 1;
-        hash.event(event);
-        judge.observe(event);
-        squall_trace::recorded::observe(&mut history, event);
+        hash.update(event);
+        checker.observe(event);
+        squall_trace::client_history::observe(&mut history, event);
     });
     assert_eq!((report.hash, report.events), (hash.value(), events));
     let history = history.finish();
     assert!(report.history.as_ref().is_none_or(|kept| *kept == history));
-    (report, judge.finish(&history, Limits::new(5_000_000)))
+    (report, checker.finish(&history, SearchLimits::new(5_000_000)))
 }
 
-fn assert_fails(report: &Report, check: &str) {
+fn assert_fails(report: &RunReport, check: &str) {
     let Verdict::Fail(found) = &report.verdict else { panic!("{:?}", report.verdict) };
     assert!(found[0].signature().starts_with(check) && found[0].at >= 90 * SECOND, "{found:?}");
     assert!(report.history.is_some());
@@ -78,39 +79,40 @@ fn wrong_read(effect: &mut Effect) {
 }
 
 #[test]
-fn a_long_run_that_passes_is_played_once() {
+fn passing_long_run_is_not_repeated() {
     let (report, whole) = run(|| Box::new(Late(|_| {}, 0)));
     assert_eq!((report.verdict, whole), (Verdict::Pass, Verdict::Pass));
     assert!(report.history.is_none());
 }
 
 #[test]
-fn what_a_judge_holds_of_a_long_run_is_bounded() {
-    let mut judge = Judge::new(Founding { voters: NodeSet::first(3), learners: NodeSet::EMPTY });
+fn pruning_bounds_checker_memory() {
+    let mut checker =
+        Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
     let mut history = HistoryBuilder::new();
     let report = squall_bugs::run(&plan(), &mut |event| {
-        judge.observe(event);
-        squall_trace::recorded::observe(&mut history, event);
+        checker.observe(event);
+        squall_trace::client_history::observe(&mut history, event);
         if event.seq % 10_000 == 0 && event.at < 150 * SECOND {
-            judge.fold(&mut history, Limits::new(5_000_000), 1500);
+            checker.prune(&mut history, SearchLimits::new(5_000_000), 1500);
         }
-        assert!(judge.retained() < 3000 && history.retained() < 4000, "at {}", event.at);
+        assert!(checker.retained() < 3000 && history.retained() < 4000, "at {}", event.at);
     });
     assert!(report.counters.ok > 12_000, "{}", report.counters.ok);
-    assert_eq!(judge.finish(&history.finish(), Limits::new(5_000_000)), Verdict::Pass);
+    assert_eq!(checker.finish(&history.finish(), SearchLimits::new(5_000_000)), Verdict::Pass);
 }
 
 #[test]
-fn a_late_wrong_read_is_explained() {
+fn detects_wrong_read_after_pruning() {
     let (report, whole) = run(|| Box::new(Late(|all| all.iter_mut().for_each(wrong_read), 0)));
     assert_fails(&report, "linearizable/");
     assert_eq!(report.verdict, whole);
 }
 
 #[test]
-fn a_late_broken_invariant_is_explained() {
+fn detects_invariant_violation_after_pruning() {
     fn skip(effect: &mut Effect) {
-        if let Effect::Note(Note::Apply { index, .. }) = effect {
+        if let Effect::RaftEvent(RaftEvent::Apply { index, .. }) = effect {
             *index += 1;
         }
     }
@@ -120,7 +122,7 @@ fn a_late_broken_invariant_is_explained() {
 }
 
 #[test]
-fn late_silence_is_found() {
+fn detects_stall_after_pruning() {
     let (report, _) = run(|| {
         Box::new(Late(|all| all.retain(|effect| !matches!(effect, Effect::Reply { .. })), 0))
     });
@@ -128,16 +130,16 @@ fn late_silence_is_found() {
 }
 
 #[test]
-fn a_flaw_that_the_second_play_lacks_does_not_pass() {
+fn diverging_rerun_is_inconclusive() {
     thread_local!(static IS_FIRST: Cell<bool> = const { Cell::new(true) });
-    let plant = Plant::Filter(|| {
+    let bug = InjectionPoint::Filter(|| {
         Box::new(Late(|all| all.iter_mut().filter(|_| IS_FIRST.get()).for_each(wrong_read), 0))
     });
-    let report = squall_bugs::run_with(plant, &plan(), &mut |event| {
-        if matches!(event.kind, Kind::Autopsy { .. }) {
+    let report = squall_bugs::run_with(bug, &plan(), &mut |event| {
+        if matches!(event.kind, EventKind::DiskContents { .. }) {
             IS_FIRST.set(false);
         }
     });
-    let Verdict::Unknown(why) = report.verdict else { panic!("{:?}", report.verdict) };
-    assert!(why.ends_with("the system is not deterministic"), "{why}");
+    let Verdict::Unknown(reason) = report.verdict else { panic!("{:?}", report.verdict) };
+    assert!(reason.ends_with("the system is not deterministic"), "{reason}");
 }

@@ -3,10 +3,10 @@
 
 mod async_persist;
 mod calls;
-mod certify;
 mod contract;
+mod crash_test;
+mod custom_system;
 mod disks;
-mod engine;
 mod exercised;
 mod explore;
 mod fault_coverage;
@@ -18,7 +18,8 @@ mod livelock;
 mod liveness;
 mod long;
 mod missed;
-mod pictures;
+mod node_model;
+mod redb_engine;
 mod releases;
 mod reported;
 mod runs;
@@ -26,5 +27,4 @@ mod settings;
 mod shelf;
 mod shrink;
 mod storm;
-mod stranger;
 mod walogs;

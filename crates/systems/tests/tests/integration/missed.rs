@@ -2,7 +2,7 @@
 //! inconclusive.
 
 use squall_scenario::Scenario;
-use squall_testbed::{MissedFault, Report};
+use squall_testbed::{MissedFault, RunReport};
 use squall_trace::Verdict;
 
 const PAUSE_N1: &str = "pause = { at = \"2s\", for = \"100ms\", node = \"n1\" }";
@@ -14,14 +14,14 @@ fn scenario(faults: &[&str], more: &str) -> Scenario {
         .unwrap_or_else(|p| panic!("{}", p.render(false)))
 }
 
-fn run(scenario: &Scenario) -> Report {
+fn run(scenario: &Scenario) -> RunReport {
     squall_bugs::run(&squall_testbed::plan(scenario, 1), &mut |_| {})
 }
 
 /// Asserts that only the last fault has no effect, and returns the reason.
 fn why(faults: &[&str], more: &str) -> String {
     let report = run(&scenario(faults, &format!("[limits]\nstorm = \"4s\"\n{more}")));
-    let [MissedFault { id, why, optional: false, .. }] = &report.missed[..] else {
+    let [MissedFault { id, reason: why, optional: false, .. }] = &report.missed[..] else {
         panic!("{:?}", report.missed)
     };
     assert_eq!(*id, format!("f{}", faults.len()), "{why}");
@@ -32,7 +32,7 @@ fn why(faults: &[&str], more: &str) -> String {
 }
 
 #[test]
-fn who_is_not_there_is_not_struck() {
+fn fault_on_absent_node_is_missed() {
     let stop = "crash = { at = \"1s\", for = \"2s\", node = \"n1\", how = \"stop\" }";
     assert_eq!(why(&[stop, PAUSE_N1], ""), "n1 was down");
     let wipe = "disk = { at = \"1s\", for = \"100ms\", node = \"n1\", what = \"wipe\" }";
@@ -45,7 +45,7 @@ fn who_is_not_there_is_not_struck() {
 }
 
 #[test]
-fn who_stops_is_not_stopped_again() {
+fn second_stop_is_missed() {
     let pause = "pause = { at = \"1s\", for = \"2s\", node = \"n1\" }";
     let stop = |at: &str| {
         format!("crash = {{ at = \"{at}\", for = \"1s\", node = \"n1\", how = \"stop\" }}")
@@ -55,7 +55,7 @@ fn who_stops_is_not_stopped_again() {
 }
 
 #[test]
-fn what_a_budget_does_not_allow_is_not_done() {
+fn fault_over_budget_is_missed() {
     let crash = |at: &str, node: &str| {
         format!("crash = {{ at = \"{at}\", for = \"1s\", node = \"{node}\" }}")
     };
@@ -75,7 +75,7 @@ fn what_a_budget_does_not_allow_is_not_done() {
 }
 
 #[test]
-fn what_is_not_there_is_not_cut_or_changed() {
+fn impossible_partition_or_change_is_missed() {
     let bridge = "partition = { at = \"1s\", for = \"1s\", shape = \"bridge\" }";
     assert_eq!(why(&[bridge], "[cluster]\nnodes = 2"), "its shape selected no links");
     let add = "membership = { at = \"1s\", kind = \"add\" }";
@@ -89,7 +89,7 @@ fn what_is_not_there_is_not_cut_or_changed() {
 }
 
 #[test]
-fn what_waits_for_something_that_does_not_come_has_done_nothing() {
+fn deferred_fault_that_never_fires_is_missed() {
     let crash = "crash = { at = \"1s\", for = \"1s\", node = \"n1\", effect = 4000000 }";
     assert_eq!(why(&[crash], ""), "the node never reached the specified effect");
     let disk = "disk = { at = \"1s\", for = \"10ms\", node = \"n1\", what = \"io-error\", \
@@ -98,7 +98,7 @@ fn what_waits_for_something_that_does_not_come_has_done_nothing() {
 }
 
 #[test]
-fn what_came_to_what_it_waits_for_is_not_missed() {
+fn deferred_fault_that_fires_is_not_missed() {
     let crash = "crash = { at = \"1s\", for = \"1s\", node = \"n1\", effect = 3 }";
     let disk = "disk = { at = \"3s\", for = \"1s\", node = \"n2\", what = \"io-error\" }";
     let report = run(&scenario(&[crash, disk], ""));
@@ -106,18 +106,18 @@ fn what_came_to_what_it_waits_for_is_not_missed() {
 }
 
 #[test]
-fn what_is_optional_may_do_nothing() {
+fn missed_optional_fault_passes() {
     let late = "optional = true\npause = { at = \"4001ms\", for = \"1s\", node = \"n1\" }";
     let report = run(&scenario(&[late], "[limits]\nstorm = \"4s\""));
     assert_eq!(report.verdict, Verdict::Pass);
-    let [MissedFault { optional: true, why, .. }] = &report.missed[..] else {
+    let [MissedFault { optional: true, reason, .. }] = &report.missed[..] else {
         panic!("{:?}", report.missed)
     };
-    assert_eq!(why, "the fault phase had ended");
+    assert_eq!(reason, "the fault phase had ended");
 }
 
 #[test]
-fn a_drawn_fault_may_go_without_a_victim_and_is_counted() {
+fn missed_random_faults_are_counted() {
     let swarm = "[cluster]\nnodes = 3\n[budget]\nunavailable = 1\n[[swarm]]\n\
                  crash = { every = \"200ms\", for = \"1s\", target = \"all\" }";
     let report = run(&scenario(&[], swarm));
@@ -131,7 +131,7 @@ fn a_drawn_fault_may_go_without_a_victim_and_is_counted() {
 }
 
 #[test]
-fn several_are_counted_in_the_reason() {
+fn reason_counts_further_missed_faults() {
     let faults: Vec<String> = (1..=3)
         .map(|at| format!("jump = {{ at = \"{at}s\", node = \"n6\", by = \"1s\" }}"))
         .collect();

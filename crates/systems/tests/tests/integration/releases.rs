@@ -1,12 +1,13 @@
 //! Tests rolling upgrades: compatible releases pass, and incompatible ones are detected.
 
-use squall_kit::releases::{ReleaseConfig, Releases};
+use squall_kit::releases::{MixedVersion, ReleaseConfig};
 use squall_node::RaftNode;
 use squall_system::{
-    Boot, Contract, Effects, EntryMark, Halt, Input, Nanos, Setup, Summary, System, View,
+    Boot, ConfigOverrides, Contract, Effects, EntryFingerprint, Halt, Input, MessageSummary, Nanos,
+    NodeStatus, System,
 };
-use squall_testbed::Report;
-use squall_trace::{Event, Kind, Verdict};
+use squall_testbed::RunReport;
+use squall_trace::{Event, EventKind, Verdict};
 
 /// The reference node with an incompatible wire format, in which every byte is inverted.
 struct Other(RaftNode);
@@ -21,8 +22,11 @@ impl System for Other {
         RaftNode::contract(config)
     }
 
-    fn configured(config: &squall_node::Config, setup: &Setup) -> squall_node::Config {
-        RaftNode::configured(config, setup)
+    fn apply_overrides(
+        config: &squall_node::Config,
+        setup: &ConfigOverrides,
+    ) -> squall_node::Config {
+        RaftNode::apply_overrides(config, setup)
     }
 
     fn boot(
@@ -41,15 +45,15 @@ impl System for Other {
         self.0.flush(now, effects);
     }
 
-    fn view(&self) -> View {
-        self.0.view()
+    fn status(&self) -> NodeStatus {
+        self.0.status()
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         self.0.entry(index)
     }
 
-    fn summary(message: &Message) -> Summary {
+    fn summary(message: &Message) -> MessageSummary {
         RaftNode::summary(message)
     }
 
@@ -65,7 +69,7 @@ impl System for Other {
 }
 
 /// Upgrades the nodes one by one, then downgrades n1.
-fn upgraded<N: System<Config = squall_node::Config>>() -> (Report, Vec<Event>) {
+fn upgraded<N: System<Config = squall_node::Config>>() -> (RunReport, Vec<Event>) {
     let restart = |at: &str, node: &str, release: u64| {
         format!(
             "[[fault]]\nrestart = {{ at = '{at}', for = '100ms', node = '{node}', how = 'stop', \
@@ -82,35 +86,38 @@ fn upgraded<N: System<Config = squall_node::Config>>() -> (Report, Vec<Event>) {
     let mut events = Vec::new();
     let plan = squall_testbed::plan(&scenario, 1);
     let report =
-        squall_testbed::run_system::<Releases<RaftNode, N>>(&plan, &config, &mut |event| {
+        squall_testbed::run_system::<MixedVersion<RaftNode, N>>(&plan, &config, &mut |event| {
             events.push(event.clone());
         });
     (report, events)
 }
 
 #[test]
-fn releases_that_understand_each_other_are_upgraded_node_by_node() {
+fn compatible_rolling_upgrade_passes() {
     let (report, events) = upgraded::<RaftNode>();
     assert_eq!((&report.verdict, &report.missed[..]), (&Verdict::Pass, &[][..]));
     let restarts = events.iter().filter(|event| {
-        matches!(&event.kind, Kind::FaultStart { detail, .. } if detail.to_string().contains("release"))
+        matches!(&event.kind, EventKind::FaultStart { detail, .. } if detail.to_string().contains("release"))
     });
     assert_eq!(restarts.count(), 4);
 }
 
 #[test]
-fn releases_that_do_not_understand_each_other_are_found() {
+fn incompatible_rolling_upgrade_fails() {
     let (report, _) = upgraded::<Other>();
     let found = report.verdict.signature();
     assert!(found.as_ref().is_some_and(|found| found.starts_with("liveness/")), "{found:?}");
 }
 
 #[test]
-fn a_program_with_one_release_is_asked_for_no_other() {
+fn release_change_is_skipped_without_second_release() {
     let text = "about = 'one'\ncluster.nodes = 3\nlimits.storm = '2s'\n[[fault]]\n\
                 restart = { at = '1s', for = '100ms', node = 'n1', setup = { release = 2 } }";
     let scenario = squall_scenario::parse_scenario("one.toml", text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let report = squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
-    assert_eq!(report.missed[0].why, "unsupported by this system, because it has only one release");
+    assert_eq!(
+        report.missed[0].reason,
+        "unsupported by this system, because it has only one release"
+    );
 }

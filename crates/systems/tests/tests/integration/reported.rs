@@ -42,12 +42,12 @@ fn problems(name: &str, file: &str) -> Vec<String> {
     problems
         .extend(wanted.iter().map(|query| format!("{name}: no event matches {}", query.text())));
     let missed = report.missed.iter().filter(|fault| !fault.optional);
-    problems.extend(missed.map(|fault| format!("{name}: {}", fault.sentence())));
+    problems.extend(missed.map(|fault| format!("{name}: {}", fault.message())));
     problems
 }
 
 #[test]
-fn every_report_can_be_said_and_happens() {
+fn reported_incidents_can_be_reproduced() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/reported");
     let files = fs::read_dir(directory).expect("the directory exists");
     let mut paths: Vec<_> =

@@ -28,7 +28,7 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
 }
 
 #[test]
-fn every_scenario_ends_as_it_expects() {
+fn every_scenario_has_expected_verdict() {
     for scenario in scenarios() {
         match &scenario.expect {
             Expect::Pass => {
@@ -62,7 +62,7 @@ fn fails(scenario: &Scenario, signatures: &[String], within: u64) {
 }
 
 #[test]
-fn equal_plans_give_equal_bytes() {
+fn equal_plans_give_equal_traces() {
     for scenario in scenarios() {
         for seed in 0..3 {
             let plan = squall_testbed::plan(&scenario, seed);
@@ -83,14 +83,14 @@ fn different_seeds_give_different_runs() {
 }
 
 #[test]
-fn chaos_is_not_a_quiet_world() {
+fn chaos_exercises_every_counter() {
     let chaos =
         scenarios().into_iter().find(|s| s.name == "chaos").expect("the `chaos` scenario exists");
-    let mut reached: Vec<(&str, u64)> = Counters::default().each();
+    let mut reached: Vec<(&str, u64)> = Counters::default().entries();
     let (mut ok, mut elections) = (Vec::new(), Vec::new());
     for seed in 0..100 {
         let report = squall_bugs::run(&squall_testbed::plan(&chaos, seed), &mut |_| {});
-        for (total, (_, count)) in reached.iter_mut().zip(report.counters.each()) {
+        for (total, (_, count)) in reached.iter_mut().zip(report.counters.entries()) {
             total.1 += count;
         }
         ok.push(report.counters.ok);
@@ -111,20 +111,26 @@ fn chaos_is_not_a_quiet_world() {
 }
 
 #[test]
-fn a_run_that_spends_its_limits_is_inconclusive() {
+fn run_exceeding_limits_is_inconclusive() {
     let steady = scenarios().into_iter().find(|scenario| scenario.name == "steady");
     let steady = steady.expect("the `steady` scenario exists");
     let verdict = |change: &dyn Fn(&mut Scenario)| {
         let mut scenario = steady.clone();
         change(&mut scenario);
         let report = squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
-        (report.verdict, report.dues)
+        (report.verdict, report.steps)
     };
     let (found, steps) = verdict(&|scenario| scenario.limits.steps_max = 5_000);
-    let Verdict::Unknown(why) = &found else { panic!("{found:?}") };
-    assert!(why.contains("limit of 5000 steps") && why.contains("limits.steps-max"), "{why}");
+    let Verdict::Unknown(reason) = &found else { panic!("{found:?}") };
+    assert!(
+        reason.contains("limit of 5000 steps") && reason.contains("limits.steps-max"),
+        "{reason}"
+    );
     assert_eq!(steps, 5_001);
     let (found, _) = verdict(&|scenario| scenario.limits.events_max = 5_000);
-    let Verdict::Unknown(why) = &found else { panic!("{found:?}") };
-    assert!(why.contains("limit of 5000 events") && why.contains("limits.events-max"), "{why}");
+    let Verdict::Unknown(reason) = &found else { panic!("{found:?}") };
+    assert!(
+        reason.contains("limit of 5000 events") && reason.contains("limits.events-max"),
+        "{reason}"
+    );
 }

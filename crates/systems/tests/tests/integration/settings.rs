@@ -6,12 +6,12 @@ use std::path::Path;
 
 use squall_node::Config;
 use squall_scenario::{Fault, Scenario, case_schema, parse_scenario, scenario_schema};
-use squall_system::options::{SECOND, Value};
+use squall_system::options::{OptionValue, SECOND};
 use squall_system::{
-    Boot, Contract, Effects, Halt, Input, MessageKind, Nanos, RestartContract, SettingsSupport,
-    Summary, Support, System, View,
+    Boot, Contract, Effects, Halt, Input, MessageKind, MessageSummary, Nanos, NodeStatus,
+    RestartContract, SettingsSupport, Support, System,
 };
-use squall_testbed::Scope;
+use squall_testbed::EffectivePlan;
 
 fn scenario(text: &str) -> Scenario {
     parse_scenario("test.toml", &format!("about = 'A test.'\n{text}"), &[]).expect("a scenario")
@@ -25,16 +25,16 @@ fn unsupported_settings_are_reported_and_removed_from_restarts() {
          { snapshot-every = 9, pre-vote = false } } }]",
     );
     let settings = SettingsSupport { pre_vote: Support::Fixed(false), ..SettingsSupport::ALL };
-    let contract = Contract { settings, restart: RestartContract::Durable, ..Contract::LEAST };
+    let contract = Contract { settings, restart: RestartContract::Durable, ..Contract::MINIMAL };
     let plan = squall_testbed::plan(&scenario, 1);
-    let scope = Scope::new(&plan, contract);
+    let scope = EffectivePlan::new(&plan, contract);
 
-    let reported = scope.left_out.keys().map(|left| left.what.as_ref());
+    let reported = scope.unsupported.keys().map(|left| left.item.as_ref());
     let reported: Vec<_> =
         reported.filter(|what| what.starts_with("node.") || what.starts_with("restart.")).collect();
     assert_eq!(reported, ["node.pre-vote", "node.segment-bytes", "restart.setup.pre-vote"]);
     let Fault::Restart(restart) = &scope.plan.faults[0].fault else { panic!("not a restart") };
-    assert_eq!(restart.setup.0, [("snapshot-every".into(), Value::Int(9))]);
+    assert_eq!(restart.setup.0, [("snapshot-every".into(), OptionValue::Int(9))]);
 }
 
 /// A system that never elects a leader, and declares the given election timeout.
@@ -47,7 +47,7 @@ impl System for Idle {
     fn contract(election_timeout: &Support<Nanos>) -> Contract {
         let settings =
             SettingsSupport { election_timeout: *election_timeout, ..SettingsSupport::UNKNOWN };
-        Contract { settings, ..Contract::LEAST }
+        Contract { settings, ..Contract::MINIMAL }
     }
 
     fn boot(_: &Support<Nanos>, _: Boot, _: &Effects<()>) -> Result<Self, Halt> {
@@ -56,12 +56,12 @@ impl System for Idle {
 
     fn handle(&mut self, _: Nanos, _: Input<()>, _: &Effects<()>) {}
 
-    fn view(&self) -> View {
-        View::default()
+    fn status(&self) -> NodeStatus {
+        NodeStatus::default()
     }
 
-    fn summary((): &()) -> Summary {
-        Summary::new(MessageKind::Other, 0)
+    fn summary((): &()) -> MessageSummary {
+        MessageSummary::new(MessageKind::Other, 0)
     }
 }
 
@@ -71,7 +71,7 @@ fn liveness_bound_follows_the_effective_election_timeout() {
     let detected_at = |election_timeout| {
         let report = squall_testbed::run_system::<Idle>(&plan, &election_timeout, &mut |_| {});
         assert!(report.verdict.signature().is_some_and(|found| found.starts_with("liveness/")));
-        report.at / SECOND
+        report.end_time / SECOND
     };
     // The bound is 3 s by default, but at least twelve election timeouts.
     assert_eq!(detected_at(Support::Honored), 3);
@@ -93,7 +93,7 @@ fn shrinker_removes_irrelevant_options() {
     let signature = run(&plan, &mut |_| {}).verdict.signature().expect("the run fails");
     let shrunk = squall_testbed::shrink::shrink(&plan, &signature, &mut run, &mut |_| true);
     let options = shrunk.expect("the run fails").best.scenario.system_options;
-    assert_eq!(options.iter().collect::<Vec<_>>(), [("keep", Value::Flag(true))]);
+    assert_eq!(options.iter().collect::<Vec<_>>(), [("keep", OptionValue::Flag(true))]);
 }
 
 #[test]

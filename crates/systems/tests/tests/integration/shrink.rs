@@ -2,13 +2,13 @@
 //! operations.
 
 use squall_scenario::{Plan, Scenario, parse_scenario};
-use squall_testbed::shrink::{Progress, Shrunk, shrink};
+use squall_testbed::shrink::{ShrinkProgress, ShrinkResult, shrink};
 
 /// Returns the built-in `swarm` scenario with the given bug injected.
-fn swarm(flaw: &str) -> Scenario {
+fn swarm(bug: &str) -> Scenario {
     let text = include_str!("../../../../../scenarios/swarm.toml");
-    let flaw = ("flaw".to_owned(), flaw.to_owned());
-    parse_scenario("swarm.toml", text, &[flaw]).expect("valid built-in scenario")
+    let bug = ("flaw".to_owned(), bug.to_owned());
+    parse_scenario("swarm.toml", text, &[bug]).expect("valid built-in scenario")
 }
 
 /// Returns the plan and signature of the first failing seed.
@@ -21,12 +21,16 @@ fn failing(scenario: &Scenario) -> (Plan, String) {
     (0..50).find_map(fails).expect("one of 50 seeds fails")
 }
 
-fn shrunk(plan: &Plan, signature: &str, go_on: &mut dyn FnMut(&Progress<'_>) -> bool) -> Shrunk {
-    shrink(plan, signature, &mut squall_bugs::run, go_on).expect("the run fails")
+fn shrunk(
+    plan: &Plan,
+    signature: &str,
+    on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
+) -> ShrinkResult {
+    shrink(plan, signature, &mut squall_bugs::run, on_progress).expect("the run fails")
 }
 
 #[test]
-fn a_storm_becomes_a_few_lines() {
+fn shrinks_failures_to_few_entries() {
     // Each bug, with the maximum numbers of faults, operations, nodes and events after shrinking.
     let cases = [
         ("send-before-persist", [0, 1, 2, 150]),
@@ -35,23 +39,23 @@ fn a_storm_becomes_a_few_lines() {
         ("retry-without-session", [1, 30, 5, 500]),
         ("joiner-knows-nobody", [2, 1, 3, 200]),
     ];
-    for (flaw, [faults, operations, nodes, events]) in cases {
-        let (plan, signature) = failing(&swarm(flaw));
+    for (bug, [faults, operations, nodes, events]) in cases {
+        let (plan, signature) = failing(&swarm(bug));
         let small = shrunk(&plan, &signature, &mut |_| true);
         let size = small.size[1];
-        assert!(size.faults <= faults && size.operations <= operations, "{flaw}: {size:?}");
-        assert!(size.nodes <= nodes && size.events <= events, "{flaw}: {size:?}");
+        assert!(size.faults <= faults && size.operations <= operations, "{bug}: {size:?}");
+        assert!(size.nodes <= nodes && size.events <= events, "{bug}: {size:?}");
         // The result reproduces the failure. Removing any one fault loses the failure or delays it.
         let run = |scenario: &Scenario| {
             let report =
                 squall_bugs::run(&squall_testbed::plan(scenario, small.best.seed), &mut |_| {});
             report.verdict.signature().filter(|_| report.events <= size.events)
         };
-        assert_eq!(run(&small.best.scenario), Some(signature.clone()), "{flaw}");
+        assert_eq!(run(&small.best.scenario), Some(signature.clone()), "{bug}");
         for fault in 0..small.best.scenario.faults.len() {
             let mut without = small.best.scenario.clone();
             without.faults.remove(fault);
-            assert_ne!(run(&without), Some(signature.clone()), "{flaw} without fault {fault}");
+            assert_ne!(run(&without), Some(signature.clone()), "{bug} without fault {fault}");
         }
     }
 }
@@ -59,22 +63,22 @@ fn a_storm_becomes_a_few_lines() {
 /// The shrinker must not weaken the cluster or the network to the point where a correct system
 /// fails.
 #[test]
-fn what_is_found_does_not_fail_without_the_flaw() {
+fn shrunk_runs_pass_without_the_bug() {
     let (plan, signature) = failing(&swarm("read-never-retried"));
     assert!(signature.starts_with("liveness/"), "{signature}");
     let small = shrunk(&plan, &signature, &mut |_| true);
-    for (signature, found) in small.slipped.into_iter().chain([(signature, small.best)]) {
+    for (signature, found) in small.other_failures.into_iter().chain([(signature, small.best)]) {
         let sound = squall_testbed::plan(&Scenario { flaw: None, ..found.scenario }, found.seed);
         assert_eq!(squall_bugs::run(&sound, &mut |_| {}).verdict.signature(), None, "{signature}");
     }
 }
 
 #[test]
-fn a_failure_without_a_name_gets_one() {
+fn generic_failure_shrinks_to_named_anomaly() {
     let text = include_str!("../../../../../scenarios/single-node.toml");
-    let flaw = ("flaw".to_owned(), "single-voter-early-ack".to_owned());
+    let bug = ("flaw".to_owned(), "single-voter-early-ack".to_owned());
     let scenario =
-        parse_scenario("single-node.toml", text, &[flaw]).expect("valid built-in scenario");
+        parse_scenario("single-node.toml", text, &[bug]).expect("valid built-in scenario");
     let unnamed = "linearizable/not-linearizable";
     let fails = |seed: &u64| {
         let report = squall_bugs::run(&squall_testbed::plan(&scenario, *seed), &mut |_| {});
@@ -89,7 +93,7 @@ fn a_failure_without_a_name_gets_one() {
 }
 
 #[test]
-fn who_stops_the_search_has_the_smallest_run_so_far() {
+fn cancellation_returns_best_so_far() {
     let (plan, signature) = failing(&swarm("send-before-persist"));
     let mut runs = 0;
     let mut best = None;
@@ -103,7 +107,7 @@ fn who_stops_the_search_has_the_smallest_run_so_far() {
 }
 
 #[test]
-fn shrinking_is_a_function_of_the_run() {
+fn shrinking_is_deterministic() {
     let (plan, signature) = failing(&swarm("retry-without-session"));
     let once = || {
         let small = shrunk(&plan, &signature, &mut |progress| progress.runs < 200);
@@ -113,7 +117,7 @@ fn shrinking_is_a_function_of_the_run() {
 }
 
 #[test]
-fn another_failure_is_not_taken_for_this_one() {
+fn wrong_signature_is_rejected() {
     let (plan, _) = failing(&swarm("send-before-persist"));
     let refused = shrink(&plan, "liveness/no-leader", &mut squall_bugs::run, &mut |_| true);
     assert!(

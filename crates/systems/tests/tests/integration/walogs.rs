@@ -11,7 +11,10 @@ use squall_scenario::DiskFaultKind;
 use squall_system::{DiskHandle, Halt, Key, Value};
 use walogs::{Wal, WalConfig, WalError};
 
-use super::shelf::{Engine, Load, Outcome, Trouble, corrupt, disk_failed, storm, storms};
+use super::shelf::{
+    Engine, EngineError, Load, Outcome, assert_tolerates_faults, corrupt, disk_failed,
+    run_with_fault,
+};
 
 const LOG: &str = "data/log";
 
@@ -55,14 +58,14 @@ impl<const SYNCS: bool> Engine for Logged<SYNCS> {
         Ok(Logged { disk, log, store })
     }
 
-    fn get(&self, key: &Key) -> Result<Option<Value>, Trouble> {
+    fn get(&self, key: &Key) -> Result<Option<Value>, EngineError> {
         Ok(self.store.get(key).cloned())
     }
 
-    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), Trouble> {
+    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), EngineError> {
         let Logged { disk, log, store } = self;
         let appended = disk.enter(|| log.append(&encoded(key, value)));
-        appended.map_err(|error| Trouble::Broken(broken(error)))?;
+        appended.map_err(|error| EngineError::Broken(broken(error)))?;
         match value {
             Some(value) => store.insert(key.clone(), value.clone()),
             None => store.remove(key),
@@ -97,9 +100,9 @@ fn decoded(entry: &[u8]) -> (Key, Option<Value>) {
 ///   on them.
 /// * Corruption in the last segment is treated as a torn write, which discards all later entries.
 #[test]
-fn an_engine_with_other_imports_is_struck_by_every_fault() {
-    let not_borne = [DiskFaultKind::SyncDrops, DiskFaultKind::BitRot];
-    storms::<Logged<true>>(0..60, (4, 700), &not_borne);
+fn walogs_tolerates_expected_disk_faults() {
+    let not_tolerated = [DiskFaultKind::SyncDrops, DiskFaultKind::BitRot];
+    assert_tolerates_faults::<Logged<true>>(0..60, (4, 700), &not_tolerated);
 }
 
 /// Reproduces a durability bug in walogs 0.1.0. A process is killed after creating a segment or
@@ -107,10 +110,10 @@ fn an_engine_with_other_imports_is_struck_by_every_fault() {
 /// continues without syncing it. The next power failure then loses the new segment, including all
 /// entries acknowledged since.
 #[test]
-fn a_log_that_was_opened_after_a_crash_loses_acknowledged_entries() {
+fn walogs_loses_acknowledged_entries_after_reopen() {
     let failures = |storm: Storm| storm(DiskFaultKind::Slow, 0..400, (4, 700)).failures;
-    assert!(!failures(storm::<Logged<false>>).is_empty());
-    assert_eq!(failures(storm::<Logged<true>>), []);
+    assert!(!failures(run_with_fault::<Logged<false>>).is_empty());
+    assert_eq!(failures(run_with_fault::<Logged<true>>), []);
 }
 
 type Storm = fn(DiskFaultKind, Range<u64>, Load) -> Outcome;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use squall_system::{Note, Role};
-use squall_trace::{Event, Kind, text};
+use squall_system::{RaftEvent, Role};
+use squall_trace::{Event, EventKind, text};
 
 use super::{host, is_routine};
 
@@ -22,7 +22,7 @@ const TEXT_MAX: usize = 70;
 ///
 /// Returns any I/O error from `out`.
 pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
-    let is_violation = |event: &Event| matches!(event.kind, Kind::Violation { .. });
+    let is_violation = |event: &Event| matches!(event.kind, EventKind::Violation { .. });
     let end = events.iter().position(is_violation).map_or(events.len(), |at| at + 1);
     let mut lines: Vec<(Vec<String>, String)> = events[..end]
         .iter()
@@ -52,44 +52,44 @@ pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
 fn line(event: &Event) -> Option<(Vec<String>, String)> {
     let what = match &event.kind {
         // The arrow already shows the sender and the receiver.
-        Kind::Receive { kind, .. } => kind.name().to_owned(),
-        Kind::Drop { kind, why, .. } => format!("{} dropped: {}", kind.name(), why.name()),
-        other => text::what(other),
+        EventKind::Receive { kind, .. } => kind.name().to_owned(),
+        EventKind::Drop { kind, why, .. } => format!("{} dropped: {}", kind.name(), why.name()),
+        other => text::describe(other),
     };
     let what = plain(&format!("{} {what}", text::time(event.at)));
     match &event.kind {
-        Kind::Receive { message, .. } => {
+        EventKind::Receive { message, .. } => {
             let [from, to] = [format!("n{}", message.from), format!("n{}", message.to)];
             let line = format!("{from}->>{to}: {what}");
             Some((vec![from, to], line))
         }
-        Kind::Drop { message, .. } => {
+        EventKind::Drop { message, .. } => {
             let [from, to] = [format!("n{}", message.from), format!("n{}", message.to)];
             let line = format!("{from}-x{to}: {what}");
             Some((vec![from, to], line))
         }
-        Kind::Attempt { id, to, .. } => {
+        EventKind::Attempt { id, to, .. } => {
             let [from, to] = [format!("c{}", id.client), format!("n{to}")];
             let line = format!("{from}->>{to}: {what}");
             Some((vec![from, to], line))
         }
-        Kind::Return { id, node, .. } if *node > 0 => {
+        EventKind::Return { id, node, .. } if *node > 0 => {
             let [from, to] = [format!("n{node}"), format!("c{}", id.client)];
             let line = format!("{from}-->>{to}: {what}");
             Some((vec![from, to], line))
         }
-        Kind::Note { note: Note::Role { role: Role::Leader, .. }, .. }
-        | Kind::Start { .. }
-        | Kind::Crash { .. }
-        | Kind::Halt { .. }
-        | Kind::Panic { .. }
-        | Kind::DiskFault { .. }
-        | Kind::Return { .. } => {
+        EventKind::Note { note: RaftEvent::Role { role: Role::Leader, .. }, .. }
+        | EventKind::Start { .. }
+        | EventKind::Crash { .. }
+        | EventKind::Halt { .. }
+        | EventKind::Panic { .. }
+        | EventKind::DiskFault { .. }
+        | EventKind::Return { .. } => {
             let host = host(&event.kind);
             let line = format!("Note over {host}: {what}");
             Some((vec![host], line))
         }
-        Kind::FaultStart { .. } | Kind::FaultEnd { .. } | Kind::Violation { .. } => {
+        EventKind::FaultStart { .. } | EventKind::FaultEnd { .. } | EventKind::Violation { .. } => {
             Some((Vec::new(), what))
         }
         _ => None,

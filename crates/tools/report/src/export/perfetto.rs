@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
-use squall_system::{Nanos, NodeId, Note};
-use squall_trace::{Event, Kind, MessageId, text};
+use squall_system::{Nanos, NodeId, RaftEvent};
+use squall_trace::{Event, EventKind, MessageId, text};
 
 use super::is_routine;
 
@@ -26,7 +26,7 @@ pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
     write!(timeline.out, "{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[")?;
     timeline.name("process_name", 0, "cluster")?;
     let nodes: std::collections::BTreeSet<NodeId> =
-        events.iter().filter_map(|event| event.kind.about().node).collect();
+        events.iter().filter_map(|event| event.kind.subject().node).collect();
     for node in nodes {
         timeline.name("thread_name", role_track(node), &format!("n{node}"))?;
         timeline.name("thread_name", message_track(node), &format!("n{node} messages"))?;
@@ -75,43 +75,45 @@ impl Timeline<'_> {
     fn event(&mut self, event: &Event) -> io::Result<()> {
         let at = event.at;
         match &event.kind {
-            Kind::Note { node, note: Note::Role { role, term, .. } } => {
+            EventKind::Note { node, note: RaftEvent::Role { role, term, .. } } => {
                 self.end_role(*node, at)?;
                 self.roles.insert(*node, (at, format!("{} in term {term}", role.name())));
                 self.count(*node, at, "term", *term)
             }
-            Kind::Note { node, note: Note::Commit { index } } => {
+            EventKind::Note { node, note: RaftEvent::Commit { index } } => {
                 self.count(*node, at, "commit", *index)
             }
-            Kind::Note { node, note: Note::Apply { index, .. } } => {
+            EventKind::Note { node, note: RaftEvent::Apply { index, .. } } => {
                 self.count(*node, at, "applied", *index)
             }
-            Kind::Crash { node, .. } | Kind::Halt { node, .. } | Kind::Panic { node, .. } => {
+            EventKind::Crash { node, .. }
+            | EventKind::Halt { node, .. }
+            | EventKind::Panic { node, .. } => {
                 self.end_role(*node, at)?;
                 self.instant(at, role_track(*node), &event.kind)
             }
-            Kind::Send { message, .. } if !is_routine(event) => {
+            EventKind::Send { message, .. } if !is_routine(event) => {
                 self.message(at, message.from, *message, "s", &event.kind)
             }
-            Kind::Receive { message, .. } if !is_routine(event) => {
+            EventKind::Receive { message, .. } if !is_routine(event) => {
                 self.message(at, message.to, *message, "f", &event.kind)
             }
-            Kind::Drop { message, .. } if !is_routine(event) => {
+            EventKind::Drop { message, .. } if !is_routine(event) => {
                 self.instant(at, message_track(message.from), &event.kind)
             }
-            Kind::Invoke { id, .. } => {
+            EventKind::Invoke { id, .. } => {
                 self.async_event(at, "b", "operation", id.to_string(), event)
             }
-            Kind::Return { id, .. } => {
+            EventKind::Return { id, .. } => {
                 self.async_event(at, "e", "operation", id.to_string(), event)
             }
-            Kind::FaultStart { fault, .. } => {
+            EventKind::FaultStart { fault, .. } => {
                 self.async_event(at, "b", "fault", format!("f{fault}"), event)
             }
-            Kind::FaultEnd { fault, .. } => {
+            EventKind::FaultEnd { fault, .. } => {
                 self.async_event(at, "e", "fault", format!("f{fault}"), event)
             }
-            Kind::Violation { .. } => self.instant(at, 0, &event.kind),
+            EventKind::Violation { .. } => self.instant(at, 0, &event.kind),
             _ => Ok(()),
         }
     }
@@ -127,9 +129,9 @@ impl Timeline<'_> {
         self.put(at, "C", json!({ "name": format!("n{node} {what}"), "args": { what: value } }))
     }
 
-    fn instant(&mut self, at: Nanos, track: u64, kind: &Kind) -> io::Result<()> {
+    fn instant(&mut self, at: Nanos, track: u64, kind: &EventKind) -> io::Result<()> {
         let scope = if track == 0 { "g" } else { "t" };
-        self.put(at, "i", json!({ "name": text::what(kind), "tid": track, "s": scope }))
+        self.put(at, "i", json!({ "name": text::describe(kind), "tid": track, "s": scope }))
     }
 
     /// Writes one end of a message: a 1 µs slice, and the flow event that binds an arrow to it.
@@ -139,10 +141,10 @@ impl Timeline<'_> {
         node: NodeId,
         message: MessageId,
         end: &str,
-        kind: &Kind,
+        kind: &EventKind,
     ) -> io::Result<()> {
         let track = message_track(node);
-        self.put(at, "X", json!({ "name": text::what(kind), "tid": track, "dur": 1 }))?;
+        self.put(at, "X", json!({ "name": text::describe(kind), "tid": track, "dur": 1 }))?;
         let arrow = json!({
             "name": "message", "cat": "message", "id": message.to_string(), "tid": track, "bp": "e",
         });
@@ -158,7 +160,7 @@ impl Timeline<'_> {
         event: &Event,
     ) -> io::Result<()> {
         // Viewers pair the two ends of an async event by name, so the description goes into `args`.
-        let args = json!({ "what": text::what(&event.kind) });
+        let args = json!({ "what": text::describe(&event.kind) });
         self.put(at, end, json!({ "name": id, "cat": category, "id": id, "tid": 0, "args": args }))
     }
 }

@@ -37,7 +37,7 @@ pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
         }
         if !is_routine(event) {
             *Rc::make_mut(&mut clock).entry(host.clone()).or_default() += 1;
-            let what = text::what(&event.kind).replace('\n', " ");
+            let what = text::describe(&event.kind).replace('\n', " ");
             let clock = serde_json::to_string(&*clock)?;
             writeln!(out, "{} {what}\n{host} {clock}", text::time(event.at))?;
         }

@@ -1,17 +1,17 @@
 //! Why was an entry called committed that no majority had on its disks?
 
 use squall_history::Violation;
-use squall_system::{MessageKind, NodeId, Note, Role};
-use squall_trace::{Event, Kind};
+use squall_system::{MessageKind, NodeId, RaftEvent, Role};
+use squall_trace::{Event, EventKind};
 
 use super::members;
-use super::past::{self, Past, Received, nodes};
-use super::reason::{Reason, Why};
+use super::past::{self, Received, TraceIndex, nodes};
+use super::reason::{Explanation, Reason};
 
 /// Explains a commit: which copies were counted, and were they durable?
-pub(crate) fn not_durable(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn not_durable(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let commit = past.event(*violation.core.last()?)?;
-    let Kind::Note { node, note: Note::Commit { index } } = commit.kind else {
+    let EventKind::Note { node, note: RaftEvent::Commit { index } } = commit.kind else {
         return None;
     };
     let known = past.members(node, commit.seq)?;
@@ -37,7 +37,7 @@ pub(crate) fn not_durable(past: &Past<'_>, violation: &Violation) -> Option<Why>
 }
 
 /// A leader that had no majority by any members that it knew.
-fn counted_alone(past: &Past<'_>, commit: &Event, node: NodeId, index: u64) -> Why {
+fn counted_alone(past: &TraceIndex<'_>, commit: &Event, node: NodeId, index: u64) -> Explanation {
     let start = past.start(node, commit.seq).map_or(0, |event| event.seq);
     let known: Vec<_> = past.notes(node, start..commit.seq).filter_map(past::members).collect();
     let description =
@@ -50,12 +50,12 @@ fn counted_alone(past: &Past<'_>, commit: &Event, node: NodeId, index: u64) -> W
     );
     let absent = Reason::absent(format!("n{node}"), format!("no other node has entry {index}"));
     let reasons = known.iter().rev().map(|members| Reason::of(members.event));
-    Why::new(sentence, [Reason::of(commit), absent].into_iter().chain(reasons).collect())
+    Explanation::new(sentence, [Reason::of(commit), absent].into_iter().chain(reasons).collect())
 }
 
 /// The first acknowledgement of an entry by a node that reached the leader before `until`.
 fn acknowledged<'a>(
-    past: &Past<'a>,
+    past: &TraceIndex<'a>,
     leader: NodeId,
     voter: NodeId,
     index: u64,
@@ -67,11 +67,11 @@ fn acknowledged<'a>(
 }
 
 fn acknowledged_early(
-    past: &Past<'_>,
+    past: &TraceIndex<'_>,
     commit: &Event,
     (leader, index): (NodeId, u64),
     early: &[Received<'_>],
-) -> Why {
+) -> Explanation {
     let who = nodes(early.iter().map(|ack| ack.from));
     let sentence = format!(
         "{who} acknowledged entry {index} before it was on {} disk, and n{leader} counted {} \
@@ -83,7 +83,7 @@ fn acknowledged_early(
     for ack in early {
         let synced = past.state(ack.from, ack.sent.seq).synced;
         let later = past.notes(ack.from, ack.sent.seq..u64::MAX).find(
-            |(_, note)| matches!(note, Note::Persisted { last_index, .. } if *last_index >= index),
+            |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if *last_index >= index),
         );
         let later = match later {
             Some((event, _)) => {
@@ -98,16 +98,21 @@ fn acknowledged_early(
         let appended = past
             .notes(ack.from, 0..ack.sent.seq)
             .rev()
-            .find(|(_, note)| matches!(note, Note::Append { index: of, .. } if *of == index));
+            .find(|(_, note)| matches!(note, RaftEvent::Append { index: of, .. } if *of == index));
         let sent = Reason::described(ack.sent, description)
             .because(appended.map(|(event, _)| Reason::of(event)));
         reasons.push(Reason::of(ack.event).because([later, sent]));
     }
-    Why::new(sentence, reasons)
+    Explanation::new(sentence, reasons)
 }
 
 /// A follower took an entry for committed, and no message had said that it is.
-fn without_message(past: &Past<'_>, commit: &Event, node: NodeId, index: u64) -> Option<Why> {
+fn without_message(
+    past: &TraceIndex<'_>,
+    commit: &Event,
+    node: NodeId,
+    index: u64,
+) -> Option<Explanation> {
     let from = past.start(node, commit.seq).map_or(0, |event| event.seq);
     let spread = [MessageKind::Append, MessageKind::Heartbeat, MessageKind::Snapshot];
     let received = spread.into_iter().flat_map(|kind| past.received(node, kind, from..commit.seq));
@@ -123,7 +128,7 @@ fn without_message(past: &Past<'_>, commit: &Event, node: NodeId, index: u64) ->
     let appended = past
         .notes(node, 0..commit.seq)
         .rev()
-        .find(|(_, note)| matches!(note, Note::Append { index: of, .. } if *of == index));
+        .find(|(_, note)| matches!(note, RaftEvent::Append { index: of, .. } if *of == index));
     let reasons = [
         Some(Reason::of(commit)),
         Some(Reason::absent(
@@ -134,5 +139,5 @@ fn without_message(past: &Past<'_>, commit: &Event, node: NodeId, index: u64) ->
             .map(|(event, _)| Reason::of(event).because(past.event(event.cause).map(Reason::of))),
         received.map(|message| Reason::of(message.sent)),
     ];
-    Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+    Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
 }

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::files::directory;
-use squall_system::{DiskFault, EffectKind, NodeId, Note};
-use squall_trace::{CrashKind, Event, Kind};
+use squall_system::files::parent_dir;
+use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent};
+use squall_trace::{CrashKind, Event, EventKind};
 
-use super::past::Past;
+use super::past::TraceIndex;
 
 /// A write that was never synced, and whether the node reported it as durable.
 #[derive(Clone, Copy, Debug)]
@@ -23,12 +23,12 @@ pub(crate) struct Unsynced<'a> {
 }
 
 /// What was written and not synced, when the node ended or at `seq`: the oldest write first.
-pub(crate) fn unsynced<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Vec<Unsynced<'a>> {
+pub(crate) fn unsynced<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<Unsynced<'a>> {
     let mut files: BTreeMap<&'a str, Vec<Unsynced<'a>>> = BTreeMap::new();
     let mut renamed_in = "";
     for event in past.at_node(node, 0..seq) {
         match &event.kind {
-            Kind::Disk { act, path, error: None, .. } => {
+            EventKind::Disk { act, path, error: None, .. } => {
                 let path: &'a str = path;
                 match act {
                     EffectKind::Append | EffectKind::Write | EffectKind::Truncate => {
@@ -39,23 +39,23 @@ pub(crate) fn unsynced<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Vec<Unsyn
                         files.remove(path);
                     }
                     EffectKind::Rename => {
-                        renamed_in = directory(path);
+                        renamed_in = parent_dir(path);
                         rename(&mut files, path);
                     }
                     _ => {}
                 }
             }
             // What a kill leaves is still there for the next life to read.
-            Kind::Crash { how: CrashKind::Power, .. } => files.clear(),
-            Kind::Note { note, .. } => {
+            EventKind::Crash { how: CrashKind::Power, .. } => files.clear(),
+            EventKind::Note { note, .. } => {
                 let is_snapshot = match note {
-                    Note::Persisted { .. } => false,
-                    Note::SnapshotTaken { .. } => true,
+                    RaftEvent::Persisted { .. } => false,
+                    RaftEvent::SnapshotTaken { .. } => true,
                     _ => continue,
                 };
                 let named = files
                     .iter_mut()
-                    .filter(|(path, _)| (directory(path) == renamed_in) == is_snapshot);
+                    .filter(|(path, _)| (parent_dir(path) == renamed_in) == is_snapshot);
                 for write in named.flat_map(|(_, writes)| writes) {
                     write.believed.get_or_insert(event);
                 }
@@ -81,7 +81,7 @@ fn rename<'a>(files: &mut BTreeMap<&'a str, Vec<Unsynced<'a>>>, path: &'a str) {
 
 /// The oldest write that a node called durable and had not synced, when its life ended before
 /// `seq`.
-pub(crate) fn believed<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Option<Unsynced<'a>> {
+pub(crate) fn believed<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Option<Unsynced<'a>> {
     unsynced(past, node, seq).into_iter().find(|write| write.believed.is_some())
 }
 
@@ -98,9 +98,9 @@ pub(crate) struct Failed<'a> {
 }
 
 /// The last failure of the disk before `seq` that the node did not take for one.
-pub(crate) fn ignored<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Option<Failed<'a>> {
+pub(crate) fn ignored<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Option<Failed<'a>> {
     let failures = past.at_node(node, 0..seq).rev().filter_map(|event| match &event.kind {
-        Kind::Disk { act, path, error: Some(_), .. } => Some((event, *act, &**path)),
+        EventKind::Disk { act, path, error: Some(_), .. } => Some((event, *act, &**path)),
         _ => None,
     });
     failures
@@ -108,10 +108,13 @@ pub(crate) fn ignored<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Option<Fai
             let after = event.seq.saturating_add(1)..seq;
             let next = past.at_node(node, after.clone()).find(|event| !is_passive(&event.kind));
             let ends = |event: &&Event| {
-                matches!(event.kind, Kind::Halt { .. } | Kind::Crash { .. } | Kind::Panic { .. })
+                matches!(
+                    event.kind,
+                    EventKind::Halt { .. } | EventKind::Crash { .. } | EventKind::Panic { .. }
+                )
             };
             let of_file = past.at_node(node, after).find_map(|event| match &event.kind {
-                Kind::Disk { act, path: other, error: None, .. } if **other == *path => {
+                EventKind::Disk { act, path: other, error: None, .. } if **other == *path => {
                     Some((event, *act))
                 }
                 _ => None,
@@ -129,27 +132,27 @@ pub(crate) fn ignored<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Option<Fai
 }
 
 /// What reaches a node without its doing.
-fn is_passive(kind: &Kind) -> bool {
+fn is_passive(kind: &EventKind) -> bool {
     matches!(
         kind,
-        Kind::Receive { .. }
-            | Kind::Drop { .. }
-            | Kind::Duplicate { .. }
-            | Kind::Corrupt { .. }
-            | Kind::DiskFault { .. }
-            | Kind::Timer { .. }
-            | Kind::Request { .. }
+        EventKind::Receive { .. }
+            | EventKind::Drop { .. }
+            | EventKind::Duplicate { .. }
+            | EventKind::Corrupt { .. }
+            | EventKind::DiskFault { .. }
+            | EventKind::Timer { .. }
+            | EventKind::Request { .. }
     )
 }
 
 /// The last fault of a disk that took or changed what was durable.
 pub(crate) fn damage<'a>(
-    past: &Past<'a>,
+    past: &TraceIndex<'a>,
     node: NodeId,
     seq: u64,
 ) -> Option<(&'a Event, DiskFault)> {
     past.at_node(node, 0..seq).rev().find_map(|event| match event.kind {
-        Kind::DiskFault { what, .. } => {
+        EventKind::DiskFault { what, .. } => {
             let takes = matches!(
                 what,
                 DiskFault::LyingSync

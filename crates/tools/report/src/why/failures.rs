@@ -1,19 +1,19 @@
 //! Why did a node end itself or panic, and why can an acknowledged write not be read at the end?
 
 use squall_history::Violation;
-use squall_system::{MessageKind, NodeId, Note};
-use squall_trace::{Event, Kind};
+use squall_system::{MessageKind, NodeId, RaftEvent};
+use squall_trace::{Event, EventKind};
 
 use super::loss;
-use super::past::{Past, nodes};
-use super::reason::{Reason, Why};
+use super::past::{TraceIndex, nodes};
+use super::reason::{Explanation, Reason};
 use super::refused::{mistake, refused};
 use super::states;
 
 /// A node ended itself or refused to start.
-pub(crate) fn halted(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn halted(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let halt = past.event(*violation.core.first()?)?;
-    let Kind::Halt { node, detail, .. } = &halt.kind else {
+    let EventKind::Halt { node, detail, .. } = &halt.kind else {
         return None;
     };
     let mut why = refused(past, *node, halt, detail);
@@ -22,13 +22,13 @@ pub(crate) fn halted(past: &Past<'_>, violation: &Violation) -> Option<Why> {
 }
 
 /// The code of a node panicked: what had it lost or received before?
-pub(crate) fn panicked(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn panicked(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let panic = past.event(*violation.core.first()?)?;
-    let node = panic.kind.about().node?;
+    let node = panic.kind.subject().node?;
     let why = states::accepted_damage(past, panic.seq).or_else(|| shorter(past, node, panic));
     let mut why = why.unwrap_or_else(|| {
         let last = past.event(panic.cause).map(Reason::of);
-        Why::new(
+        Explanation::new(
             format!("n{node} panicked while handling its most recent input."),
             last.into_iter().collect(),
         )
@@ -38,15 +38,17 @@ pub(crate) fn panicked(past: &Past<'_>, violation: &Violation) -> Option<Why> {
 }
 
 /// The log of a node ends before what it had made durable, or had acknowledged.
-fn shorter(past: &Past<'_>, node: NodeId, panic: &Event) -> Option<Why> {
+fn shorter(past: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Explanation> {
     let start = past.start(node, panic.seq)?;
     let now = past.last_index(node, panic.seq);
     let mut before = past.at_node(node, 0..start.seq).rev();
     let (held, had) = before.find_map(|event| match &event.kind {
-        Kind::Note { note: Note::Persisted { last_index, .. }, .. } if *last_index > now => {
+        EventKind::Note { note: RaftEvent::Persisted { last_index, .. }, .. }
+            if *last_index > now =>
+        {
             Some((event, *last_index))
         }
-        Kind::Send { summary, .. }
+        EventKind::Send { summary, .. }
             if summary.kind == MessageKind::AppendResponse
                 && !summary.reject
                 && summary.index > now =>
@@ -63,11 +65,13 @@ fn shorter(past: &Past<'_>, node: NodeId, panic: &Event) -> Option<Why> {
 }
 
 /// What the disks hold at the end lacks what was acknowledged.
-pub(crate) fn unreadable(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn unreadable(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let disks = violation.core.iter().filter_map(|seq| past.event(*seq));
     let refusals: Vec<(&Event, NodeId, &str)> = disks
         .filter_map(|event| match &event.kind {
-            Kind::Autopsy { node, found } => Some((event, *node, found.refused.as_deref()?)),
+            EventKind::DiskContents { node, found } => {
+                Some((event, *node, found.refused.as_deref()?))
+            }
             _ => None,
         })
         .collect();

@@ -1,14 +1,14 @@
 //! Why does a node not catch up with its leader?
 
-use squall_system::{MessageKind, NodeId, NodeSet, Note};
-use squall_trace::{Event, Kind};
+use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent};
+use squall_trace::{Event, EventKind};
 
-use super::reason::{Reason, Why};
-use super::scene::Scene;
+use super::reason::{Explanation, Reason};
+use super::scene::ClusterState;
 
-impl Scene<'_, '_> {
+impl ClusterState<'_, '_> {
     /// A node that lacks entries, and a leader that does not send them, or in vain.
-    pub(super) fn behind(&self, named: &[NodeId]) -> Option<Why> {
+    pub(super) fn behind(&self, named: &[NodeId]) -> Option<Explanation> {
         let (leader, _) = self.leader()?;
         let newest = self.last_index(leader);
         let lags = |node: &NodeId| {
@@ -25,18 +25,18 @@ impl Scene<'_, '_> {
         if event.seq >= self.from {
             return self.refuses(leader, node);
         }
-        let Kind::Send { message, .. } = &event.kind else {
+        let EventKind::Send { message, .. } = &event.kind else {
             return None;
         };
         let fate = self.past.fate(*message);
         let answer = self.sent(node, leader).filter(|(answer, summary)| {
             answer.seq > event.seq && summary.kind == MessageKind::AppendResponse
         });
-        let answer = answer
-            .last()
-            .and_then(|(answer, _)| Some((answer, self.past.fate(answer.kind.about().message?)?)));
+        let answer = answer.last().and_then(|(answer, _)| {
+            Some((answer, self.past.fate(answer.kind.subject().message?)?))
+        });
         let what = summary.kind.name();
-        let lost = |event: &Event| matches!(event.kind, Kind::Drop { .. });
+        let lost = |event: &Event| matches!(event.kind, EventKind::Drop { .. });
         let how = match (fate, answer) {
             (Some(fate), _) if lost(fate) => format!("that {what} was dropped"),
             (_, Some((_, fate))) if lost(fate) => {
@@ -60,11 +60,11 @@ impl Scene<'_, '_> {
             fate.map(Reason::of),
             Some(Reason::of(event)),
         ];
-        Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 
     /// A node that gets snapshots again and again, and installs none.
-    fn refuses(&self, leader: NodeId, node: NodeId) -> Option<Why> {
+    fn refuses(&self, leader: NodeId, node: NodeId) -> Option<Explanation> {
         let snapshots = self.past.received(node, MessageKind::Snapshot, self.from..self.seq);
         let snapshots: Vec<_> = snapshots.collect();
         let last = snapshots.last()?;
@@ -72,7 +72,7 @@ impl Scene<'_, '_> {
             .past
             .notes(leader, 0..self.seq)
             .rev()
-            .find(|(_, note)| matches!(note, Note::SnapshotTaken { .. }));
+            .find(|(_, note)| matches!(note, RaftEvent::SnapshotTaken { .. }));
         let members = taken.and_then(|(event, _)| self.past.members(leader, event.seq));
         let then = members.filter(|members| {
             let all = members.voters.union(members.outgoing).union(members.learners);
@@ -95,6 +95,6 @@ impl Scene<'_, '_> {
             taken.map(|(event, _)| Reason::of(event)),
             then.map(|members| Reason::of(members.event)),
         ];
-        Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 }

@@ -2,17 +2,21 @@
 
 use squall_history::line::{parse_op_id, parse_tagged};
 use squall_history::{OpId, Violation};
-use squall_system::{HaltReason, MessageKind, NodeId, NodeSet, Note, Role};
-use squall_trace::{Event, Kind};
+use squall_system::{HaltReason, MessageKind, NodeId, NodeSet, RaftEvent, Role};
+use squall_trace::{Event, EventKind};
 
-use super::past::Past;
-use super::reason::{Reason, Why};
+use super::past::TraceIndex;
+use super::reason::{Explanation, Reason};
 use super::refused::refused;
-use super::scene::Scene;
+use super::scene::ClusterState;
 
 /// Explains a standstill that was found at an event.
-pub(crate) fn standstill(past: &Past<'_>, found: &Event, violation: &Violation) -> Option<Why> {
-    let scene = Scene::of(past, found);
+pub(crate) fn standstill(
+    past: &TraceIndex<'_>,
+    found: &Event,
+    violation: &Violation,
+) -> Option<Explanation> {
+    let scene = ClusterState::of(past, found);
     let named: Vec<NodeId> = named(violation);
     match &*violation.kind {
         "no-answer" => scene.unanswered(violation, &named),
@@ -37,16 +41,16 @@ fn named(violation: &Violation) -> Vec<NodeId> {
     words.filter_map(|word| parse_tagged(word, 'n')).collect()
 }
 
-impl Scene<'_, '_> {
+impl ClusterState<'_, '_> {
     /// A node that sends what it has decided only when a client's request arrives.
-    fn blocked(&self) -> Option<Why> {
+    fn blocked(&self) -> Option<Explanation> {
         let running = self.states.iter().filter(|(_, state)| state.up);
         let mut blocked = running.filter(|(node, _)| {
             let own = self.own_messages(*node).take(12);
             let causes: Vec<bool> = own
                 .map(|event| {
                     let cause = self.past.event(event.cause);
-                    cause.is_some_and(|cause| matches!(cause.kind, Kind::Attempt { .. }))
+                    cause.is_some_and(|cause| matches!(cause.kind, EventKind::Attempt { .. }))
                 })
                 .collect();
             causes.len() >= 4 && causes.iter().all(|by_client| *by_client)
@@ -55,7 +59,10 @@ impl Scene<'_, '_> {
         let role = self.past.role(node, self.seq);
         let sent = self.own_messages(node).next()?;
         let decided = self.past.at_node(node, 0..self.seq).rev().find(|event| {
-            matches!(event.kind, Kind::Note { note: Note::Role { .. } | Note::Vote { .. }, .. })
+            matches!(
+                event.kind,
+                EventKind::Note { note: RaftEvent::Role { .. } | RaftEvent::Vote { .. }, .. }
+            )
         });
         let sentence = format!(
             "n{node} ({role}) sends messages only when a client request arrives, so its votes, \
@@ -69,11 +76,11 @@ impl Scene<'_, '_> {
             )),
             Some(Reason::of(sent).because(self.past.event(sent.cause).map(Reason::of))),
         ];
-        Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 
     /// Candidates that ask no node for a vote, although no node leads.
-    fn silent(&self) -> Option<Why> {
+    fn silent(&self) -> Option<Explanation> {
         let running = || self.states.iter().filter(|(_, state)| state.up).map(|(node, _)| *node);
         let speaks =
             |node| self.own_messages(node).next().is_some_and(|sent| sent.seq >= self.from);
@@ -82,7 +89,7 @@ impl Scene<'_, '_> {
         }
         let began = |node| {
             let is_candidate = |event: &&Event| {
-                let Kind::Note { note: Note::Role { role, .. }, .. } = &event.kind else {
+                let EventKind::Note { note: RaftEvent::Role { role, .. }, .. } = &event.kind else {
                     return false;
                 };
                 matches!(role, Role::PreCandidate | Role::Candidate)
@@ -98,14 +105,14 @@ impl Scene<'_, '_> {
         );
         let absent = Reason::absent(format!("n{node}"), "no vote request is sent afterwards");
         let reasons = elections.iter().map(|(_, event)| Reason::of(event)).chain([absent]);
-        Some(Why::new(sentence, reasons.collect()))
+        Some(Explanation::new(sentence, reasons.collect()))
     }
 
     /// A node that does not run: why not?
-    fn down(&self, node: NodeId) -> Option<Why> {
+    fn down(&self, node: NodeId) -> Option<Explanation> {
         let state = self.state(node).filter(|state| !state.up)?;
         let halt = self.past.end(node, self.seq)?;
-        let Kind::Halt { reason, detail, .. } = &halt.kind else {
+        let EventKind::Halt { reason, detail, .. } = &halt.kind else {
             return None;
         };
         if *reason != HaltReason::Removed {
@@ -131,17 +138,17 @@ impl Scene<'_, '_> {
             Reason::absent(format!("n{node}"), "no entry after its removal is replicated to it"),
             Reason::of(members.event),
         ];
-        Some(Why::new(sentence, reasons))
+        Some(Explanation::new(sentence, reasons))
     }
 
     /// A leader that takes more than it can commit.
-    fn backlog(&self, node: NodeId) -> Option<Why> {
+    fn backlog(&self, node: NodeId) -> Option<Explanation> {
         let state = self.state(node)?;
         let waiting =
             self.last_index(node).checked_sub(state.commit).filter(|waiting| *waiting > 0)?;
         let notes = || self.past.notes(node, 0..self.seq).rev();
-        let commit = notes().find(|(_, note)| matches!(note, Note::Commit { .. }));
-        let last = notes().find(|(_, note)| matches!(note, Note::Append { .. }))?;
+        let commit = notes().find(|(_, note)| matches!(note, RaftEvent::Commit { .. }));
+        let last = notes().find(|(_, note)| matches!(note, RaftEvent::Append { .. }))?;
         let sentence = format!(
             "Leader n{node} has {waiting} uncommitted entries, starting at index {}, and keeps \
              accepting requests without applying backpressure.",
@@ -153,11 +160,11 @@ impl Scene<'_, '_> {
             Some(Reason::of(last.0).and_others(others)),
             commit.map(|(event, _)| Reason::of(event)),
         ];
-        Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 
     /// A request that a node took and never answered.
-    fn unanswered(&self, violation: &Violation, named: &[NodeId]) -> Option<Why> {
+    fn unanswered(&self, violation: &Violation, named: &[NodeId]) -> Option<Explanation> {
         let node = *named.first()?;
         let words = violation.message.split(' ');
         let op: OpId =
@@ -165,10 +172,10 @@ impl Scene<'_, '_> {
         let taken = self
             .past
             .at_node(node, 0..self.seq)
-            .find(|event| matches!(event.kind, Kind::Request { id, .. } if id == op))?;
+            .find(|event| matches!(event.kind, EventKind::Request { id, .. } if id == op))?;
         let question =
             self.past.at_node(node, taken.seq..self.seq).find_map(|event| match &event.kind {
-                Kind::Send { message, summary }
+                EventKind::Send { message, summary }
                     if summary.kind == MessageKind::ReadIndex && event.cause == taken.cause =>
                 {
                     Some((event, *message))
@@ -191,7 +198,7 @@ impl Scene<'_, '_> {
                      retried, so the read waits forever.",
                     message.to,
                     match fate.map(|event| &event.kind) {
-                        Some(Kind::Drop { .. }) => "The request was dropped.",
+                        Some(EventKind::Drop { .. }) => "The request was dropped.",
                         _ => "No response arrived.",
                     }
                 )
@@ -202,6 +209,6 @@ impl Scene<'_, '_> {
             ),
         };
         reasons.push(Reason::of(taken));
-        Some(Why::new(sentence, reasons))
+        Some(Explanation::new(sentence, reasons))
     }
 }

@@ -4,15 +4,20 @@
 //! or sync that the node did not take for one, something called durable that was never synced, a
 //! message that left before the sync, damage that recovery cut away.
 
-use squall_system::{DiskFault, EffectKind, NodeId, Note};
-use squall_trace::{CrashKind, Event, Kind};
+use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent};
+use squall_trace::{CrashKind, Event, EventKind};
 
 use super::disk::{self, Failed, Unsynced};
-use super::past::{Past, fault};
-use super::reason::{Reason, Why};
+use super::past::{TraceIndex, fault};
+use super::reason::{Explanation, Reason};
 
 /// Why a node started at `start` without what it had had at `promise`, an event that bound it.
-pub(crate) fn forgotten(past: &Past<'_>, node: NodeId, promise: &Event, start: u64) -> Option<Why> {
+pub(crate) fn forgotten(
+    past: &TraceIndex<'_>,
+    node: NodeId,
+    promise: &Event,
+    start: u64,
+) -> Option<Explanation> {
     wiped(past, node, promise.seq, start)
         .or_else(|| ignored(past, node, start))
         .or_else(|| never_synced(past, node, promise.seq, start))
@@ -21,59 +26,64 @@ pub(crate) fn forgotten(past: &Past<'_>, node: NodeId, promise: &Event, start: u
 }
 
 /// How the life before `start` ended, as a reason.
-pub(crate) fn end(past: &Past<'_>, node: NodeId, start: u64) -> Option<Reason> {
+pub(crate) fn end(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Reason> {
     past.end(node, start).map(|event| Reason::of(event).because(cause_of(past, event)))
 }
 
 /// The fault that is behind an event.
-pub(crate) fn cause_of(past: &Past<'_>, event: &Event) -> Option<Reason> {
-    let id = event.kind.about().fault.filter(|fault| *fault != 0)?;
+pub(crate) fn cause_of(past: &TraceIndex<'_>, event: &Event) -> Option<Reason> {
+    let id = event.kind.subject().fault.filter(|fault| *fault != 0)?;
     let before = past.range(0..event.seq.saturating_add(1)).iter().rev();
-    let mut starts = before.filter(|event| matches!(event.kind, Kind::FaultStart { .. }));
-    starts.find(|event| event.kind.about().fault == Some(id)).map(Reason::of)
+    let mut starts = before.filter(|event| matches!(event.kind, EventKind::FaultStart { .. }));
+    starts.find(|event| event.kind.subject().fault == Some(id)).map(Reason::of)
 }
 
 /// The words for how a life ended: `f20 cut its power`.
-pub(crate) fn ended_by(past: &Past<'_>, node: NodeId, start: u64) -> String {
+pub(crate) fn ended_by(past: &TraceIndex<'_>, node: NodeId, start: u64) -> String {
     let Some(event) = past.end(node, start) else {
         return "It stopped".into();
     };
     match (&event.kind, fault(event)) {
-        (Kind::Crash { how: CrashKind::Power, .. }, Some(fault)) => {
+        (EventKind::Crash { how: CrashKind::Power, .. }, Some(fault)) => {
             format!("Fault {fault} cut its power")
         }
-        (Kind::Crash { how: CrashKind::Power, .. }, None) => "It lost power".into(),
-        (Kind::Crash { .. }, Some(fault)) => format!("Fault {fault} killed it"),
-        (Kind::Crash { .. }, None) => "It was killed".into(),
-        (Kind::Autopsy { .. }, _) => "It lost power at the end of the run".into(),
+        (EventKind::Crash { how: CrashKind::Power, .. }, None) => "It lost power".into(),
+        (EventKind::Crash { .. }, Some(fault)) => format!("Fault {fault} killed it"),
+        (EventKind::Crash { .. }, None) => "It was killed".into(),
+        (EventKind::DiskContents { .. }, _) => "It lost power at the end of the run".into(),
         _ => "It stopped".into(),
     }
 }
 
 /// The disk was emptied, and the node went on as if it were new.
-pub(crate) fn wiped(past: &Past<'_>, node: NodeId, from: u64, start: u64) -> Option<Why> {
+pub(crate) fn wiped(
+    past: &TraceIndex<'_>,
+    node: NodeId,
+    from: u64,
+    start: u64,
+) -> Option<Explanation> {
     let is_wipe =
-        |event: &&Event| matches!(event.kind, Kind::DiskFault { what: DiskFault::Wipe, .. });
+        |event: &&Event| matches!(event.kind, EventKind::DiskFault { what: DiskFault::Wipe, .. });
     let wipe = past.at_node(node, from..start).rev().find(is_wipe)?;
     let who = fault(wipe).map_or("A fault".into(), |fault| format!("Fault {fault}"));
     let sentence = format!(
         "{who} wiped the disk of n{node}. n{node} then restarted under its old ID as if it were \
          a new node, without its vote or its log."
     );
-    Some(Why::new(sentence, vec![Reason::of(wipe).because(cause_of(past, wipe))]))
+    Some(Explanation::new(sentence, vec![Reason::of(wipe).because(cause_of(past, wipe))]))
 }
 
 /// A write or sync failed, and the node relied on it.
-pub(crate) fn ignored(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
+pub(crate) fn ignored(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
     let Failed { event, path, went_on, believed } = disk::ignored(past, node, start)?;
-    let Kind::Disk { act, error: Some(error), .. } = &event.kind else {
+    let EventKind::Disk { act, error: Some(error), .. } = &event.kind else {
         return None;
     };
     let (act, error) = (act.name(), error.name());
     let failed = Reason::of(event).because(strike(past, node, event));
     let what = format!("A disk {act} of {path} failed on n{node} ({error})");
     Some(match (believed, went_on) {
-        (Some(sync), _) => Why::new(
+        (Some(sync), _) => Explanation::new(
             format!(
                 "{what} and discarded the pending writes. n{node} did not write the data again, \
                  so the next sync succeeded without persisting it."
@@ -84,7 +94,7 @@ pub(crate) fn ignored(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> 
                 failed,
             ],
         ),
-        (None, Some(next)) => Why::new(
+        (None, Some(next)) => Explanation::new(
             format!("{what}, but n{node} continued as if it had succeeded."),
             vec![
                 Reason::of(next),
@@ -97,16 +107,21 @@ pub(crate) fn ignored(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> 
 }
 
 /// The fault of the disk at the moment of a failed effect.
-fn strike(past: &Past<'_>, node: NodeId, failed: &Event) -> Option<Reason> {
+fn strike(past: &TraceIndex<'_>, node: NodeId, failed: &Event) -> Option<Reason> {
     let mut before = past.at_node(node, 0..failed.seq).rev().take(3);
-    before.find(|event| matches!(event.kind, Kind::DiskFault { .. })).map(Reason::of)
+    before.find(|event| matches!(event.kind, EventKind::DiskFault { .. })).map(Reason::of)
 }
 
 /// Something was called durable that no sync had saved, and the power was cut after `from`.
-pub(crate) fn never_synced(past: &Past<'_>, node: NodeId, from: u64, start: u64) -> Option<Why> {
+pub(crate) fn never_synced(
+    past: &TraceIndex<'_>,
+    node: NodeId,
+    from: u64,
+    start: u64,
+) -> Option<Explanation> {
     let is_cut = |event: &&Event| {
-        matches!(event.kind, Kind::Crash { how: CrashKind::Power, .. })
-            || matches!(event.kind, Kind::Autopsy { .. })
+        matches!(event.kind, EventKind::Crash { how: CrashKind::Power, .. })
+            || matches!(event.kind, EventKind::DiskContents { .. })
     };
     let cuts = past.at_node(node, from..start.saturating_add(1)).rev().filter(is_cut);
     let (cut, found) =
@@ -117,7 +132,7 @@ pub(crate) fn never_synced(past: &Past<'_>, node: NodeId, from: u64, start: u64)
     let what = decided(past, node, write.seq, note);
     let ever = if synced.is_some() { "" } else { " (it had never synced that file)" };
     let by = match (&cut.kind, fault(cut)) {
-        (Kind::Autopsy { .. }, _) => "the power failed at the end of the run".to_owned(),
+        (EventKind::DiskContents { .. }, _) => "the power failed at the end of the run".to_owned(),
         (_, Some(fault)) => format!("fault {fault} cut the power"),
         (_, None) => "the power failed".to_owned(),
     };
@@ -132,36 +147,35 @@ pub(crate) fn never_synced(past: &Past<'_>, node: NodeId, from: u64, start: u64)
         Some(Reason::of(write)),
         synced.map(|event| Reason::described(event, format!("last sync of {path}"))),
     ];
-    Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+    Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
 }
 
 /// What a node called durable by a note, of what it had decided since the note before, in words.
-fn decided(past: &Past<'_>, node: NodeId, write: u64, note: &Event) -> String {
-    if let Kind::Note { note: Note::SnapshotTaken { index, .. }, .. } = note.kind {
+fn decided(past: &TraceIndex<'_>, node: NodeId, write: u64, note: &Event) -> String {
+    if let EventKind::Note { note: RaftEvent::SnapshotTaken { index, .. }, .. } = note.kind {
         return format!("its snapshot at index {index}");
     }
-    let before = past
-        .notes(node, 0..write)
-        .rev()
-        .find(|(_, note)| matches!(note, Note::Persisted { .. } | Note::Recovered { .. }));
+    let before = past.notes(node, 0..write).rev().find(|(_, note)| {
+        matches!(note, RaftEvent::Persisted { .. } | RaftEvent::Recovered { .. })
+    });
     let from = before.map_or(0, |(event, _)| event.seq);
     let (mut vote, mut entries) = (None, None::<(u64, u64)>);
     // A node that starts tells the entries that its disk has.
     let mut reads = false;
     for (_, note) in past.notes(node, from..note.seq) {
         reads = match note {
-            Note::Recovered { .. } => true,
-            Note::Append { .. } | Note::Conf { .. } => reads,
+            RaftEvent::Recovered { .. } => true,
+            RaftEvent::Append { .. } | RaftEvent::Conf { .. } => reads,
             _ => false,
         };
         match *note {
-            Note::Vote { term, candidate } if candidate == node => {
+            RaftEvent::Vote { term, candidate } if candidate == node => {
                 vote = Some(format!("its vote for itself in term {term}"));
             }
-            Note::Vote { term, candidate } => {
+            RaftEvent::Vote { term, candidate } => {
                 vote = Some(format!("its vote for n{candidate} in term {term}"));
             }
-            Note::Append { index, .. } if !reads => {
+            RaftEvent::Append { index, .. } if !reads => {
                 let (first, last) = entries.unwrap_or((index, index));
                 entries = Some((first.min(index), last.max(index)));
             }
@@ -179,27 +193,35 @@ fn decided(past: &Past<'_>, node: NodeId, write: u64, note: &Event) -> String {
     }
 }
 
-fn last_sync<'a>(past: &Past<'a>, node: NodeId, file: &str, seq: u64) -> Option<&'a Event> {
+fn last_sync<'a>(past: &TraceIndex<'a>, node: NodeId, file: &str, seq: u64) -> Option<&'a Event> {
     past.at_node(node, 0..seq).rev().find(|event| {
-        matches!(&event.kind, Kind::Disk { act: EffectKind::Sync, path, error: None, .. }
+        matches!(&event.kind, EventKind::Disk { act: EffectKind::Sync, path, error: None, .. }
             if **path == *file)
     })
 }
 
 /// A message left, and the write that it speaks of came later or never.
-fn sent_first(past: &Past<'_>, node: NodeId, promise: &Event, start: u64) -> Option<Why> {
-    let Kind::Send { message, summary } = &promise.kind else {
+fn sent_first(
+    past: &TraceIndex<'_>,
+    node: NodeId,
+    promise: &Event,
+    start: u64,
+) -> Option<Explanation> {
+    let EventKind::Send { message, summary } = &promise.kind else {
         return None;
     };
     // It may have started more than once since then.
-    let is_start = |event: &&Event| matches!(event.kind, Kind::Start { .. });
+    let is_start = |event: &&Event| matches!(event.kind, EventKind::Start { .. });
     let next = past.at_node(node, promise.seq..start).find(is_start).map_or(start, |next| next.seq);
     let end = past.end(node, next)?;
     let (decided, _) = past.notes(node, 0..promise.seq).rev().find(|(_, note)| {
-        matches!(note, Note::Vote { .. } | Note::Append { .. } | Note::SnapshotInstalled { .. })
+        matches!(
+            note,
+            RaftEvent::Vote { .. } | RaftEvent::Append { .. } | RaftEvent::SnapshotInstalled { .. }
+        )
     })?;
     let is_sync = |event: &&Event| {
-        matches!(event.kind, Kind::Disk { act: EffectKind::Sync, error: None, .. })
+        matches!(event.kind, EventKind::Disk { act: EffectKind::Sync, error: None, .. })
     };
     if past.at_node(node, decided.seq..promise.seq).any(|event| is_sync(&event)) {
         return None;
@@ -218,21 +240,21 @@ fn sent_first(past: &Past<'_>, node: NodeId, promise: &Event, start: u64) -> Opt
         Reason::of(promise),
         Reason::of(decided),
     ];
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// Recovery cut away more than a tail that was never durable.
-pub(crate) fn cut(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
+pub(crate) fn cut(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
     let after = start..start.saturating_add(1_000);
     let life = past.start(node, start).map_or(start, |event| event.seq);
     let from = life.min(after.start);
     let mut notes = past.notes(node, from..after.end);
-    let tail = notes.find(|(_, note)| matches!(note, Note::TailCut { .. }));
+    let tail = notes.find(|(_, note)| matches!(note, RaftEvent::TailCut { .. }));
     let (strike, what) = disk::damage(past, node, after.end)?;
     let by = fault(strike).map_or("random error".into(), |fault| format!("fault {fault}"));
     let what = what.name();
     let (cut, how) = match tail {
-        Some((event, Note::TailCut { bytes })) => (
+        Some((event, RaftEvent::TailCut { bytes })) => (
             Some(Reason::of(event)),
             format!("truncated its log at the damage, discarding {bytes} bytes,"),
         ),
@@ -243,5 +265,5 @@ pub(crate) fn cut(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
          cluster without data that it had acknowledged."
     );
     let reasons = cut.into_iter().chain([Reason::of(strike).because(cause_of(past, strike))]);
-    Some(Why::new(sentence, reasons.collect()))
+    Some(Explanation::new(sentence, reasons.collect()))
 }

@@ -1,16 +1,16 @@
 //! Why do nodes disagree on the members of the cluster?
 
 use squall_history::Violation;
-use squall_system::{Admin, NodeId, NodeSet, Note};
-use squall_trace::{Event, Kind};
+use squall_system::{AdminRequest, NodeId, NodeSet, RaftEvent};
+use squall_trace::{Event, EventKind};
 
 use super::loss;
-use super::past::{Members, Past, members, nodes};
-use super::reason::{Reason, Why};
+use super::past::{Members, TraceIndex, members, nodes};
+use super::reason::{Explanation, Reason};
 
 /// Whether a node started again with older members than it had known: who counts as a voter then
 /// decides elections and commits.
-pub(crate) fn stale(past: &Past<'_>, node: NodeId, seq: u64) -> Option<Why> {
+pub(crate) fn stale(past: &TraceIndex<'_>, node: NodeId, seq: u64) -> Option<Explanation> {
     let now = past.members(node, seq)?;
     let start = past.start(node, seq)?;
     let known =
@@ -33,30 +33,31 @@ pub(crate) fn stale(past: &Past<'_>, node: NodeId, seq: u64) -> Option<Why> {
         Reason::of(start).because(loss::end(past, node, start.seq)),
         Reason::of(known.event),
     ];
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// A node went back to earlier members.
-pub(crate) fn went_back(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn went_back(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let last = past.event(*violation.core.last()?)?;
-    stale(past, last.kind.about().node?, last.seq)
+    stale(past, last.kind.subject().node?, last.seq)
 }
 
 /// Two nodes hold different members as of one index.
-pub(crate) fn diverged(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn diverged(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let last = past.event(*violation.core.last()?)?;
-    let node = last.kind.about().node?;
+    let node = last.kind.subject().node?;
     let now = past.members(node, last.seq)?;
     let other = violation.core.first().and_then(|seq| past.event(*seq));
-    let reported = other.filter(|event| matches!(event.kind, Kind::Note { .. })).map(Reason::of);
+    let reported =
+        other.filter(|event| matches!(event.kind, EventKind::Note { .. })).map(Reason::of);
     let mut reasons = vec![Reason::of(last)];
     let installed =
         past.notes(node, 0..last.seq).rev().take(3).find_map(|(event, note)| match note {
-            Note::SnapshotInstalled { .. } => Some(event),
+            RaftEvent::SnapshotInstalled { .. } => Some(event),
             _ => None,
         });
     if let Some(installed) = installed {
-        let from = past.event(installed.cause).and_then(|event| event.kind.about().message);
+        let from = past.event(installed.cause).and_then(|event| event.kind.subject().message);
         let from = from.map_or("the leader".to_owned(), |message| format!("n{}", message.from));
         reasons.push(Reason::of(installed).because(past.event(installed.cause).map(Reason::of)));
         reasons.extend(reported);
@@ -65,7 +66,7 @@ pub(crate) fn diverged(past: &Past<'_>, violation: &Violation) -> Option<Why> {
              which were already outdated at that index.",
             now.index, now.voters
         );
-        return Some(Why::new(sentence, reasons));
+        return Some(Explanation::new(sentence, reasons));
     }
     reasons.extend(reported);
     let start = past.start(node, last.seq)?;
@@ -84,22 +85,22 @@ pub(crate) fn diverged(past: &Past<'_>, violation: &Violation) -> Option<Why> {
     };
     reasons.push(Reason::of(start).because(past.event(start.cause).map(Reason::of)));
     reasons.extend(before(past, node, now).map(|known| Reason::of(known.event)));
-    Some(Why::new(how, reasons))
+    Some(Explanation::new(how, reasons))
 }
 
 /// The members that a node knew before.
-fn before<'a>(past: &Past<'a>, node: NodeId, now: Members<'a>) -> Option<Members<'a>> {
+fn before<'a>(past: &TraceIndex<'a>, node: NodeId, now: Members<'a>) -> Option<Members<'a>> {
     past.notes(node, 0..now.event.seq).rev().find_map(members)
 }
 
 /// A change that was proposed during another one.
-pub(crate) fn two_at_once(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn two_at_once(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let [first, .., second] = violation.core[..] else {
         return None;
     };
     let (first, second) = (past.event(first)?, past.event(second)?);
-    let node = second.kind.about().node?;
-    let index = |event: &Event| event.kind.about().index.unwrap_or_default();
+    let node = second.kind.subject().node?;
+    let index = |event: &Event| event.kind.subject().index.unwrap_or_default();
     let sentence = format!(
         "n{node} proposed a membership change at index {} while the change at index {} was still \
          uncommitted. It should have rejected the second change.",
@@ -107,44 +108,43 @@ pub(crate) fn two_at_once(past: &Past<'_>, violation: &Violation) -> Option<Why>
         index(first),
     );
     let asked = past.range(0..second.seq).iter().rev().filter(|event| {
-        matches!(&event.kind, Kind::AdminInvoke { admin, .. }
-            if matches!(**admin, Admin::Reconfigure { .. }))
+        matches!(&event.kind, EventKind::AdminInvoke { admin, .. }
+            if matches!(**admin, AdminRequest::Reconfigure { .. }))
     });
     let absent = format!("index {} is not committed in between", index(first));
     let mut reasons =
         vec![Reason::of(second), Reason::absent(format!("n{node}"), absent), Reason::of(first)];
     reasons.extend(asked.take(2).map(Reason::of));
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// A change that was called done and is not.
-pub(crate) fn answered(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn answered(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let done = past.event(*violation.core.last()?)?;
-    let id = done.kind.about().op?;
+    let id = done.kind.subject().op?;
     let events = past.range(0..done.seq.saturating_add(1));
-    let asked = events
-        .iter()
-        .rev()
-        .find(|event| matches!(event.kind, Kind::AdminInvoke { id: other, .. } if other == id))?;
+    let asked = events.iter().rev().find(
+        |event| matches!(event.kind, EventKind::AdminInvoke { id: other, .. } if other == id),
+    )?;
     let answering =
         past.range(asked.seq..done.seq).iter().rev().find_map(|event| match &event.kind {
-            Kind::Request { node, id: other } if *other == id => Some((event, *node)),
+            EventKind::Request { node, id: other } if *other == id => Some((event, *node)),
             _ => None,
         });
     let (taken, node) = answering?;
     let conf = past.notes(node, taken.seq..done.seq).find(|(_, note)| {
-        matches!(note, Note::Append { kind: squall_system::EntryKind::Conf, .. })
+        matches!(note, RaftEvent::Append { kind: squall_system::EntryKind::Conf, .. })
     });
     let mut reasons = vec![Reason::of(done)];
     let end = past
         .at_node(node, taken.seq..u64::MAX)
-        .find(|event| matches!(event.kind, Kind::Crash { .. } | Kind::Halt { .. }));
-    let (entry, Note::Append { index, .. }) = conf? else {
+        .find(|event| matches!(event.kind, EventKind::Crash { .. } | EventKind::Halt { .. }));
+    let (entry, RaftEvent::Append { index, .. }) = conf? else {
         return None;
     };
-    let synced = past
-        .notes(node, entry.seq..done.seq)
-        .any(|(_, note)| matches!(note, Note::Persisted { last_index, .. } if last_index >= index));
+    let synced = past.notes(node, entry.seq..done.seq).any(
+        |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if last_index >= index),
+    );
     reasons.extend(end.map(|event| Reason::of(event).because(loss::cause_of(past, event))));
     let voters = past.members(node, entry.seq).map_or(NodeSet::EMPTY, |members| members.voters);
     let what = if synced { "committed" } else { "persisted locally" };
@@ -156,5 +156,5 @@ pub(crate) fn answered(past: &Past<'_>, violation: &Violation) -> Option<Why> {
     let absent = format!("entry {index} is not {what} before the response");
     reasons.push(Reason::absent(format!("n{node}"), absent));
     reasons.extend([Reason::of(entry), Reason::of(taken), Reason::of(asked)]);
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }

@@ -1,6 +1,6 @@
 //! Why did a run fail? The events that led to a violation, and what they mean, in words.
 //!
-//! * [`why`] answers for anything in a trace, with a [`Why`]: a sentence and a tree of reasons.
+//! * [`why`] answers for anything in a trace, with a [`Explanation`]: a sentence and a tree of reasons.
 //! * Each family of violations has rules of its own, which look for a cause in the events. They
 //!   know what Raft demands, and nothing of the program under test.
 //!
@@ -30,12 +30,12 @@ mod walk;
 use std::collections::BTreeSet;
 
 use squall_history::Violation;
-use squall_history::violation::without_place;
-use squall_trace::{Event, Kind};
+use squall_history::violation::without_location;
+use squall_trace::{Event, EventKind};
 
-use past::Past;
-pub use reason::{Reason, Why};
-pub use target::Target;
+use past::TraceIndex;
+pub use reason::{Explanation, Reason};
+pub use target::ExplainTarget;
 pub use text::LINES_MAX;
 
 /// Explains a target.
@@ -43,25 +43,27 @@ pub use text::LINES_MAX;
 /// # Errors
 ///
 /// If the trace has nothing of that name.
-pub fn why(events: &[Event], target: &Target) -> Result<Why, String> {
-    let past = Past::new(events);
+pub fn why(events: &[Event], target: &ExplainTarget) -> Result<Explanation, String> {
+    let past = TraceIndex::new(events);
     let (about, found) = match target {
-        Target::Violation(signature) => {
+        ExplainTarget::Violation(signature) => {
             let (event, violation) = violation(events, signature.as_deref())?;
             let found = of_violation(&past, event, violation);
             let found = found.unwrap_or_else(|| walk::core(&past, violation));
-            (squall_trace::text::what(&event.kind), Some(found))
+            (squall_trace::text::describe(&event.kind), Some(found))
         }
-        Target::Event(seq) => {
+        ExplainTarget::Event(seq) => {
             let event = past.event(*seq);
             let about = event.map_or(String::new(), squall_trace::text::event_line);
             (about, event.map(|event| walk::event(&past, event)))
         }
-        Target::Fault(fault) => (target.to_string(), walk::fault(&past, *fault)),
-        Target::Node(node) => (target.to_string(), walk::node(&past, *node)),
-        Target::Message(message) => (target.to_string(), walk::message(&past, *message)),
-        Target::Entry(node, index) => (target.to_string(), walk::entry(&past, *node, *index)),
-        Target::Operation(op) => (target.to_string(), walk::operation(&past, *op)),
+        ExplainTarget::Fault(fault) => (target.to_string(), walk::fault(&past, *fault)),
+        ExplainTarget::Node(node) => (target.to_string(), walk::node(&past, *node)),
+        ExplainTarget::Message(message) => (target.to_string(), walk::message(&past, *message)),
+        ExplainTarget::Entry(node, index) => {
+            (target.to_string(), walk::entry(&past, *node, *index))
+        }
+        ExplainTarget::Operation(op) => (target.to_string(), walk::operation(&past, *op)),
     };
     let mut why =
         found.ok_or_else(|| format!("`{target}` does not occur in the trace"))?.in_order();
@@ -75,7 +77,7 @@ fn violation<'a>(
     signature: Option<&str>,
 ) -> Result<(&'a Event, &'a Violation), String> {
     let found = events.iter().filter_map(|event| match &event.kind {
-        Kind::Violation { found } => Some((event, &**found)),
+        EventKind::Violation { found } => Some((event, &**found)),
         _ => None,
     });
     let all: Vec<(&Event, &Violation)> = found.collect();
@@ -98,7 +100,7 @@ fn violation<'a>(
 }
 
 /// Looks for the cause of a violation.
-type Rule = fn(&Past<'_>, &Event, &Violation) -> Option<Why>;
+type Rule = fn(&TraceIndex<'_>, &Event, &Violation) -> Option<Explanation>;
 
 /// The rule for each check, or for a signature if the kinds of a check have rules of their own.
 const RULES: &[(&str, Rule)] = &[
@@ -132,19 +134,19 @@ const RULES: &[(&str, Rule)] = &[
 ];
 
 /// The checks and signatures that have a rule. Each is one that a run can fail with.
-pub fn explained() -> impl Iterator<Item = &'static str> {
+pub fn supported_signatures() -> impl Iterator<Item = &'static str> {
     RULES.iter().map(|(name, _)| *name)
 }
 
 /// The cause of a violation, if a rule finds one.
-fn of_violation(past: &Past<'_>, event: &Event, found: &Violation) -> Option<Why> {
+fn of_violation(past: &TraceIndex<'_>, event: &Event, found: &Violation) -> Option<Explanation> {
     let signature = found.signature();
-    let signature = without_place(&signature);
+    let signature = without_location(&signature);
     let is_it = |name: &str| name == &*found.check || name == signature;
     let (_, rule) = RULES.iter().find(|(name, _)| is_it(name))?;
     rule(past, event, found)
 }
 
-fn different_states(past: &Past<'_>, _: &Event, found: &Violation) -> Option<Why> {
+fn different_states(past: &TraceIndex<'_>, _: &Event, found: &Violation) -> Option<Explanation> {
     states::diverged(past, found.core.last().copied().unwrap_or(u64::MAX))
 }

@@ -4,25 +4,25 @@
 //! not safe, a write that was acknowledged too early, a request that took effect twice.
 
 use squall_history::{OpId, Outcome, Violation};
-use squall_system::{MessageKind, NodeId, Note, ReadPath};
-use squall_trace::{Event, Kind};
+use squall_system::{MessageKind, NodeId, RaftEvent, ReadPath};
+use squall_trace::{Event, EventKind};
 
 use super::loss;
-use super::past::Past;
+use super::past::TraceIndex;
 use super::reads::{self, Read};
-use super::reason::{Reason, Why};
+use super::reason::{Explanation, Reason};
 use super::repeats;
 use super::states;
 
 /// Explains a read that a check called stale, or served by a lost lease.
-pub(crate) fn stale(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn stale(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let read = violation.core.iter().rev().filter_map(|seq| past.event(*seq));
     let read = read.into_iter().find_map(|event| Read::of(past, event))?;
     reads::not_safe(past, &read)
 }
 
 /// Explains a contradiction between operations.
-pub(crate) fn contradict(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn contradict(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let until = violation.core.last().copied().unwrap_or(u64::MAX);
     if let Some(why) = states::accepted_damage(past, until) {
         return Some(why);
@@ -43,7 +43,7 @@ pub(crate) fn contradict(past: &Past<'_>, violation: &Violation) -> Option<Why> 
 }
 
 /// What is wrong with one operation by itself, if anything.
-pub(crate) fn suspicious(past: &Past<'_>, op: OpId) -> Option<Why> {
+pub(crate) fn suspicious(past: &TraceIndex<'_>, op: OpId) -> Option<Explanation> {
     let end = returned(past, op)?;
     unsafe_read(past, op, end).or_else(|| early(past, op, end))
 }
@@ -56,15 +56,17 @@ fn is_named(sentence: &str, id: OpId) -> bool {
 }
 
 /// How an operation succeeded.
-fn returned<'a>(past: &Past<'a>, op: OpId) -> Option<&'a Event> {
+fn returned<'a>(past: &TraceIndex<'a>, op: OpId) -> Option<&'a Event> {
     past.events().iter().rev().find(|event| match &event.kind {
-        Kind::Return { id, outcome, .. } => *id == op && matches!(**outcome, Outcome::Ok { .. }),
+        EventKind::Return { id, outcome, .. } => {
+            *id == op && matches!(**outcome, Outcome::Ok { .. })
+        }
         _ => false,
     })
 }
 
-fn unsafe_read(past: &Past<'_>, op: OpId, end: &Event) -> Option<Why> {
-    let Kind::Return { node, .. } = &end.kind else {
+fn unsafe_read(past: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
+    let EventKind::Return { node, .. } = &end.kind else {
         return None;
     };
     let read = Read::by(past, *node, op, end.seq)?;
@@ -74,8 +76,8 @@ fn unsafe_read(past: &Past<'_>, op: OpId, end: &Event) -> Option<Why> {
 }
 
 /// A write that was acknowledged before it was applied, and so before its cluster had decided.
-fn early(past: &Past<'_>, op: OpId, end: &Event) -> Option<Why> {
-    let Kind::Return { node, outcome, .. } = &end.kind else {
+fn early(past: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
+    let EventKind::Return { node, outcome, .. } = &end.kind else {
         return None;
     };
     let Outcome::Ok { index, path: ReadPath::Log, .. } = **outcome else {
@@ -85,15 +87,16 @@ fn early(past: &Past<'_>, op: OpId, end: &Event) -> Option<Why> {
     let taken = past
         .at_node(node, 0..end.seq)
         .rev()
-        .find(|event| matches!(event.kind, Kind::Request { id, .. } if id == op))?;
-    let is_end = |event: &&Event| matches!(event.kind, Kind::Crash { .. } | Kind::Halt { .. });
+        .find(|event| matches!(event.kind, EventKind::Request { id, .. } if id == op))?;
+    let is_end =
+        |event: &&Event| matches!(event.kind, EventKind::Crash { .. } | EventKind::Halt { .. });
     // The answer left with the last thing that the node did for the same reason.
     let own = past.at_node(node, taken.seq..end.seq).take_while(|event| !is_end(event));
     let left = own.filter(|event| event.cause == end.cause || event.seq == end.cause).last()?;
     let over = left.seq + 1;
     let state = past.state(node, left.seq);
     let proposed = past.notes(node, taken.seq..over).find(
-        |(_, note)| matches!(note, Note::Proposed { request, .. } if OpId::of(*request) == op),
+        |(_, note)| matches!(note, RaftEvent::Proposed { request, .. } if OpId::of(*request) == op),
     );
     if index != 0 && state.applied >= index {
         return None;
@@ -136,20 +139,22 @@ fn early(past: &Past<'_>, op: OpId, end: &Event) -> Option<Why> {
         }
         _ => sentence,
     };
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// The fate of a request that a node handed to the log or to the leader.
-fn fate_of_proposal(past: &Past<'_>, node: NodeId, proposed: &Event) -> Reason {
+fn fate_of_proposal(past: &TraceIndex<'_>, node: NodeId, proposed: &Event) -> Reason {
     let sent =
         past.at_node(node, proposed.seq..u64::MAX).take(20).find_map(|event| match &event.kind {
-            Kind::Send { message, summary } if summary.kind == MessageKind::Propose => {
+            EventKind::Send { message, summary } if summary.kind == MessageKind::Propose => {
                 Some((event, *message))
             }
             _ => None,
         });
-    let forwarded =
-        matches!(proposed.kind, Kind::Note { note: Note::Proposed { forwarded: true, .. }, .. });
+    let forwarded = matches!(
+        proposed.kind,
+        EventKind::Note { note: RaftEvent::Proposed { forwarded: true, .. }, .. }
+    );
     let Some((event, message)) = sent.filter(|_| forwarded) else {
         return Reason::of(proposed);
     };

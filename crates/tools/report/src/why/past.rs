@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use squall_system::{MessageKind, NodeId, NodeSet, Note, Role, Summary};
-use squall_trace::{Event, Kind, MessageId, NodeState, StateTable};
+use squall_system::{MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, Role};
+use squall_trace::{Event, EventKind, MessageId, NodeState, StateTable};
 
 /// The events of a trace, with an index.
 #[derive(Debug)]
-pub(crate) struct Past<'a> {
+pub(crate) struct TraceIndex<'a> {
     events: &'a [Event],
     /// The places of the events of each node.
     nodes: BTreeMap<NodeId, Vec<usize>>,
@@ -33,20 +33,20 @@ pub(crate) struct Members<'a> {
     pub(crate) learners: NodeSet,
 }
 
-impl<'a> Past<'a> {
+impl<'a> TraceIndex<'a> {
     /// Reads the events once.
-    pub(crate) fn new(events: &'a [Event]) -> Past<'a> {
+    pub(crate) fn new(events: &'a [Event]) -> TraceIndex<'a> {
         let mut nodes: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
         let mut sent = BTreeMap::new();
         for (place, event) in events.iter().enumerate() {
-            if let Some(node) = event.kind.about().node {
+            if let Some(node) = event.kind.subject().node {
                 nodes.entry(node).or_default().push(place);
             }
-            if let Kind::Send { message, .. } = &event.kind {
+            if let EventKind::Send { message, .. } = &event.kind {
                 sent.insert(*message, place);
             }
         }
-        Past { events, nodes, sent }
+        TraceIndex { events, nodes, sent }
     }
 
     /// All events, in their order.
@@ -90,9 +90,9 @@ impl<'a> Past<'a> {
         &self,
         node: NodeId,
         seqs: Range<u64>,
-    ) -> impl DoubleEndedIterator<Item = (&'a Event, &'a Note)> + use<'a, '_> {
+    ) -> impl DoubleEndedIterator<Item = (&'a Event, &'a RaftEvent)> + use<'a, '_> {
         self.at_node(node, seqs).filter_map(|event| match &event.kind {
-            Kind::Note { note, .. } => Some((event, note)),
+            EventKind::Note { note, .. } => Some((event, note)),
             _ => None,
         })
     }
@@ -100,17 +100,20 @@ impl<'a> Past<'a> {
     /// The last start of a node before a moment, or at it.
     pub(crate) fn start(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
         let mut before = self.at_node(node, 0..seq.saturating_add(1)).rev();
-        before.find(|event| matches!(event.kind, Kind::Start { .. }))
+        before.find(|event| matches!(event.kind, EventKind::Start { .. }))
     }
 
     /// How the last life of a node ended in which it had read its disk; the event at `seq` itself if
     /// the node ran until then.
     pub(crate) fn end(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
         let mut notes = self.notes(node, 0..seq).rev();
-        let began = notes.find(|(_, note)| matches!(note, Note::Recovered { .. }));
+        let began = notes.find(|(_, note)| matches!(note, RaftEvent::Recovered { .. }));
         let mut life = self.at_node(node, began.map_or(0, |(event, _)| event.seq)..seq);
         let end = life.find(|event| {
-            matches!(event.kind, Kind::Crash { .. } | Kind::Halt { .. } | Kind::Panic { .. })
+            matches!(
+                event.kind,
+                EventKind::Crash { .. } | EventKind::Halt { .. } | EventKind::Panic { .. }
+            )
         });
         end.or_else(|| self.event(seq))
     }
@@ -120,7 +123,7 @@ impl<'a> Past<'a> {
         let from = self.start(node, seq).map_or(0, |event| event.seq);
         let mut table = StateTable::new();
         let life = self.at_node(node, from..seq.saturating_add(1));
-        life.filter(|event| !matches!(event.kind, Kind::Disk { .. }))
+        life.filter(|event| !matches!(event.kind, EventKind::Disk { .. }))
             .for_each(|event| table.observe(event));
         table.node(node).cloned().unwrap_or_default()
     }
@@ -130,9 +133,11 @@ impl<'a> Past<'a> {
         let from = self.start(node, seq).map_or(0, |event| event.seq);
         let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
         let last = notes.find_map(|(_, note)| match *note {
-            Note::Append { index, .. } | Note::SnapshotInstalled { index, .. } => Some(index),
-            Note::Truncate { from } => Some(from.saturating_sub(1)),
-            Note::Recovered { first_index, snapshot_index, .. } => {
+            RaftEvent::Append { index, .. } | RaftEvent::SnapshotInstalled { index, .. } => {
+                Some(index)
+            }
+            RaftEvent::Truncate { from } => Some(from.saturating_sub(1)),
+            RaftEvent::Recovered { first_index, snapshot_index, .. } => {
                 Some(first_index.saturating_sub(1).max(snapshot_index))
             }
             _ => None,
@@ -145,7 +150,7 @@ impl<'a> Past<'a> {
         let last = self.last_index(node, seq);
         let mut notes = self.notes(node, 0..seq).rev();
         notes.find_map(|(event, note)| match *note {
-            Note::Append { index, term, .. } if index == last => Some((term, index, event)),
+            RaftEvent::Append { index, term, .. } if index == last => Some((term, index, event)),
             _ => None,
         })
     }
@@ -156,7 +161,9 @@ impl<'a> Past<'a> {
         let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
         notes
             .find_map(|(_, note)| match note {
-                Note::Role { role, term, .. } => Some(format!("{} in term {term}", role.name())),
+                RaftEvent::Role { role, term, .. } => {
+                    Some(format!("{} in term {term}", role.name()))
+                }
                 _ => None,
             })
             .unwrap_or_else(|| "role unknown".into())
@@ -169,10 +176,10 @@ impl<'a> Past<'a> {
     }
 
     /// Where a message was sent, and its summary.
-    pub(crate) fn sent(&self, message: MessageId) -> Option<(&'a Event, &'a Summary)> {
+    pub(crate) fn sent(&self, message: MessageId) -> Option<(&'a Event, &'a MessageSummary)> {
         let event = self.events.get(*self.sent.get(&message)?)?;
         match &event.kind {
-            Kind::Send { summary, .. } => Some((event, summary)),
+            EventKind::Send { summary, .. } => Some((event, summary)),
             _ => None,
         }
     }
@@ -181,7 +188,7 @@ impl<'a> Past<'a> {
     pub(crate) fn fate(&self, message: MessageId) -> Option<&'a Event> {
         let sent = self.sent.get(&message)?;
         self.events.get(sent + 1..)?.iter().find(|event| match &event.kind {
-            Kind::Receive { message: other, .. } | Kind::Drop { message: other, .. } => {
+            EventKind::Receive { message: other, .. } | EventKind::Drop { message: other, .. } => {
                 *other == message
             }
             _ => false,
@@ -197,7 +204,7 @@ impl<'a> Past<'a> {
         seqs: Range<u64>,
     ) -> impl DoubleEndedIterator<Item = Received<'a>> + use<'a, '_> {
         self.at_node(node, seqs).filter_map(move |event| match &event.kind {
-            Kind::Receive { message, kind: found } if *found == kind => {
+            EventKind::Receive { message, kind: found } if *found == kind => {
                 let (sent, summary) = self.sent(*message)?;
                 Some(Received { event, from: message.from, sent, summary })
             }
@@ -208,7 +215,7 @@ impl<'a> Past<'a> {
     /// The last node that became leader before a moment.
     pub(crate) fn leader(&self, seq: u64) -> Option<(NodeId, u64, &'a Event)> {
         self.range(0..seq).iter().rev().find_map(|event| match event.kind {
-            Kind::Note { node, note: Note::Role { role: Role::Leader, term, .. } } => {
+            EventKind::Note { node, note: RaftEvent::Role { role: Role::Leader, term, .. } } => {
                 Some((node, term, event))
             }
             _ => None,
@@ -224,13 +231,13 @@ pub(crate) struct Received<'a> {
     pub(crate) from: NodeId,
     /// The sending.
     pub(crate) sent: &'a Event,
-    pub(crate) summary: &'a Summary,
+    pub(crate) summary: &'a MessageSummary,
 }
 
 /// The configuration that a note reports.
-pub(crate) fn members<'a>((event, note): (&'a Event, &'a Note)) -> Option<Members<'a>> {
+pub(crate) fn members<'a>((event, note): (&'a Event, &'a RaftEvent)) -> Option<Members<'a>> {
     match *note {
-        Note::Conf { index, voters, outgoing, learners } => {
+        RaftEvent::Conf { index, voters, outgoing, learners } => {
             Some(Members { event, index, voters, outgoing, learners })
         }
         _ => None,
@@ -239,7 +246,7 @@ pub(crate) fn members<'a>((event, note): (&'a Event, &'a Note)) -> Option<Member
 
 /// `f17`, or "a fault" if it has no number.
 pub(crate) fn fault(event: &Event) -> Option<String> {
-    event.kind.about().fault.filter(|fault| *fault != 0).map(|fault| format!("f{fault}"))
+    event.kind.subject().fault.filter(|fault| *fault != 0).map(|fault| format!("f{fault}"))
 }
 
 /// `n1`, `n1 and n2`, `n1, n2 and n3`.

@@ -1,23 +1,23 @@
 //! Why does no majority decide anything, although enough nodes run?
 
-use squall_system::{EntryKind, HaltReason, MessageKind, NodeId, NodeSet, Note, Role};
-use squall_trace::{Event, Kind};
+use squall_system::{EntryKind, HaltReason, MessageKind, NodeId, NodeSet, RaftEvent, Role};
+use squall_trace::{Event, EventKind};
 
 use super::loss;
 use super::past::{self, Members, nodes};
-use super::reason::{Reason, Why};
-use super::scene::Scene;
+use super::reason::{Explanation, Reason};
+use super::scene::ClusterState;
 
-impl Scene<'_, '_> {
+impl ClusterState<'_, '_> {
     /// A node left the cluster and stopped before the others could go on without it.
-    pub(super) fn deserted(&self) -> Option<Why> {
+    pub(super) fn deserted(&self) -> Option<Explanation> {
         if self.leader().is_some() {
             return None;
         }
         let gone = |node: NodeId| {
-            self.past
-                .at_node(node, 0..self.seq)
-                .find(|event| matches!(event.kind, Kind::Halt { reason: HaltReason::Removed, .. }))
+            self.past.at_node(node, 0..self.seq).find(|event| {
+                matches!(event.kind, EventKind::Halt { reason: HaltReason::Removed, .. })
+            })
         };
         let last = self.past.leader(self.seq)?;
         let (node, _, _) = last;
@@ -49,11 +49,16 @@ impl Scene<'_, '_> {
             Some(Reason::of(left.event)),
             last_sent,
         ];
-        Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 
     /// The only voter that is left does not know that it is one.
-    fn unaware(&self, halt: &Event, left: Members<'_>, (gone, voter): (NodeId, NodeId)) -> Why {
+    fn unaware(
+        &self,
+        halt: &Event,
+        left: Members<'_>,
+        (gone, voter): (NodeId, NodeId),
+    ) -> Explanation {
         let sentence = format!(
             "Leader n{gone} was removed by entry {} and halted. That configuration has n{voter} \
              as a voter, but n{voter} still considers itself a learner and never starts an \
@@ -68,11 +73,11 @@ impl Scene<'_, '_> {
             Some(Reason::absent(format!("n{voter}"), absent)),
             Some(Reason::of(left.event)),
         ];
-        Why::new(sentence, reasons.into_iter().flatten().collect())
+        Explanation::new(sentence, reasons.into_iter().flatten().collect())
     }
 
     /// A joint configuration that is never left.
-    pub(super) fn joint(&self) -> Option<Why> {
+    pub(super) fn joint(&self) -> Option<Explanation> {
         let (leader, state) = self.leader()?;
         let members = self.past.members(leader, self.seq)?;
         let since = self.past.event(self.from)?;
@@ -83,7 +88,7 @@ impl Scene<'_, '_> {
             .past
             .notes(leader, members.event.seq..self.seq)
             .filter(|(_, note)| {
-                matches!(note, Note::Append { kind: EntryKind::Conf, index, .. }
+                matches!(note, RaftEvent::Append { kind: EntryKind::Conf, index, .. }
                     if *index <= state.commit)
             })
             .map(|(event, _)| event)
@@ -102,11 +107,11 @@ impl Scene<'_, '_> {
             Reason::of(last).and_others(ends.len() - 1),
             Reason::of(members.event),
         ];
-        Some(Why::new(sentence, reasons))
+        Some(Explanation::new(sentence, reasons))
     }
 
     /// Voters in a later term that do not answer the leader.
-    pub(super) fn unheard(&self) -> Option<Why> {
+    pub(super) fn unheard(&self) -> Option<Explanation> {
         let (leader, state) = self.leader()?;
         let members = self.past.members(leader, self.seq)?;
         let voters = members.voters;
@@ -129,14 +134,14 @@ impl Scene<'_, '_> {
                 .past
                 .notes(first, 0..self.seq)
                 .rev()
-                .find(|(_, note)| matches!(note, Note::Role { .. }));
+                .find(|(_, note)| matches!(note, RaftEvent::Role { .. }));
             let ignored = self.sent(leader, first).next();
             let reasons = [
                 ignored.map(|(event, _)| Reason::of(event)),
                 Some(Reason::absent(format!("n{first}"), format!("no response to n{leader}"))),
                 raised.map(|(event, _)| Reason::of(event)),
             ];
-            return Some(Why::new(sentence, reasons.into_iter().flatten().collect()));
+            return Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()));
         }
         let answered = |voter: &NodeId| {
             let kinds = [MessageKind::HeartbeatResponse, MessageKind::AppendResponse];
@@ -151,7 +156,7 @@ impl Scene<'_, '_> {
         }
         let voter = silent.iter().next()?;
         let lost = self.past.at_node(voter, self.from..self.seq).rev().find(
-            |event| matches!(&event.kind, Kind::Drop { message, .. } if message.to == leader),
+            |event| matches!(&event.kind, EventKind::Drop { message, .. } if message.to == leader),
         );
         let sentence = format!(
             "n{leader} is leader in term {} but cannot reach a quorum, because no messages from \
@@ -169,6 +174,6 @@ impl Scene<'_, '_> {
             )),
             lost.map(|event| Reason::of(event).because(loss::cause_of(self.past, event))),
         ];
-        Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 }

@@ -2,12 +2,12 @@
 //! (*thesis §6.4*).
 
 use squall_history::{OpId, Violation};
-use squall_system::{MessageKind, NodeId, Note, ReadPath, Role};
-use squall_trace::{Event, Kind, text};
+use squall_system::{MessageKind, NodeId, RaftEvent, ReadPath, Role};
+use squall_trace::{Event, EventKind, text};
 
 use super::loss;
-use super::past::{Past, Received};
-use super::reason::{Reason, Why};
+use super::past::{Received, TraceIndex};
+use super::reason::{Explanation, Reason};
 use super::votes::Election;
 
 /// A read as the node that served it reports it.
@@ -26,22 +26,28 @@ pub(crate) struct Read<'a> {
 
 impl<'a> Read<'a> {
     /// The read that a note reports.
-    pub(crate) fn of(past: &Past<'a>, event: &'a Event) -> Option<Read<'a>> {
-        let Kind::Note { node, note: Note::Read { request, path, index } } = event.kind else {
+    pub(crate) fn of(past: &TraceIndex<'a>, event: &'a Event) -> Option<Read<'a>> {
+        let EventKind::Note { node, note: RaftEvent::Read { request, path, index } } = event.kind
+        else {
             return None;
         };
         let op = OpId::of(request);
         let taken = past
             .at_node(node, 0..event.seq)
             .rev()
-            .find(|event| matches!(event.kind, Kind::Request { id, .. } if id == op))?;
+            .find(|event| matches!(event.kind, EventKind::Request { id, .. } if id == op))?;
         Some(Read { event, node, op, path, index, taken })
     }
 
     /// The last read by a node for an operation.
-    pub(crate) fn by(past: &Past<'a>, node: NodeId, op: OpId, until: u64) -> Option<Read<'a>> {
+    pub(crate) fn by(
+        past: &TraceIndex<'a>,
+        node: NodeId,
+        op: OpId,
+        until: u64,
+    ) -> Option<Read<'a>> {
         let (event, _) = past.notes(node, 0..until).rev().find(
-            |(_, note)| matches!(note, Note::Read { request, .. } if OpId::of(*request) == op),
+            |(_, note)| matches!(note, RaftEvent::Read { request, .. } if OpId::of(*request) == op),
         )?;
         Read::of(past, event)
     }
@@ -54,16 +60,16 @@ impl<'a> Read<'a> {
 }
 
 /// The highest index that a node had reported as committed before a moment.
-fn committed<'a>(past: &Past<'a>, seq: u64) -> Option<(&'a Event, NodeId, u64)> {
+fn committed<'a>(past: &TraceIndex<'a>, seq: u64) -> Option<(&'a Event, NodeId, u64)> {
     let commits = past.range(0..seq).iter().filter_map(|event| match event.kind {
-        Kind::Note { node, note: Note::Commit { index } } => Some((event, node, index)),
+        EventKind::Note { node, note: RaftEvent::Commit { index } } => Some((event, node, index)),
         _ => None,
     });
     commits.rev().max_by_key(|(_, _, index)| *index)
 }
 
 /// Why a read was not safe, if it was not.
-pub(crate) fn not_safe(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
+pub(crate) fn not_safe(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let known = committed(past, read.taken.seq);
     let is_stale = known.is_some_and(|(_, _, index)| index > read.index);
     let newer = known.filter(|_| is_stale).map(|(event, ..)| Reason::of(event));
@@ -79,7 +85,7 @@ pub(crate) fn not_safe(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
     Some(why)
 }
 
-fn local(past: &Past<'_>, read: &Read<'_>, committed: u64) -> Why {
+fn local(past: &TraceIndex<'_>, read: &Read<'_>, committed: u64) -> Explanation {
     let Read { node, op, index, .. } = *read;
     let role = past.role(node, read.event.seq);
     let newer = match committed > index {
@@ -93,11 +99,11 @@ fn local(past: &Past<'_>, read: &Read<'_>, committed: u64) -> Why {
          that this state was current.{newer}"
     );
     let absent = "no ReadIndex request or heartbeat round before the response";
-    Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
+    Explanation::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
 }
 
 /// A follower that asked the leader for an index.
-fn follower(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
+fn follower(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, op, index, .. } = *read;
     let answers = past.received(node, MessageKind::ReadIndexResponse, 0..read.event.seq);
     let answer = answers.into_iter().next_back()?;
@@ -110,7 +116,7 @@ fn follower(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
         );
         let absent = format!("no ReadIndex response for op {op} itself");
         let reasons = vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)];
-        return Some(Why::new(sentence, reasons));
+        return Some(Explanation::new(sentence, reasons));
     }
     (confirmed > index).then(|| {
         let sentence = format!(
@@ -120,7 +126,10 @@ fn follower(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
             answer.from
         );
         let absent = format!("index {confirmed} is not applied before the response");
-        Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)])
+        Explanation::new(
+            sentence,
+            vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)],
+        )
     })
 }
 
@@ -129,7 +138,7 @@ fn arrived(message: &Received<'_>) -> Reason {
 }
 
 /// A leader that confirmed itself by heartbeats.
-fn leader(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
+fn leader(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, op, index, .. } = *read;
     let state = past.state(node, read.event.seq);
     (state.commit > index).then(|| {
@@ -139,19 +148,19 @@ fn leader(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
             state.commit
         );
         let absent = format!("index {} is not applied before the response", state.commit);
-        Why::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
+        Explanation::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
     })
 }
 
 /// Explains a read that no majority had confirmed: who was silent, and who answered instead.
-pub(crate) fn unconfirmed(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn unconfirmed(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let proof = violation.core.iter().rev().filter_map(|seq| past.event(*seq));
     let read = proof.into_iter().find_map(|event| Read::of(past, event))?;
     let Read { node, op, .. } = read;
     let members = past.members(node, read.event.seq)?;
     let answer = |from: NodeId| {
         past.at_node(node, read.taken.seq..read.event.seq).rev().find(|event| match event.kind {
-            Kind::Receive { message, .. } if message.from == from => {
+            EventKind::Receive { message, .. } if message.from == from => {
                 past.sent(message).is_some_and(|(sent, _)| sent.seq > read.taken.seq)
             }
             _ => false,
@@ -175,11 +184,11 @@ pub(crate) fn unconfirmed(past: &Past<'_>, violation: &Violation) -> Option<Why>
     let mut reasons = vec![read.reason(), Reason::absent(format!("n{node}"), absent)];
     reasons.push(Reason::of(members.event));
     reasons.extend(learner.map(|(_, event)| Reason::of(event)));
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// A leader that trusted its lease while another one led.
-fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
+fn lease(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, .. } = *read;
     let (other, term, elected) =
         past.leader(read.event.seq).filter(|(other, ..)| *other != node)?;
@@ -187,19 +196,19 @@ fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
     let reign = past
         .notes(node, start..read.event.seq)
         .rev()
-        .find(|(_, note)| matches!(note, Note::Role { role: Role::Leader, .. }))?;
+        .find(|(_, note)| matches!(note, RaftEvent::Role { role: Role::Leader, .. }))?;
     let election = Election::of(past, elected)?;
     let leads = election.reason(past, elected);
     let transfer = past
         .notes(node, reign.0.seq..elected.seq)
         .rev()
-        .find(|(_, note)| matches!(note, Note::Transfer { .. }));
+        .find(|(_, note)| matches!(note, RaftEvent::Transfer { .. }));
     if let Some((event, _)) = transfer {
         let sentence = format!(
             "n{node} kept serving lease reads after it started a leadership transfer to \
              n{other}. A transfer does not wait for the lease to expire."
         );
-        return Some(Why::new(sentence, vec![leads, Reason::of(event)]));
+        return Some(Explanation::new(sentence, vec![leads, Reason::of(event)]));
     }
     let broken = election.votes.iter().find_map(|(&voter, vote)| {
         let heard = heard(past, voter, node, vote.seq)?;
@@ -219,7 +228,7 @@ fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
         );
         let restart = Reason::of(start).because(loss::end(past, voter, start.seq));
         let reasons = vec![leads, restart, Reason::of(heard.event)];
-        return Some(Why::new(sentence, reasons));
+        return Some(Explanation::new(sentence, reasons));
     }
     let since = last?;
     let clocks = clocks(past, node, read.event.seq);
@@ -242,11 +251,16 @@ fn lease(past: &Past<'_>, read: &Read<'_>) -> Option<Why> {
     let absent = "no heartbeat responses from a quorum since then";
     let mut reasons = vec![leads, Reason::absent(format!("n{node}"), absent), Reason::of(since)];
     reasons.extend(clocks.into_iter().map(Reason::of));
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// The last message of a leader that a voter had received.
-fn heard<'a>(past: &Past<'a>, voter: NodeId, leader: NodeId, seq: u64) -> Option<Received<'a>> {
+fn heard<'a>(
+    past: &TraceIndex<'a>,
+    voter: NodeId,
+    leader: NodeId,
+    seq: u64,
+) -> Option<Received<'a>> {
     let kinds = [MessageKind::Heartbeat, MessageKind::Append];
     let last = kinds.into_iter().filter_map(|kind| {
         past.received(voter, kind, 0..seq).rev().find(|message| message.from == leader)
@@ -255,7 +269,7 @@ fn heard<'a>(past: &Past<'a>, voter: NodeId, leader: NodeId, seq: u64) -> Option
 }
 
 /// When a majority had last answered a leader.
-fn last_round<'a>(past: &Past<'a>, leader: NodeId, from: u64, to: u64) -> Option<&'a Event> {
+fn last_round<'a>(past: &TraceIndex<'a>, leader: NodeId, from: u64, to: u64) -> Option<&'a Event> {
     let members = past.members(leader, to)?;
     let mut heard: Vec<&Event> = members
         .voters
@@ -274,22 +288,22 @@ fn last_round<'a>(past: &Past<'a>, leader: NodeId, from: u64, to: u64) -> Option
 }
 
 /// The faults of clocks that a node had and that are not over.
-fn clocks<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
+fn clocks<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
     const CLOCKS: [&str; 4] = ["drift", "jump", "tick-stall", "pause"];
     let name = format!("n{node}");
     let mut on: Vec<&Event> = Vec::new();
     for event in past.range(0..seq) {
         match &event.kind {
-            Kind::FaultStart { name: kind, detail, .. } if CLOCKS.contains(&&**kind) => {
+            EventKind::FaultStart { name: kind, detail, .. } if CLOCKS.contains(&&**kind) => {
                 let detail = detail.to_string();
                 if detail.split(|c: char| !c.is_alphanumeric()).any(|word| word == name) {
                     on.push(event);
                 }
             }
-            Kind::FaultEnd { fault, .. } => {
+            EventKind::FaultEnd { fault, .. } => {
                 // A clock that did not run for a while stays late.
                 on.retain(|event| {
-                    event.kind.about().fault != Some(*fault) || is_recent(event, past, seq)
+                    event.kind.subject().fault != Some(*fault) || is_recent(event, past, seq)
                 });
             }
             _ => {}
@@ -301,6 +315,6 @@ fn clocks<'a>(past: &Past<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
 }
 
 /// Whether an event happened within a second before another one.
-fn is_recent(event: &Event, past: &Past<'_>, seq: u64) -> bool {
+fn is_recent(event: &Event, past: &TraceIndex<'_>, seq: u64) -> bool {
     past.event(seq).is_some_and(|now| event.at + 1_000_000_000 >= now.at)
 }

@@ -6,7 +6,7 @@ use squall_trace::{Event, text};
 
 /// The answer to "why?".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Why {
+pub struct Explanation {
     /// What is explained, in words.
     pub about: String,
     /// The cause, in one or two sentences.
@@ -23,24 +23,24 @@ pub struct Reason {
     /// When it happened, in virtual nanoseconds.
     pub at: Option<Nanos>,
     /// Who: a node, a client, a message, `--` for the world.
-    pub who: String,
+    pub actor: String,
     /// What, in words.
-    pub what: String,
+    pub description: String,
     /// How many other events like it are not shown.
-    pub folded: u64,
+    pub omitted: u64,
     /// Its causes, newest first.
     pub because: Vec<Reason>,
 }
 
-impl Why {
+impl Explanation {
     /// A sentence and what shows it.
-    pub(crate) fn new(sentence: impl Into<String>, reasons: Vec<Reason>) -> Why {
-        Why { about: String::new(), sentence: sentence.into(), reasons }
+    pub(crate) fn new(sentence: impl Into<String>, reasons: Vec<Reason>) -> Explanation {
+        Explanation { about: String::new(), sentence: sentence.into(), reasons }
     }
 
     /// The newest reason first, and each event once, with all its causes. What did not
     /// happen keeps its place after the reason before it.
-    pub(crate) fn in_order(mut self) -> Why {
+    pub(crate) fn in_order(mut self) -> Explanation {
         let mut place = u64::MAX;
         let mut placed: Vec<(u64, Reason)> = Vec::new();
         for reason in self.reasons {
@@ -73,7 +73,7 @@ impl Why {
 impl Reason {
     /// An event, in the words that traces have for it.
     pub(crate) fn of(event: &Event) -> Reason {
-        Reason::described(event, text::what(&event.kind))
+        Reason::described(event, text::describe(&event.kind))
     }
 
     /// An event, in words of its own.
@@ -81,15 +81,15 @@ impl Reason {
         Reason {
             seq: Some(event.seq),
             at: Some(event.at),
-            who: text::who(&event.kind),
-            what: short(&what.into()),
+            actor: text::actor(&event.kind),
+            description: short(&what.into()),
             ..Reason::default()
         }
     }
 
     /// What did not happen.
     pub(crate) fn absent(who: impl Into<String>, what: impl Into<String>) -> Reason {
-        Reason { who: who.into(), what: what.into(), ..Reason::default() }
+        Reason { actor: who.into(), description: what.into(), ..Reason::default() }
     }
 
     /// The same, with its causes.
@@ -100,7 +100,7 @@ impl Reason {
 
     /// The same, standing for others like it too.
     pub(crate) fn and_others(mut self, folded: usize) -> Reason {
-        self.folded += folded as u64;
+        self.omitted += folded as u64;
         self
     }
 

@@ -2,16 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use squall_system::{EffectKind, NodeId, Note};
-use squall_trace::{Event, Kind};
+use squall_system::{EffectKind, NodeId, RaftEvent};
+use squall_trace::{Event, EventKind};
 
 use super::disk;
 use super::loss;
-use super::past::{Past, fault};
-use super::reason::{Reason, Why};
+use super::past::{TraceIndex, fault};
+use super::reason::{Explanation, Reason};
 
 /// Explains a refusal at an event, for which the node gave the reason `detail`.
-pub(crate) fn refused(past: &Past<'_>, node: NodeId, event: &Event, detail: &str) -> Why {
+pub(crate) fn refused(
+    past: &TraceIndex<'_>,
+    node: NodeId,
+    event: &Event,
+    detail: &str,
+) -> Explanation {
     let start = moment(past, node, event);
     let found = mistake(past, node, event, detail)
         .or_else(|| damaged(past, node, start))
@@ -20,7 +25,12 @@ pub(crate) fn refused(past: &Past<'_>, node: NodeId, event: &Event, detail: &str
 }
 
 /// What the node itself did wrong before its disk was as it is, if the events show it.
-pub(crate) fn mistake(past: &Past<'_>, node: NodeId, event: &Event, detail: &str) -> Option<Why> {
+pub(crate) fn mistake(
+    past: &TraceIndex<'_>,
+    node: NodeId,
+    event: &Event,
+    detail: &str,
+) -> Option<Explanation> {
     let start = moment(past, node, event);
     loss::ignored(past, node, start)
         .or_else(|| loss::never_synced(past, node, 0, start))
@@ -30,9 +40,9 @@ pub(crate) fn mistake(past: &Past<'_>, node: NodeId, event: &Event, detail: &str
 
 /// Until when the disk was written that is refused: to the start that failed, or, if the disk was
 /// read without its node, to the end.
-fn moment(past: &Past<'_>, node: NodeId, event: &Event) -> u64 {
+fn moment(past: &TraceIndex<'_>, node: NodeId, event: &Event) -> u64 {
     match event.kind {
-        Kind::Autopsy { .. } => event.seq,
+        EventKind::DiskContents { .. } => event.seq,
         _ => past.start(node, event.seq).map_or(event.seq, |event| event.seq),
     }
 }
@@ -44,7 +54,7 @@ fn numbers(detail: &str) -> Vec<u64> {
 }
 
 /// The commit index on the disk and the log on the disk do not fit.
-fn ahead(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why> {
+fn ahead(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Option<Explanation> {
     let text = &detail[detail.find("commit ")?..];
     let &[commit, first, ..] = &numbers(text)[..] else {
         return None;
@@ -55,7 +65,7 @@ fn ahead(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why>
     let ended = Reason::of(end).because(loss::cause_of(past, end));
     if commit < first {
         let (taken, index) = notes().find_map(|(event, note)| match note {
-            Note::SnapshotTaken { index, .. } if *index > commit => Some((event, *index)),
+            RaftEvent::SnapshotTaken { index, .. } if *index > commit => Some((event, *index)),
             _ => None,
         })?;
         let sentence = format!(
@@ -64,11 +74,13 @@ fn ahead(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why>
         );
         let absent = format!("no commit index of at least {index} is written before that");
         let reasons = vec![ended, Reason::absent(format!("n{node}"), absent), Reason::of(taken)];
-        return Some(Why::new(sentence, reasons));
+        return Some(Explanation::new(sentence, reasons));
     }
     let (first_report, what) = notes().find_map(|(event, note)| match note {
-        Note::SnapshotInstalled { index, .. } if *index >= commit => Some((event, "the snapshot")),
-        Note::Append { index, .. } if *index == commit => Some((event, "the entry")),
+        RaftEvent::SnapshotInstalled { index, .. } if *index >= commit => {
+            Some((event, "the snapshot"))
+        }
+        RaftEvent::Append { index, .. } if *index == commit => Some((event, "the entry")),
         _ => None,
     })?;
     let write = past.at_node(node, first_report.seq..end.seq).find(|event| is_write(event));
@@ -79,16 +91,16 @@ fn ahead(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why>
     let absent = Reason::absent(format!("n{node}"), format!("{what} is not written before that"));
     let reasons =
         [Some(ended), Some(absent), write.map(Reason::of), Some(Reason::of(first_report))];
-    Some(Why::new(sentence, reasons.into_iter().flatten().collect()))
+    Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
 }
 
 fn is_write(event: &Event) -> bool {
     let writes = [EffectKind::Append, EffectKind::Write];
-    matches!(&event.kind, Kind::Disk { act, error: None, .. } if writes.contains(act))
+    matches!(&event.kind, EventKind::Disk { act, error: None, .. } if writes.contains(act))
 }
 
 /// The log begins after an index that no snapshot on the disk reaches.
-fn removed(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Why> {
+fn removed(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Option<Explanation> {
     if !detail.contains("no snapshot reaches") {
         return None;
     }
@@ -98,7 +110,9 @@ fn removed(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Wh
     let who = format!("n{node}");
     let acts = |wanted: EffectKind| {
         past.at_node(node, 0..end.seq).rev().filter_map(move |event| match &event.kind {
-            Kind::Disk { act, path, error: None, .. } if *act == wanted => Some((event, &**path)),
+            EventKind::Disk { act, path, error: None, .. } if *act == wanted => {
+                Some((event, &**path))
+            }
             _ => None,
         })
     };
@@ -112,10 +126,10 @@ fn removed(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Wh
              {when} in between."
         );
         let absent = Reason::absent(who, "no other complete snapshot is on disk");
-        return Some(Why::new(sentence, vec![ended, absent, Reason::of(event)]));
+        return Some(Explanation::new(sentence, vec![ended, absent, Reason::of(event)]));
     }
     let installed = past.notes(node, 0..end.seq).rev().find_map(|(event, note)| match note {
-        Note::SnapshotInstalled { index, .. } => Some((event, *index)),
+        RaftEvent::SnapshotInstalled { index, .. } => Some((event, *index)),
         _ => None,
     });
     let renamed = acts(EffectKind::Rename).next();
@@ -128,7 +142,7 @@ fn removed(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Wh
              start after that index before the snapshot file was durable. {when} in between."
         );
         let absent = Reason::absent(who, format!("no snapshot file for index {index} before that"));
-        return Some(Why::new(sentence, vec![ended, absent, Reason::of(event)]));
+        return Some(Explanation::new(sentence, vec![ended, absent, Reason::of(event)]));
     }
     if renamed.is_none() {
         let (event, path) = acts(EffectKind::Remove).next()?;
@@ -139,7 +153,7 @@ fn removed(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Option<Wh
         );
         let absent = Reason::absent(who, "no snapshot is ever completed on this disk");
         let reasons = vec![ended, absent, Reason::of(event).and_others(others)];
-        return Some(Why::new(sentence, reasons));
+        return Some(Explanation::new(sentence, reasons));
     }
     None
 }
@@ -151,20 +165,20 @@ fn detail_index(detail: &str) -> Option<u64> {
 }
 
 /// A fault took what was durable.
-fn damaged(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
+fn damaged(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
     let (event, what) = disk::damage(past, node, start)?;
     let by = fault(event).map_or("random error".into(), |fault| format!("fault {fault}"));
     let sentence = format!(
         "The disk of n{node} was corrupted ({}, {by}), and n{node} refuses to start.",
         what.name()
     );
-    Some(Why::new(sentence, vec![Reason::of(event).because(loss::cause_of(past, event))]))
+    Some(Explanation::new(sentence, vec![Reason::of(event).because(loss::cause_of(past, event))]))
 }
 
 /// Only what was never promised is gone.
-fn torn(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
+fn torn(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
     let end = past.end(node, start)?;
-    let Kind::Crash { lost_bytes, torn_writes, .. } = end.kind else {
+    let EventKind::Crash { lost_bytes, torn_writes, .. } = end.kind else {
         return None;
     };
     if lost_bytes == 0 && torn_writes == 0 {
@@ -183,16 +197,16 @@ fn torn(past: &Past<'_>, node: NodeId, start: u64) -> Option<Why> {
         Reason::absent(format!("n{node}"), "none of the lost data had been reported as durable"),
         Reason::of(last.write),
     ];
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// The disk holds all that was written.
-fn nothing_lost(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Why {
+fn nothing_lost(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Explanation {
     let who = format!("n{node}");
     let end = loss::end(past, node, start);
     let absent = Reason::absent(&*who, "no disk fault and no lost data");
     let taken = past.notes(node, 0..start).rev().find_map(|(event, note)| match note {
-        Note::SnapshotTaken { index, .. } | Note::SnapshotInstalled { index, .. } => {
+        RaftEvent::SnapshotTaken { index, .. } | RaftEvent::SnapshotInstalled { index, .. } => {
             Some((event, *index))
         }
         _ => None,
@@ -203,10 +217,10 @@ fn nothing_lost(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Why 
              disk, but recovery reads the log as if it did not exist."
         );
         let reasons = end.into_iter().chain([absent, Reason::of(event)]).collect();
-        return Why::new(sentence, reasons);
+        return Explanation::new(sentence, reasons);
     }
     let writes = past.at_node(node, 0..start).rev().filter_map(|event| match &event.kind {
-        Kind::Disk {
+        EventKind::Disk {
             act: EffectKind::Append | EffectKind::Write,
             bytes,
             path,
@@ -232,5 +246,5 @@ fn nothing_lost(past: &Past<'_>, node: NodeId, start: u64, detail: &str) -> Why 
         ),
     };
     let refused = refused.map(|(event, ..)| Reason::of(event));
-    Why::new(sentence, end.into_iter().chain([absent]).chain(refused).collect())
+    Explanation::new(sentence, end.into_iter().chain([absent]).chain(refused).collect())
 }

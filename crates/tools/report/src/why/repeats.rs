@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::{OpId, Outcome};
-use squall_system::{Key, MessageKind, NodeId, Note, ReadPath};
-use squall_trace::{Event, Kind};
+use squall_system::{Key, MessageKind, NodeId, RaftEvent, ReadPath};
+use squall_trace::{Event, EventKind};
 
-use super::past::{Past, listed, nodes};
-use super::reason::{Reason, Why};
+use super::past::{TraceIndex, listed, nodes};
+use super::reason::{Explanation, Reason};
 
 /// A request that a node handed to the log, and the entry that it became.
 #[derive(Clone, Copy, Debug)]
@@ -31,20 +31,20 @@ struct RetriedOp<'a> {
 ///
 /// A session answers a repeated request with what it remembers. So an answer that comes from a later
 /// entry than the first one shows that no session remembered the request.
-pub(crate) fn twice(past: &Past<'_>, ops: &[OpId]) -> Option<Why> {
+pub(crate) fn twice(past: &TraceIndex<'_>, ops: &[OpId]) -> Option<Explanation> {
     let mut asked: BTreeMap<OpId, RetriedOp<'_>> = BTreeMap::new();
     for event in past.events() {
         match &event.kind {
-            Kind::Invoke { id, op } => {
+            EventKind::Invoke { id, op } => {
                 let (key, requests) = (op.key(), Vec::new());
                 asked.insert(*id, RetriedOp { key, requests, answered_at: None });
             }
-            Kind::Note { node, note: Note::Proposed { request, .. } } => {
+            EventKind::Note { node, note: RaftEvent::Proposed { request, .. } } => {
                 if let Some(asked) = asked.get_mut(&OpId::of(*request)) {
                     asked.requests.push((event, *node));
                 }
             }
-            Kind::Return { id, outcome, .. } => {
+            EventKind::Return { id, outcome, .. } => {
                 if let (Some(asked), Outcome::Ok { path: ReadPath::Log, index, .. }) =
                     (asked.get_mut(id), &**outcome)
                 {
@@ -70,7 +70,7 @@ pub(crate) fn twice(past: &Past<'_>, ops: &[OpId]) -> Option<Why> {
     })
 }
 
-fn explain(past: &Past<'_>, op: OpId, entries: &[Proposed<'_>]) -> Why {
+fn explain(past: &TraceIndex<'_>, op: OpId, entries: &[Proposed<'_>]) -> Explanation {
     let who = nodes(entries.iter().map(|entry| entry.node).collect::<BTreeSet<_>>());
     let places: BTreeSet<u64> = entries.iter().map(|entry| entry.index).collect();
     let places = listed(places.iter().map(u64::to_string));
@@ -84,14 +84,14 @@ fn explain(past: &Past<'_>, op: OpId, entries: &[Proposed<'_>]) -> Why {
         Reason::described(entry.event, what).because(past.event(entry.event.cause).map(Reason::of))
     });
     let absent = Reason::absent("--", format!("no session deduplicates the retry of op {op}"));
-    Why::new(sentence, [absent].into_iter().chain(reasons).collect())
+    Explanation::new(sentence, [absent].into_iter().chain(reasons).collect())
 }
 
 /// The index that a request got in the log.
-fn entry(past: &Past<'_>, proposed: &Event) -> Option<u64> {
+fn entry(past: &TraceIndex<'_>, proposed: &Event) -> Option<u64> {
     let after = past.range(proposed.seq..proposed.seq.saturating_add(5_000));
     let forwarded = after.iter().take(100).find_map(|event| match &event.kind {
-        Kind::Send { message, summary }
+        EventKind::Send { message, summary }
             if summary.kind == MessageKind::Propose && event.cause == proposed.cause =>
         {
             Some(*message)
@@ -103,7 +103,9 @@ fn entry(past: &Past<'_>, proposed: &Event) -> Option<u64> {
         None => proposed.cause,
     };
     after.iter().find_map(|event| match event.kind {
-        Kind::Note { note: Note::Append { index, .. }, .. } if event.cause == cause => Some(index),
+        EventKind::Note { note: RaftEvent::Append { index, .. }, .. } if event.cause == cause => {
+            Some(index)
+        }
         _ => None,
     })
 }

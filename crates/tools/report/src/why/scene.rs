@@ -1,16 +1,16 @@
 //! The state of the cluster when it made no progress.
 
-use squall_system::{MessageKind, Nanos, NodeId, Role, Summary};
-use squall_trace::{Event, Kind, NodeState};
+use squall_system::{MessageKind, MessageSummary, Nanos, NodeId, Role};
+use squall_trace::{Event, EventKind, NodeState};
 
-use super::past::Past;
+use super::past::TraceIndex;
 
 /// How much time before a violation is searched for messages: longer than any election.
 const WINDOW: Nanos = 2_000_000_000;
 
 /// The cluster at the moment of a violation.
-pub(super) struct Scene<'a, 'b> {
-    pub(super) past: &'b Past<'a>,
+pub(super) struct ClusterState<'a, 'b> {
+    pub(super) past: &'b TraceIndex<'a>,
     /// The moment.
     pub(super) seq: u64,
     /// The first event of the window.
@@ -19,19 +19,19 @@ pub(super) struct Scene<'a, 'b> {
     pub(super) states: Vec<(NodeId, NodeState)>,
 }
 
-impl<'a, 'b> Scene<'a, 'b> {
+impl<'a, 'b> ClusterState<'a, 'b> {
     /// The cluster when something was found.
-    pub(super) fn of(past: &'b Past<'a>, found: &Event) -> Scene<'a, 'b> {
+    pub(super) fn of(past: &'b TraceIndex<'a>, found: &Event) -> ClusterState<'a, 'b> {
         let window = found.at.saturating_sub(WINDOW);
         let before = past.range(0..found.seq);
         let first = before.get(before.partition_point(|event| event.at < window));
         let nodes = past.nodes().filter(|node| past.start(*node, found.seq).is_some());
         let states = nodes.map(|node| (node, past.state(node, found.seq))).collect();
-        Scene { past, seq: found.seq, from: first.map_or(0, |event| event.seq), states }
+        ClusterState { past, seq: found.seq, from: first.map_or(0, |event| event.seq), states }
     }
 }
 
-impl<'a> Scene<'a, '_> {
+impl<'a> ClusterState<'a, '_> {
     pub(super) fn state(&self, node: NodeId) -> Option<&NodeState> {
         self.states.iter().find(|(id, _)| *id == node).map(|(_, state)| state)
     }
@@ -52,9 +52,9 @@ impl<'a> Scene<'a, '_> {
         &self,
         from: NodeId,
         to: NodeId,
-    ) -> impl Iterator<Item = (&'a Event, &'a Summary)> {
+    ) -> impl Iterator<Item = (&'a Event, &'a MessageSummary)> {
         self.past.at_node(from, 0..self.seq).rev().filter_map(move |event| match &event.kind {
-            Kind::Send { message, summary } if message.to == to && message.from == from => {
+            EventKind::Send { message, summary } if message.to == to && message.from == from => {
                 Some((event, summary))
             }
             _ => None,
@@ -73,7 +73,7 @@ impl<'a> Scene<'a, '_> {
             MessageKind::VoteResponse,
         ];
         self.past.at_node(node, 0..self.seq).rev().filter(|event| {
-            matches!(&event.kind, Kind::Send { summary, .. } if OWN.contains(&summary.kind))
+            matches!(&event.kind, EventKind::Send { summary, .. } if OWN.contains(&summary.kind))
         })
     }
 }

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_system::{NodeId, Note};
-use squall_trace::{DropReason, Event, Kind, MessageId};
+use squall_system::{NodeId, RaftEvent};
+use squall_trace::{DropReason, Event, EventKind, MessageId};
 
 use super::loss;
-use super::past::Past;
-use super::reason::{Reason, Why};
+use super::past::TraceIndex;
+use super::reason::{Explanation, Reason};
 
 /// A state that a node reported.
 #[derive(Clone, Copy, Debug)]
@@ -31,13 +31,13 @@ struct Mismatch<'a> {
 }
 
 fn reported_state<'a>(event: &'a Event) -> Option<ReportedState<'a>> {
-    let Kind::Note { node, note } = event.kind else {
+    let EventKind::Note { node, note } = event.kind else {
         return None;
     };
     let (index, digest) = match note {
-        Note::Apply { index, digest, .. }
-        | Note::SnapshotTaken { index, digest, .. }
-        | Note::SnapshotInstalled { index, digest, .. } => (index, digest),
+        RaftEvent::Apply { index, digest, .. }
+        | RaftEvent::SnapshotTaken { index, digest, .. }
+        | RaftEvent::SnapshotInstalled { index, digest, .. } => (index, digest),
         _ => return None,
     };
     Some(ReportedState { event, node, index, digest })
@@ -45,7 +45,7 @@ fn reported_state<'a>(event: &'a Event) -> Option<ReportedState<'a>> {
 
 /// Looks for the first state that differs. Either of the two may be wrong: more likely it is the
 /// one that came out of a snapshot last.
-fn first_mismatch<'a>(past: &Past<'a>, until: u64) -> Option<Mismatch<'a>> {
+fn first_mismatch<'a>(past: &TraceIndex<'a>, until: u64) -> Option<Mismatch<'a>> {
     let mut at: BTreeMap<u64, ReportedState<'a>> = BTreeMap::new();
     for now in past.range(0..until.saturating_add(1)).iter().filter_map(reported_state) {
         let first = *at.entry(now.index).or_insert(now);
@@ -53,7 +53,7 @@ fn first_mismatch<'a>(past: &Past<'a>, until: u64) -> Option<Mismatch<'a>> {
             continue;
         }
         let is_applied = |state: &ReportedState<'_>| {
-            matches!(state.event.kind, Kind::Note { note: Note::Apply { .. }, .. })
+            matches!(state.event.kind, EventKind::Note { note: RaftEvent::Apply { .. }, .. })
         };
         let base = |state: &ReportedState<'_>| base(past, state).map(|(event, ..)| event.seq);
         let (wrong, first) = match is_applied(&now) && base(&first) > base(&now) {
@@ -70,13 +70,16 @@ fn first_mismatch<'a>(past: &Past<'a>, until: u64) -> Option<Mismatch<'a>> {
 }
 
 /// The snapshot that the state of a node came from, and how.
-fn base<'a>(past: &Past<'a>, state: &ReportedState<'_>) -> Option<(&'a Event, u64, &'static str)> {
+fn base<'a>(
+    past: &TraceIndex<'a>,
+    state: &ReportedState<'_>,
+) -> Option<(&'a Event, u64, &'static str)> {
     let from = past.start(state.node, state.event.seq).map_or(0, |event| event.seq);
     past.notes(state.node, from..state.event.seq).rev().find_map(|(event, note)| match *note {
-        Note::SnapshotInstalled { index, .. } => {
+        RaftEvent::SnapshotInstalled { index, .. } => {
             Some((event, index, "installed a snapshot at index"))
         }
-        Note::Recovered { snapshot_index, .. } if snapshot_index > 0 => {
+        RaftEvent::Recovered { snapshot_index, .. } if snapshot_index > 0 => {
             Some((event, snapshot_index, "restarted from its snapshot at index"))
         }
         _ => None,
@@ -84,7 +87,7 @@ fn base<'a>(past: &Past<'a>, state: &ReportedState<'_>) -> Option<(&'a Event, u6
 }
 
 /// Explains why two states that were reported up to an event differ, or a snapshot and a state.
-pub(crate) fn diverged(past: &Past<'_>, until: u64) -> Option<Why> {
+pub(crate) fn diverged(past: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
     if let Some(why) = accepted_damage(past, until) {
         return Some(why);
     }
@@ -94,7 +97,7 @@ pub(crate) fn diverged(past: &Past<'_>, until: u64) -> Option<Why> {
     let ReportedState { node, index, .. } = wrong;
     let mut reasons = vec![Reason::of(wrong.event)];
     let sentence = match (&wrong.event.kind, twin) {
-        (Kind::Note { note: Note::SnapshotTaken { .. }, .. }, Some(twin)) => {
+        (EventKind::Note { note: RaftEvent::SnapshotTaken { .. }, .. }, Some(twin)) => {
             reasons.push(same_state(twin));
             let then = match twin.index < index {
                 true => format!("a node that restores it will miss entry {index}"),
@@ -106,7 +109,7 @@ pub(crate) fn diverged(past: &Past<'_>, until: u64) -> Option<Why> {
                 twin.index
             )
         }
-        (Kind::Note { note: Note::SnapshotInstalled { .. }, .. }, _) => format!(
+        (EventKind::Note { note: RaftEvent::SnapshotInstalled { .. }, .. }, _) => format!(
             "After installing the leader's snapshot at index {index}, n{node} has a different \
              state than n{} had at index {index}. Part of the state is either missing from the \
              snapshot or not restored from it.",
@@ -117,7 +120,7 @@ pub(crate) fn diverged(past: &Past<'_>, until: u64) -> Option<Why> {
     if first.event.seq != wrong.event.seq {
         reasons.push(Reason::of(first.event));
     }
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 fn same_state(twin: ReportedState<'_>) -> Reason {
@@ -126,19 +129,21 @@ fn same_state(twin: ReportedState<'_>) -> Reason {
 
 /// A state that went back to that of the snapshot, with entries applied in between: seen without any
 /// other node to compare with.
-fn rolled_back(past: &Past<'_>, until: u64) -> Option<Why> {
+fn rolled_back(past: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
     let mut snapshots: BTreeMap<NodeId, ReportedState<'_>> = BTreeMap::new();
     let mut last: BTreeMap<NodeId, u64> = BTreeMap::new();
     for event in past.range(0..until.saturating_add(1)) {
-        let Kind::Note { node, note } = event.kind else {
+        let EventKind::Note { node, note } = event.kind else {
             continue;
         };
         match note {
-            Note::Recovered { snapshot_index: index, snapshot_digest: digest, .. } if index > 0 => {
+            RaftEvent::Recovered { snapshot_index: index, snapshot_digest: digest, .. }
+                if index > 0 =>
+            {
                 snapshots.insert(node, ReportedState { event, node, index, digest });
                 last.insert(node, digest);
             }
-            Note::Apply { index, digest, .. } => {
+            RaftEvent::Apply { index, digest, .. } => {
                 let before = last.insert(node, digest);
                 let from = snapshots.get(&node).filter(|from| from.digest == digest);
                 if let Some(from) =
@@ -147,7 +152,7 @@ fn rolled_back(past: &Past<'_>, until: u64) -> Option<Why> {
                     let wrong = ReportedState { event, node, index, digest };
                     let mut reasons = vec![Reason::of(event)];
                     let sentence = applied(past, &wrong, Some(*from), &mut reasons);
-                    return Some(Why::new(sentence, reasons));
+                    return Some(Explanation::new(sentence, reasons));
                 }
             }
             _ => {}
@@ -158,7 +163,7 @@ fn rolled_back(past: &Past<'_>, until: u64) -> Option<Why> {
 
 /// A state that differs after an entry was applied: since when, and what is missing?
 fn applied(
-    past: &Past<'_>,
+    past: &TraceIndex<'_>,
     wrong: &ReportedState<'_>,
     twin: Option<ReportedState<'_>>,
     reasons: &mut Vec<Reason>,
@@ -180,7 +185,7 @@ fn applied(
     }
     let replayed =
         past.notes(node, since.seq..wrong.event.seq).rev().find_map(|(event, note)| match note {
-            Note::Apply { index, .. } => Some((event, *index)),
+            RaftEvent::Apply { index, .. } => Some((event, *index)),
             _ => None,
         });
     match replayed {
@@ -200,23 +205,23 @@ fn applied(
 }
 
 /// A message that was changed on its way, and that its receiver took all the same.
-pub(crate) fn accepted_damage(past: &Past<'_>, until: u64) -> Option<Why> {
+pub(crate) fn accepted_damage(past: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
     let mut damaged: BTreeMap<MessageId, &Event> = BTreeMap::new();
     // Of two copies one may have been whole.
     let mut copied: BTreeSet<MessageId> = BTreeSet::new();
     let mut found = None;
     for event in past.range(0..until.saturating_add(1)) {
         match &event.kind {
-            Kind::Duplicate { message, .. } => {
+            EventKind::Duplicate { message, .. } => {
                 copied.insert(*message);
             }
-            Kind::Corrupt { message, .. } if !copied.contains(message) => {
+            EventKind::Corrupt { message, .. } if !copied.contains(message) => {
                 damaged.insert(*message, event);
             }
-            Kind::Drop { message, why: DropReason::Corrupt, .. } => {
+            EventKind::Drop { message, why: DropReason::Corrupt, .. } => {
                 damaged.remove(message);
             }
-            Kind::Receive { message, .. } => {
+            EventKind::Receive { message, .. } => {
                 if let Some(damage) = damaged.remove(message) {
                     found = Some((damage, event, *message));
                 }
@@ -236,5 +241,5 @@ pub(crate) fn accepted_damage(past: &Past<'_>, until: u64) -> Option<Why> {
         Reason::absent(format!("n{}", message.to), "no checksum is verified"),
         Reason::of(damage).because(sent),
     ];
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }

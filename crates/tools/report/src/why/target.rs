@@ -3,13 +3,13 @@
 use std::fmt;
 
 use squall_history::OpId;
-use squall_history::line::{parse_op_id, parse_tagged, plain_number};
+use squall_history::line::{parse_canonical_number, parse_op_id, parse_tagged};
 use squall_system::NodeId;
 use squall_trace::{FaultId, MessageId};
 
 /// What an explanation is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum ExplainTarget {
     /// A violation: that of a signature (`vote-kept/forgotten`), or the one that was proven first.
     Violation(Option<String>),
     /// The event with this number.
@@ -26,7 +26,7 @@ pub enum Target {
     Operation(OpId),
 }
 
-impl Target {
+impl ExplainTarget {
     /// The forms that [`Target::parse`] reads, for people.
     pub const FORMS: &str = "`violation`, a signature (vote-kept/forgotten), an event (its seq), a fault (f3), a \
          node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5)";
@@ -36,38 +36,39 @@ impl Target {
     /// # Errors
     ///
     /// What is none, with the forms that there are.
-    pub fn parse(text: &str) -> Result<Target, String> {
-        let entry =
-            |(node, index)| Some(Target::Entry(parse_tagged(node, 'n')?, plain_number(index)?));
+    pub fn parse(text: &str) -> Result<ExplainTarget, String> {
+        let entry = |(node, index)| {
+            Some(ExplainTarget::Entry(parse_tagged(node, 'n')?, parse_canonical_number(index)?))
+        };
         let fault = |text| FaultId::try_from(parse_tagged(text, 'f')?).ok();
         let found = match text {
-            "violation" => Some(Target::Violation(None)),
-            _ if text.contains('/') => Some(Target::Violation(Some(text.to_owned()))),
+            "violation" => Some(ExplainTarget::Violation(None)),
+            _ if text.contains('/') => Some(ExplainTarget::Violation(Some(text.to_owned()))),
             _ => None,
         };
         found
-            .or_else(|| plain_number(text).map(Target::Event))
-            .or_else(|| fault(text).map(Target::Fault))
-            .or_else(|| parse_tagged(text, 'n').map(Target::Node))
-            .or_else(|| MessageId::parse(text).map(Target::Message))
+            .or_else(|| parse_canonical_number(text).map(ExplainTarget::Event))
+            .or_else(|| fault(text).map(ExplainTarget::Fault))
+            .or_else(|| parse_tagged(text, 'n').map(ExplainTarget::Node))
+            .or_else(|| MessageId::parse(text).map(ExplainTarget::Message))
             .or_else(|| text.split_once('@').and_then(entry))
-            .or_else(|| parse_op_id(text).map(Target::Operation))
-            .ok_or_else(|| format!("cannot explain `{text}`; expected {}", Target::FORMS))
+            .or_else(|| parse_op_id(text).map(ExplainTarget::Operation))
+            .ok_or_else(|| format!("cannot explain `{text}`; expected {}", ExplainTarget::FORMS))
     }
 }
 
 /// As it is read.
-impl fmt::Display for Target {
+impl fmt::Display for ExplainTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Target::Violation(None) => write!(f, "violation"),
-            Target::Violation(Some(signature)) => write!(f, "{signature}"),
-            Target::Event(seq) => write!(f, "{seq}"),
-            Target::Fault(fault) => write!(f, "f{fault}"),
-            Target::Node(node) => write!(f, "n{node}"),
-            Target::Message(message) => write!(f, "{message}"),
-            Target::Entry(node, index) => write!(f, "n{node}@{index}"),
-            Target::Operation(op) => write!(f, "{op}"),
+            ExplainTarget::Violation(None) => write!(f, "violation"),
+            ExplainTarget::Violation(Some(signature)) => write!(f, "{signature}"),
+            ExplainTarget::Event(seq) => write!(f, "{seq}"),
+            ExplainTarget::Fault(fault) => write!(f, "f{fault}"),
+            ExplainTarget::Node(node) => write!(f, "n{node}"),
+            ExplainTarget::Message(message) => write!(f, "{message}"),
+            ExplainTarget::Entry(node, index) => write!(f, "n{node}@{index}"),
+            ExplainTarget::Operation(op) => write!(f, "{op}"),
         }
     }
 }
@@ -79,10 +80,13 @@ mod tests {
     #[test]
     fn every_form_is_read_as_it_is_written() {
         for text in ["violation", "sut/halt#x", "17", "f3", "n2", "n1>n3#42", "n3@17", "c2.5"] {
-            assert_eq!(Target::parse(text).map(|target| target.to_string()), Ok(text.to_owned()));
+            assert_eq!(
+                ExplainTarget::parse(text).map(|target| target.to_string()),
+                Ok(text.to_owned())
+            );
         }
         for text in ["", "x", "n", "n1>n3", "n1@x", "f99999999999", "c2", "-1"] {
-            let problem = Target::parse(text).expect_err(text);
+            let problem = ExplainTarget::parse(text).expect_err(text);
             assert!(problem.contains("n1>n3#42"), "{problem}");
         }
     }

@@ -1,6 +1,6 @@
 //! How is an explanation read in a terminal?
 
-use super::reason::{Reason, Why};
+use super::reason::{Explanation, Reason};
 
 /// How many lines a tree has, if nobody asks for all of it.
 pub const LINES_MAX: usize = 30;
@@ -19,7 +19,7 @@ struct Line {
     seq: Option<u64>,
 }
 
-impl Why {
+impl Explanation {
     /// The sentence and the tree, newest first. Of more than `lines_max` reasons the deepest ones are
     /// left out.
     #[must_use]
@@ -68,14 +68,14 @@ fn add(reason: &Reason, indent: usize, depth: usize, lines: &mut Vec<Line>) {
     if depth == 0 {
         return;
     }
-    let more = match reason.folded {
+    let more = match reason.omitted {
         0 => String::new(),
         folded => format!(" (and {folded} more)"),
     };
     lines.push(Line {
         time: reason.at.map_or("never".into(), squall_trace::text::time),
-        who: reason.who.clone(),
-        what: cut(&format!("{}{}{more}", "  ".repeat(indent), reason.what)),
+        who: reason.actor.clone(),
+        what: cut(&format!("{}{}{more}", "  ".repeat(indent), reason.description)),
         seq: reason.seq,
     });
     reason.because.iter().for_each(|reason| add(reason, indent + 1, depth - 1, lines));

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 
 use squall_history::Violation;
-use squall_system::{MessageKind, NodeId, NodeSet, Note};
-use squall_trace::{Event, Kind};
+use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent};
+use squall_trace::{Event, EventKind};
 
 use super::loss;
 use super::members;
-use super::past::{Past, nodes};
-use super::reason::{Reason, Why};
+use super::past::{TraceIndex, nodes};
+use super::reason::{Explanation, Reason};
 
 /// A node started without a vote, a term or entries that it had had.
-pub(crate) fn forgotten(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn forgotten(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let (&first, &last) = (violation.core.first()?, violation.core.last()?);
     let (promise, now) = (past.event(first)?, past.event(last)?);
-    let node = now.kind.about().node?;
+    let node = now.kind.subject().node?;
     let start = past.start(node, last).filter(|start| start.seq > promise.seq)?.seq;
     let mut why = loss::forgotten(past, node, promise, start)?;
     why.reasons.insert(0, Reason::of(now));
@@ -24,13 +24,13 @@ pub(crate) fn forgotten(past: &Past<'_>, violation: &Violation) -> Option<Why> {
 }
 
 /// The promise that bound a node, and the decision that made it.
-fn promised(past: &Past<'_>, promise: &Event) -> Reason {
+fn promised(past: &TraceIndex<'_>, promise: &Event) -> Reason {
     let decided = past.event(promise.cause);
     Reason::of(promise).because(decided.map(Reason::of))
 }
 
 /// Two leaders of one term: who elected them?
-pub(crate) fn two_leaders(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn two_leaders(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let elected = |seq: &u64| Some((past.event(*seq)?, Election::of(past, past.event(*seq)?)?));
     let all: Vec<(&Event, Election<'_>)> = violation.core.iter().filter_map(elected).collect();
     let [(_, one), (_, other)] = &all[..] else {
@@ -40,7 +40,7 @@ pub(crate) fn two_leaders(past: &Past<'_>, violation: &Violation) -> Option<Why>
         all.iter().rev().map(|(event, election)| election.reason(past, event)).collect();
     if let Some(mut why) = all.iter().find_map(|(event, election)| election.old_vote(past, event)) {
         reasons.append(&mut why.reasons);
-        return Some(Why::new(why.sentence, reasons));
+        return Some(Explanation::new(why.sentence, reasons));
     }
     let twice = one.voters().intersection(other.voters());
     if let Some(voter) = twice.iter().next() {
@@ -55,9 +55,9 @@ pub(crate) fn two_leaders(past: &Past<'_>, violation: &Violation) -> Option<Why>
         return Some(match why {
             Some(why) => {
                 reasons.extend(why.reasons);
-                Why::new(format!("{sentence} {}", why.sentence), reasons)
+                Explanation::new(format!("{sentence} {}", why.sentence), reasons)
             }
-            None => Why::new(sentence, reasons),
+            None => Explanation::new(sentence, reasons),
         });
     }
     let by_node = [(other, &all[1]), (one, &all[0])];
@@ -76,18 +76,18 @@ pub(crate) fn two_leaders(past: &Past<'_>, violation: &Violation) -> Option<Why>
         sentence = why.sentence;
         reasons.extend(why.reasons);
     }
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// A leader that too few members had voted for.
-pub(crate) fn too_few(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn too_few(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let events = violation.core.iter().rev().filter_map(|seq| past.event(*seq));
     let (leads, election) =
         events.into_iter().find_map(|event| Some((event, Election::of(past, event)?)))?;
     let mut reasons = vec![election.reason(past, leads)];
     if let Some(why) = members::stale(past, election.node, leads.seq) {
         reasons.extend(why.reasons);
-        return Some(Why::new(why.sentence, reasons));
+        return Some(Explanation::new(why.sentence, reasons));
     }
     let known = past.members(election.node, leads.seq);
     let sentence = format!(
@@ -97,7 +97,7 @@ pub(crate) fn too_few(past: &Past<'_>, violation: &Violation) -> Option<Why> {
         nodes(election.voters().iter()),
         known.map_or(NodeSet::EMPTY, |members| members.voters),
     );
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// An election that was won.
@@ -111,14 +111,14 @@ pub(crate) struct Election<'a> {
 
 impl<'a> Election<'a> {
     /// The votes that made a node leader at an event.
-    pub(crate) fn of(past: &Past<'a>, leads: &Event) -> Option<Election<'a>> {
-        let Kind::Note { node, note: Note::Role { term, .. } } = leads.kind else {
+    pub(crate) fn of(past: &TraceIndex<'a>, leads: &Event) -> Option<Election<'a>> {
+        let EventKind::Note { node, note: RaftEvent::Role { term, .. } } = leads.kind else {
             return None;
         };
         let from = past.start(node, leads.seq).map_or(0, |event| event.seq);
         let mut votes = BTreeMap::new();
         for (event, note) in past.notes(node, from..leads.seq) {
-            if matches!(*note, Note::Vote { term: of, candidate } if of == term && candidate == node)
+            if matches!(*note, RaftEvent::Vote { term: of, candidate } if of == term && candidate == node)
             {
                 votes.insert(node, event);
             }
@@ -132,7 +132,7 @@ impl<'a> Election<'a> {
     }
 
     /// The node became leader when a vote of an earlier term arrived.
-    fn old_vote(&self, past: &Past<'_>, leads: &Event) -> Option<Why> {
+    fn old_vote(&self, past: &TraceIndex<'_>, leads: &Event) -> Option<Explanation> {
         let Election { node, term, .. } = *self;
         let vote = past.received(node, MessageKind::VoteResponse, 0..leads.seq).next_back()?;
         let (from, given) = (vote.from, vote.summary.term);
@@ -142,7 +142,7 @@ impl<'a> Election<'a> {
              term {given}."
         );
         (is_cause && (1..term).contains(&given))
-            .then(|| Why::new(sentence, vec![Reason::of(vote.sent)]))
+            .then(|| Explanation::new(sentence, vec![Reason::of(vote.sent)]))
     }
 
     /// Who voted. A leader has its own vote, also if it reports none.
@@ -151,7 +151,7 @@ impl<'a> Election<'a> {
     }
 
     /// The election as a reason, with its votes and the members that the winner knew.
-    pub(crate) fn reason(&self, past: &Past<'_>, leads: &Event) -> Reason {
+    pub(crate) fn reason(&self, past: &TraceIndex<'_>, leads: &Event) -> Reason {
         let Election { node, term, .. } = *self;
         let members = past.members(node, leads.seq);
         let counted = members.map(|members| Reason::of(members.event));
@@ -169,13 +169,13 @@ impl<'a> Election<'a> {
 }
 
 /// A leader without an entry that was committed.
-pub(crate) fn incomplete(past: &Past<'_>, violation: &Violation) -> Option<Why> {
+pub(crate) fn incomplete(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let events: Vec<&Event> = violation.core.iter().filter_map(|seq| past.event(*seq)).collect();
     let leads = *events
         .iter()
-        .find(|event| matches!(event.kind, Kind::Note { note: Note::Role { .. }, .. }))?;
+        .find(|event| matches!(event.kind, EventKind::Note { note: RaftEvent::Role { .. }, .. }))?;
     let index = events.iter().find_map(|event| match event.kind {
-        Kind::Note { note: Note::Commit { index }, .. } => Some(index),
+        EventKind::Note { note: RaftEvent::Commit { index }, .. } => Some(index),
         _ => None,
     });
     let election = Election::of(past, leads)?;
@@ -184,16 +184,16 @@ pub(crate) fn incomplete(past: &Past<'_>, violation: &Violation) -> Option<Why> 
     reasons.extend(others.map(|event| Reason::of(event)));
     if let Some(why) = members::stale(past, election.node, leads.seq) {
         reasons.extend(why.reasons);
-        return Some(Why::new(why.sentence, reasons));
+        return Some(Explanation::new(why.sentence, reasons));
     }
     if let Some(why) = outdated(past, &election, leads) {
         reasons.extend(why.reasons);
-        return Some(Why::new(why.sentence, reasons));
+        return Some(Explanation::new(why.sentence, reasons));
     }
     // A voter that had the entry would not have voted for a log without it.
     let lost = election.votes.iter().find_map(|(&voter, vote)| {
         let had = past.notes(voter, 0..vote.seq).rev().find_map(|(event, note)| match note {
-            Note::Persisted { last_index, .. } if Some(*last_index) >= index => Some(event),
+            RaftEvent::Persisted { last_index, .. } if Some(*last_index) >= index => Some(event),
             _ => None,
         })?;
         let start = past.start(voter, vote.seq).filter(|start| start.seq > had.seq)?;
@@ -201,11 +201,11 @@ pub(crate) fn incomplete(past: &Past<'_>, violation: &Violation) -> Option<Why> 
     });
     let why = lost?;
     reasons.extend(why.reasons);
-    Some(Why::new(why.sentence, reasons))
+    Some(Explanation::new(why.sentence, reasons))
 }
 
 /// A vote for a candidate whose log is older than that of the voter (*Raft §5.4.1*).
-fn outdated(past: &Past<'_>, election: &Election<'_>, leads: &Event) -> Option<Why> {
+fn outdated(past: &TraceIndex<'_>, election: &Election<'_>, leads: &Event) -> Option<Explanation> {
     let node = election.node;
     let (term, index, own) = past.last_entry(node, leads.seq)?;
     let newer = |(&voter, vote): (&NodeId, &&Event)| {
@@ -218,5 +218,5 @@ fn outdated(past: &Past<'_>, election: &Election<'_>, leads: &Event) -> Option<W
          entry {its_index} (term {its_term}), while the log of n{node} ended with entry {index} \
          (term {term})."
     );
-    Some(Why::new(sentence, vec![Reason::of(held), Reason::of(own)]))
+    Some(Explanation::new(sentence, vec![Reason::of(held), Reason::of(own)]))
 }

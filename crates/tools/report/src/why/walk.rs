@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use squall_history::{OpId, Violation};
-use squall_system::{MessageKind, NodeId, Note, Role};
-use squall_trace::{Event, FaultId, Kind, MessageId};
+use squall_system::{MessageKind, NodeId, RaftEvent, Role};
+use squall_trace::{Event, EventKind, FaultId, MessageId};
 
 use super::loss;
 use super::operations;
-use super::past::{Past, nodes};
-use super::reason::{Reason, Why};
+use super::past::{TraceIndex, nodes};
+use super::reason::{Explanation, Reason};
 use super::refused::refused;
 use super::votes::Election;
 
@@ -21,12 +21,12 @@ const SHOWN_MAX: usize = 16;
 /// What happens all the time and explains nothing.
 fn is_routine(event: &Event) -> bool {
     let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
-    matches!(event.kind, Kind::Timer { .. })
-        || event.kind.about().message_kind.is_some_and(|kind| beat.contains(&kind))
+    matches!(event.kind, EventKind::Timer { .. })
+        || event.kind.subject().message_kind.is_some_and(|kind| beat.contains(&kind))
 }
 
 /// An event and its causes, newest first. A cause that is not older than its effect ends the walk.
-fn chain(past: &Past<'_>, event: &Event) -> Vec<Reason> {
+fn chain(past: &TraceIndex<'_>, event: &Event) -> Vec<Reason> {
     let mut reasons = vec![with_detail(past, event)];
     let mut last = event;
     for _ in 0..CHAIN_MAX {
@@ -43,26 +43,26 @@ fn chain(past: &Past<'_>, event: &Event) -> Vec<Reason> {
 }
 
 /// An event with what is special about it: the votes of a leader, the fault of a loss.
-fn with_detail(past: &Past<'_>, event: &Event) -> Reason {
+fn with_detail(past: &TraceIndex<'_>, event: &Event) -> Reason {
     match &event.kind {
-        Kind::Note { note: Note::Role { role: Role::Leader, .. }, .. } => {
+        EventKind::Note { note: RaftEvent::Role { role: Role::Leader, .. }, .. } => {
             Election::of(past, event).map_or(Reason::of(event), |won| won.reason(past, event))
         }
-        Kind::FaultStart { .. } => Reason::of(event),
+        EventKind::FaultStart { .. } => Reason::of(event),
         _ => Reason::of(event).because(loss::cause_of(past, event)),
     }
 }
 
 /// Why an event happened.
-pub(crate) fn event(past: &Past<'_>, event: &Event) -> Why {
-    if let Kind::Halt { node, detail, reason } = &event.kind
+pub(crate) fn event(past: &TraceIndex<'_>, event: &Event) -> Explanation {
+    if let EventKind::Halt { node, detail, reason } = &event.kind
         && *reason != squall_system::HaltReason::Removed
     {
         let mut why = refused(past, *node, event, detail);
         why.reasons.insert(0, Reason::of(event));
         return why;
     }
-    let node = event.kind.about().node;
+    let node = event.kind.subject().node;
     let first = chain(past, event).pop();
     let state = node.map_or(String::new(), |node| {
         let state = past.state(node, event.seq);
@@ -77,17 +77,17 @@ pub(crate) fn event(past: &Past<'_>, event: &Event) -> Why {
         )
     });
     let began = first.filter(|first| first.seq != Some(event.seq)).map_or(String::new(), |first| {
-        format!("The earliest cause shown is: {} {}.", first.who, first.what)
+        format!("The earliest cause shown is: {} {}.", first.actor, first.description)
     });
     let sentence = match state.is_empty() && began.is_empty() {
         true => "This event has no recorded cause.".to_owned(),
         false => [state, began].join(" ").trim().to_owned(),
     };
-    Why::new(sentence, chain(past, event))
+    Explanation::new(sentence, chain(past, event))
 }
 
 /// The events that prove a violation, where no rule knows more.
-pub(crate) fn core(past: &Past<'_>, violation: &Violation) -> Why {
+pub(crate) fn core(past: &TraceIndex<'_>, violation: &Violation) -> Explanation {
     let events = violation.core.iter().rev().filter_map(|seq| past.event(*seq)).take(SHOWN_MAX);
     let reasons: Vec<Reason> = events
         .map(|event| with_detail(past, event).because(past.event(event.cause).map(Reason::of)))
@@ -96,18 +96,18 @@ pub(crate) fn core(past: &Past<'_>, violation: &Violation) -> Why {
         true => "The violation cites no events in this trace.",
         false => "These events contradict each other.",
     };
-    Why::new(sentence, reasons)
+    Explanation::new(sentence, reasons)
 }
 
 /// Where something happens: the kind of event, the node, and who was to get the message.
 type Place<'a> = (&'a str, Option<NodeId>, Option<NodeId>);
 
 /// What a fault did.
-pub(crate) fn fault(past: &Past<'_>, id: FaultId) -> Option<Why> {
-    let of_it = past.events().iter().filter(|event| event.kind.about().fault == Some(id));
+pub(crate) fn fault(past: &TraceIndex<'_>, id: FaultId) -> Option<Explanation> {
+    let of_it = past.events().iter().filter(|event| event.kind.subject().fault == Some(id));
     let mut done: BTreeMap<Place<'_>, (&Event, usize)> = BTreeMap::new();
     for event in of_it {
-        let about = event.kind.about();
+        let about = event.kind.subject();
         let link = about.message.map(|message| message.to);
         let place = (event.kind.name(), about.node, link);
         done.entry(place)
@@ -116,12 +116,12 @@ pub(crate) fn fault(past: &Past<'_>, id: FaultId) -> Option<Why> {
     }
     let lost: usize = done
         .iter()
-        .filter(|(_, (last, _))| matches!(last.kind, Kind::Drop { .. }))
+        .filter(|(_, (last, _))| matches!(last.kind, EventKind::Drop { .. }))
         .map(|(_, (_, others))| others + 1)
         .sum();
     let ended: Vec<NodeId> = done
         .iter()
-        .filter(|(_, (last, _))| matches!(last.kind, Kind::Crash { .. }))
+        .filter(|(_, (last, _))| matches!(last.kind, EventKind::Crash { .. }))
         .filter_map(|((_, node, _), _)| *node)
         .collect();
     let mut effects = Vec::new();
@@ -137,34 +137,34 @@ pub(crate) fn fault(past: &Past<'_>, id: FaultId) -> Option<Why> {
     };
     let reasons = done.into_values().map(|(event, others)| Reason::of(event).and_others(others));
     let reasons: Vec<Reason> = reasons.collect();
-    (!reasons.is_empty()).then(|| Why::new(format!("Fault f{id} {effects}."), reasons))
+    (!reasons.is_empty()).then(|| Explanation::new(format!("Fault f{id} {effects}."), reasons))
 }
 
 /// Why a node is as it is at the end.
-pub(crate) fn node(past: &Past<'_>, node: NodeId) -> Option<Why> {
+pub(crate) fn node(past: &TraceIndex<'_>, node: NodeId) -> Option<Explanation> {
     let last = past.at_node(node, 0..u64::MAX).rev().find(|event| {
         matches!(
             event.kind,
-            Kind::Crash { .. }
-                | Kind::Halt { .. }
-                | Kind::Panic { .. }
-                | Kind::Start { .. }
-                | Kind::Note { note: Note::Role { .. }, .. }
+            EventKind::Crash { .. }
+                | EventKind::Halt { .. }
+                | EventKind::Panic { .. }
+                | EventKind::Start { .. }
+                | EventKind::Note { note: RaftEvent::Role { .. }, .. }
         )
     })?;
     Some(event(past, last))
 }
 
 /// The fate of a message.
-pub(crate) fn message(past: &Past<'_>, message: MessageId) -> Option<Why> {
+pub(crate) fn message(past: &TraceIndex<'_>, message: MessageId) -> Option<Explanation> {
     let (sent, summary) = past.sent(message)?;
     let fate = past.fate(message);
     let what = summary.kind.name();
     let sentence = match fate.map(|event| &event.kind) {
-        Some(Kind::Drop { why, fault, .. }) if *fault != 0 => {
+        Some(EventKind::Drop { why, fault, .. }) if *fault != 0 => {
             format!("The {what} was dropped ({}, fault f{fault}).", why.name())
         }
-        Some(Kind::Drop { why, .. }) => format!("The {what} was dropped ({}).", why.name()),
+        Some(EventKind::Drop { why, .. }) => format!("The {what} was dropped ({}).", why.name()),
         Some(_) => {
             let effects = fate.map_or(0, |event| effects(past, event).count());
             format!("The {what} was delivered to n{} and caused {effects} events.", message.to)
@@ -175,18 +175,18 @@ pub(crate) fn message(past: &Past<'_>, message: MessageId) -> Option<Why> {
     let mut reasons: Vec<Reason> = effects.collect();
     reasons.extend(fate.map(|event| Reason::of(event).because(loss::cause_of(past, event))));
     reasons.extend(chain(past, sent));
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
-fn effects<'a>(past: &Past<'a>, cause: &Event) -> impl Iterator<Item = &'a Event> + use<'a> {
+fn effects<'a>(past: &TraceIndex<'a>, cause: &Event) -> impl Iterator<Item = &'a Event> + use<'a> {
     let seq = cause.seq;
     let after = past.range(seq..seq.saturating_add(2_000));
     after.iter().filter(move |event| event.cause == seq)
 }
 
 /// How an operation ended.
-pub(crate) fn operation(past: &Past<'_>, op: OpId) -> Option<Why> {
-    let own = || past.events().iter().filter(|event| event.kind.about().op == Some(op));
+pub(crate) fn operation(past: &TraceIndex<'_>, op: OpId) -> Option<Explanation> {
+    let own = || past.events().iter().filter(|event| event.kind.subject().op == Some(op));
     let last = own().next_back()?;
     if let Some(why) = operations::suspicious(past, op) {
         return Some(why);
@@ -194,46 +194,50 @@ pub(crate) fn operation(past: &Past<'_>, op: OpId) -> Option<Why> {
     let mut reasons = chain(past, last);
     reasons.extend(own().rev().take(SHOWN_MAX).map(Reason::of));
     let sentence = match &last.kind {
-        Kind::Return { node, .. } if *node != 0 => {
+        EventKind::Return { node, .. } if *node != 0 => {
             format!("n{node} ({}) responded to op {op}.", past.role(*node, last.seq))
         }
-        Kind::Return { .. } => format!("No node responded to op {op}, and the client gave up."),
+        EventKind::Return { .. } => {
+            format!("No node responded to op {op}, and the client gave up.")
+        }
         _ => format!(
             "Op {op} has not completed. Its last event is: {}.",
-            squall_trace::text::what(&last.kind)
+            squall_trace::text::describe(&last.kind)
         ),
     };
-    Some(Why::new(sentence, reasons))
+    Some(Explanation::new(sentence, reasons))
 }
 
 /// The life of an entry in the log of a node.
-pub(crate) fn entry(past: &Past<'_>, node: NodeId, index: u64) -> Option<Why> {
+pub(crate) fn entry(past: &TraceIndex<'_>, node: NodeId, index: u64) -> Option<Explanation> {
     let mut durable = false;
     let mut held = false;
     let mut changes: Vec<&Event> = Vec::new();
     for event in past.at_node(node, 0..u64::MAX) {
         let matters = match &event.kind {
-            Kind::Note { note, .. } => match note {
-                Note::Append { index: of, .. } if *of == index => {
+            EventKind::Note { note, .. } => match note {
+                RaftEvent::Append { index: of, .. } if *of == index => {
                     (held, durable) = (true, false);
                     true
                 }
-                Note::Apply { index: of, .. } => *of == index,
-                Note::Truncate { from } if *from <= index && held => {
+                RaftEvent::Apply { index: of, .. } => *of == index,
+                RaftEvent::Truncate { from } if *from <= index && held => {
                     held = false;
                     true
                 }
-                Note::Persisted { last_index, .. } if *last_index >= index && held && !durable => {
+                RaftEvent::Persisted { last_index, .. }
+                    if *last_index >= index && held && !durable =>
+                {
                     durable = true;
                     true
                 }
-                Note::SnapshotInstalled { index: to, .. } if *to >= index && !held => {
+                RaftEvent::SnapshotInstalled { index: to, .. } if *to >= index && !held => {
                     held = true;
                     true
                 }
                 _ => false,
             },
-            Kind::Crash { .. } | Kind::Halt { .. } if held => {
+            EventKind::Crash { .. } | EventKind::Halt { .. } if held => {
                 held = false;
                 true
             }
@@ -252,7 +256,7 @@ pub(crate) fn entry(past: &Past<'_>, node: NodeId, index: u64) -> Option<Why> {
         changes.iter().rev().take(SHOWN_MAX).map(|e| Reason::of(e)).collect();
     let first = changes
         .iter()
-        .find(|event| matches!(event.kind, Kind::Note { note: Note::Append { .. }, .. }));
+        .find(|event| matches!(event.kind, EventKind::Note { note: RaftEvent::Append { .. }, .. }));
     reasons.extend(first.into_iter().flat_map(|event| chain(past, event).into_iter().skip(1)));
-    past.at_node(node, 0..u64::MAX).next().map(|_| Why::new(sentence, reasons))
+    past.at_node(node, 0..u64::MAX).next().map(|_| Explanation::new(sentence, reasons))
 }

@@ -13,31 +13,34 @@ use std::path::{Path, PathBuf};
 
 use driver::Browser;
 use serde_json::json;
-use squall_report::explored::{Explored, Jump, Moment};
-use squall_report::{Commands, Subject, write_comparison, write_page};
+use squall_report::curve::{CurvePoint, FailureCurve, ProbabilityJump};
+use squall_report::{ReportInput, SuggestedCommands, write_comparison, write_report};
 use squall_system::Op;
-use squall_trace::{Event, Kind, Query, Recording, StateTable};
+use squall_trace::{Event, EventKind, Query, Recording, StateTable};
 
 /// Loads one of the repository's golden traces.
 fn golden(name: &str) -> Recording {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces/golden").join(name);
     let file = File::open(path).expect("the golden trace exists");
     squall_trace::reader(file)
-        .and_then(squall_trace::Reader::read_all)
+        .and_then(squall_trace::TraceReader::read_all)
         .expect("the golden trace is valid")
 }
 
 /// Writes the report for `input` to a temporary file and returns its path.
-fn write(subject: &Subject, name: &str) -> PathBuf {
+fn write(input: &ReportInput, name: &str) -> PathBuf {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.html"));
     let mut file = File::create(&path).expect("failed to create the report file");
-    write_page(subject, &mut file).expect("failed to write the report");
+    write_report(input, &mut file).expect("failed to write the report");
     path
 }
 
 /// Returns a run that fails with a stale read.
-fn failing() -> Subject {
-    Subject::of_trace(golden("raftexample-stale-read.jsonl.zst"), Commands::default())
+fn failing() -> ReportInput {
+    ReportInput::from_trace(
+        golden("raftexample-stale-read.jsonl.zst"),
+        SuggestedCommands::default(),
+    )
 }
 
 #[test]
@@ -47,7 +50,8 @@ fn script_agrees_with_rust_implementation() {
     for name in ["raftexample-stale-read.jsonl.zst", "chaos.jsonl.zst"] {
         let recording = golden(name);
         let events = recording.events.clone();
-        let page = write(&Subject::of_trace(recording, Commands::default()), "agreement");
+        let page =
+            write(&ReportInput::from_trace(recording, SuggestedCommands::default()), "agreement");
         browser.open(&page, "");
         states_agree(&mut browser, &events);
         searches_agree(&mut browser, &events);
@@ -123,8 +127,8 @@ fn network_access_is_blocked() {
 #[ignore = "needs Chromium"]
 fn keyboard_shortcuts_navigate_the_run() {
     let mut browser = Browser::start("keys");
-    let subject = failing();
-    let page = write(&subject, "keys");
+    let input = failing();
+    let page = write(&input, "keys");
     browser.open(&page, "");
     browser.press("f");
     let whole = browser.evaluate("squall.viewport.to - squall.viewport.from");
@@ -155,15 +159,15 @@ fn run_data_is_never_parsed_as_html() {
         "\u{202e}\u{0}\u{7}\u{fffd}\u{2028}",
         &"long ".repeat(2000),
     ];
-    let mut subject = failing();
-    subject.name = values[0].to_owned();
-    for event in &mut subject.events {
-        if let Kind::Invoke { op, id } = &mut event.kind {
+    let mut input = failing();
+    input.name = values[0].to_owned();
+    for event in &mut input.events {
+        if let EventKind::Invoke { op, id } = &mut event.kind {
             let value = values[id.number as usize % values.len()];
             **op = Op::Put { key: value.to_owned().into(), value: value.to_owned().into() };
         }
     }
-    browser.open(&write(&subject, "hostile"), "");
+    browser.open(&write(&input, "hostile"), "");
     browser.evaluate("squall.filter('k:op.invoke')");
     browser.evaluate("squall.select(squall.events.find((event) => event.k === 'op.invoke').seq)");
     assert_eq!(browser.evaluate("window.broken ?? 0"), 0);
@@ -192,18 +196,18 @@ fn every_control_has_an_accessible_name() {
 #[ignore = "needs Chromium"]
 fn clicking_a_jump_selects_its_event() {
     let mut browser = Browser::start("curve");
-    let mut subject = failing();
-    let moment = |index: usize, percent: u64| Moment {
-        at: subject.events[index].at,
+    let mut input = failing();
+    let moment = |index: usize, percent: u64| CurvePoint {
+        at: input.events[index].at,
         percent,
         interval: (percent.saturating_sub(9), (percent + 9).min(100)),
     };
     let moments = vec![moment(10, 20), moment(120, 30), moment(160, 90), moment(200, 100)];
     let (from, to) = (moments[1], moments[2]);
-    let seq = Some(subject.events[140].seq);
-    let jumps = vec![Jump { from, to, seq, text: "<b>n1</b> leads".to_owned() }];
-    subject.explored = Some(Explored { moments, jumps, parts: vec![("links", 40)] });
-    browser.open(&write(&subject, "curve"), "");
+    let seq = Some(input.events[140].seq);
+    let jumps = vec![ProbabilityJump { from, to, seq, text: "<b>n1</b> leads".to_owned() }];
+    input.curve = Some(FailureCurve { points: moments, jumps, sources: vec![("links", 40)] });
+    browser.open(&write(&input, "curve"), "");
     let jump = browser.evaluate("document.querySelector('#jumps button').textContent");
     assert!(
         jump.as_str().is_some_and(|text| text.ends_with("30% → 90%: <b>n1</b> leads")),
@@ -243,9 +247,9 @@ fn comparison_draws_both_runs() {
 fn long_runs_load() {
     let mut browser = Browser::start("long");
     for count in [10_000, 200_000] {
-        let mut subject = failing();
-        subject.events = long_run(&subject.events, count);
-        let page = write(&subject, "long");
+        let mut input = failing();
+        input.events = long_run(&input.events, count);
+        let page = write(&input, "long");
         let ready = browser.open(&page, "");
         let bytes = page.metadata().map_or(0, |found| found.len());
         eprintln!("{count} events: {} kB, ready after {ready} ms", bytes / 1000);

@@ -61,7 +61,7 @@ pub(crate) struct OverrideArgs {
 impl OverrideArgs {
     /// Returns the `--set` overrides as key-value pairs, followed by those implied by the shorthand
     /// flags.
-    pub(crate) fn all(&self) -> Vec<(String, String)> {
+    pub(crate) fn to_pairs(&self) -> Vec<(String, String)> {
         let named = [("flaw", &self.flaw), ("sut", &self.sut)];
         let named = named.into_iter().filter_map(|(key, name)| Some((key.into(), name.clone()?)));
         self.keys.set.iter().cloned().chain(named).collect()
@@ -69,7 +69,7 @@ impl OverrideArgs {
 }
 
 /// Parses a duration with a unit, such as `500ms`, `90s`, `3m` or `2h`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let hours = text.strip_suffix('h').and_then(|hours| hours.parse::<u64>().ok());
     let seconds = hours.and_then(|hours| hours.checked_mul(3600)).map(Duration::from_secs);
     let shorter =
@@ -86,11 +86,11 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TimeoutArgs {
     /// Not supported, because it could mean simulated time or wall-clock time.
-    #[arg(long, hide = true, value_parser = no_timeout)]
+    #[arg(long, hide = true, value_parser = reject_timeout)]
     timeout: Option<String>,
 }
 
-fn no_timeout(_: &str) -> Result<String, String> {
+fn reject_timeout(_: &str) -> Result<String, String> {
     Err("--timeout is ambiguous in a simulation. Use --set limits.duration=DURATION or --set \
          limits.settle=DURATION to limit simulated time, --set limits.events-max=N to limit the \
          length of a run, or --set limits.check-max=N to limit the checker's work"
@@ -102,13 +102,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_have_a_unit() {
-        assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
-        assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));
-        assert_eq!(duration("3m"), Ok(Duration::from_secs(180)));
-        assert_eq!(duration("2h"), Ok(Duration::from_secs(7200)));
+    fn duration_requires_a_unit() {
+        assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
+        assert_eq!(parse_duration("90s"), Ok(Duration::from_secs(90)));
+        assert_eq!(parse_duration("3m"), Ok(Duration::from_secs(180)));
+        assert_eq!(parse_duration("2h"), Ok(Duration::from_secs(7200)));
         for wrong in ["5", "m", "h", "-1s", "5 parsecs", "soon", ""] {
-            assert!(duration(wrong).is_err(), "{wrong}");
+            assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
     }
 }

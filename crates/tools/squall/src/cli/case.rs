@@ -5,8 +5,8 @@
 use std::path::Path;
 
 use squall_history::Violation;
-use squall_scenario::{Case, CaseExpect, is_signature};
-use squall_testbed::Report;
+use squall_scenario::{Case, CaseExpect, signature_matches};
+use squall_testbed::RunReport;
 use squall_trace::Verdict;
 
 use crate::cli::output::{Color, CommandError};
@@ -17,37 +17,37 @@ use crate::lookup;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CaseOutcome {
     /// The verdict is the expected one.
-    Held,
+    AsExpected,
     /// The case should have failed, but it passed or failed with a different signature.
-    Gone,
+    NotReproduced,
     /// The case should have passed, but it failed.
     Failed,
     /// The run was inconclusive.
     Unknown,
     /// A second process produced a different trace hash.
-    Differs,
+    Nondeterministic,
 }
 
 impl CaseOutcome {
     /// Returns the exit code that `corpus verify` uses for this outcome.
-    pub(crate) fn exit(self) -> u8 {
+    pub(crate) fn exit_code(self) -> u8 {
         match self {
-            CaseOutcome::Held => exit::PASS,
-            CaseOutcome::Gone => exit::GONE,
+            CaseOutcome::AsExpected => exit::PASS,
+            CaseOutcome::NotReproduced => exit::NOT_REPRODUCED,
             CaseOutcome::Failed => exit::FAIL,
             CaseOutcome::Unknown => exit::UNKNOWN,
-            CaseOutcome::Differs => exit::NONDETERMINISM,
+            CaseOutcome::Nondeterministic => exit::NONDETERMINISM,
         }
     }
 
     /// Returns the name used in JSON output.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            CaseOutcome::Held => "held",
-            CaseOutcome::Gone => "gone",
+            CaseOutcome::AsExpected => "held",
+            CaseOutcome::NotReproduced => "gone",
             CaseOutcome::Failed => "failed",
             CaseOutcome::Unknown => "unknown",
-            CaseOutcome::Differs => "differs",
+            CaseOutcome::Nondeterministic => "differs",
         }
     }
 }
@@ -80,33 +80,38 @@ pub(crate) fn parse(
 
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
 /// the expected one.
-pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, Report), CommandError> {
+pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError> {
     let plan = squall_testbed::plan(&case.scenario, case.seed);
     let report = program::run(&plan, &mut |_| {});
     let outcome = match fresh::hash(&record::header(&plan, &[]))? == report.hash {
-        true => judge(&case.expect, &report.verdict),
-        false => CaseOutcome::Differs,
+        true => compare_verdict(&case.expect, &report.verdict),
+        false => CaseOutcome::Nondeterministic,
     };
     Ok((outcome, report))
 }
 
 /// Compares a verdict with the expected one. A run can have several violations, and any of them may
 /// match the expected signature.
-pub(crate) fn judge(expect: &CaseExpect, verdict: &Verdict) -> CaseOutcome {
+pub(crate) fn compare_verdict(expect: &CaseExpect, verdict: &Verdict) -> CaseOutcome {
     match (expect, verdict) {
         (_, Verdict::Unknown(_)) => CaseOutcome::Unknown,
-        (CaseExpect::Pass { .. }, Verdict::Pass) => CaseOutcome::Held,
+        (CaseExpect::Pass { .. }, Verdict::Pass) => CaseOutcome::AsExpected,
         (CaseExpect::Pass { .. }, Verdict::Fail(_)) => CaseOutcome::Failed,
         (CaseExpect::Fail { signature }, Verdict::Fail(violations)) => {
-            let found = |violation: &Violation| is_signature(signature, &violation.signature());
-            if violations.iter().any(found) { CaseOutcome::Held } else { CaseOutcome::Gone }
+            let found =
+                |violation: &Violation| signature_matches(signature, &violation.signature());
+            if violations.iter().any(found) {
+                CaseOutcome::AsExpected
+            } else {
+                CaseOutcome::NotReproduced
+            }
         }
-        (CaseExpect::Fail { .. }, Verdict::Pass) => CaseOutcome::Gone,
+        (CaseExpect::Fail { .. }, Verdict::Pass) => CaseOutcome::NotReproduced,
     }
 }
 
 /// Formats an expected verdict, such as `pass` or `fail linearizable/stale-read`.
-pub(crate) fn expectation(expect: &CaseExpect) -> String {
+pub(crate) fn format_expectation(expect: &CaseExpect) -> String {
     match expect {
         CaseExpect::Pass { .. } => "pass".to_owned(),
         CaseExpect::Fail { signature } => format!("fail {signature}"),
@@ -114,14 +119,14 @@ pub(crate) fn expectation(expect: &CaseExpect) -> String {
 }
 
 /// Returns the signature of a failed run, and `pass` or `unknown` otherwise.
-pub(crate) fn ending(report: &Report) -> String {
+pub(crate) fn verdict_label(report: &RunReport) -> String {
     report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned())
 }
 
 /// Returns a parenthesized remark if the trace hash differs from the one stored in the case, and an
 /// empty string otherwise.
-pub(crate) fn moved(case: &Case, report: &Report) -> String {
-    let now = squall_trace::hash_text(report.hash);
+pub(crate) fn hash_change_note(case: &Case, report: &RunReport) -> String {
+    let now = squall_trace::format_hash(report.hash);
     match &case.recorded {
         Some(recorded) if recorded.hash != now => format!(
             "  (the trace changed since squall {} recorded it: hash was {}, now {now})",
@@ -145,16 +150,22 @@ mod tests {
     }
 
     #[test]
-    fn a_case_holds_if_it_ends_as_it_says() {
+    fn verdict_is_compared_with_expectation() {
         let fail = |signature: &str| CaseExpect::Fail { signature: signature.to_owned() };
-        let pass = CaseExpect::Pass { was: None };
+        let pass = CaseExpect::Pass { former_signature: None };
         let stale = fail("linearizable/stale-read");
-        assert_eq!(judge(&stale, &failure(&["lost-update", "stale-read"])), CaseOutcome::Held);
-        assert_eq!(judge(&fail("linearizable/*"), &failure(&["lost-update"])), CaseOutcome::Held);
-        assert_eq!(judge(&stale, &failure(&["lost-update"])), CaseOutcome::Gone);
-        assert_eq!(judge(&stale, &Verdict::Pass), CaseOutcome::Gone);
-        assert_eq!(judge(&pass, &Verdict::Pass), CaseOutcome::Held);
-        assert_eq!(judge(&pass, &failure(&["stale-read"])), CaseOutcome::Failed);
-        assert_eq!(judge(&pass, &Verdict::Unknown(String::new())), CaseOutcome::Unknown);
+        assert_eq!(
+            compare_verdict(&stale, &failure(&["lost-update", "stale-read"])),
+            CaseOutcome::AsExpected
+        );
+        assert_eq!(
+            compare_verdict(&fail("linearizable/*"), &failure(&["lost-update"])),
+            CaseOutcome::AsExpected
+        );
+        assert_eq!(compare_verdict(&stale, &failure(&["lost-update"])), CaseOutcome::NotReproduced);
+        assert_eq!(compare_verdict(&stale, &Verdict::Pass), CaseOutcome::NotReproduced);
+        assert_eq!(compare_verdict(&pass, &Verdict::Pass), CaseOutcome::AsExpected);
+        assert_eq!(compare_verdict(&pass, &failure(&["stale-read"])), CaseOutcome::Failed);
+        assert_eq!(compare_verdict(&pass, &Verdict::Unknown(String::new())), CaseOutcome::Unknown);
     }
 }

@@ -18,7 +18,7 @@ fn visible(squall: &Command) -> Command {
 pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandError> {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut visible(squall), program::command(), &mut text);
-    output::file(&String::from_utf8_lossy(&text))?;
+    output::print_raw(&String::from_utf8_lossy(&text))?;
     Ok(exit::PASS)
 }
 
@@ -29,8 +29,8 @@ pub(crate) fn man(squall: Command, directory: &Path) -> Result<u8, CommandError>
     written.map_err(|error| {
         CommandError::environment(format!("cannot write to {}: {error}", directory.display()))
     })?;
-    let label = output::label("wrote", Style::Good, false);
-    output::note(&format!(
+    let label = output::label("wrote", Style::Success, false);
+    output::eprint_line(&format!(
         "{label}  man pages; view them with `man -l {}/squall.1`",
         directory.display()
     ));

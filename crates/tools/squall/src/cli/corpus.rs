@@ -57,9 +57,9 @@ const REGRESSIONS: &str = "regressions";
 const KNOWN_BUGS: &str = "known-bugs";
 
 /// The marker file that excludes a subdirectory from the enclosing corpus.
-const OWN_CORPUS: &str = ".corpus";
+const CORPUS_MARKER: &str = ".corpus";
 
-const ENDING: &str = ".case.toml";
+const CASE_SUFFIX: &str = ".case.toml";
 
 /// Runs `squall corpus` and returns its exit code.
 pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError> {
@@ -72,21 +72,21 @@ pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError
 }
 
 /// A file in a corpus.
-enum Entry {
+enum CorpusEntry {
     Case(PathBuf),
     Trace(PathBuf),
 }
 
-impl Entry {
+impl CorpusEntry {
     fn path(&self) -> &Path {
         match self {
-            Entry::Case(path) | Entry::Trace(path) => path,
+            CorpusEntry::Case(path) | CorpusEntry::Trace(path) => path,
         }
     }
 }
 
 /// Finds all cases and traces under `directory`, recursively, sorted by path.
-fn entries(directory: &Path) -> Result<Vec<Entry>, CommandError> {
+fn entries(directory: &Path) -> Result<Vec<CorpusEntry>, CommandError> {
     let mut found = Vec::new();
     let mut open = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {
@@ -99,11 +99,11 @@ fn entries(directory: &Path) -> Result<Vec<Entry>, CommandError> {
         for path in listed.flatten().map(|entry| entry.path()) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() {
-                open.extend(Some(path).filter(|folder| !folder.join(OWN_CORPUS).exists()));
-            } else if name.ends_with(ENDING) || name.ends_with(".case.json") {
-                found.push(Entry::Case(path));
+                open.extend(Some(path).filter(|folder| !folder.join(CORPUS_MARKER).exists()));
+            } else if name.ends_with(CASE_SUFFIX) || name.ends_with(".case.json") {
+                found.push(CorpusEntry::Case(path));
             } else if name.ends_with(".jsonl") || name.ends_with(".jsonl.zst") {
-                found.push(Entry::Trace(path));
+                found.push(CorpusEntry::Trace(path));
             }
         }
     }
@@ -115,7 +115,7 @@ fn entries(directory: &Path) -> Result<Vec<Entry>, CommandError> {
 fn cases(directory: &Path, color: Color) -> Result<Vec<(PathBuf, Case)>, CommandError> {
     let mut cases = Vec::new();
     for entry in entries(directory)? {
-        if let Entry::Case(path) = entry {
+        if let CorpusEntry::Case(path) = entry {
             let case = case::load(&path, &[], color)?;
             cases.push((path, case));
         }

@@ -13,7 +13,7 @@ use squall_trace::Event;
 
 use crate::cli::args::FormatArgs;
 use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{exit, inspect, page, runs};
+use crate::cli::{exit, inspect, report, runs};
 
 /// Arguments of `squall diff`.
 #[derive(Debug, ClapArgs)]
@@ -39,23 +39,23 @@ pub(crate) struct DiffArgs {
 
 /// Runs `squall diff` and returns its exit code.
 pub(crate) fn diff(args: &DiffArgs, color: Color) -> Result<u8, CommandError> {
-    let [first, second] = [runs::trace_of(&args.first)?, runs::trace_of(&args.second)?];
+    let [first, second] = [runs::resolve(&args.first)?, runs::resolve(&args.second)?];
     let [a, b] = [inspect::read(&first, color)?, inspect::read(&second, color)?];
     let found = squall_report::diff::diff(&a, &b);
     if !args.quiet {
         let text = match args.result.format {
             Format::Human => squall_report::diff::render(&found, [&a, &b], args.limit),
-            Format::Json => format!("{}\n", document(args, &found)),
+            Format::Json => format!("{}\n", to_json(args, &found)),
         };
-        output::result(&text)?;
+        output::print_result(&text)?;
     }
     if let Some(file) = &args.html {
-        page::compare([&first, &second], file, color)?;
+        report::save_comparison([&first, &second], file, color)?;
     }
-    Ok(if found.is_none() { exit::PASS } else { exit::FAIL })
+    Ok(if found.is_identical() { exit::PASS } else { exit::FAIL })
 }
 
-fn document(args: &DiffArgs, found: &squall_report::diff::Difference<'_>) -> Value {
+fn to_json(args: &DiffArgs, found: &squall_report::diff::RunDiff<'_>) -> Value {
     let line = |event: Option<&Event>| {
         event.map(|event| {
             let mut line = String::new();
@@ -63,14 +63,14 @@ fn document(args: &DiffArgs, found: &squall_report::diff::Difference<'_>) -> Val
             serde_json::from_str::<Value>(&line).expect("a trace line is valid JSON")
         })
     };
-    let then = found.then.iter().map(|(name, [a, b])| json!({ "name": name, "a": a, "b": b }));
+    let then = found.outcomes.iter().map(|(name, [a, b])| json!({ "name": name, "a": a, "b": b }));
     let totals = found.totals.iter().map(|(kind, [a, b])| json!({ "kind": kind, "a": a, "b": b }));
     json!({
         "type": "diff",
         "v": "1.0",
         "a": args.first,
         "b": args.second,
-        "same": found.same,
+        "same": found.common_prefix_len,
         "first": { "a": line(found.first[0]), "b": line(found.first[1]) },
         "then": then.collect::<Vec<_>>(),
         "totals": totals.collect::<Vec<_>>(),

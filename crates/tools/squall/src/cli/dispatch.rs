@@ -6,19 +6,19 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::cli::catalogue::{self, Listing, SchemaOf};
-use crate::cli::certify::{self, CertifyArgs};
+use crate::cli::benchmark::{self, BenchmarkArgs};
 use crate::cli::check::{self, CheckArgs, ExportArgs};
 use crate::cli::corpus::{self, CorpusArgs};
+use crate::cli::crash_test::{self, CrashTestArgs};
 use crate::cli::diff::{self, DiffArgs};
 use crate::cli::explore::{self, ExploreArgs};
-use crate::cli::gauntlet::{self, GauntletArgs};
 use crate::cli::hash::{self, HashArgs};
 use crate::cli::init::{self, InitArgs};
 use crate::cli::inspect::{self, InspectArgs};
+use crate::cli::list::{self, ListTopic, SchemaFormat};
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::page::{self, ReportArgs};
 use crate::cli::replay::{self, ReplayArgs};
+use crate::cli::report::{self, ReportArgs};
 use crate::cli::run::{self, RunArgs};
 use crate::cli::shrink::{self, ShrinkArgs};
 use crate::cli::sweep::{self, MergeArgs, PlanArgs, StatusArgs, SweepArgs};
@@ -77,9 +77,9 @@ enum Command {
     /// Show the progress of a sweep
     Status(StatusArgs),
     /// Rerun a short workload with a crash at every possible point
-    Certify(CertifyArgs),
+    Certify(CrashTestArgs),
     /// Measure how quickly each injected bug is detected
-    Gauntlet(Box<GauntletArgs>),
+    Gauntlet(Box<BenchmarkArgs>),
     /// Run a scenario against real processes and check the history
     Torture(Box<TortureArgs>),
     /// Set up a project with a scenario, a CI workflow or an adapter
@@ -91,12 +91,12 @@ enum Command {
     /// List scenarios, keys, checks, faults, bugs, events and more
     List {
         /// The topic to list.
-        what: Listing,
+        what: ListTopic,
     },
     /// Print the JSON Schema of a file format
     Schema {
         /// The file format to describe.
-        what: SchemaOf,
+        what: SchemaFormat,
     },
     /// Explain an error code, signature, check, exit code or key
     Explain {
@@ -134,10 +134,10 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
             progress::end();
         }
         Command::Torture(_) => {}
-        _ => interrupt::listen().map_err(CommandError::environment)?,
+        _ => interrupt::install().map_err(CommandError::environment)?,
     }
-    progress::watch();
-    settings::warn(&Args::command());
+    progress::start();
+    settings::warn_unknown_variables(&Args::command());
     Ok(())
 }
 
@@ -145,7 +145,7 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
 pub(crate) fn dispatch(args: Args) -> ExitCode {
     let color = args.color;
     if let Err(stop) = prepare(&args.command) {
-        output::note(&stop.message);
+        output::eprint_line(&stop.message);
         return stop.code.into();
     }
     let done = match args.command {
@@ -154,15 +154,15 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Shrink(args) => shrink::shrink(&args, color),
         Command::Diff(args) => diff::diff(&args, color),
         Command::Explore(args) => explore::explore(&args, color),
-        Command::Certify(args) => certify::certify(&args, color),
+        Command::Certify(args) => crash_test::crash_test(&args, color),
         Command::Inspect(args) => inspect::inspect(&args, color),
-        Command::Report(args) => page::page(&args, color),
+        Command::Report(args) => report::report(&args, color),
         Command::Corpus(args) => corpus::corpus(&args, color),
         Command::Init(args) => init::init(args, color),
         Command::Check(args) => check::check(&args, color),
         Command::Export(args) => check::export(&args, color),
-        Command::List { what } => catalogue::list(what, color),
-        Command::Schema { what } => catalogue::schema(what),
+        Command::List { what } => list::list(what, color),
+        Command::Schema { what } => list::schema(what),
         Command::Explain { code } => explain::explain(&code),
         Command::Completions { shell } => completions::completions(&Args::command(), shell),
         Command::Man { directory } => completions::man(Args::command(), &directory),
@@ -170,13 +170,13 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Plan(args) => sweep::plan(&args, color),
         Command::Merge(args) => sweep::merge(&args),
         Command::Status(args) => sweep::status(&args),
-        Command::Gauntlet(args) => gauntlet::gauntlet(&args, color),
+        Command::Gauntlet(args) => benchmark::bench_detection(&args, color),
         Command::Torture(args) => torture::torture(&args, color),
         Command::Worker => sweep::worker(),
         Command::Hash(args) => hash::hash(&args, color),
     };
     done.unwrap_or_else(|error: CommandError| {
-        output::note(&error.message);
+        output::eprint_line(&error.message);
         error.code
     })
     .into()

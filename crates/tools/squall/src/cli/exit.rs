@@ -12,13 +12,13 @@ pub(crate) const ENVIRONMENT: u8 = 1;
 /// An argument, scenario, case or trace is invalid. Nothing was written.
 pub(crate) const BAD_INPUT: u8 = 2;
 /// There were no seeds or cases to run.
-pub(crate) const NOTHING: u8 = 4;
+pub(crate) const NOTHING_TO_RUN: u8 = 4;
 /// The result is inconclusive, because a limit was reached or there was nothing to check.
 pub(crate) const UNKNOWN: u8 = 5;
 /// A sweep passed vacuously: it missed its canary bug or a required coverage point.
-pub(crate) const BLIND: u8 = 6;
+pub(crate) const VACUOUS: u8 = 6;
 /// A recorded failure no longer reproduces with the same signature.
-pub(crate) const GONE: u8 = 7;
+pub(crate) const NOT_REPRODUCED: u8 = 7;
 /// Two runs of the same plan produced different events.
 pub(crate) const NONDETERMINISM: u8 = 8;
 /// The work is incomplete, and rerunning the command resumes it (`EX_TEMPFAIL`).
@@ -27,7 +27,7 @@ pub(crate) const INCOMPLETE: u8 = 75;
 pub(crate) const FAIL: u8 = 100;
 
 /// Returns the exit code for a verdict.
-pub(crate) fn of(verdict: &Verdict) -> u8 {
+pub(crate) fn for_verdict(verdict: &Verdict) -> u8 {
     match verdict {
         Verdict::Pass => PASS,
         Verdict::Fail(_) => FAIL,
@@ -36,27 +36,27 @@ pub(crate) fn of(verdict: &Verdict) -> u8 {
 }
 
 /// An exit code with its description, for `--help` and `squall explain`.
-pub(crate) struct Code {
+pub(crate) struct ExitCodeInfo {
     pub(crate) code: u8,
     /// The verdict labels that are printed with this code.
     pub(crate) verdicts: &'static [&'static str],
     pub(crate) about: &'static str,
 }
 
-const fn code(code: u8, verdicts: &'static [&'static str], about: &'static str) -> Code {
-    Code { code, verdicts, about }
+const fn code(code: u8, verdicts: &'static [&'static str], about: &'static str) -> ExitCodeInfo {
+    ExitCodeInfo { code, verdicts, about }
 }
 
 /// All documented exit codes. The Rust runtime uses 101 for a panic, and 130 and 143 follow the
 /// shell convention for signals.
-pub(crate) const CODES: &[Code] = &[
+pub(crate) const CODES: &[ExitCodeInfo] = &[
     code(PASS, &["PASS", "held"], "passed"),
     code(ENVIRONMENT, &[], "system error, such as a file that can't be written"),
     code(BAD_INPUT, &[], "invalid arguments or input file"),
-    code(NOTHING, &["NOTHING"], "there was nothing to run"),
+    code(NOTHING_TO_RUN, &["NOTHING"], "there was nothing to run"),
     code(UNKNOWN, &["UNKNOWN"], "inconclusive: a limit was reached, or there was nothing to check"),
-    code(BLIND, &["BLIND"], "vacuous pass: a sweep missed its canary bug or required coverage"),
-    code(GONE, &["GONE"], "the recorded failure no longer reproduces"),
+    code(VACUOUS, &["BLIND"], "vacuous pass: a sweep missed its canary bug or required coverage"),
+    code(NOT_REPRODUCED, &["GONE"], "the recorded failure no longer reproduces"),
     code(
         NONDETERMINISM,
         &["NONDET", "NONDETERMINISTIC"],
@@ -73,7 +73,7 @@ pub(crate) const CODES: &[Code] = &[
 pub(crate) fn help() -> String {
     let mut text = String::from("Exit codes:\n");
     // Omit the codes that only follow the shell's signal convention.
-    for Code { code, about, .. } in CODES.iter().filter(|code| code.code < 126) {
+    for ExitCodeInfo { code, about, .. } in CODES.iter().filter(|code| code.code < 126) {
         text.push_str(&format!("  {code:>3}  {about}\n"));
     }
     text + "\nAny flag can also be set in the environment (SQUALL_SEED=7) or in \

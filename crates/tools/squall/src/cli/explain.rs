@@ -3,54 +3,54 @@
 
 use crate::InjectedBug;
 use squall_scenario::RecoveryBounds;
-use squall_trace::Situation;
+use squall_trace::CoveragePoint;
 
 use crate::cli::output::{self, CommandError};
-use crate::cli::{exit, keys, program, words};
+use crate::cli::{exit, format, keys, program};
 
 /// The signatures that a sweep reports when a seed crashes or hangs its worker process.
-const OF_WORKERS: &[(&str, &str)] = &[
+const WORKER_SIGNATURES: &[(&str, &str)] = &[
     ("sut/aborted", "the seed crashed its worker process in two separate attempts"),
     ("sut/hung", "the seed ran for longer than --wall-limit in wall-clock time"),
 ];
 
 /// Runs `squall explain`.
 pub(crate) fn explain(word: &str) -> Result<u8, CommandError> {
-    output::result(&words::fitted(&meaning(word)?))?;
+    output::print_result(&format::wrap_lines(&explanation(word)?))?;
     Ok(exit::PASS)
 }
 
-fn meaning(word: &str) -> Result<String, CommandError> {
-    if let Some(text) = of_sweep(word) {
+fn explanation(word: &str) -> Result<String, CommandError> {
+    if let Some(text) = sweep_signature(word) {
         return Ok(text);
     }
     match word.split_once('/') {
-        Some(("situation", name)) => return situation(name),
+        Some(("situation", name)) => return coverage_point(name),
         Some(("flaw", id)) => {
             return Ok(match program::injected_bugs().find(|(bug, _)| bug.id == id) {
-                Some((bug, sut_flag)) => flaw(bug, &sut_flag),
-                None => flaw(program::default().injected_bug(id)?, ""),
+                Some((bug, sut_flag)) => injected_bug(bug, &sut_flag),
+                None => injected_bug(program::default().injected_bug(id)?, ""),
             });
         }
         _ => {}
     }
-    let text = problem(word).or_else(|| exit_code(word)).or_else(|| check(word));
+    let text = error_code(word).or_else(|| exit_code(word)).or_else(|| check(word));
     let text = text.or_else(|| signature(word)).or_else(|| keys::event(word));
-    text.or_else(|| keys::explained(word)).ok_or_else(|| unknown(word))
+    text.or_else(|| keys::explain(word)).ok_or_else(|| unknown_term(word))
 }
 
 /// Returns every signature that a single run can fail with, and its description.
 pub(crate) fn signatures() -> Vec<(String, &'static str)> {
-    let others = squall_torture::SIGNATURES.iter().chain(OF_WORKERS);
+    let others = squall_torture::SIGNATURES.iter().chain(WORKER_SIGNATURES);
     let others = others.map(|(signature, about)| ((*signature).to_owned(), *about));
     squall_testbed::signatures().chain(others).collect()
 }
 
 /// Returns whether `text` is a known signature, or a pattern such as `sut/*` that matches one.
 pub(crate) fn is_signature(text: &str) -> bool {
-    let text = squall_checker::without_place(text);
+    let text = squall_checker::without_location(text);
     signatures().iter().any(|(known, _)| match text.strip_suffix('*') {
-        Some(beginning) => known.starts_with(beginning),
+        Some(prefix) => known.starts_with(prefix),
         None => known == text,
     })
 }
@@ -63,25 +63,26 @@ pub(crate) fn hint(word: &str) -> String {
     }
     let known: Vec<String> = signatures().into_iter().map(|(signature, _)| signature).collect();
     let known: Vec<&str> = known.iter().map(String::as_str).collect();
-    if let Some(near) = squall_trace::nearest(squall_checker::without_place(word), &known) {
+    if let Some(near) = squall_trace::closest_match(squall_checker::without_location(word), &known)
+    {
         return format!("; did you mean `{near}`?");
     }
     let check = word.split('/').next().unwrap_or(word);
     let checks: Vec<&str> = squall_testbed::checks().map(|(name, _)| name).collect();
-    if let Some(near) = squall_trace::nearest(check, &checks).filter(|near| *near != check) {
+    if let Some(near) = squall_trace::closest_match(check, &checks).filter(|near| *near != check) {
         return format!("; did you mean the check `{near}`?");
     }
-    let beginning = format!("{check}/");
+    let prefix = format!("{check}/");
     let kinds: Vec<&str> =
-        known.into_iter().filter(|signature| signature.starts_with(&beginning)).collect();
+        known.into_iter().filter(|signature| signature.starts_with(&prefix)).collect();
     match kinds.is_empty() {
         true => String::new(),
         false => format!("; expected one of {}", kinds.join(", ")),
     }
 }
 
-fn problem(word: &str) -> Option<String> {
-    let mut codes = squall_scenario::problem::CODES.iter();
+fn error_code(word: &str) -> Option<String> {
+    let mut codes = squall_scenario::diagnostic::CODES.iter();
     let (code, meaning) = codes.find(|(known, _)| known.eq_ignore_ascii_case(word))?;
     Some(format!("{code}: {meaning}\n"))
 }
@@ -90,7 +91,7 @@ fn problem(word: &str) -> Option<String> {
 fn exit_code(word: &str) -> Option<String> {
     let number = word.strip_prefix("exit/").unwrap_or(word);
     let mut codes = exit::CODES.iter();
-    let exit::Code { code, verdicts, about } = codes.find(|code| {
+    let exit::ExitCodeInfo { code, verdicts, about } = codes.find(|code| {
         code.code.to_string() == number
             || code.verdicts.iter().any(|verdict| verdict.eq_ignore_ascii_case(word))
     })?;
@@ -106,7 +107,7 @@ fn exit_code(word: &str) -> Option<String> {
 fn needs(check: &str) -> String {
     let needs = match check {
         "liveness" => Some("a run that continues until all faults are healed".to_owned()),
-        _ => squall_checker::exercised::needs(check),
+        _ => squall_checker::exercised::prerequisites(check),
     };
     needs.map_or(String::new(), |needs| {
         format!("  needs  {needs}; otherwise the check is reported as `not exercised`\n")
@@ -114,13 +115,13 @@ fn needs(check: &str) -> String {
 }
 
 /// Returns a line listing the Raft events that `check` reads, or an empty string if it reads none.
-fn notes(check: &str) -> String {
+fn raft_events(check: &str) -> String {
     let feeds = |(_, checks): &(&str, Vec<&str>)| checks.contains(&check);
     let notes: Vec<&str> =
-        squall_checker::fed_by_notes().filter(feeds).map(|(note, _)| note).collect();
+        squall_checker::checks_by_raft_event().filter(feeds).map(|(note, _)| note).collect();
     match notes.is_empty() {
         true => String::new(),
-        false => format!("  reads  {}\n", words::folded(&notes.join(", "), 9, 9)),
+        false => format!("  reads  {}\n", format::wrap(&notes.join(", "), 9, 9)),
     }
 }
 
@@ -128,10 +129,10 @@ fn notes(check: &str) -> String {
 fn check(word: &str) -> Option<String> {
     let name = word.strip_prefix("check/").unwrap_or(word);
     let (name, about) = squall_testbed::checks().find(|(known, _)| *known == name)?;
-    let mut text = format!("check/{name}: {about}\n{}{}", needs(name), notes(name));
-    let beginning = format!("{name}/");
+    let mut text = format!("check/{name}: {about}\n{}{}", needs(name), raft_events(name));
+    let prefix = format!("{name}/");
     for (signature, about) in signatures() {
-        if signature.starts_with(&beginning) {
+        if signature.starts_with(&prefix) {
             text.push_str(&format!("  {signature}: {about}\n"));
         }
     }
@@ -139,24 +140,24 @@ fn check(word: &str) -> Option<String> {
 }
 
 fn signature(word: &str) -> Option<String> {
-    let plain = squall_checker::without_place(word);
+    let plain = squall_checker::without_location(word);
     let (signature, about) = signatures().into_iter().find(|(known, _)| known == plain)?;
     let check = signature.split('/').next().unwrap_or(&signature);
-    let (_, promise) = squall_testbed::checks().find(|(known, _)| *known == check)?;
+    let (_, check_about) = squall_testbed::checks().find(|(known, _)| *known == check)?;
     let program = program::command();
     Some(format!(
-        "{signature}: {about}\n  check  {check}: {promise}\n{}  next   use `{program} \
+        "{signature}: {about}\n  check  {check}: {check_about}\n{}  next   use `{program} \
              inspect TRACE --why` to find the cause\n",
         needs(check)
     ))
 }
 
 /// Explains a signature that applies to a whole sweep rather than to one run.
-fn of_sweep(word: &str) -> Option<String> {
+fn sweep_signature(word: &str) -> Option<String> {
     let (signature, about) = squall_sweep::SIGNATURES.iter().find(|(known, _)| *known == word)?;
     let mut text =
         format!("{signature}: {about}\n  check  applies to a whole sweep, not to a single run\n");
-    if *signature == RecoveryBounds::BROKEN {
+    if *signature == RecoveryBounds::FAILURE_SIGNATURE {
         let program = program::command();
         text.push_str(&format!(
             "  next   rerun the slowest seed from the sweep's summary with `{program} run \
@@ -168,11 +169,11 @@ fn of_sweep(word: &str) -> Option<String> {
     Some(text)
 }
 
-fn unknown(word: &str) -> CommandError {
+fn unknown_term(word: &str) -> CommandError {
     let hint = match hint(word) {
         hint if hint.is_empty() => {
             let codes: Vec<&str> =
-                squall_scenario::problem::CODES.iter().map(|(code, _)| *code).collect();
+                squall_scenario::diagnostic::CODES.iter().map(|(code, _)| *code).collect();
             let codes = codes.join(" ");
             format!(
                 "; expected an error code ({codes}), check/NAME, CHECK/KIND, exit/CODE, \
@@ -185,15 +186,15 @@ fn unknown(word: &str) -> CommandError {
     CommandError::bad_input(format!("unknown term `{word}`{hint}"))
 }
 
-fn flaw(flaw: &InjectedBug, sut_flag: &str) -> String {
-    let InjectedBug { id, about, origin, trigger, scenario, .. } = flaw;
+fn injected_bug(bug: &InjectedBug, sut_flag: &str) -> String {
+    let InjectedBug { id, about, origin, trigger, scenario, .. } = bug;
     let program = program::command();
     // Print each name in a form that `squall explain` accepts.
-    let names = flaw.expected.iter().map(|name| match name.contains('/') {
+    let names = bug.expected.iter().map(|name| match name.contains('/') {
         true => (*name).to_owned(),
         false => format!("check/{name}"),
     });
-    let run = match flaw.only_slows_recovery() {
+    let run = match bug.only_slows_recovery() {
         true => String::new(),
         false => format!("{program} run swarm --flaw {id}{sut_flag}\n"),
     };
@@ -201,21 +202,21 @@ fn flaw(flaw: &InjectedBug, sut_flag: &str) -> String {
         "flaw/{id}: {about}\n  made by   {origin}\n  does harm when {trigger}\n  found by  {}, \
          within {} seeds\nTo plant it:\n\n{run}{program} sweep {scenario} --flaw {id}{sut_flag}\n",
         names.collect::<Vec<_>>().join(", "),
-        flaw.max_seeds,
+        bug.max_seeds,
     )
 }
 
-fn situation(name: &str) -> Result<String, CommandError> {
-    let Some(situation) = Situation::named(name) else {
-        let names: Vec<&str> = Situation::ALL.iter().map(|known| known.name()).collect();
-        let help = match squall_trace::nearest(name, &names) {
+fn coverage_point(name: &str) -> Result<String, CommandError> {
+    let Some(point) = CoveragePoint::from_name(name) else {
+        let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
+        let help = match squall_trace::closest_match(name, &names) {
             Some(near) => format!("did you mean `{near}`?"),
             None => "see `squall list coverage`".to_owned(),
         };
         return Err(CommandError::bad_input(format!("unknown coverage point `{name}`; {help}")));
     };
-    let mut text = format!("situation/{name}: {}\n", situation.about());
-    for need in situation.needs() {
+    let mut text = format!("situation/{name}: {}\n", point.description());
+    for need in point.preconditions() {
         text.push_str(&format!("  needs {need}\n"));
     }
     text.push_str(&format!(
@@ -234,7 +235,7 @@ mod tests {
 
     #[test]
     fn explanation_rules_name_existing_signatures() {
-        for name in squall_report::why::explained() {
+        for name in squall_report::why::supported_signatures() {
             assert!(is_known(name), "{name}");
         }
     }

@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
-use squall_report::explored::{Explored as Curve, Jump, Moment};
+use squall_report::curve::{CurvePoint, FailureCurve as Curve, ProbabilityJump};
 use squall_system::{MessageKind, Nanos};
-use squall_testbed::explore::{Explored, Share};
+use squall_testbed::explore::{Exploration, FailureRate};
 use squall_trace::{Event, text};
 
-use crate::cli::args::{OutputArgs, duration};
+use crate::cli::args::{OutputArgs, parse_duration};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::shrink::{self, Failure};
-use crate::cli::{exit, page, program, progress, runs, words};
+use crate::cli::{exit, format, program, progress, report, runs};
 
 /// Arguments of `squall explore`.
 #[derive(Debug, ClapArgs)]
@@ -30,7 +30,7 @@ pub(crate) struct ExploreArgs {
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub(crate) branches: u64,
     /// Stop after this much wall-clock time and report the results so far.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
     pub(crate) budget: Duration,
     /// Write an HTML report with the failure probability plotted above the timeline. For a run in
     /// .squall/runs, one is written next to the trace by default.
@@ -41,60 +41,62 @@ pub(crate) struct ExploreArgs {
 }
 
 /// Width of a 100 % bar, in characters.
-const BAR: usize = 20;
+const BAR_WIDTH: usize = 20;
 
 /// Runs `squall explore` and returns its exit code.
 pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandError> {
-    let source = runs::trace_of(&args.target)?;
+    let source = runs::resolve(&args.target)?;
     let failure = shrink::failure(&source, color)?;
     if !args.print.quiet {
         let label = output::label("explore", Style::Plain, color.on_stderr());
         let (name, seed) = (&failure.plan.scenario.name, failure.plan.seed);
-        let branches = words::count(args.branches, "branch", "branches");
-        output::note(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
-        output::note(&format!("          {branches} from each branch point"));
+        let branches = format::count(args.branches, "branch", "branches");
+        output::eprint_line(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
+        output::eprint_line(&format!("          {branches} from each branch point"));
     }
     let started = Instant::now();
-    let mut go_on = |moments| {
-        progress::EXPLORED.note(moments as u64, 0);
+    let mut keep_going = |moments| {
+        progress::EXPLORED.set(moments as u64, 0);
         started.elapsed() < args.budget
     };
     let mut run = program::run;
     let Failure { plan, signature, .. } = &failure;
     let found =
-        squall_testbed::explore::explore(plan, signature, args.branches, &mut run, &mut go_on);
-    let found = found.map_err(|now| shrink::gone(signature, &now))?;
+        squall_testbed::explore::explore(plan, signature, args.branches, &mut run, &mut keep_going);
+    let found = found.map_err(|now| shrink::not_reproduced(signature, &now))?;
     let mut events = Vec::new();
     program::run(plan, &mut |event| {
-        if event.at <= found.fails_at && matters(event) {
+        if event.at <= found.fails_at && is_significant(event) {
             events.push(event.clone());
         }
     });
     let curve = curve(&found, &events);
     let mut text = match args.print.result.format {
-        Format::Human => human(&curve, found.fails_at, color.on_stdout()),
-        Format::Json => format!("{}\n", document(&failure, &found, &events)),
+        Format::Human => render_text(&curve, found.fails_at, color.on_stdout()),
+        Format::Json => format!("{}\n", to_json(&failure, &found, &events)),
     };
-    let page = page::keep_explored(&source, curve, args.html.as_deref(), color)?;
+    let page = report::save_explored(&source, curve, args.html.as_deref(), color)?;
     if let (Some(page), Format::Human) = (page, args.print.result.format) {
         text.push_str(&format!("  report  {}\n", page.display()));
     }
-    output::result(&text)?;
+    output::print_result(&text)?;
     Ok(exit::PASS)
 }
 
 /// Returns whether an event could explain a jump in failure probability. Timers, disk operations
 /// and heartbeats are too frequent to be informative.
-fn matters(event: &Event) -> bool {
+fn is_significant(event: &Event) -> bool {
     let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
-    let about = event.kind.about();
-    !matches!(event.kind, squall_trace::Kind::Timer { .. } | squall_trace::Kind::Disk { .. })
-        && about.message_kind.is_none_or(|kind| !beat.contains(&kind))
+    let about = event.kind.subject();
+    !matches!(
+        event.kind,
+        squall_trace::EventKind::Timer { .. } | squall_trace::EventKind::Disk { .. }
+    ) && about.message_kind.is_none_or(|kind| !beat.contains(&kind))
 }
 
 /// Converts the results to percentages, and annotates each jump with the last event before it.
-fn curve(found: &Explored, events: &[Event]) -> Curve {
-    let moment = |(at, share): (Nanos, Share)| Moment {
+fn curve(found: &Exploration, events: &[Event]) -> Curve {
+    let moment = |(at, share): (Nanos, FailureRate)| CurvePoint {
         at,
         percent: share.percent(),
         interval: share.interval(),
@@ -102,54 +104,57 @@ fn curve(found: &Explored, events: &[Event]) -> Curve {
     let jumps = found.jumps().map(|[from, to]| {
         let first = events.partition_point(|event| event.at < from.0);
         let inside = &events[first..events.partition_point(|event| event.at < to.0)];
-        Jump {
+        ProbabilityJump {
             from: moment(from),
             to: moment(to),
             seq: inside.last().map(|event| event.seq),
-            text: happened(inside),
+            text: describe_last_event(inside),
         }
     });
     Curve {
-        moments: found.moments.iter().copied().map(moment).collect(),
+        points: found.by_time.iter().copied().map(moment).collect(),
         jumps: jumps.collect(),
-        parts: found.parts.iter().map(|(name, share)| (*name, share.percent())).collect(),
+        sources: found.by_source.iter().map(|(name, share)| (*name, share.percent())).collect(),
     }
 }
 
 /// Describes the last of `events` in one short line.
-fn happened(events: &[Event]) -> String {
+fn describe_last_event(events: &[Event]) -> String {
     let Some(last) = events.last() else { return "only heartbeats and timers".to_owned() };
-    let last = words::cut(&format!("{} {}", text::who(&last.kind), text::what(&last.kind)), 60);
+    let last = format::truncate(
+        &format!("{} {}", text::actor(&last.kind), text::describe(&last.kind)),
+        60,
+    );
     match events.len() {
         1 => last,
         several => format!("{last} (last of {several} events)"),
     }
 }
 
-fn human(found: &Curve, fails_at: Nanos, color: bool) -> String {
+fn render_text(found: &Curve, fails_at: Nanos, color: bool) -> String {
     let mut out = "  sim time   P(fail)  95% interval\n".to_owned();
-    for Moment { at, percent, interval: (low, high) } in &found.moments {
+    for CurvePoint { at, percent, interval: (low, high) } in &found.points {
         if let Some(jump) = found.jumps.iter().find(|jump| jump.to.at == *at) {
             out.push_str(&format!("{:29}^ {}\n", "", jump.text));
         }
-        let bar = "#".repeat(BAR * *percent as usize / 100);
+        let bar = "#".repeat(BAR_WIDTH * *percent as usize / 100);
         let time = text::exact_time(*at);
         out.push_str(&format!("  {time:<9}  {percent:>4}%    {low:>3}-{high:<3}   |{bar}\n"));
     }
     out.push_str("\n  P(fail) when one source of randomness is reseeded (low means it matters)\n");
-    for (name, percent) in &found.parts {
+    for (name, percent) in &found.sources {
         out.push_str(&format!("  {name:<9}  {percent:>4}%\n"));
     }
     let end = format!("the run fails at {}", text::time(fails_at));
-    out + &format!("{}  {end}\n", output::label("done", Style::Good, color))
+    out + &format!("{}  {end}\n", output::label("done", Style::Success, color))
 }
 
-fn document(failure: &Failure, found: &Explored, events: &[Event]) -> Value {
-    let share = |share: &Share| {
+fn to_json(failure: &Failure, found: &Exploration, events: &[Event]) -> Value {
+    let share = |share: &FailureRate| {
         let (low, high) = share.interval();
-        json!({ "failed": share.failed, "of": share.of, "percent": share.percent(), "interval": [low, high] })
+        json!({ "failed": share.failed, "of": share.total, "percent": share.percent(), "interval": [low, high] })
     };
-    let moments = found.moments.iter().map(|(at, of)| json!({ "t": at, "share": share(of) }));
+    let moments = found.by_time.iter().map(|(at, of)| json!({ "t": at, "share": share(of) }));
     let jumps = found.jumps().map(|[from, to]| {
         json!({ "from": from.0, "to": to.0, "events": events
             .iter()
@@ -158,7 +163,7 @@ fn document(failure: &Failure, found: &Explored, events: &[Event]) -> Value {
             .collect::<Vec<_>>() })
     });
     let parts: serde_json::Map<String, Value> =
-        found.parts.iter().map(|(name, of)| ((*name).to_owned(), share(of))).collect();
+        found.by_source.iter().map(|(name, of)| ((*name).to_owned(), share(of))).collect();
     json!({
         "type": "explore",
         "v": "1.0",

@@ -11,22 +11,22 @@ use std::process::{Child, ChildStdin, Stdio};
 use serde::{Deserialize, Serialize};
 use squall_scenario::Plan;
 use squall_system::Nanos;
-use squall_trace::{Header, Verdict};
+use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::output::CommandError;
 use crate::cli::program;
-use crate::cli::record::{self, Difference};
+use crate::cli::record::{self, TraceDifference};
 use crate::cli::run::failure_time;
 use crate::explanation::run_and_explain;
 
 /// Runs the plan described by `header` in a fresh process and returns its trace hash.
-pub(crate) fn hash(header: &Header) -> Result<u64, CommandError> {
-    let text = answer(start(header, &[])?)?;
-    u64::from_str_radix(text.trim(), 16).map_err(unusable)
+pub(crate) fn hash(header: &TraceHeader) -> Result<u64, CommandError> {
+    let text = wait_for_output(spawn_child(header, &[])?)?;
+    u64::from_str_radix(text.trim(), 16).map_err(child_error)
 }
 
-fn answer((child, _lifeline): (Child, ChildStdin)) -> Result<String, CommandError> {
-    let output = child.wait_with_output().map_err(unusable)?;
+fn wait_for_output((child, _lifeline): (Child, ChildStdin)) -> Result<String, CommandError> {
+    let output = child.wait_with_output().map_err(child_error)?;
     if !output.status.success() {
         return Err(CommandError::environment(format!(
             "the child process failed with {}",
@@ -49,55 +49,58 @@ pub(crate) struct Rerun {
 
 impl Rerun {
     /// Runs the plan in the current process and collects the details.
-    pub(crate) fn of(plan: &Plan) -> Self {
+    pub(crate) fn run(plan: &Plan) -> Self {
         let (report, explanation) = run_and_explain(|observer| program::run(plan, observer));
         let at = match &report.verdict {
-            Verdict::Fail(violations) => failure_time(&violations[0], report.at),
-            Verdict::Pass | Verdict::Unknown(_) => report.at,
+            Verdict::Fail(violations) => failure_time(&violations[0], report.end_time),
+            Verdict::Pass | Verdict::Unknown(_) => report.end_time,
         };
         Rerun { hash: report.hash, at, explanation }
     }
 }
 
 /// Runs the plan described by `header` in a fresh process and returns the details of its failure.
-pub(crate) fn rerun(header: &Header) -> Result<Rerun, CommandError> {
-    let text = answer(start(header, &["--explain"])?)?;
-    serde_json::from_str(&text).map_err(unusable)
+pub(crate) fn rerun(header: &TraceHeader) -> Result<Rerun, CommandError> {
+    let text = wait_for_output(spawn_child(header, &["--explain"])?)?;
+    serde_json::from_str(&text).map_err(child_error)
 }
 
 /// Runs the plan both here and in a fresh process, and returns the first event that differs, if
 /// any.
-pub(crate) fn difference(plan: &Plan, header: &Header) -> Result<Option<Difference>, CommandError> {
-    let (mut child, _lifeline) = start(header, &["--trace"])?;
+pub(crate) fn difference(
+    plan: &Plan,
+    header: &TraceHeader,
+) -> Result<Option<TraceDifference>, CommandError> {
+    let (mut child, _lifeline) = spawn_child(header, &["--trace"])?;
     let stdout = child.stdout.take().expect("stdout was piped");
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
-    let (_, difference) = record::compared(plan, &mut lines, &mut |_| {});
+    let (_, difference) = record::run_compared(plan, &mut lines, &mut |_| {});
     // The child may be blocked writing events that are no longer needed.
     drop(lines);
     let _ = child.kill();
-    child.wait().map_err(unusable)?;
+    child.wait().map_err(child_error)?;
     Ok(difference)
 }
 
 /// Spawns the child and sends it the header. The child exits when the returned stdin is dropped.
-fn start(header: &Header, flags: &[&str]) -> Result<(Child, ChildStdin), CommandError> {
+fn spawn_child(header: &TraceHeader, flags: &[&str]) -> Result<(Child, ChildStdin), CommandError> {
     let mut child = program::again()
-        .map_err(unusable)?
+        .map_err(child_error)?
         .arg("__hash")
         .args(flags)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .map_err(unusable)?;
+        .map_err(child_error)?;
     let mut line = String::new();
     header.write(&mut line);
     line.push('\n');
     let mut stdin = child.stdin.take().expect("stdin was piped");
-    stdin.write_all(line.as_bytes()).map_err(unusable)?;
+    stdin.write_all(line.as_bytes()).map_err(child_error)?;
     Ok((child, stdin))
 }
 
-fn unusable(error: impl std::fmt::Display) -> CommandError {
+fn child_error(error: impl std::fmt::Display) -> CommandError {
     CommandError::environment(format!(
         "cannot verify the run in a fresh process: {error}; pass --no-verify to skip this \
              step"

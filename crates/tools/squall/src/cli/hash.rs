@@ -7,7 +7,7 @@ use std::path::Path;
 
 use clap::Args as ClapArgs;
 use squall_scenario::Plan;
-use squall_trace::Reader;
+use squall_trace::TraceReader;
 
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{exit, find, fresh, program, record};
@@ -44,28 +44,28 @@ pub(crate) fn hash(args: &HashArgs, color: Color) -> Result<u8, CommandError> {
     let (first, end) = args.seeds.unwrap_or((0, 1));
     for seed in first..end {
         let report = program::run(&squall_testbed::plan(&scenario, seed), &mut |_| {});
-        output::result(&format!("{seed} {:016x}\n", report.hash))?;
+        output::print_result(&format!("{seed} {:016x}\n", report.hash))?;
     }
     Ok(exit::PASS)
 }
 
 fn from_stdin(args: &HashArgs) -> Result<u8, CommandError> {
-    let reader = Reader::new(BufReader::new(io::stdin())).map_err(CommandError::bad_input)?;
+    let reader = TraceReader::new(BufReader::new(io::stdin())).map_err(CommandError::bad_input)?;
     let plan = record::plan(Path::new("stdin"), reader.header())?;
-    end_with_stdin();
+    exit_when_stdin_closes();
     if args.trace {
         print_lines(&plan)?;
     } else if args.explain {
-        output::result(&format!("{}\n", serde_json::json!(fresh::Rerun::of(&plan))))?;
+        output::print_result(&format!("{}\n", serde_json::json!(fresh::Rerun::run(&plan))))?;
     } else {
         let report = program::run(&plan, &mut |_| {});
-        output::result(&format!("{:016x}\n", report.hash))?;
+        output::print_result(&format!("{:016x}\n", report.hash))?;
     }
     Ok(exit::PASS)
 }
 
 /// Exits the process once stdin is closed, which means that the parent no longer needs the result.
-fn end_with_stdin() {
+fn exit_when_stdin_closes() {
     std::thread::spawn(|| {
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
         std::process::exit(exit::ENVIRONMENT.into());
@@ -80,10 +80,10 @@ fn print_lines(plan: &Plan) -> Result<(), CommandError> {
         squall_trace::write_line(event, &mut text);
         text.write_char('\n').expect("writing to a String cannot fail");
         if text.len() >= 1 << 16 && failed.is_ok() {
-            failed = output::result(&text);
+            failed = output::print_result(&text);
             text.clear();
         }
     });
     failed?;
-    output::result(&text)
+    output::print_result(&text)
 }

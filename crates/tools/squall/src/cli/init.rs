@@ -17,7 +17,7 @@ use std::process::Command;
 use clap::Args;
 
 use crate::cli::output::{self, Color, CommandError, Style};
-use crate::cli::{exit, runs, words};
+use crate::cli::{exit, format, runs};
 
 /// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
@@ -28,7 +28,7 @@ pub(crate) struct InitArgs {
     directory: Option<PathBuf>,
     /// Also create a crate with this name, containing an adapter template for your Raft library and
     /// a test.
-    #[arg(long, value_name = "NAME", value_parser = crate_name)]
+    #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
     system: Option<String>,
     /// Create a workflow that checks the histories recorded by your own tests, and an example
     /// history.
@@ -56,16 +56,16 @@ type Files = Vec<(&'static str, String)>;
 
 /// Runs `squall init`.
 pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
-    let args = questions::completed(args)?;
+    let args = questions::prompt_if_interactive(args)?;
     let named = args.system.as_ref().map(PathBuf::from);
     let directory = args.directory.clone().or(named).unwrap_or_else(|| PathBuf::from("."));
     let squall = args.squall.as_deref();
     let mut files = match &args.system {
-        Some(name) => of_system(name, &source(squall)?),
-        None if args.histories => of_histories(squall)?,
+        Some(name) => system_files(name, &dependency_source(squall)?),
+        None if args.histories => history_check_files(squall)?,
         None => {
             let text = include_str!("init/workflow.yml");
-            of_repository(squall.map(|address| workflow(text, address)).transpose()?)
+            repository_files(squall.map(|address| workflow(text, address)).transpose()?)
         }
     };
     files.retain(|(name, text)| {
@@ -83,7 +83,7 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
     let mut text = write_all(&directory, &files, color)?;
     let here = match directory == Path::new(".") {
         true => String::new(),
-        false => format!("cd {} && ", words::quoted(&directory.display().to_string())),
+        false => format!("cd {} && ", format::shell_quote(&directory.display().to_string())),
     };
     text.push_str(&match args.system {
         Some(_) => {
@@ -100,7 +100,7 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
                  repository\n"
         ),
     });
-    output::result(&text)?;
+    output::print_result(&text)?;
     Ok(exit::PASS)
 }
 
@@ -108,14 +108,14 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
 fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, CommandError> {
     // Omit the `./` prefix for the current directory.
     let shown = if directory == Path::new(".") { Path::new("") } else { directory };
-    let label = output::label("wrote", Style::Good, color.on_stdout());
+    let label = output::label("wrote", Style::Success, color.on_stdout());
     let mut text = String::new();
     for (name, content) in files {
         let path = directory.join(name);
-        runs::write_whole(&path, |out| out.write_all(content.as_bytes()))?;
+        runs::write_atomically(&path, |out| out.write_all(content.as_bytes()))?;
         text.push_str(&format!("{label}  {}\n", shown.join(name).display()));
     }
-    if ignore(&directory.join(".gitignore"))? {
+    if add_to_gitignore(&directory.join(".gitignore"))? {
         text.push_str(&format!(
             "{label}  {} (added one line)\n",
             shown.join(".gitignore").display()
@@ -124,7 +124,7 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
     Ok(text)
 }
 
-fn of_repository(workflow: Option<String>) -> Files {
+fn repository_files(workflow: Option<String>) -> Files {
     let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(
         crate::cli::program::declared_options(),
     ))
@@ -139,7 +139,7 @@ fn of_repository(workflow: Option<String>) -> Files {
 }
 
 /// Returns the files for `--histories`. Fails if `--squall` is missing or invalid.
-fn of_histories(squall: Option<&str>) -> Result<Files, CommandError> {
+fn history_check_files(squall: Option<&str>) -> Result<Files, CommandError> {
     let address = squall.ok_or_else(|| {
         CommandError::bad_input(
             "missing --squall <SOURCE>: the git URL that the workflow installs squall from",
@@ -152,9 +152,9 @@ fn of_histories(squall: Option<&str>) -> Result<Files, CommandError> {
 /// Fills in a workflow template with a git URL and the revision of that repository's HEAD. Fails if
 /// the repository can't be reached.
 fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
-    let bad = |why: &str| {
+    let bad = |reason: &str| {
         CommandError::bad_input(format!(
-            "invalid --squall value `{address}`: {why}; expected the URL of a git repository"
+            "invalid --squall value `{address}`: {reason}; expected the URL of a git repository"
         ))
     };
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/@+%".contains(c);
@@ -171,13 +171,13 @@ fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
 }
 
 /// Returns the files for `--system`: the default ones, plus a crate named `name`.
-fn of_system(name: &str, [squall, kit]: &[String; 2]) -> Files {
+fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
     let module = |name: &str| name.replace('-', "_");
     let named = |text: &str| text.replace(NAME, name).replace(&module(NAME), &module(name));
     let manifest = named(include_str!("init/system/manifest.toml"))
         .replace("KIT_SOURCE", kit)
         .replace("SOURCE", squall);
-    let mut files = of_repository(Some(include_str!("init/system/workflow.yml").to_owned()));
+    let mut files = repository_files(Some(include_str!("init/system/workflow.yml").to_owned()));
     let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
     files[0].1 = files[0].1.replace("nodes = 3\n", one);
     files.extend([
@@ -192,7 +192,7 @@ fn of_system(name: &str, [squall, kit]: &[String; 2]) -> Files {
 /// Returns the manifest keys that locate `squall` and `squall-kit`, such as `git = "..."`.
 ///
 /// There is no default source, because a guessed registry name could belong to another crate.
-fn source(text: Option<&str>) -> Result<[String; 2], CommandError> {
+fn dependency_source(text: Option<&str>) -> Result<[String; 2], CommandError> {
     let text = text.ok_or_else(|| {
         CommandError::bad_input("missing --squall <SOURCE>: a local path, a git URL or a version")
     })?;
@@ -220,7 +220,7 @@ fn source(text: Option<&str>) -> Result<[String; 2], CommandError> {
 }
 
 /// Validates the name of the new crate.
-fn crate_name(text: &str) -> Result<String, String> {
+fn parse_crate_name(text: &str) -> Result<String, String> {
     let is_word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
     let is_name = text.starts_with(|c: char| c.is_ascii_lowercase()) && text.chars().all(is_word);
     let is_free = !["squall", "test", "core", "std", "alloc"].contains(&text);
@@ -236,7 +236,7 @@ fn crate_name(text: &str) -> Result<String, String> {
 
 /// Adds Squall's output directory to the `.gitignore` file at `path`. Returns `false` if it was
 /// already listed.
-fn ignore(path: &Path) -> Result<bool, CommandError> {
+fn add_to_gitignore(path: &Path) -> Result<bool, CommandError> {
     let old = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
@@ -252,6 +252,6 @@ fn ignore(path: &Path) -> Result<bool, CommandError> {
     }
     let gap = if old.is_empty() || old.ends_with('\n') { "" } else { "\n" };
     let new = format!("{old}{gap}{IGNORED}\n");
-    runs::write_whole(path, |out| out.write_all(new.as_bytes()))?;
+    runs::write_atomically(path, |out| out.write_all(new.as_bytes()))?;
     Ok(true)
 }

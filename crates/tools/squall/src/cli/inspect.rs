@@ -5,13 +5,13 @@ use std::path::Path;
 
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
-use squall_report::lanes::ROWS_MAX;
-use squall_report::why::{LINES_MAX, Reason, Target, Why};
+use squall_report::lanes::DEFAULT_MAX_ROWS;
+use squall_report::why::{ExplainTarget, Explanation, LINES_MAX, Reason};
 use squall_system::Nanos;
 use squall_trace::{Event, Query, StateTable};
 
 use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{case, exit, find, program, runs, words};
+use crate::cli::{case, exit, find, format, program, runs};
 
 /// Arguments of `squall inspect`.
 #[derive(Debug, ClapArgs)]
@@ -59,30 +59,35 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     // Validate the arguments first, because reading a large trace is slow.
     let query =
         Query::parse(args.query.as_deref().unwrap_or("")).map_err(CommandError::bad_input)?;
-    let at = args.at.as_deref().map(time).transpose()?;
-    let target =
-        args.why.as_deref().map(Target::parse).transpose().map_err(CommandError::bad_input)?;
-    let path = runs::trace_of(&args.target)?;
+    let at = args.at.as_deref().map(parse_time).transpose()?;
+    let target = args
+        .why
+        .as_deref()
+        .map(ExplainTarget::parse)
+        .transpose()
+        .map_err(CommandError::bad_input)?;
+    let path = runs::resolve(&args.target)?;
     let events = read(&path, color)?;
     let limit = args.limit.unwrap_or(usize::MAX);
     match (at, target) {
-        (Some(at), _) => output::result(&state(&events, at, args.format))?,
+        (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
         (None, Some(target)) => {
             let lines = args.limit.unwrap_or(if args.full { usize::MAX } else { LINES_MAX });
-            let why = squall_report::why::why(&events, &target).map_err(CommandError::bad_input)?;
-            output::result(&explained(&why, lines, args.format))?;
+            let reason =
+                squall_report::why::why(&events, &target).map_err(CommandError::bad_input)?;
+            output::print_result(&format_explanation(&reason, lines, args.format))?;
         }
         (None, None) if args.lanes => {
             let wanted = args.query.as_ref().map(|_| &query);
-            let rows = args.limit.unwrap_or(ROWS_MAX);
-            output::result(&squall_report::lanes::lanes(&events, wanted, rows))?;
+            let rows = args.limit.unwrap_or(DEFAULT_MAX_ROWS);
+            output::print_result(&squall_report::lanes::lanes(&events, wanted, rows))?;
         }
         (None, None) => {
             let wanted = events.iter().filter(|event| query.matches(event));
             let mut wanted = wanted.take(limit).peekable();
             if wanted.peek().is_none() {
                 let program = program::command();
-                output::note(&format!(
+                output::eprint_line(&format!(
                     "no events match; see `{program} list events` for the kinds to use in \
                          filters such as k:raft.role"
                 ));
@@ -99,11 +104,11 @@ fn list<'a>(events: impl Iterator<Item = &'a Event>, format: Format) -> Result<(
     for event in events {
         line(event, format, &mut text);
         if text.len() >= CHUNK_BYTES {
-            output::result(&text)?;
+            output::print_result(&text)?;
             text.clear();
         }
     }
-    output::result(&text)
+    output::print_result(&text)
 }
 
 fn line(event: &Event, format: Format, text: &mut String) {
@@ -115,7 +120,7 @@ fn line(event: &Event, format: Format, text: &mut String) {
 }
 
 /// Formats the state of every node after all events up to and including time `at`.
-fn state(events: &[Event], at: Nanos, format: Format) -> String {
+fn format_state(events: &[Event], at: Nanos, format: Format) -> String {
     let mut table = StateTable::new();
     events.iter().take_while(|event| event.at <= at).for_each(|event| table.observe(event));
     if format == Format::Human {
@@ -131,15 +136,15 @@ fn state(events: &[Event], at: Nanos, format: Format) -> String {
 }
 
 /// Formats a `--why` explanation as text or as one JSON object.
-fn explained(why: &Why, lines: usize, format: Format) -> String {
+fn format_explanation(explanation: &Explanation, lines: usize, format: Format) -> String {
     match format {
-        Format::Human => words::fitted(&why.render(lines)),
+        Format::Human => format::wrap_lines(&explanation.render(lines)),
         Format::Json => {
-            let reasons: Vec<Value> = why.reasons.iter().map(reason).collect();
+            let reasons: Vec<Value> = explanation.reasons.iter().map(reason).collect();
             let object = json!({
                 "type": "why",
-                "about": why.about,
-                "sentence": why.sentence,
+                "about": explanation.about,
+                "sentence": explanation.sentence,
                 "reasons": reasons,
             });
             format!("{object}\n")
@@ -153,9 +158,9 @@ fn reason(reason: &Reason) -> Value {
     json!({
         "seq": reason.seq,
         "t": reason.at,
-        "who": reason.who,
-        "what": reason.what,
-        "folded": reason.folded,
+        "who": reason.actor,
+        "what": reason.description,
+        "folded": reason.omitted,
         "because": reason.because.iter().map(self::reason).collect::<Vec<Value>>(),
     })
 }
@@ -182,17 +187,17 @@ pub(crate) fn read(path: &Path, color: Color) -> Result<Vec<Event>, CommandError
         last = line.number;
         events.extend(line.event);
     }
-    if reader.truncated() {
-        output::note(&format!("warning: {name} is truncated after line {last}"));
+    if reader.is_truncated() {
+        output::eprint_line(&format!("warning: {name} is truncated after line {last}"));
     }
     Ok(events)
 }
 
-fn time(text: &str) -> Result<Nanos, CommandError> {
+fn parse_time(text: &str) -> Result<Nanos, CommandError> {
     let expected = || {
         CommandError::bad_input(format!(
             "invalid time `{text}`: expected a number and a unit, such as 1.4905s or 20ms"
         ))
     };
-    squall_trace::query::duration(text).ok_or_else(expected)
+    squall_trace::query::parse_duration(text).ok_or_else(expected)
 }

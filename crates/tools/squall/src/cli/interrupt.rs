@@ -20,7 +20,7 @@ use crate::cli::{output, progress};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Shells report a process that was killed by a signal as this value plus the signal number.
-const ENDED_BY: i32 = 128;
+const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// The files that are currently being written.
 static PARTIAL: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -48,7 +48,7 @@ impl Drop for PartialFile {
 }
 
 /// Installs the signal handlers and starts the thread that acts on them.
-pub(crate) fn listen() -> io::Result<()> {
+pub(crate) fn install() -> io::Result<()> {
     let mut came = Vec::new();
     for (signal, name) in [(SIGINT, "SIGINT"), (SIGTERM, "SIGTERM")] {
         let flag = Arc::new(AtomicBool::new(false));
@@ -61,22 +61,22 @@ pub(crate) fn listen() -> io::Result<()> {
             if let Some((signal, name, _)) =
                 came.iter().find(|(_, _, flag)| flag.load(Ordering::Relaxed))
             {
-                end(*signal, name);
+                exit_on_signal(*signal, name);
             }
         }
     });
     Ok(())
 }
 
-fn end(signal: i32, name: &str) -> ! {
+fn exit_on_signal(signal: i32, name: &str) -> ! {
     // Hold the lock until the process exits, so that no new file can be created.
     let files = PARTIAL.lock().unwrap_or_else(PoisonError::into_inner);
     for path in files.iter() {
         let _ = fs::remove_file(path);
     }
-    output::note(&format!(
+    output::eprint_line(&format!(
         " stopped  by {name}{}; partial files were removed",
-        progress::how_far()
+        progress::describe()
     ));
-    std::process::exit(ENDED_BY + signal);
+    std::process::exit(SIGNAL_EXIT_BASE + signal);
 }

@@ -3,16 +3,16 @@
 
 use serde_json::Value;
 
-use crate::cli::words;
+use crate::cli::format;
 
 /// An enum with more values than this is summarized by its count.
 const CHOICES_MAX: usize = 20;
 
 /// Tables that have different keys for each kind of entry. `squall list keys` shows only the kinds.
-const OF_KINDS: [&str; 3] = ["fault", "swarm", "op"];
+const PER_KIND_TABLES: [&str; 3] = ["fault", "swarm", "op"];
 
 /// The documentation of one scenario key.
-pub(crate) struct Key {
+pub(crate) struct KeyDoc {
     /// The dotted path, such as `cluster.nodes`, or `fault.crash.for` for a key in `[[fault]]`.
     pub(crate) path: String,
     /// A description of the allowed values.
@@ -23,27 +23,27 @@ pub(crate) struct Key {
 }
 
 /// Returns every scenario key, with each table before the keys that it contains.
-pub(crate) fn all() -> Vec<Key> {
+pub(crate) fn all() -> Vec<KeyDoc> {
     let schema = squall_scenario::scenario_schema(crate::cli::program::declared_options());
     let mut keys = Vec::new();
-    gather(&schema, &schema, "", &mut keys);
+    collect_keys(&schema, &schema, "", &mut keys);
     keys
 }
 
 /// Formats all keys except the parameters of individual faults and operations.
-pub(crate) fn listed() -> String {
-    let is_detail = |key: &Key| {
+pub(crate) fn list() -> String {
+    let is_detail = |key: &KeyDoc| {
         let table = key.path.split('.').next().unwrap_or_default();
-        OF_KINDS.contains(&table) && key.path.matches('.').count() > 1
+        PER_KIND_TABLES.contains(&table) && key.path.matches('.').count() > 1
     };
-    all().iter().filter(|key| !is_detail(key)).map(Key::text).collect()
+    all().iter().filter(|key| !is_detail(key)).map(KeyDoc::text).collect()
 }
 
 /// Formats a key and all keys nested in it, or returns `None` if the key doesn't exist.
-pub(crate) fn explained(path: &str) -> Option<String> {
+pub(crate) fn explain(path: &str) -> Option<String> {
     let below = format!("{path}.");
-    let is_meant = |key: &&Key| key.path == path || key.path.starts_with(&below);
-    let text: String = all().iter().filter(is_meant).map(Key::text).collect();
+    let is_meant = |key: &&KeyDoc| key.path == path || key.path.starts_with(&below);
+    let text: String = all().iter().filter(is_meant).map(KeyDoc::text).collect();
     (!text.is_empty()).then_some(text)
 }
 
@@ -56,37 +56,37 @@ pub(crate) fn event(kind: &str) -> Option<String> {
     let mut text = format!("{kind}: {}\n", about(line));
     let fields = line["properties"].as_object()?;
     for (name, value) in fields.iter().filter(|(name, _)| *name != "k") {
-        text.push_str(&format!("  {name:<10} {}\n", words::folded(&about(value), 13, 13)));
+        text.push_str(&format!("  {name:<10} {}\n", format::wrap(&about(value), 13, 13)));
     }
     Some(text)
 }
 
-impl Key {
+impl KeyDoc {
     fn text(&self) -> String {
-        let Key { path, values, default, about } = self;
+        let KeyDoc { path, values, default, about } = self;
         let default = default.as_ref().map_or(String::new(), |default| format!(" = {default}"));
-        let head = words::folded(&format!("{path}{default}  ({values})"), 0, 8);
+        let head = format::wrap(&format!("{path}{default}  ({values})"), 0, 8);
         match about.is_empty() {
             true => format!("{head}\n"),
-            false => format!("{head}\n    {}\n", words::folded(about, 4, 4)),
+            false => format!("{head}\n    {}\n", format::wrap(about, 4, 4)),
         }
     }
 }
 
-fn gather(schema: &Value, table: &Value, path: &str, keys: &mut Vec<Key>) {
+fn collect_keys(schema: &Value, table: &Value, path: &str, keys: &mut Vec<KeyDoc>) {
     let Some(properties) = table["properties"].as_object() else { return };
     for (name, value) in properties {
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
         let about = value["description"].as_str();
         let about = about.or_else(|| definition(schema, value)?.1["description"].as_str());
-        keys.push(Key {
+        keys.push(KeyDoc {
             path: path.clone(),
             values: values(schema, value),
-            default: value.get("default").map(written),
+            default: value.get("default").map(to_toml),
             about: about.unwrap_or_default().to_owned(),
         });
-        gather(schema, value, &path, keys);
-        gather(schema, &value["items"], &path, keys);
+        collect_keys(schema, value, &path, keys);
+        collect_keys(schema, &value["items"], &path, keys);
     }
 }
 
@@ -109,12 +109,14 @@ fn values(schema: &Value, value: &Value) -> String {
             number => format!("one of {number} names"),
         };
     }
-    let least = value["minimum"].as_u64().unwrap_or_default();
+    let min = value["minimum"].as_u64().unwrap_or_default();
     match value["type"].as_str() {
-        Some("integer") => match value["maximum"].as_u64().filter(|most| *most < options_max()) {
-            Some(most) => format!("{least} to {most}"),
-            None => format!("at least {least}"),
-        },
+        Some("integer") => {
+            match value["maximum"].as_u64().filter(|max| *max < max_toml_integer()) {
+                Some(max) => format!("{min} to {max}"),
+                None => format!("at least {min}"),
+            }
+        }
         Some("boolean") => "true | false".to_owned(),
         Some("string") => "text".to_owned(),
         Some("array") => format!("list of {}", values(schema, &value["items"])),
@@ -131,11 +133,11 @@ fn values(schema: &Value, value: &Value) -> String {
 }
 
 /// Returns the largest TOML integer, which the schema uses as the maximum of an unbounded option.
-fn options_max() -> u64 {
+fn max_toml_integer() -> u64 {
     i64::MAX.unsigned_abs()
 }
 
 /// Formats a JSON value in TOML syntax.
-fn written(value: &Value) -> String {
+fn to_toml(value: &Value) -> String {
     toml::Value::try_from(value).map_or_else(|_| value.to_string(), |value| value.to_string())
 }

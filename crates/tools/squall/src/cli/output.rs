@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 use squall_trace::Verdict;
 
-use crate::cli::{exit, progress, words};
+use crate::cli::{exit, format, progress};
 
 /// An error that ends a command, with the exit code to use.
 #[derive(Debug)]
@@ -90,9 +90,9 @@ pub(crate) fn label(word: &str, style: Style, color: bool) -> String {
 /// Formats the label of a verdict: PASS, FAIL or UNKNOWN.
 pub(crate) fn verdict(verdict: &Verdict, color: bool) -> String {
     match verdict {
-        Verdict::Pass => label("PASS", Style::Good, color),
-        Verdict::Fail(_) => label("FAIL", Style::Bad, color),
-        Verdict::Unknown(_) => label("UNKNOWN", Style::Open, color),
+        Verdict::Pass => label("PASS", Style::Success, color),
+        Verdict::Fail(_) => label("FAIL", Style::Failure, color),
+        Verdict::Unknown(_) => label("UNKNOWN", Style::Warning, color),
     }
 }
 
@@ -105,11 +105,11 @@ pub(crate) fn detail(about: &str, text: &str) -> String {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Style {
     /// Green.
-    Good,
+    Success,
     /// Red.
-    Bad,
+    Failure,
     /// Yellow.
-    Open,
+    Warning,
     /// Bold, in the default color.
     Plain,
 }
@@ -117,9 +117,9 @@ pub(crate) enum Style {
 impl Style {
     fn code(self) -> &'static str {
         match self {
-            Style::Good => "1;32",
-            Style::Bad => "1;31",
-            Style::Open => "1;33",
+            Style::Success => "1;32",
+            Style::Failure => "1;31",
+            Style::Warning => "1;33",
             Style::Plain => "1",
         }
     }
@@ -127,16 +127,16 @@ impl Style {
 
 /// Writes a result to stdout. Long lines are wrapped if stdout is a terminal and the text isn't
 /// JSON.
-pub(crate) fn result(text: &str) -> Result<(), CommandError> {
+pub(crate) fn print_result(text: &str) -> Result<(), CommandError> {
     match io::stdout().is_terminal() && !text.starts_with(['{', '[']) {
-        true => file(&words::fitted(text)),
-        false => file(text),
+        true => print_raw(&format::wrap_lines(text)),
+        false => print_raw(text),
     }
 }
 
 /// Writes text to stdout without wrapping it. A closed pipe is ignored, but other errors, such as a
 /// full disk, are returned.
-pub(crate) fn file(text: &str) -> Result<(), CommandError> {
+pub(crate) fn print_raw(text: &str) -> Result<(), CommandError> {
     progress::end();
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
@@ -148,29 +148,29 @@ pub(crate) fn file(text: &str) -> Result<(), CommandError> {
 }
 
 /// Writes a line to stderr, wrapped if stderr is a terminal. Write errors are ignored.
-pub(crate) fn note(line: &str) {
-    let _hidden = progress::hidden();
+pub(crate) fn eprint_line(line: &str) {
+    let _hidden = progress::suspend();
     let _ = match io::stderr().is_terminal() {
-        true => writeln!(io::stderr(), "{}", words::fitted(line)),
+        true => writeln!(io::stderr(), "{}", format::wrap_lines(line)),
         false => writeln!(io::stderr(), "{line}"),
     };
 }
 
 /// Minimum time between redraws of a status line.
-const DRAW_EVERY: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A line on stderr that is redrawn in place to show progress. It is only displayed on a terminal.
-pub(crate) struct ChangingLine {
+pub(crate) struct StatusLine {
     is_shown: bool,
     drawn: Instant,
 }
 
-impl ChangingLine {
+impl StatusLine {
     /// Creates a status line that replaces the default progress display. Nothing is drawn if
     /// `is_quiet` is set.
     pub(crate) fn new(is_quiet: bool) -> Self {
         progress::end();
-        ChangingLine { is_shown: !is_quiet && io::stderr().is_terminal(), drawn: Instant::now() }
+        StatusLine { is_shown: !is_quiet && io::stderr().is_terminal(), drawn: Instant::now() }
     }
 
     pub(crate) fn is_shown(&self) -> bool {
@@ -179,9 +179,9 @@ impl ChangingLine {
 
     /// Redraws the line with the result of `text`, unless it was redrawn very recently.
     pub(crate) fn draw(&mut self, text: impl FnOnce() -> String) {
-        if self.is_shown && self.drawn.elapsed() >= DRAW_EVERY {
+        if self.is_shown && self.drawn.elapsed() >= REDRAW_INTERVAL {
             self.drawn = Instant::now();
-            let _ = write!(io::stderr(), "\r          {:<68}", words::cut(&text(), 66));
+            let _ = write!(io::stderr(), "\r          {:<68}", format::truncate(&text(), 66));
         }
     }
 

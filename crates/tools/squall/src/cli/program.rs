@@ -8,11 +8,11 @@ use std::sync::{LazyLock, OnceLock};
 
 use squall_scenario::{Plan, Scenario};
 use squall_system::{Contract, Model, OptionSpec};
-use squall_testbed::Report;
+use squall_testbed::RunReport;
 use squall_trace::Event;
 
 use crate::cli::output::CommandError;
-use crate::cli::{progress, words};
+use crate::cli::{format, progress};
 use crate::{InjectedBug, Sut, demo};
 
 mod behind_pipes;
@@ -78,7 +78,7 @@ fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
     }
     all().iter().chain([&*DEMO]).find(|program| program.name() == name).ok_or_else(|| {
         let names: Vec<&str> = all().iter().map(|program| program.name()).collect();
-        let hint = match squall_trace::nearest(name, &names) {
+        let hint = match squall_trace::closest_match(name, &names) {
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("this program knows {}", names.join(", ")),
         };
@@ -137,7 +137,7 @@ pub(crate) fn flaw(scenario: &Scenario) -> Option<&'static InjectedBug> {
 
 /// What people type to start this binary.
 pub(crate) fn command() -> String {
-    words::started_as().unwrap_or_else(|| COMMAND.to_owned())
+    format::invoked_as().unwrap_or_else(|| COMMAND.to_owned())
 }
 
 /// The command that runs a seed again.
@@ -158,7 +158,7 @@ pub(crate) fn again() -> io::Result<Command> {
 }
 
 /// Runs a plan with the system that it means; every event is shown to `observer` as it happens.
-pub(crate) fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> Report {
+pub(crate) fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
     of(&plan.scenario).run(plan, &mut |event| {
         progress::observe(event);
         observer(event);

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 
 use squall_trace::Event;
 
-use crate::cli::words;
+use crate::cli::format;
 
 const SHOWN_AFTER: Duration = Duration::from_secs(2);
 
-const DRAW_EVERY: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The sequence number and simulated time of the current run's latest event.
 static EVENTS: AtomicU64 = AtomicU64::new(0);
@@ -26,36 +26,41 @@ static AT: AtomicU64 = AtomicU64::new(0);
 pub(crate) struct ProgressCounter {
     done: AtomicU64,
     /// The total, or 0 if it is unknown.
-    of: AtomicU64,
-    one: &'static str,
-    several: &'static str,
+    total: AtomicU64,
+    singular: &'static str,
+    plural: &'static str,
 }
 
 /// The history events that the linearizability checker has processed for the current key.
 pub(crate) static CHECKED: ProgressCounter =
-    ProgressCounter::nothing("event of the current key", "events of the current key");
+    ProgressCounter::new("event of the current key", "events of the current key");
 
 /// The corpus files that have been verified.
-pub(crate) static VERIFIED: ProgressCounter = ProgressCounter::nothing("file", "files");
+pub(crate) static VERIFIED: ProgressCounter = ProgressCounter::new("file", "files");
 
 /// The branch points that have been explored.
-pub(crate) static EXPLORED: ProgressCounter = ProgressCounter::nothing("moment", "moments");
+pub(crate) static EXPLORED: ProgressCounter = ProgressCounter::new("moment", "moments");
 
 impl ProgressCounter {
-    const fn nothing(one: &'static str, several: &'static str) -> ProgressCounter {
-        ProgressCounter { done: AtomicU64::new(0), of: AtomicU64::new(0), one, several }
+    const fn new(one: &'static str, several: &'static str) -> ProgressCounter {
+        ProgressCounter {
+            done: AtomicU64::new(0),
+            total: AtomicU64::new(0),
+            singular: one,
+            plural: several,
+        }
     }
 
     /// Records that `done` items out of `of` are complete.
-    pub(crate) fn note(&self, done: u64, of: u64) {
+    pub(crate) fn set(&self, done: u64, of: u64) {
         self.done.store(done, Ordering::Relaxed);
-        self.of.store(of, Ordering::Relaxed);
+        self.total.store(of, Ordering::Relaxed);
     }
 
     /// Describes the progress, or returns `None` if this counter hasn't been used.
-    fn words(&self) -> Option<String> {
-        let count = |number| words::count(number, self.one, self.several);
-        match (self.done.load(Ordering::Relaxed), self.of.load(Ordering::Relaxed)) {
+    fn describe(&self) -> Option<String> {
+        let count = |number| format::count(number, self.singular, self.plural);
+        match (self.done.load(Ordering::Relaxed), self.total.load(Ordering::Relaxed)) {
             (0, 0) => None,
             (done, 0) => Some(format!(", after {}", count(done))),
             (done, of) => Some(format!(", after {done} of {}", count(of))),
@@ -70,8 +75,9 @@ pub(crate) fn observe(event: &Event) {
 }
 
 /// Describes the command's progress as a suffix for a message, such as `, after 3 of 10 files`.
-pub(crate) fn how_far() -> String {
-    if let Some(words) = [&VERIFIED, &EXPLORED, &CHECKED].into_iter().find_map(|part| part.words())
+pub(crate) fn describe() -> String {
+    if let Some(words) =
+        [&VERIFIED, &EXPLORED, &CHECKED].into_iter().find_map(|part| part.describe())
     {
         return words;
     }
@@ -79,7 +85,7 @@ pub(crate) fn how_far() -> String {
         0 => String::new(),
         events => {
             let at = squall_trace::text::time(AT.load(Ordering::Relaxed));
-            format!(", after {}, at simulated time {at}", words::count(events, "event", "events"))
+            format!(", after {}, at simulated time {at}", format::count(events, "event", "events"))
         }
     }
 }
@@ -88,10 +94,10 @@ pub(crate) fn how_far() -> String {
 static IS_DRAWN: Mutex<bool> = Mutex::new(false);
 
 /// Set once the command starts printing its result, which disables the status line.
-static IS_OVER: AtomicBool = AtomicBool::new(false);
+static IS_FINISHED: AtomicBool = AtomicBool::new(false);
 
 /// Starts the thread that draws the status line, if stderr is a terminal.
-pub(crate) fn watch() {
+pub(crate) fn start() {
     if !io::stderr().is_terminal() {
         return;
     }
@@ -100,20 +106,20 @@ pub(crate) fn watch() {
         thread::sleep(SHOWN_AFTER);
         loop {
             let mut is_drawn = IS_DRAWN.lock().unwrap_or_else(PoisonError::into_inner);
-            if IS_OVER.load(Ordering::Relaxed) {
+            if IS_FINISHED.load(Ordering::Relaxed) {
                 return;
             }
-            let line = format!("{}s{}", started.elapsed().as_secs(), how_far());
-            let _ = write!(io::stderr(), "\r          {:<68}", words::cut(&line, 66));
+            let line = format!("{}s{}", started.elapsed().as_secs(), describe());
+            let _ = write!(io::stderr(), "\r          {:<68}", format::truncate(&line, 66));
             *is_drawn = true;
             drop(is_drawn);
-            thread::sleep(DRAW_EVERY);
+            thread::sleep(REDRAW_INTERVAL);
         }
     });
 }
 
 /// Erases the status line and keeps it hidden until the returned guard is dropped.
-pub(crate) fn hidden() -> MutexGuard<'static, bool> {
+pub(crate) fn suspend() -> MutexGuard<'static, bool> {
     let mut is_drawn = IS_DRAWN.lock().unwrap_or_else(PoisonError::into_inner);
     if std::mem::take(&mut *is_drawn) {
         let _ = write!(io::stderr(), "\r{:78}\r", "");
@@ -123,6 +129,6 @@ pub(crate) fn hidden() -> MutexGuard<'static, bool> {
 
 /// Erases the status line permanently.
 pub(crate) fn end() {
-    IS_OVER.store(true, Ordering::Relaxed);
-    drop(hidden());
+    IS_FINISHED.store(true, Ordering::Relaxed);
+    drop(suspend());
 }

@@ -6,15 +6,15 @@ use std::path::Path;
 use serde::Serialize;
 use squall_scenario::{Plan, Scenario};
 use squall_system::Nanos;
-use squall_testbed::Report;
-use squall_trace::{Build, Event, Header};
+use squall_testbed::RunReport;
+use squall_trace::{BuildInfo, Event, TraceHeader};
 
 use crate::cli::output::{self, CommandError, Style};
-use crate::cli::{program, runs, words};
+use crate::cli::{format, program, runs};
 use crate::recording;
 
 /// Builds the trace header for a plan.
-pub(crate) fn header(plan: &Plan, overrides: &[(String, String)]) -> Header {
+pub(crate) fn header(plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
     recording::header(program::of(&plan.scenario), plan, overrides)
 }
 
@@ -23,16 +23,16 @@ pub(crate) fn header(plan: &Plan, overrides: &[(String, String)]) -> Header {
 /// # Errors
 ///
 /// Fails if this build can't parse the scenario or doesn't include its system under test.
-pub(crate) fn plan(file: &Path, header: &Header) -> Result<Plan, CommandError> {
+pub(crate) fn plan(file: &Path, header: &TraceHeader) -> Result<Plan, CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
-    let mut plan = Plan::recorded(header).map_err(bad)?;
+    let mut plan = Plan::from_header(header).map_err(bad)?;
     program::select(&mut plan.scenario, &header.build.system).map_err(bad)?;
     program::check(&plan.scenario)?;
     Ok(plan)
 }
 
 /// Returns the build information for this binary and the scenario's system under test.
-pub(crate) fn build(scenario: &Scenario) -> Build {
+pub(crate) fn build(scenario: &Scenario) -> BuildInfo {
     recording::build(program::of(scenario))
 }
 
@@ -41,12 +41,12 @@ pub(crate) fn build(scenario: &Scenario) -> Build {
 /// # Errors
 ///
 /// Returns the first write error, after the run has completed.
-pub(crate) fn traced<W: Write>(
+pub(crate) fn run_traced<W: Write>(
     plan: &Plan,
-    header: &Header,
+    header: &TraceHeader,
     out: W,
     observer: &mut dyn FnMut(&Event),
-) -> io::Result<(Report, W)> {
+) -> io::Result<(RunReport, W)> {
     recording::write_trace(header, out, |write| {
         program::run(plan, &mut |event| {
             observer(event);
@@ -56,30 +56,30 @@ pub(crate) fn traced<W: Write>(
 }
 
 /// Runs a plan and writes its trace atomically to `path`, compressed if the name ends in `.zst`.
-pub(crate) fn traced_to(
+pub(crate) fn run_traced_to_file(
     path: &Path,
     plan: &Plan,
-    header: &Header,
+    header: &TraceHeader,
     observer: &mut dyn FnMut(&Event),
-) -> Result<Report, CommandError> {
+) -> Result<RunReport, CommandError> {
     let compress = path.extension().is_some_and(|extension| extension == "zst");
-    runs::write_whole(path, |out| {
+    runs::write_atomically(path, |out| {
         if !compress {
-            return traced(plan, header, out, observer).map(|(report, _)| report);
+            return run_traced(plan, header, out, observer).map(|(report, _)| report);
         }
-        let (report, encoder) = traced(plan, header, squall_trace::compressed(out)?, observer)?;
+        let (report, encoder) = run_traced(plan, header, squall_trace::compressed(out)?, observer)?;
         encoder.finish()?;
         Ok(report)
     })
 }
 
 /// Runs a plan and writes its trace to stdout, ignoring a closed pipe.
-pub(crate) fn traced_to_stdout(
+pub(crate) fn run_traced_to_stdout(
     plan: &Plan,
-    header: &Header,
+    header: &TraceHeader,
     observer: &mut dyn FnMut(&Event),
-) -> Result<Report, CommandError> {
-    match traced(plan, header, IgnoreClosedPipe(io::stdout().lock()), observer) {
+) -> Result<RunReport, CommandError> {
+    match run_traced(plan, header, IgnoreClosedPipe(io::stdout().lock()), observer) {
         Ok((report, _)) => Ok(report),
         Err(error) => Err(CommandError::environment(format!("cannot write to stdout: {error}"))),
     }
@@ -106,7 +106,7 @@ impl<W: Write> Write for IgnoreClosedPipe<W> {
 
 /// The first event at which a run differs from a recording.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Difference {
+pub(crate) struct TraceDifference {
     /// The event's sequence number.
     pub(crate) seq: u64,
     /// The event's simulated time in the current run, or the end time if that run has no more
@@ -119,10 +119,10 @@ pub(crate) struct Difference {
     pub(crate) now: Option<String>,
 }
 
-impl Difference {
+impl TraceDifference {
     /// Formats the result as human-readable text.
-    pub(crate) fn human(&self, color: bool) -> String {
-        let label = output::label("NONDET", Style::Bad, color);
+    pub(crate) fn to_text(&self, color: bool) -> String {
+        let label = output::label("NONDET", Style::Failure, color);
         if self.recorded.is_none() && self.now.is_none() {
             return format!(
                 "{label}  two runs of the same plan differed, but repeating the comparison \
@@ -130,7 +130,7 @@ impl Difference {
             );
         }
         let line = |line: &Option<String>| {
-            line.as_deref().map_or("(end of trace)".to_owned(), |line| words::cut(line, 300))
+            line.as_deref().map_or("(end of trace)".to_owned(), |line| format::truncate(line, 300))
         };
         format!(
             "{label}  diverged at event {} (sim {})\n          recorded  {}\n          now       \
@@ -145,11 +145,11 @@ impl Difference {
 
 /// Runs a plan and compares each event with the next line of `recorded`. Returns the run's report
 /// and the first difference, if any.
-pub(crate) fn compared(
+pub(crate) fn run_compared(
     plan: &Plan,
     recorded: &mut dyn Iterator<Item = String>,
     observer: &mut dyn FnMut(&Event),
-) -> (Report, Option<Difference>) {
+) -> (RunReport, Option<TraceDifference>) {
     let mut difference = None;
     let mut line = String::new();
     let report = program::run(plan, &mut |event| {
@@ -161,7 +161,7 @@ pub(crate) fn compared(
         squall_trace::write_line(event, &mut line);
         let other = recorded.next();
         if other.as_deref() != Some(&line) {
-            difference = Some(Difference {
+            difference = Some(TraceDifference {
                 seq: event.seq,
                 at: event.at,
                 recorded: other,
@@ -172,8 +172,8 @@ pub(crate) fn compared(
     if difference.is_none()
         && let Some(rest) = recorded.next()
     {
-        let (seq, at) = (report.events, report.at);
-        difference = Some(Difference { seq, at, recorded: Some(rest), now: None });
+        let (seq, at) = (report.events, report.end_time);
+        difference = Some(TraceDifference { seq, at, recorded: Some(rest), now: None });
     }
     (report, difference)
 }

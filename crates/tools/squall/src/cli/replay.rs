@@ -18,13 +18,13 @@ use std::path::Path;
 use clap::Args as ClapArgs;
 use serde_json::json;
 use squall_scenario::Plan;
-use squall_testbed::Report;
-use squall_trace::{Footer, Header, Verdict};
+use squall_testbed::RunReport;
+use squall_trace::{TraceFooter, TraceHeader, Verdict};
 
 use crate::cli::args::{OutputArgs, TimeoutArgs};
 use crate::cli::output::{self, Color, CommandError, Format, Style, detail};
-use crate::cli::record::{self, Difference};
-use crate::cli::{case, exit, find, fresh, program, runs, words};
+use crate::cli::record::{self, TraceDifference};
+use crate::cli::{case, exit, find, format, fresh, program, runs};
 
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
@@ -43,16 +43,16 @@ impl ReplayArgs {
     fn announce(&self, scenario: &str, seed: u64, more: &str, color: Color) {
         if !self.output.quiet {
             let label = output::label("replay", Style::Plain, color.on_stderr());
-            output::note(&format!("{label}  {scenario}  seed {seed}  {more}"));
+            output::eprint_line(&format!("{label}  {scenario}  seed {seed}  {more}"));
         }
     }
 }
 
 /// A complete trace that has been read and validated.
 struct RecordedRun {
-    header: Header,
+    header: TraceHeader,
     plan: Plan,
-    footer: Footer,
+    footer: TraceFooter,
     /// The event lines, without the header, footer and checkpoints.
     lines: Vec<String>,
 }
@@ -61,37 +61,37 @@ struct RecordedRun {
 struct ReplayResult<'a> {
     code: u8,
     recorded: &'a RecordedRun,
-    report: Report,
-    difference: Option<Difference>,
+    report: RunReport,
+    difference: Option<TraceDifference>,
 }
 
 /// Runs `squall replay` and returns its exit code.
 pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError> {
-    let path = runs::trace_of(&args.target)?;
+    let path = runs::resolve(&args.target)?;
     if squall_scenario::is_case(&path.display().to_string(), &find::head(&path)?) {
         return of_case::replay(args, &path, color);
     }
     let recorded = read(&path)?;
     let (name, seed) = (&recorded.plan.scenario.name, recorded.plan.seed);
-    args.announce(name, seed, &words::count(recorded.footer.events, "event", "events"), color);
+    args.announce(name, seed, &format::count(recorded.footer.events, "event", "events"), color);
     let result = compare(&recorded)?;
-    output::result(&match args.output.result.format {
-        Format::Human => result.human(color.on_stdout()),
-        Format::Json => result.json(&path),
+    output::print_result(&match args.output.result.format {
+        Format::Human => result.to_text(color.on_stdout()),
+        Format::Json => result.to_json(&path),
     })?;
     Ok(result.code)
 }
 
 /// Replays the trace at `path` without printing, and returns the exit code and the current verdict
 /// or signature.
-pub(crate) fn again(path: &Path) -> Result<(u8, String), CommandError> {
+pub(crate) fn replay_quietly(path: &Path) -> Result<(u8, String), CommandError> {
     let recorded = read(path)?;
     let result = compare(&recorded)?;
-    Ok((result.code, case::ending(&result.report)))
+    Ok((result.code, case::verdict_label(&result.report)))
 }
 
 /// Reads a complete trace and returns its plan and footer.
-pub(crate) fn ends(path: &Path) -> Result<(Plan, Footer), CommandError> {
+pub(crate) fn read_plan_and_footer(path: &Path) -> Result<(Plan, TraceFooter), CommandError> {
     read(path).map(|recorded| (recorded.plan, recorded.footer))
 }
 
@@ -123,22 +123,22 @@ fn read(path: &Path) -> Result<RecordedRun, CommandError> {
 /// Reruns the recorded plan and compares the events.
 fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
     let mut lines = recorded.lines.iter().cloned();
-    let (report, difference) = record::compared(&recorded.plan, &mut lines, &mut |_| {});
+    let (report, difference) = record::run_compared(&recorded.plan, &mut lines, &mut |_| {});
     let code = match difference {
-        None => exit::of(&report.verdict),
+        None => exit::for_verdict(&report.verdict),
         Some(_) => {
             let was = &recorded.footer.signature;
             let is_gone = was.is_some() && *was != report.verdict.signature();
             let header = record::header(&recorded.plan, &recorded.header.overrides);
             let agrees = fresh::hash(&header)? == report.hash;
-            if is_gone && agrees { exit::GONE } else { exit::NONDETERMINISM }
+            if is_gone && agrees { exit::NOT_REPRODUCED } else { exit::NONDETERMINISM }
         }
     };
     Ok(ReplayResult { code, recorded, report, difference })
 }
 
 impl ReplayResult<'_> {
-    fn human(&self, color: bool) -> String {
+    fn to_text(&self, color: bool) -> String {
         let ReplayResult { code, recorded, report, difference } = self;
         let was = recorded.footer.signature.as_deref().unwrap_or(&recorded.footer.verdict);
         let Some(difference) = difference else {
@@ -148,26 +148,26 @@ impl ReplayResult<'_> {
                 Verdict::Unknown(_) => format!("{was}  "),
             };
             let label = output::verdict(&report.verdict, color);
-            let hash = squall_trace::hash_text(report.hash);
+            let hash = squall_trace::format_hash(report.hash);
             return format!("{label}  {name}same events, same hash {hash}\n");
         };
-        let (now, built) = (case::ending(report), built(recorded));
-        let Header { name, seed, overrides, .. } = &recorded.header;
+        let (now, built) = (case::verdict_label(report), describe_build_change(recorded));
+        let TraceHeader { name, seed, overrides, .. } = &recorded.header;
         let again = detail("reproduce", &program::reproduce(name, *seed, overrides));
-        if *code == exit::GONE {
+        if *code == exit::NOT_REPRODUCED {
             return format!(
                 "{}  does not reproduce: expected {was}, but the verdict is now \
                      {now}\n          {built}; first difference at event {} (sim {})\n{again}",
-                output::label("GONE", Style::Open, color),
+                output::label("GONE", Style::Warning, color),
                 difference.seq,
                 squall_trace::text::time(difference.at),
             );
         }
-        let head = difference.human(color);
+        let head = difference.to_text(color);
         format!("{head}          the verdict was {was} and is now {now}; {built}\n{again}")
     }
 
-    fn json(&self, path: &Path) -> String {
+    fn to_json(&self, path: &Path) -> String {
         let ReplayResult { code, recorded: RecordedRun { header, footer, .. }, .. } = self;
         let line = json!({
             "type": "replay",
@@ -184,14 +184,14 @@ impl ReplayResult<'_> {
                 "sig": footer.signature,
                 "hash": format!("{:016x}", footer.hash),
             },
-            "now": now(&self.report),
+            "now": report_json(&self.report),
         });
         format!("{line}\n")
     }
 }
 
 /// Returns a run's verdict, signature and hash as JSON.
-fn now(report: &Report) -> serde_json::Value {
+fn report_json(report: &RunReport) -> serde_json::Value {
     json!({
         "verdict": report.verdict.name(),
         "sig": report.verdict.signature(),
@@ -200,12 +200,19 @@ fn now(report: &Report) -> serde_json::Value {
 }
 
 /// Describes how the build that recorded the trace differs from the current one.
-fn built(recorded: &RecordedRun) -> String {
+fn describe_build_change(recorded: &RecordedRun) -> String {
     let then = &recorded.header.build;
     let now = record::build(&recorded.plan.scenario);
-    let parts = |build: &squall_trace::Build| {
-        let squall_trace::Build { squall, profile, system, system_version, target, rustc, lock } =
-            build;
+    let parts = |build: &squall_trace::BuildInfo| {
+        let squall_trace::BuildInfo {
+            squall,
+            profile,
+            system,
+            system_version,
+            target,
+            rustc,
+            lock,
+        } = build;
         [
             format!("squall {squall} {profile}"),
             format!("{system} {system_version}"),

@@ -12,18 +12,18 @@ use std::time::Instant;
 
 use clap::Args as ClapArgs;
 use squall_scenario::Plan;
-use squall_testbed::Report;
-use squall_trace::{Header, Verdict};
+use squall_testbed::RunReport;
+use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, TimeoutArgs};
 use crate::cli::find::Subject;
 use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::record::{self, Difference};
+use crate::cli::record::{self, TraceDifference};
 use crate::cli::seed::Seed;
-use crate::cli::{dry_run, find, fresh, page, program, runs, shrink, words};
+use crate::cli::{dry_run, find, format, fresh, program, report, runs, shrink};
 use crate::explanation::run_and_explain;
 pub(crate) use result::failure_time;
-use result::{RunResult, Verified};
+use result::{RunResult, Verification};
 
 /// Arguments of `squall run`.
 #[derive(Debug, ClapArgs)]
@@ -65,7 +65,7 @@ impl RunArgs {
     fn overrides(&self) -> Vec<(String, String)> {
         let stop = ("limits.stop-on-violation".to_owned(), "true".to_owned());
         let stop = self.stop_on_violation.then_some(stop);
-        self.overrides.all().into_iter().chain(stop).collect()
+        self.overrides.to_pairs().into_iter().chain(stop).collect()
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let overrides = args.overrides();
     let Subject { scenario, seed: own, is_stock } =
         find::subject(&args.scenario, &overrides, color)?;
-    let seed = args.seed.seed.or(own.map(Seed::of_case)).unwrap_or_else(Seed::random);
+    let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
     let plan = squall_testbed::plan(&scenario, seed.value);
     // Build the header lazily: it is large for a long run, and a passing run doesn't need it.
     let header = LazyCell::new(|| record::header(&plan, &overrides));
@@ -83,25 +83,25 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         return dry_run::print(format, &plan, &header);
     }
     if !args.output.quiet {
-        output::note(&banner(&plan, seed, is_stock, color));
+        output::eprint_line(&banner(&plan, seed, is_stock, color));
     }
     let started = Instant::now();
-    let (report, mut trace) = first(args, &plan, &header)?;
+    let (report, mut trace) = first_run(args, &plan, &header)?;
     let wall = started.elapsed();
-    let (mut verified, mut page, mut explanation) = (Verified::No, None, Vec::new());
+    let (mut verified, mut page, mut explanation) = (Verification::Skipped, None, Vec::new());
     if matches!(report.verdict, Verdict::Fail(_)) {
         (_, explanation) = run_and_explain(|observer| program::run(&plan, observer));
         if !args.no_verify {
             verified = verify(&plan, &header, &report)?;
         }
         if args.trace.is_none() {
-            trace = keep(&plan, &header, &report);
+            trace = save_trace(&plan, &header, &report);
             page = trace.as_deref().and_then(|trace| {
-                page::keep(trace, &trace.with_file_name(page::PAGE), report.events)
+                report::save_for_trace(trace, &trace.with_file_name(report::PAGE), report.events)
             });
         }
         if let Some(directory) = &args.artifacts {
-            let directory = directory.join(&squall_trace::hash_text(report.hash)[..6]);
+            let directory = directory.join(&squall_trace::format_hash(report.hash)[..6]);
             for file in trace.iter().chain(&page) {
                 runs::copy(file, &directory)?;
             }
@@ -115,42 +115,42 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         explanation,
         verified,
         trace,
-        page,
+        html_report: page,
         wall,
     };
     // If the trace is written to stdout, the result must go to stderr.
     let is_taken = args.trace.as_deref() == Some("-");
     let text = match format {
-        Format::Human if is_taken => result.human(color.on_stderr()),
-        Format::Human => result.human(color.on_stdout()),
-        Format::Json => format!("{}\n", result.json()),
+        Format::Human if is_taken => result.to_text(color.on_stderr()),
+        Format::Human => result.to_text(color.on_stdout()),
+        Format::Json => format!("{}\n", result.to_json()),
     };
     match is_taken {
-        true => output::note(text.trim_end()),
-        false => output::result(&text)?,
+        true => output::eprint_line(text.trim_end()),
+        false => output::print_result(&text)?,
     }
     if let (true, Verdict::Fail(_), Some(trace)) = (args.shrink, &report.verdict, &result.trace) {
-        let small = shrink::at_once(trace, args.output.quiet, color)?;
+        let small = shrink::shrink_saved_trace(trace, args.output.quiet, color)?;
         match format {
-            Format::Human => output::result(&small)?,
-            Format::Json => output::note(small.trim_end()),
+            Format::Human => output::print_result(&small)?,
+            Format::Json => output::eprint_line(small.trim_end()),
         }
     }
-    Ok(result.exit())
+    Ok(result.exit_code())
 }
 
 /// Performs the initial run, and writes its trace if `--trace` was given.
-fn first(
+fn first_run(
     args: &RunArgs,
     plan: &Plan,
-    header: &LazyCell<Header, impl FnOnce() -> Header>,
-) -> Result<(Report, Option<PathBuf>), CommandError> {
+    header: &LazyCell<TraceHeader, impl FnOnce() -> TraceHeader>,
+) -> Result<(RunReport, Option<PathBuf>), CommandError> {
     match args.trace.as_deref() {
         None | Some("none") => Ok((program::run(plan, &mut |_| {}), None)),
-        Some("-") => Ok((record::traced_to_stdout(plan, header, &mut |_| {})?, None)),
+        Some("-") => Ok((record::run_traced_to_stdout(plan, header, &mut |_| {})?, None)),
         Some(path) => {
             let path = PathBuf::from(path);
-            let report = record::traced_to(&path, plan, header, &mut |_| {})?;
+            let report = record::run_traced_to_file(&path, plan, header, &mut |_| {})?;
             Ok((report, Some(path)))
         }
     }
@@ -158,24 +158,28 @@ fn first(
 
 /// Checks that a fresh process produces the same trace hash, and finds the first difference if it
 /// doesn't.
-fn verify(plan: &Plan, header: &Header, report: &Report) -> Result<Verified, CommandError> {
+fn verify(
+    plan: &Plan,
+    header: &TraceHeader,
+    report: &RunReport,
+) -> Result<Verification, CommandError> {
     if fresh::hash(header)? == report.hash {
-        return Ok(Verified::Same);
+        return Ok(Verification::FreshProcess);
     }
-    let unrepeated = || Difference { seq: 0, at: 0, recorded: None, now: None };
-    Ok(Verified::Differs(fresh::difference(plan, header)?.unwrap_or_else(unrepeated)))
+    let unrepeated = || TraceDifference { seq: 0, at: 0, recorded: None, now: None };
+    Ok(Verification::Diverged(fresh::difference(plan, header)?.unwrap_or_else(unrepeated)))
 }
 
 /// Reruns a failed plan to save its trace in `.squall/runs`. A write error only produces a warning.
-pub(crate) fn keep(plan: &Plan, header: &Header, report: &Report) -> Option<PathBuf> {
+pub(crate) fn save_trace(plan: &Plan, header: &TraceHeader, report: &RunReport) -> Option<PathBuf> {
     let path = runs::directory(report.hash).join(format!("{}.zst", runs::TRACE));
-    match record::traced_to(&path, plan, header, &mut |_| {}) {
+    match record::run_traced_to_file(&path, plan, header, &mut |_| {}) {
         Ok(_) => {
-            runs::tidy();
+            runs::remove_old();
             Some(path)
         }
         Err(stop) => {
-            output::note(&stop.message.replacen("error", "warning", 1));
+            output::eprint_line(&stop.message.replacen("error", "warning", 1));
             None
         }
     }
@@ -188,16 +192,16 @@ fn banner(plan: &Plan, seed: Seed, is_stock: bool, color: Color) -> String {
         "{}{}  seed {seed}{}  {} {}  {}, {}, duration {}",
         scenario.name,
         if is_stock { " (built in)" } else { "" },
-        scenario.flaw.as_ref().map_or(String::new(), |flaw| format!("  injected bug {flaw}")),
+        scenario.flaw.as_ref().map_or(String::new(), |bug| format!("  injected bug {bug}")),
         build.system,
         build.system_version,
-        words::count(scenario.cluster.nodes, "node", "nodes"),
-        words::count(scenario.cluster.clients, "client", "clients"),
+        format::count(scenario.cluster.nodes, "node", "nodes"),
+        format::count(scenario.cluster.clients, "client", "clients"),
         squall_trace::text::time(scenario.limits.storm),
     );
     let label = output::label("run", Style::Plain, color.on_stderr());
-    let banner = format!("{label}  {}", words::folded(&about, 10, 10));
-    match words::drawn(plan) {
+    let banner = format!("{label}  {}", format::wrap(&about, 10, 10));
+    match format::sampled_settings(plan) {
         lines if lines.is_empty() => banner,
         lines => {
             let label = output::label("drawn", Style::Plain, color.on_stderr());

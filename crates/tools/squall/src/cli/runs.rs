@@ -9,9 +9,9 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use crate::cli::format;
 use crate::cli::interrupt::PartialFile;
 use crate::cli::output::{self, CommandError};
-use crate::cli::words;
 pub(crate) use crate::recording::{RUNS_DIRECTORY as DIRECTORY, TRACE_FILE as TRACE};
 
 /// Returns the directory for a run, which is named after the first six hex digits of its trace
@@ -21,11 +21,11 @@ pub(crate) fn directory(hash: u64) -> PathBuf {
 }
 
 /// Writes a file atomically, and converts an I/O error into a command error that names the file.
-pub(crate) fn write_whole<T>(
+pub(crate) fn write_atomically<T>(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
 ) -> Result<T, CommandError> {
-    store(path, write).map_err(|error| {
+    try_write_atomically(path, write).map_err(|error| {
         CommandError::environment(format!("cannot write {}: {error}", path.display()))
     })
 }
@@ -34,11 +34,11 @@ pub(crate) fn write_whole<T>(
 /// behind.
 ///
 /// Symbolic links are followed, and devices and pipes are written directly.
-pub(crate) fn store<T>(
+pub(crate) fn try_write_atomically<T>(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
 ) -> io::Result<T> {
-    let path = &*target(path);
+    let path = &*resolve_symlink(path);
     if path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
         return write_through(path, write);
     }
@@ -70,11 +70,11 @@ pub(crate) fn replace<T>(
 }
 
 /// Resolves a symbolic link, so that the rename replaces the link's target rather than the link.
-fn target(path: &Path) -> Cow<'_, Path> {
+fn resolve_symlink(path: &Path) -> Cow<'_, Path> {
     match fs::read_link(path) {
         Ok(to) => {
-            let beside = path.parent().unwrap_or(Path::new("")).join(to);
-            fs::canonicalize(path).unwrap_or(beside).into()
+            let sibling = path.parent().unwrap_or(Path::new("")).join(to);
+            fs::canonicalize(path).unwrap_or(sibling).into()
         }
         Err(_) => path.into(),
     }
@@ -94,13 +94,13 @@ fn write_through<T>(
 /// Copies a file into `directory` atomically, and returns the new path.
 pub(crate) fn copy(file: &Path, directory: &Path) -> Result<PathBuf, CommandError> {
     let target = directory.join(file.file_name().unwrap_or_default());
-    write_whole(&target, |writer| io::copy(&mut File::open(file)?, writer))?;
+    write_atomically(&target, |writer| io::copy(&mut File::open(file)?, writer))?;
     Ok(target)
 }
 
 /// Resolves a file, a run directory, a run ID prefix or `latest` to a file path. Fails if nothing
 /// matches or the prefix is ambiguous.
-pub(crate) fn trace_of(target: &str) -> Result<PathBuf, CommandError> {
+pub(crate) fn resolve(target: &str) -> Result<PathBuf, CommandError> {
     let path = Path::new(target);
     if path.is_file() {
         return Ok(path.to_owned());
@@ -147,7 +147,7 @@ const KEEP: &str = "keep";
 
 /// Deletes all but the most recent unprotected runs, and prints how many were deleted. Errors are
 /// ignored.
-pub(crate) fn tidy() {
+pub(crate) fn remove_old() {
     let is_marked = |path: &Path| path.with_file_name(KEEP).exists();
     let mut old: Vec<PathBuf> = all().into_iter().map(|(_, path)| path).collect();
     old.retain(|path| !is_marked(path));
@@ -155,8 +155,8 @@ pub(crate) fn tidy() {
     let directories = old.iter().skip(RUNS_MAX).filter_map(|path| path.parent());
     let removed = directories.filter(|path| fs::remove_dir_all(path).is_ok()).count();
     if removed > 0 {
-        let runs = words::count(removed as u64, "old run", "old runs");
-        output::note(&format!(
+        let runs = format::count(removed as u64, "old run", "old runs");
+        output::eprint_line(&format!(
             " cleanup  {runs} removed from {DIRECTORY}; to protect a run, create a file \
                  named `{KEEP}` in its directory"
         ));
@@ -164,7 +164,7 @@ pub(crate) fn tidy() {
 }
 
 /// Protects the run that `trace` belongs to from cleanup.
-pub(crate) fn mark(trace: &Path) {
+pub(crate) fn protect(trace: &Path) {
     if trace.starts_with(DIRECTORY) {
         // Ignore errors: the case is self-contained, so losing the run later is harmless.
         let _ = File::create(trace.with_file_name(KEEP));
@@ -197,16 +197,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_fails_half_way_leaves_no_file() {
+    fn failed_write_leaves_no_file() {
         let directory = std::env::temp_dir().join(format!("squall-runs-{}", std::process::id()));
         let path = directory.join("out.txt");
-        let failed = write_whole(&path, |writer| {
+        let failed = write_atomically(&path, |writer| {
             writer.write_all(b"half")?;
             Err::<(), _>(io::Error::other("the disk is full"))
         });
         assert!(failed.is_err_and(|stop| stop.message.contains("the disk is full")));
         assert_eq!(fs::read_dir(&directory).map(Iterator::count).ok(), Some(0));
-        write_whole(&path, |writer| writer.write_all(b"whole")).expect("written");
+        write_atomically(&path, |writer| writer.write_all(b"whole")).expect("written");
         assert_eq!(fs::read(&path).ok().as_deref(), Some(b"whole".as_slice()));
         fs::remove_dir_all(directory).expect("removed");
     }

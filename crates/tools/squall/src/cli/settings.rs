@@ -22,12 +22,12 @@ use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{exit, progress};
 
-const BEGINNING: &str = "SQUALL_";
+const ENV_PREFIX: &str = "SQUALL_";
 
 /// `SQUALL_*` variables that aren't flags and must not cause a warning. They are read by the
 /// generated workflows, the test harness and Squall's own tests, or are exported by the build
 /// script under `cargo run`.
-const OF_OTHERS: [&str; 15] = [
+const NON_FLAG_VARIABLES: [&str; 15] = [
     "SQUALL_BENCH_SEEDS",
     "SQUALL_GIT",
     "SQUALL_KILLS",
@@ -57,7 +57,7 @@ struct Setting {
 }
 
 /// All settings found for this process, in order of precedence.
-static FOUND: OnceLock<Vec<Setting>> = OnceLock::new();
+static SETTINGS: OnceLock<Vec<Setting>> = OnceLock::new();
 
 /// Parses the process's arguments, with settings applied.
 ///
@@ -67,10 +67,10 @@ static FOUND: OnceLock<Vec<Setting>> = OnceLock::new();
 pub(crate) fn parse<Args: Parser>() -> Result<Args, ExitCode> {
     let typed: Vec<OsString> = std::env::args_os().collect();
     let stop = |stop: CommandError| {
-        output::note(&stop.message);
+        output::eprint_line(&stop.message);
         ExitCode::from(stop.code)
     };
-    let (arguments, added) = completed(&Args::command(), typed).map_err(stop)?;
+    let (arguments, added) = apply_settings(&Args::command(), typed).map_err(stop)?;
     let matches = Args::command().try_get_matches_from(arguments);
     let parsed = matches.and_then(|matches| {
         if is_quiet(&matches) {
@@ -81,15 +81,17 @@ pub(crate) fn parse<Args: Parser>() -> Result<Args, ExitCode> {
     parsed.map_err(|error| {
         let rendered = error.render();
         match error.use_stderr() {
-            true if Color::Auto.on_stderr() => output::note(rendered.ansi().to_string().trim_end()),
-            true => output::note(rendered.to_string().trim_end()),
+            true if Color::Auto.on_stderr() => {
+                output::eprint_line(rendered.ansi().to_string().trim_end())
+            }
+            true => output::eprint_line(rendered.to_string().trim_end()),
             // Let clap print the help, because it wraps to the terminal width.
             false => _ = error.print(),
         }
         let text = error.to_string();
         for Setting { name, origin, .. } in &added {
             if text.contains(&format!("--{name}")) {
-                output::note(&format!("note: --{name} is set by {origin}"));
+                output::eprint_line(&format!("note: --{name} is set by {origin}"));
             }
         }
         ExitCode::from(if error.use_stderr() { exit::BAD_INPUT } else { exit::PASS })
@@ -106,7 +108,7 @@ fn is_quiet(matches: &ArgMatches) -> bool {
 
 /// Inserts the applicable settings into the argument list. Returns the new list and the settings
 /// that were applied.
-fn completed(
+fn apply_settings(
     squall: &Command,
     typed: Vec<OsString>,
 ) -> Result<(Vec<OsString>, Vec<Setting>), CommandError> {
@@ -127,15 +129,15 @@ fn completed(
         return Ok((typed, Vec::new()));
     }
     let found = find(&squall, matches, &typed)?;
-    let added = chosen(command, matches, &found);
+    let added = applicable_settings(command, matches, &found);
     let mut words = Vec::new();
     for (arg, setting) in &added {
-        words.extend(written(arg, setting)?);
+        words.extend(to_arguments(arg, setting)?);
     }
     let mut arguments = typed;
     arguments.splice(place..place, words.into_iter().map(OsString::from));
     let added = added.into_iter().map(|(_, setting)| setting.clone()).collect();
-    FOUND.set(found).expect("the arguments are parsed only once");
+    SETTINGS.set(found).expect("the arguments are parsed only once");
     Ok((arguments, added))
 }
 
@@ -147,7 +149,7 @@ fn find(
 ) -> Result<Vec<Setting>, CommandError> {
     let names = names(squall);
     let of_environment = names.iter().filter_map(|name| {
-        let variable = variable(name);
+        let variable = env_variable(name);
         // CI systems often represent an unset variable as an empty one.
         let value = std::env::var(&variable).ok().filter(|value| !value.is_empty())?;
         Some(Setting { name: name.clone(), values: vec![value], origin: variable })
@@ -165,7 +167,7 @@ fn find(
 
 /// Selects the settings that apply to `command`, skipping any whose flag is already set or
 /// conflicts with one that is.
-fn chosen<'a>(
+fn applicable_settings<'a>(
     command: &'a Command,
     matches: &ArgMatches,
     found: &'a [Setting],
@@ -189,7 +191,7 @@ fn chosen<'a>(
 }
 
 /// Converts a setting to command-line arguments.
-fn written(arg: &Arg, setting: &Setting) -> Result<Vec<String>, CommandError> {
+fn to_arguments(arg: &Arg, setting: &Setting) -> Result<Vec<String>, CommandError> {
     let Setting { name, values, origin } = setting;
     if arg.is_positional() {
         return Ok(values.clone());
@@ -221,15 +223,15 @@ fn names(command: &Command) -> BTreeSet<String> {
 }
 
 /// Returns the environment variable for a flag, such as `SQUALL_WALL_LIMIT` for `wall-limit`.
-fn variable(name: &str) -> String {
-    format!("{BEGINNING}{}", name.replace('-', "_").to_uppercase())
+fn env_variable(name: &str) -> String {
+    format!("{ENV_PREFIX}{}", name.replace('-', "_").to_uppercase())
 }
 
 /// Formats each setting with its value and origin, for `squall list settings`.
-pub(crate) fn listed() -> String {
+pub(crate) fn list() -> String {
     let mut text = String::new();
     let mut seen = BTreeSet::new();
-    for Setting { name, values, origin } in FOUND.get().into_iter().flatten() {
+    for Setting { name, values, origin } in SETTINGS.get().into_iter().flatten() {
         let hidden = if seen.insert(name) { "" } else { " (overridden)" };
         text.push_str(&format!("{name:<20} {:<28} {origin}{hidden}\n", values.join(" ")));
     }
@@ -238,19 +240,24 @@ pub(crate) fn listed() -> String {
 
 /// Warns about each `SQUALL_*` variable that doesn't correspond to a flag, since it would be
 /// ignored silently.
-pub(crate) fn warn(squall: &Command) {
-    let known: BTreeSet<String> = names(squall).iter().map(|name| variable(name)).collect();
+pub(crate) fn warn_unknown_variables(squall: &Command) {
+    let known: BTreeSet<String> = names(squall).iter().map(|name| env_variable(name)).collect();
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();
-        if name.starts_with(BEGINNING) && !OF_OTHERS.contains(&&*name) && !known.contains(&*name) {
+        if name.starts_with(ENV_PREFIX)
+            && !NON_FLAG_VARIABLES.contains(&&*name)
+            && !known.contains(&*name)
+        {
             let names: Vec<&str> = known.iter().map(String::as_str).collect();
-            let hint = match squall_trace::nearest(&name, &names) {
+            let hint = match squall_trace::closest_match(&name, &names) {
                 Some(near) => format!("did you mean {near}?"),
                 None => {
                     "variables are named after flags: --wall-limit is SQUALL_WALL_LIMIT".to_owned()
                 }
             };
-            output::note(&format!("warning: ignoring unknown environment variable {name}; {hint}"));
+            output::eprint_line(&format!(
+                "warning: ignoring unknown environment variable {name}; {hint}"
+            ));
         }
     }
 }

@@ -20,8 +20,8 @@ use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
-use squall_sweep::stop_condition::{Reason, StopCondition};
-use squall_sweep::{ChunkRecord, RecordSet, Shard, SweepPlan, Work};
+use squall_sweep::stop_condition::{StopCondition, StopReason};
+use squall_sweep::{ChunkRecord, ChunkWork, RecordSet, Shard, SweepPlan};
 
 pub(crate) use args::{MergeArgs, PlanArgs, StatusArgs, SweepArgs};
 pub(crate) use merge::{merge, status};
@@ -29,13 +29,13 @@ pub(crate) use plan::write as plan;
 pub(crate) use signals::Signals;
 pub(crate) use worker::worker;
 
+use crate::cli::format;
 use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::words;
 use crate::cli::{exit, program};
 use args::ShardArg;
-use progress::Progress;
-use squall_sweep::workers::{Journal, PoolEvent, WorkerPool};
-use store::Store;
+use progress::SweepProgress;
+use squall_sweep::workers::{CrashRecord, PoolEvent, WorkerPool};
+use store::ResultsDir;
 
 /// How long in-flight chunks may keep running after a signal.
 const GRACE: Duration = Duration::from_secs(2);
@@ -44,7 +44,7 @@ const GRACE: Duration = Duration::from_secs(2);
 const TICK: Duration = Duration::from_millis(100);
 
 /// Tells the worker pool how to start this binary as a worker.
-const WORKERS: squall_sweep::workers::WorkerProgram = squall_sweep::workers::WorkerProgram {
+const WORKERS: squall_sweep::workers::WorkerLauncher = squall_sweep::workers::WorkerLauncher {
     command: program::again,
     knobs: |scenario, seed| squall_sweep::knobs(&squall_testbed::plan(scenario, seed)),
 };
@@ -55,32 +55,32 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     let (plan, words) = match &args.plan {
         Some(path) => {
             let plan = store::plan(path)?;
-            fits(&plan)?;
-            let words = format!("plan {}, {} runs", plan.plan, plan.runs());
+            check_same_build(&plan)?;
+            let words = format!("plan {}, {} runs", plan.plan, plan.run_count());
             (plan, words)
         }
         None => {
             let new = plan::plan(&args.what, color)?;
-            let words = new.words();
+            let words = new.describe();
             (new.plan, words)
         }
     };
     args.reports.check(&plan)?;
     let shard = shard(args)?;
     if args.list_seeds {
-        output::result(&plan::seeds_of(&plan, shard))?;
+        output::print_result(&plan::list_seeds(&plan, shard))?;
         return Ok(exit::PASS);
     }
     let jobs = jobs(args);
     if args.result.format == Format::Json {
-        output::result(&result::start(&plan, shard, jobs))?;
+        output::print_result(&result::start(&plan, shard, jobs))?;
     }
-    output::note(&banner(&plan, &words, shard, jobs, color));
-    let sink = Sink::open(args, &plan)?;
+    output::eprint_line(&banner(&plan, &words, shard, jobs, color));
+    let sink = RecordSink::open(args, &plan)?;
     let mut set = RecordSet::new(&plan);
     sink.load(&mut set)?;
-    let mut stop = StopCondition::new(args.signatures_max(), shard.order(&plan), &set);
-    let journal = sink.journal(shard);
+    let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
+    let journal = sink.crash_record(shard);
     let pool = WorkerPool::start(WORKERS, &plan, journal, stop.missing(&set), jobs);
     run(args, color, &sink, pool, &mut set, &mut stop, &signals)?;
     result::end(args, color, &sink, &set, &stop)
@@ -88,10 +88,10 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
 
 /// Checks that a plan was created by this same build with the same system options. Otherwise the
 /// same seeds could produce different runs.
-fn fits(plan: &SweepPlan) -> Result<(), CommandError> {
-    let build = plan::build()?;
+fn check_same_build(plan: &SweepPlan) -> Result<(), CommandError> {
+    let build = plan::build_id()?;
     if plan.build == build {
-        return plan.scenarios.iter().try_for_each(has_its_options);
+        return plan.scenarios.iter().try_for_each(check_same_options);
     }
     Err(CommandError::bad_input(format!(
         "the plan was created by build {} of squall {}, but this is build {build}; use the \
@@ -101,7 +101,9 @@ fn fits(plan: &SweepPlan) -> Result<(), CommandError> {
 }
 
 /// Checks that the system's options for a scenario are the same as when the plan was created.
-pub(super) fn has_its_options(planned: &squall_sweep::PlannedScenario) -> Result<(), CommandError> {
+pub(super) fn check_same_options(
+    planned: &squall_sweep::PlannedScenario,
+) -> Result<(), CommandError> {
     let scenario = planned.parse().map_err(CommandError::bad_input)?;
     program::check(&scenario)?;
     let now = program::options(&scenario);
@@ -122,7 +124,7 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
     match (args.shard, args.shard_index, args.shards) {
         (Some(ShardArg::Auto), _, shards) => match detect(shards) {
             Ok(Some(detected)) => {
-                output::note(&format!("   shard  {detected}"));
+                output::eprint_line(&format!("   shard  {detected}"));
                 Ok(detected.shard)
             }
             Ok(None) => Err(CommandError::bad_input(
@@ -146,7 +148,7 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
             let is_alone =
                 detect(None).is_ok_and(|found| found.is_none_or(|found| found.shard.count() == 1));
             if !is_alone {
-                output::note(
+                output::eprint_line(
                     "warning: this looks like one of several parallel jobs, and each will \
                          run every seed; pass --shard auto to divide the seeds between them",
                 );
@@ -160,31 +162,31 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
 fn jobs(args: &SweepArgs) -> usize {
     let env = |name: &str| std::env::var(name).ok();
     let here = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    args.jobs.or_else(|| squall_sweep::detect::jobs(&env)).unwrap_or_else(here).max(1)
+    args.jobs.or_else(|| squall_sweep::detect::allocated_cpus(&env)).unwrap_or_else(here).max(1)
 }
 
 fn banner(plan: &SweepPlan, words: &str, shard: Shard, jobs: usize, color: Color) -> String {
     let share = if shard == Shard::WHOLE { String::new() } else { format!("  shard {shard}") };
     let about = format!(
         "{words}{share}  {}  squall {}  {} {}",
-        words::count(jobs as u64, "job", "jobs"),
+        format::count(jobs as u64, "job", "jobs"),
         plan.squall,
         plan.system,
         plan.system_version,
     );
     let label = output::label("sweep", Style::Plain, color.on_stderr());
-    format!("{label}  {}", words::folded(&about, 10, 10))
+    format!("{label}  {}", format::wrap(&about, 10, 10))
 }
 
 /// The destination of chunk records.
-enum Sink {
+enum RecordSink {
     /// A results directory.
-    Store(Store),
+    Store(ResultsDir),
     /// Standard output (`--out -`).
     Stdout,
 }
 
-impl Sink {
+impl RecordSink {
     fn open(args: &SweepArgs, plan: &SweepPlan) -> Result<Self, CommandError> {
         if args.out.as_deref() == Some(Path::new("-")) {
             if args.result.format == Format::Json {
@@ -192,38 +194,38 @@ impl Sink {
                     "cannot combine --out - with --format json, because both write to stdout",
                 ));
             }
-            return Ok(Sink::Stdout);
+            return Ok(RecordSink::Stdout);
         }
-        let directory = args.out.clone().unwrap_or_else(|| Store::default_directory(plan));
-        Store::open(&directory, plan).map(Sink::Store)
+        let directory = args.out.clone().unwrap_or_else(|| ResultsDir::default_directory(plan));
+        ResultsDir::open(&directory, plan).map(RecordSink::Store)
     }
 
     /// Loads the records saved by earlier attempts at this sweep.
     fn load(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
-        let Sink::Store(store) = self else { return Ok(()) };
+        let RecordSink::Store(store) = self else { return Ok(()) };
         store::load(store.directory(), set)?;
-        for refused in set.refused() {
-            if let squall_sweep::set::RecordProblem::OtherPlan(_) = refused.why {
+        for refused in set.rejected() {
+            if let squall_sweep::record_set::RecordError::OtherPlan(_) = refused.reason {
                 return Err(CommandError::bad_input(format!(
                     "{refused}; delete it or choose a different --out directory"
                 )));
             }
-            output::note(&format!("warning: {refused}; the chunk will be rerun"));
+            output::eprint_line(&format!("warning: {refused}; the chunk will be rerun"));
         }
         Ok(())
     }
 
     fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
         match self {
-            Sink::Store(store) => store.put(record),
-            Sink::Stdout => output::result(&record.write()),
+            RecordSink::Store(store) => store.put(record),
+            RecordSink::Stdout => output::print_result(&record.to_json_lines()),
         }
     }
 
-    fn journal(&self, shard: Shard) -> Journal {
+    fn crash_record(&self, shard: Shard) -> CrashRecord {
         match self {
-            Sink::Store(store) => Journal::open(store.directory(), shard),
-            Sink::Stdout => Journal::none(),
+            RecordSink::Store(store) => CrashRecord::open(store.directory(), shard),
+            RecordSink::Stdout => CrashRecord::in_memory(),
         }
     }
 }
@@ -233,7 +235,7 @@ impl Sink {
 fn run(
     args: &SweepArgs,
     color: Color,
-    sink: &Sink,
+    sink: &RecordSink,
     pool: WorkerPool,
     set: &mut RecordSet<'_>,
     stop: &mut StopCondition,
@@ -241,11 +243,12 @@ fn run(
 ) -> Result<(), CommandError> {
     let plan = set.plan();
     let (total, found) = stop.runs(plan, set);
-    let mut progress = Progress::begin(args.progress, color, plan.expectations(), (total, found));
+    let mut progress =
+        SweepProgress::begin(args.progress, color, plan.expectations(), (total, found));
     if found > 0 {
-        progress.say(&format!(" resumed  {found} of {total} runs were already complete"));
+        progress.println(&format!(" resumed  {found} of {total} runs were already complete"));
     }
-    stop.done(set).for_each(|record| progress.earlier(&record));
+    stop.completed(set).for_each(|record| progress.count_earlier(&record));
     let started = Instant::now();
     let mut deadline = None;
     let mut broken = None;
@@ -258,41 +261,41 @@ fn run(
                     broken = sink.put(&record).err();
                 }
                 if broken.is_none() {
-                    pool.settle(chunk);
-                    progress.chunk(&record, plan.work(chunk) == Some(Work::Canary));
+                    pool.mark_saved(chunk);
+                    progress.chunk(&record, plan.work(chunk) == Some(ChunkWork::Canary));
                     result::findings(args, plan, &record)?;
                     set.insert(*record);
                 }
             }
             Ok(PoolEvent::Died { chunk }) => {
-                progress.say(&format!(
+                progress.println(&format!(
                     "warning: a worker died in chunk {chunk}; rerunning its seeds one at a \
                          time"
                 ));
             }
-            Ok(PoolEvent::Broken(error)) => {
+            Ok(PoolEvent::Error(error)) => {
                 broken = broken.or(Some(CommandError::environment(error)));
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,
         }
-        progress.tick(&pool.busy());
-        pool.end_hung(args.wall_limit);
-        if stop.reached(set) || broken.is_some() {
+        progress.tick(&pool.activity());
+        pool.kill_hung(args.wall_limit);
+        if stop.limit_reached(set) || broken.is_some() {
             pool.kill();
-        } else if signals.came() {
-            stop.stop(Reason::Signal);
+        } else if signals.received() {
+            stop.stop(StopReason::Signal);
             pool.close();
             if deadline.get_or_insert_with(Instant::now).elapsed() > GRACE {
                 pool.kill();
             }
         } else if args.budget.is_some_and(|budget| started.elapsed() >= budget) {
-            stop.stop(Reason::Budget);
+            stop.stop(StopReason::Budget);
             pool.close();
         }
     }
     let used = pool.join();
     let (runs, wall) = progress.end();
-    result::pace(runs, wall, &used);
+    result::print_speed(runs, wall, &used);
     broken.map_or(Ok(()), Err)
 }

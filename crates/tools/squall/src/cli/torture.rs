@@ -14,21 +14,21 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use squall_history::foreign::{self, Foreign, Format as FileFormat, Model};
-use squall_history::linearizability::Explained;
+use squall_history::formats::{self, HistoryFormat as FileFormat, HistoryModel, ImportedHistory};
+use squall_history::linearizability::ExplainedVerdict;
 use squall_scenario::{Plan, Scenario, ScriptedOp};
 use squall_system::OpKind;
-use squall_torture::{Error, Program, Report};
+use squall_torture::{ServerBinary, TortureError, TortureReport};
 
 pub(crate) use args::TortureArgs;
 use data_directory::DataDirectory;
 use result::TortureResult;
 
-use crate::cli::check::{self, Effort};
+use crate::cli::check::{self, CheckLimits};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::seed::Seed;
 use crate::cli::sweep::Signals;
-use crate::cli::{dry_run, exit, find, record, runs, words};
+use crate::cli::{dry_run, exit, find, format, record, runs};
 
 /// The directory for the results of failed runs, relative to the working directory.
 const DIRECTORY: &str = ".squall/torture";
@@ -48,7 +48,7 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
     let scenario = scenario(args, &overrides, color)?;
     let seed = args.seed.seed.unwrap_or_else(Seed::random);
     let plan = squall_testbed::plan(&scenario, seed.value);
-    needs_a_store(&plan)?;
+    check_workload(&plan)?;
     if args.dry_run {
         return dry_run::print(
             args.output.result.format,
@@ -57,7 +57,7 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
         );
     }
     let (options, program) = (args.options()?, program(args)?);
-    let signals = Signals::gently().map_err(|error| {
+    let signals = Signals::listen_without_forced_exit().map_err(|error| {
         CommandError::environment(format!("cannot install signal handlers: {error}"))
     })?;
     let place = DataDirectory::new(args.keep.as_deref())?;
@@ -66,65 +66,73 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
     }
     let note = |line: &str| {
         if !args.output.quiet {
-            output::note(&format!("          {line}"));
+            output::eprint_line(&format!("          {line}"));
         }
     };
     let started = Instant::now();
     let report =
         match squall_torture::run(&plan, &program, options, place.path(), signals.flag(), &note) {
             Ok(report) => report,
-            Err(Error::Environment(why)) => return Err(CommandError::environment(why)),
-            Err(Error::Interrupted) => {
-                let label = output::label("UNKNOWN", Style::Open, color.on_stderr());
-                output::note(&format!("{label}  interrupted before anything was checked"));
-                return Ok(signals.exit().unwrap_or(exit::UNKNOWN));
+            Err(TortureError::Environment(reason)) => {
+                return Err(CommandError::environment(reason));
+            }
+            Err(TortureError::Interrupted) => {
+                let label = output::label("UNKNOWN", Style::Warning, color.on_stderr());
+                output::eprint_line(&format!("{label}  interrupted before anything was checked"));
+                return Ok(signals.exit_code().unwrap_or(exit::UNKNOWN));
             }
         };
     let wall = started.elapsed();
-    let found = found(&report);
-    let explained = judge(&found, args.effort, &signals);
+    let found = imported_history(&report);
+    let explained = check_in_background(&found, args.effort, &signals);
     let mut result = TortureResult {
         args,
         plan: &plan,
         overrides: &overrides,
         report: &report,
-        found: &found,
+        input: &found,
         explained,
         wall,
         history: None,
-        interrupted: signals.exit(),
+        interrupted: signals.exit_code(),
     };
-    if result.exit() != exit::PASS || place.is_kept() {
-        result.history = Some(keep(&place, seed.value, &report)?);
+    if result.exit_code() != exit::PASS || place.is_kept() {
+        result.history = Some(save_artifacts(&place, seed.value, &report)?);
     }
     let text = match args.output.result.format {
-        Format::Human => result.human(color.on_stdout()),
-        Format::Json => format!("{}\n", result.json()),
+        Format::Human => result.to_text(color.on_stdout()),
+        Format::Json => format!("{}\n", result.to_json()),
     };
-    output::result(&text)?;
-    Ok(result.exit())
+    output::print_result(&text)?;
+    Ok(result.exit_code())
 }
 
 /// Checks the history on a separate thread, so that a signal can end the wait promptly. An
 /// unfinished check is abandoned until the process exits.
-fn judge(found: &Foreign, effort: Effort, signals: &Signals) -> Explained {
+fn check_in_background(
+    found: &ImportedHistory,
+    effort: CheckLimits,
+    signals: &Signals,
+) -> ExplainedVerdict {
     let (sender, judged) = mpsc::channel();
     let (history, asked) = (found.clone(), signals.clone());
-    std::thread::spawn(move || sender.send(check::decide_unless(asked.flag(), &history, effort)));
+    std::thread::spawn(move || {
+        sender.send(check::check_history_until(asked.flag(), &history, effort))
+    });
     let mut looks = 0;
     let explained = loop {
         match judged.recv_timeout(POLL_INTERVAL) {
             Ok(explained) => break Some(explained),
             Err(RecvTimeoutError::Disconnected) => panic!("the checker thread panicked"),
-            Err(RecvTimeoutError::Timeout) => looks += u32::from(signals.came()),
+            Err(RecvTimeoutError::Timeout) => looks += u32::from(signals.received()),
         }
         if looks == POLLS_MAX {
             break None;
         }
     };
     match explained {
-        Some(Explained::Unknown(_)) | None if signals.came() => {
-            Explained::Unknown("interrupted before the history was checked".to_owned())
+        Some(ExplainedVerdict::Unknown(_)) | None if signals.received() => {
+            ExplainedVerdict::Unknown("interrupted before the history was checked".to_owned())
         }
         explained => explained.expect("the wait only ends early after a signal"),
     }
@@ -142,7 +150,7 @@ fn scenario(
 }
 
 /// Rejects workloads that use a model other than the key-value store.
-fn needs_a_store(plan: &Plan) -> Result<(), CommandError> {
+fn check_workload(plan: &Plan) -> Result<(), CommandError> {
     let workload = &plan.scenario.workload;
     let is_call = |scripted: &ScriptedOp| scripted.op.kind() == OpKind::Call;
     if workload.model.is_none() && !workload.script.iter().any(is_call) {
@@ -164,7 +172,7 @@ fn program(args: &TortureArgs) -> Result<PathBuf, CommandError> {
             CommandError::bad_input(format!("cannot find the --program executable `{path}`"))
         });
     }
-    Program::find(std::env::current_exe().ok().as_deref()).ok_or_else(|| {
+    ServerBinary::find(std::env::current_exe().ok().as_deref()).ok_or_else(|| {
         CommandError::bad_input(
             "cannot find raftkv next to squall or in PATH; build it with `cargo build \
                  --release --bin raftkv`, or pass --program PATH",
@@ -174,44 +182,54 @@ fn program(args: &TortureArgs) -> Result<PathBuf, CommandError> {
 
 fn banner(plan: &Plan, seed: Seed, program: &Path, color: Color) {
     let scenario = &plan.scenario;
-    output::note(&format!(
+    output::eprint_line(&format!(
         "{}  {}  seed {}  {}  {}, {}, duration {}, {}",
         output::label("torture", Style::Plain, color.on_stderr()),
         scenario.name,
         seed,
         program.display(),
-        words::count(scenario.cluster.nodes, "node", "nodes"),
-        words::count(scenario.cluster.clients, "client", "clients"),
+        format::count(scenario.cluster.nodes, "node", "nodes"),
+        format::count(scenario.cluster.clients, "client", "clients"),
         squall_trace::text::time(scenario.limits.storm),
-        words::count(plan.faults.len() as u64, "fault planned", "faults planned"),
+        format::count(plan.faults.len() as u64, "fault planned", "faults planned"),
     ));
-    output::note(
+    output::eprint_line(
         "          the seed fixes the plan, but real timing varies, so the run cannot be \
              replayed",
     );
-    for difference in squall_torture::differences(plan) {
-        output::note(&format!("    note  {difference}"));
+    for difference in squall_torture::limitations(plan) {
+        output::eprint_line(&format!("    note  {difference}"));
     }
 }
 
 /// Wraps the recorded history in the form that `squall check` uses.
-fn found(report: &Report) -> Foreign {
+fn imported_history(report: &TortureReport) -> ImportedHistory {
     let history = report.history.clone();
-    Foreign { history, format: FileFormat::History, model: Model::Kv, timed: true, keyed: true }
+    ImportedHistory {
+        history,
+        format: FileFormat::History,
+        model: HistoryModel::Kv,
+        timed: true,
+        keyed: true,
+    }
 }
 
 /// Saves the history, the events and the process logs, and returns the path of the history. With
 /// `--keep`, the logs are already in place.
-fn keep(place: &DataDirectory, seed: u64, report: &Report) -> Result<PathBuf, CommandError> {
+fn save_artifacts(
+    place: &DataDirectory,
+    seed: u64,
+    report: &TortureReport,
+) -> Result<PathBuf, CommandError> {
     let directory = match place.is_kept() {
         true => place.path().to_owned(),
         false => Path::new(DIRECTORY).join(format!("{seed}-{}", std::process::id())),
     };
     let history = directory.join("history.jsonl");
-    runs::write_whole(&history, |out| {
-        foreign::write_history_lines(&report.history, &mut &mut *out)
+    runs::write_atomically(&history, |out| {
+        formats::write_history_lines(&report.history, &mut &mut *out)
     })?;
-    runs::write_whole(&directory.join("events.jsonl"), |out| {
+    runs::write_atomically(&directory.join("events.jsonl"), |out| {
         let mut line = String::new();
         report.events.iter().try_for_each(|event| {
             line.clear();
@@ -237,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_signal_ends_the_judgement() {
+    fn signal_interrupts_the_check() {
         let cas = |expect: u64, value: u64| Op::Cas {
             key: "k".into(),
             expect: Some(expect.to_string().into()),
@@ -277,16 +295,17 @@ mod tests {
             add(Op::Get { key: "k".into() }, ok(output), false);
         }
         let history = History { initial: None, operations };
-        let (format, model) = (FileFormat::History, Model::Kv);
-        let found = Foreign { history, format, model, timed: true, keyed: true };
-        let effort = Effort { check_limit: Duration::from_secs(600), check_memory: 1 << 30 };
+        let (format, model) = (FileFormat::History, HistoryModel::Kv);
+        let found = ImportedHistory { history, format, model, timed: true, keyed: true };
+        let effort = CheckLimits { check_limit: Duration::from_secs(600), check_memory: 1 << 30 };
         let signals = Signals::default();
         signals.flag().store(true, std::sync::atomic::Ordering::Relaxed);
         let started = std::time::Instant::now();
-        let Explained::Unknown(why) = judge(&found, effort, &signals) else {
+        let ExplainedVerdict::Unknown(reason) = check_in_background(&found, effort, &signals)
+        else {
             panic!("expected an inconclusive result")
         };
-        assert!(why.contains("interrupted"), "{why}");
+        assert!(reason.contains("interrupted"), "{reason}");
         assert!(started.elapsed() < Duration::from_secs(60), "the signal should end the wait");
     }
 }

@@ -1,7 +1,7 @@
 //! Two storage engines for the tests: the `squall-kit` write-ahead log and the `redb` database.
 
 use redb::{BackendError, Database, ReadableTable, StorageBackend, TableDefinition};
-use squall_kit::{Entry, Journal, Recovered};
+use squall_kit::{DurableState, Wal, WalEntry};
 use squall_storage::fs::{self, File, FileExt};
 use squall_storage::{Effects, Error};
 use squall_system::EntryKind;
@@ -12,7 +12,7 @@ const ENTRIES: TableDefinition<u64, (u64, &[u8])> = TableDefinition::new("entrie
 const STATE: TableDefinition<(), [u64; 5]> = TableDefinition::new("state");
 
 pub(crate) enum Engine {
-    Journal(Journal, Effects<()>),
+    Journal(Wal, Effects<()>),
     Redb(Database),
 }
 
@@ -21,12 +21,12 @@ pub(crate) enum Engine {
 struct Backend(File);
 
 impl Engine {
-    pub(crate) fn journal(effects: &Effects<()>) -> Result<(Engine, Recovered), Error> {
-        let (journal, held) = Journal::open(effects).map_err(|halt| halt.detail)?;
-        Ok((Engine::Journal(journal, effects.clone()), held.unwrap_or_default()))
+    pub(crate) fn journal(effects: &Effects<()>) -> Result<(Engine, DurableState), Error> {
+        let (journal, stored) = Wal::open(effects).map_err(|halt| halt.detail)?;
+        Ok((Engine::Journal(journal, effects.clone()), stored.unwrap_or_default()))
     }
 
-    pub(crate) fn redb(_: &Effects<()>) -> Result<(Engine, Recovered), Error> {
+    pub(crate) fn redb(_: &Effects<()>) -> Result<(Engine, DurableState), Error> {
         let open = |file| Database::builder().create_with_backend(Backend(file));
         // Initialize under a temporary name, because `redb` can't open a half-created database.
         let database = if fs::exists("data/log")? {
@@ -37,24 +37,29 @@ impl Engine {
             database
         };
         File::open("data")?.sync_all()?;
-        let (transaction, mut held) = (database.begin_write()?, Recovered::default());
+        let (transaction, mut stored) = (database.begin_write()?, DurableState::default());
         if let Some(state) = transaction.open_table(STATE)?.get(())? {
-            [held.term, held.vote, held.commit, held.snapshot.index, held.snapshot.term] =
-                state.value();
+            [
+                stored.term,
+                stored.vote,
+                stored.commit,
+                stored.snapshot.index,
+                stored.snapshot.term,
+            ] = state.value();
         }
         for row in transaction.open_table(ENTRIES)?.iter()? {
             let (_, value) = row?;
-            held.log.push(entry(value.value().0, value.value().1));
+            stored.log.push(entry(value.value().0, value.value().1));
         }
         transaction.commit()?;
-        Ok((Engine::Redb(database), held))
+        Ok((Engine::Redb(database), stored))
     }
 
     /// Writes the difference between two states.
     pub(crate) fn write(
         &mut self,
-        old: &Recovered,
-        new: &Recovered,
+        old: &DurableState,
+        new: &DurableState,
         syncs: bool,
     ) -> Result<(), Error> {
         let base = new.snapshot.index;
@@ -63,12 +68,12 @@ impl Engine {
         let (first, entries) = (base + 1 + kept as u64, &new.log[kept..]);
         match self {
             Engine::Journal(journal, effects) if base > old.snapshot.index => {
-                *journal = Journal::begin(new, effects);
+                *journal = Wal::rewrite(new, effects);
             }
             Engine::Journal(journal, effects) => {
-                journal.vote(new.term, new.vote, effects);
-                journal.entries(first, entries, effects);
-                journal.commit(new.commit, effects);
+                journal.write_vote(new.term, new.vote, effects);
+                journal.write_entries(first, entries, effects);
+                journal.write_commit(new.commit, effects);
                 if syncs {
                     journal.sync(effects);
                 }
@@ -93,8 +98,8 @@ impl Engine {
     }
 }
 
-pub(crate) fn entry(term: u64, data: &[u8]) -> Entry {
-    Entry { term, kind: EntryKind::Command, data: data.to_vec().into() }
+pub(crate) fn entry(term: u64, data: &[u8]) -> WalEntry {
+    WalEntry { term, kind: EntryKind::Command, data: data.to_vec().into() }
 }
 
 impl StorageBackend for Backend {

@@ -7,15 +7,15 @@ use openraft::{EntryPayload, LogId};
 use raft::eraftpb::Entry;
 use raft::storage::MemStorage;
 use raft::{Storage, StorageError};
-use squall_kit::Recovered;
-use squall_storage::{Counts, Effects, Error, Options, Violation};
+use squall_kit::DurableState;
+use squall_storage::{Effects, Error, FaultCounts, StorageTestOptions, StorageViolation};
 
 use engines::Engine;
 use store::{Store, Types};
 
 /// A bug injected into the test storage.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Flaw {
+enum StorageBug {
     None,
     /// Writes that don't change the log are not synced.
     VoteNotSynced,
@@ -31,8 +31,8 @@ enum Flaw {
     ReadsToTheEnd,
 }
 
-type Open = fn(&Effects<()>) -> Result<(Engine, Recovered), Error>;
-type Suite = fn(Open, Flaw, Options, u64) -> Result<Counts, Violation>;
+type Open = fn(&Effects<()>) -> Result<(Engine, DurableState), Error>;
+type Suite = fn(Open, StorageBug, StorageTestOptions, u64) -> Result<FaultCounts, StorageViolation>;
 
 const SUITES: [Suite; 2] = [
     |open, flaw, options, seed| {
@@ -61,56 +61,77 @@ fn scaled(seeds: u64) -> u64 {
     seeds * scale
 }
 
-fn passes(open: Open, options: Options, seeds: u64) {
+fn passes(open: Open, options: StorageTestOptions, seeds: u64) {
     for suite in SUITES {
-        let run =
-            |seed| suite(open, Flaw::None, options, seed).unwrap_or_else(|why| panic!("{why}"));
-        let counts: Vec<Counts> = (0..seeds).map(run).collect();
-        assert!(counts.iter().all(|counts| counts.power_cuts > 0));
+        let run = |seed| {
+            suite(open, StorageBug::None, options, seed)
+                .unwrap_or_else(|violation| panic!("{violation}"))
+        };
+        let counts: Vec<FaultCounts> = (0..seeds).map(run).collect();
+        assert!(counts.iter().all(|counts| counts.power_failures > 0));
         assert_eq!(counts.iter().any(|counts| counts.disk_errors > 0), options.disk.io_error > 0);
         assert_eq!(run(0), counts[0]);
     }
 }
 
 #[test]
-fn the_journal_keeps_what_it_called_durable() {
-    passes(Engine::journal, Options::power_cuts(), scaled(15));
-    passes(Engine::journal, Options::failing_disk(), scaled(15));
+fn kit_wal_passes_both_suites() {
+    passes(Engine::journal, StorageTestOptions::power_failures(), scaled(15));
+    passes(Engine::journal, StorageTestOptions::failing_disk(), scaled(15));
 }
 
 #[test]
-fn redb_keeps_what_it_called_durable() {
-    passes(Engine::redb, Options::power_cuts(), scaled(1));
+fn redb_passes_both_suites() {
+    passes(Engine::redb, StorageTestOptions::power_failures(), scaled(1));
 }
 
 #[test]
-fn each_suite_finds_each_flaw() {
+fn both_suites_detect_every_injected_bug() {
     let (journal, redb): (Open, Open) = (Engine::journal, Engine::redb);
-    for (flaw, open, options, words) in [
-        (Flaw::VoteNotSynced, journal, Options::power_cuts(), ["the vote is"; 2]),
-        (Flaw::LogNotSynced, journal, Options::power_cuts(), ["the log is"; 2]),
-        (Flaw::LogNotSynced, redb, Options::power_cuts(), ["the log is"; 2]),
-        (Flaw::ErrorIgnored, redb, Options::failing_disk(), ["the log is"; 2]),
-        (Flaw::PurgeInTwoSteps, journal, Options::power_cuts(), ["is outside", "is missing"]),
-        (Flaw::BaseTermLost, journal, Options::calm(), ["base_term: 0"; 2]),
+    for (bug, open, options, expected) in [
         (
-            Flaw::ReadsToTheEnd,
+            StorageBug::VoteNotSynced,
             journal,
-            Options::calm(),
+            StorageTestOptions::power_failures(),
+            ["the vote is"; 2],
+        ),
+        (
+            StorageBug::LogNotSynced,
+            journal,
+            StorageTestOptions::power_failures(),
+            ["the log is"; 2],
+        ),
+        (StorageBug::LogNotSynced, redb, StorageTestOptions::power_failures(), ["the log is"; 2]),
+        (StorageBug::ErrorIgnored, redb, StorageTestOptions::failing_disk(), ["the log is"; 2]),
+        (
+            StorageBug::PurgeInTwoSteps,
+            journal,
+            StorageTestOptions::power_failures(),
+            ["is outside", "is missing"],
+        ),
+        (StorageBug::BaseTermLost, journal, StorageTestOptions::fault_free(), ["base_term: 0"; 2]),
+        (
+            StorageBug::ReadsToTheEnd,
+            journal,
+            StorageTestOptions::fault_free(),
             ["did not return the saved", "the log reader returned"],
         ),
     ] {
-        for (suite, words) in SUITES.into_iter().zip(words) {
-            let mut found = (0..10).filter_map(|seed| suite(open, flaw, options, seed).err());
-            assert!(found.any(|found| found.message.contains(words)), "{flaw:?}: {words}");
+        for (suite, expected) in SUITES.into_iter().zip(expected) {
+            let mut found = (0..10).filter_map(|seed| suite(open, bug, options, seed).err());
+            assert!(found.any(|found| found.message.contains(expected)), "{bug:?}: {expected}");
         }
     }
 }
 
 #[test]
-fn the_suite_finds_the_defect_of_mem_storage() {
+fn suite_detects_mem_storage_bug() {
     for seed in 0..20 {
-        let found = squall_storage::raft::check(|_| Ok(MemStorage::new()), Options::calm(), seed);
+        let found = squall_storage::raft::check(
+            |_| Ok(MemStorage::new()),
+            StorageTestOptions::fault_free(),
+            seed,
+        );
         let message = found.unwrap_err().message;
         assert!(message.starts_with("term(") && message.ends_with("log compacted"), "{message}");
     }
@@ -120,7 +141,7 @@ fn the_suite_finds_the_defect_of_mem_storage() {
 /// before `first_index` is retained for matching purpose". If this test fails, the bug was fixed
 /// upstream.
 #[test]
-fn mem_storage_forgets_the_term_before_its_log() {
+fn mem_storage_loses_term_of_last_compacted_entry() {
     let storage = MemStorage::new();
     let entries = [1, 2].map(|index| Entry { index, term: 1, ..Entry::default() });
     storage.wl().append(&entries).unwrap();
@@ -131,22 +152,22 @@ fn mem_storage_forgets_the_term_before_its_log() {
 
 #[test]
 #[ignore = "takes a minute; prints the figures quoted in the book"]
-fn redb_in_many_seeds() {
-    let mut errors = Options::failing_disk();
+fn redb_failure_rates_over_many_seeds() {
+    let mut errors = StorageTestOptions::failing_disk();
     errors.disk.sync_drops = 0;
     let all = [
-        ("power cuts", Options::power_cuts(), true),
+        ("power cuts", StorageTestOptions::power_failures(), true),
         ("errors", errors, true),
-        ("dropped data", Options::failing_disk(), false),
+        ("dropped data", StorageTestOptions::failing_disk(), false),
     ];
     for (name, options, must_pass) in all {
         for suite in SUITES {
-            let runs = (0..50).map(|seed| suite(Engine::redb, Flaw::None, options, seed));
-            let found: Vec<Violation> = runs.filter_map(Result::err).collect();
+            let runs = (0..50).map(|seed| suite(Engine::redb, StorageBug::None, options, seed));
+            let found: Vec<StorageViolation> = runs.filter_map(Result::err).collect();
             println!("{name}: {} of 50 seeds fail", found.len());
             // `redb` assumes that a failed fsync leaves its data dirty.
             assert_eq!(found.is_empty(), must_pass, "{name}: {found:?}");
-            for Violation { seed, message, steps } in found {
+            for StorageViolation { seed, message, steps } in found {
                 println!("  {seed}: {message} after {:?}", &steps[steps.len().saturating_sub(4)..]);
             }
         }

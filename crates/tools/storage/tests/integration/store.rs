@@ -10,11 +10,11 @@ use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{AnyError, EntryPayload, LeaderId, LogId, RaftLogReader, StorageIOError, Vote};
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
-use squall_kit::Recovered;
+use squall_kit::DurableState;
 use squall_storage::Error;
-use squall_storage::raft::Subject;
+use squall_storage::raft::WritableStorage;
 
-use crate::Flaw;
+use crate::StorageBug;
 use crate::engines::{Engine, entry};
 
 openraft::declare_raft_types!(pub(crate) Types: D = Vec<u8>);
@@ -24,43 +24,48 @@ type Failure = openraft::StorageError<u64>;
 #[derive(Clone)]
 pub(crate) struct Store {
     engine: Rc<RefCell<Engine>>,
-    held: Rc<RefCell<Recovered>>,
-    flaw: Flaw,
+    state: Rc<RefCell<DurableState>>,
+    bug: StorageBug,
 }
 
 impl Store {
-    pub(crate) fn new((engine, held): (Engine, Recovered), flaw: Flaw) -> Store {
-        Store { engine: Rc::new(engine.into()), held: Rc::new(held.into()), flaw }
+    pub(crate) fn new((engine, stored): (Engine, DurableState), bug: StorageBug) -> Store {
+        Store { engine: Rc::new(engine.into()), state: Rc::new(stored.into()), bug }
     }
 
-    fn write(&self, syncs: bool, change: impl FnOnce(&mut Recovered)) -> Result<(), Error> {
-        let new = &mut *self.held.borrow_mut();
+    fn write(&self, syncs: bool, change: impl FnOnce(&mut DurableState)) -> Result<(), Error> {
+        let new = &mut *self.state.borrow_mut();
         let old = new.clone();
         change(new);
-        let forgets =
-            self.flaw == if old.log == new.log { Flaw::VoteNotSynced } else { Flaw::LogNotSynced };
+        let forgets = self.bug
+            == if old.log == new.log {
+                StorageBug::VoteNotSynced
+            } else {
+                StorageBug::LogNotSynced
+            };
         let written = self.engine.borrow_mut().write(&old, new, syncs && !forgets);
-        if self.flaw == Flaw::ErrorIgnored { Ok(()) } else { written }
+        if self.bug == StorageBug::ErrorIgnored { Ok(()) } else { written }
     }
 
     fn drop_through(&self, index: u64, term: u64) -> Result<(), Error> {
-        let gone = (index - self.held.borrow().snapshot.index) as usize;
-        let drain = |held: &mut Recovered| drop(held.log.drain(..gone.min(held.log.len())));
-        if self.flaw == Flaw::PurgeInTwoSteps {
+        let gone = (index - self.state.borrow().snapshot.index) as usize;
+        let drain =
+            |stored: &mut DurableState| drop(stored.log.drain(..gone.min(stored.log.len())));
+        if self.bug == StorageBug::PurgeInTwoSteps {
             self.write(true, drain)?;
         }
-        self.write(false, |held| {
-            if self.flaw != Flaw::PurgeInTwoSteps {
-                drain(held);
+        self.write(false, |stored| {
+            if self.bug != StorageBug::PurgeInTwoSteps {
+                drain(stored);
             }
-            held.snapshot.index = index;
-            held.snapshot.term = if self.flaw == Flaw::BaseTermLost { 0 } else { term };
+            stored.snapshot.index = index;
+            stored.snapshot.term = if self.bug == StorageBug::BaseTermLost { 0 } else { term };
         })
     }
 
-    fn place(&self, index: u64) -> raft::Result<usize> {
-        let place = index.checked_sub(self.first_index()?);
-        place.map(|place| place as usize).ok_or(StorageError::Compacted.into())
+    fn position(&self, index: u64) -> raft::Result<usize> {
+        let position = index.checked_sub(self.first_index()?);
+        position.map(|position| position as usize).ok_or(StorageError::Compacted.into())
     }
 
     fn log_id(&self, index: u64) -> Option<LogId<u64>> {
@@ -68,21 +73,21 @@ impl Store {
     }
 }
 
-impl Subject for Store {
+impl WritableStorage for Store {
     fn save(&mut self, entries: &[Entry], state: &HardState) -> Result<(), Error> {
-        let kept = entries.first().map_or(Ok(usize::MAX), |first| self.place(first.index))?;
-        self.write(true, |held| {
-            held.log.truncate(kept);
-            held.log.extend(entries.iter().map(|new| entry(new.term, &new.data)));
-            (held.term, held.vote, held.commit) = (state.term, state.vote, state.commit);
+        let kept = entries.first().map_or(Ok(usize::MAX), |first| self.position(first.index))?;
+        self.write(true, |stored| {
+            stored.log.truncate(kept);
+            stored.log.extend(entries.iter().map(|new| entry(new.term, &new.data)));
+            (stored.term, stored.vote, stored.commit) = (state.term, state.vote, state.commit);
         })
     }
 
     fn install(&mut self, snapshot: &Snapshot) -> Result<(), Error> {
         let meta = snapshot.get_metadata();
-        self.write(true, |held| {
-            (held.snapshot.index, held.snapshot.term) = (meta.index, meta.term);
-            (held.commit, held.log) = (meta.index, Vec::new());
+        self.write(true, |stored| {
+            (stored.snapshot.index, stored.snapshot.term) = (meta.index, meta.term);
+            (stored.commit, stored.log) = (meta.index, Vec::new());
         })
     }
 
@@ -93,7 +98,7 @@ impl Subject for Store {
 
 impl Storage for Store {
     fn initial_state(&self) -> raft::Result<RaftState> {
-        let Recovered { term, vote, commit, .. } = *self.held.borrow();
+        let DurableState { term, vote, commit, .. } = *self.state.borrow();
         let state = HardState { term, vote, commit, ..HardState::default() };
         Ok(RaftState::new(state, ConfState::default()))
     }
@@ -105,12 +110,13 @@ impl Storage for Store {
         max_size: impl Into<Option<u64>>,
         _: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
-        let high = if self.flaw == Flaw::ReadsToTheEnd { self.last_index()? + 1 } else { high };
-        let log = &self.held.borrow().log[self.place(low)?..self.place(high)?];
-        let entries = (low..).zip(log).map(|(index, held)| Entry {
+        let high =
+            if self.bug == StorageBug::ReadsToTheEnd { self.last_index()? + 1 } else { high };
+        let log = &self.state.borrow().log[self.position(low)?..self.position(high)?];
+        let entries = (low..).zip(log).map(|(index, stored)| Entry {
             index,
-            term: held.term,
-            data: held.data.clone(),
+            term: stored.term,
+            data: stored.data.clone(),
             ..Entry::default()
         });
         let mut entries = entries.collect();
@@ -119,19 +125,19 @@ impl Storage for Store {
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
-        let held = self.held.borrow();
-        if index == held.snapshot.index {
-            return Ok(held.snapshot.term);
+        let stored = self.state.borrow();
+        if index == stored.snapshot.index {
+            return Ok(stored.snapshot.term);
         }
-        Ok(held.log.get(self.place(index)?).ok_or(StorageError::Unavailable)?.term)
+        Ok(stored.log.get(self.position(index)?).ok_or(StorageError::Unavailable)?.term)
     }
 
     fn first_index(&self) -> raft::Result<u64> {
-        Ok(self.held.borrow().snapshot.index + 1)
+        Ok(self.state.borrow().snapshot.index + 1)
     }
 
     fn last_index(&self) -> raft::Result<u64> {
-        Ok(self.first_index()? - 1 + self.held.borrow().log.len() as u64)
+        Ok(self.first_index()? - 1 + self.state.borrow().log.len() as u64)
     }
 
     fn snapshot(&self, _: u64, _: u64) -> raft::Result<Snapshot> {
@@ -144,12 +150,13 @@ impl RaftLogReader<Types> for Store {
         &mut self,
         range: R,
     ) -> Result<Vec<openraft::Entry<Types>>, Failure> {
-        let held = self.held.borrow();
-        let log = (held.snapshot.index..).zip(&held.log).skip_while(|(at, _)| !range.contains(at));
-        let log = log.filter(|(at, _)| range.contains(at) || self.flaw == Flaw::ReadsToTheEnd);
-        let entries = log.map(|(index, held)| openraft::Entry {
-            log_id: LogId::new(unpack(held.term), index),
-            payload: EntryPayload::Normal(held.data.to_vec()),
+        let stored = self.state.borrow();
+        let log =
+            (stored.snapshot.index..).zip(&stored.log).skip_while(|(at, _)| !range.contains(at));
+        let log = log.filter(|(at, _)| range.contains(at) || self.bug == StorageBug::ReadsToTheEnd);
+        let entries = log.map(|(index, stored)| openraft::Entry {
+            log_id: LogId::new(unpack(stored.term), index),
+            payload: EntryPayload::Normal(stored.data.to_vec()),
         });
         Ok(entries.collect())
     }
@@ -159,7 +166,7 @@ impl RaftLogStorage<Types> for Store {
     type LogReader = Store;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, Failure> {
-        let last_purged_log_id = self.log_id(self.held.borrow().snapshot.index);
+        let last_purged_log_id = self.log_id(self.state.borrow().snapshot.index);
         Ok(LogState { last_purged_log_id, last_log_id: self.log_id(self.last_index().unwrap()) })
     }
 
@@ -169,20 +176,20 @@ impl RaftLogStorage<Types> for Store {
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), Failure> {
         let vote = (pack(vote.leader_id), vote.committed.into());
-        self.write(true, |held| (held.term, held.vote) = vote).map_err(failure)
+        self.write(true, |stored| (stored.term, stored.vote) = vote).map_err(failure)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, Failure> {
-        let Recovered { term, vote, .. } = *self.held.borrow();
+        let DurableState { term, vote, .. } = *self.state.borrow();
         Ok((term > 0).then(|| Vote { leader_id: unpack(term), committed: vote == 1 }))
     }
 
     async fn save_committed(&mut self, id: Option<LogId<u64>>) -> Result<(), Failure> {
-        self.write(false, |held| held.commit = id.map_or(0, |id| id.index + 1)).map_err(failure)
+        self.write(false, |stored| stored.commit = id.map_or(0, |id| id.index + 1)).map_err(failure)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId<u64>>, Failure> {
-        Ok(self.log_id(self.held.borrow().commit))
+        Ok(self.log_id(self.state.borrow().commit))
     }
 
     async fn append<I: IntoIterator<Item = openraft::Entry<Types>>>(
@@ -196,14 +203,14 @@ impl RaftLogStorage<Types> for Store {
             };
             entry(pack(new.log_id.leader_id), &data)
         });
-        self.write(true, |held| held.log.extend(entries)).map_err(failure)?;
+        self.write(true, |stored| stored.log.extend(entries)).map_err(failure)?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, from: LogId<u64>) -> Result<(), Failure> {
-        let kept = self.place(from.index + 1).unwrap();
-        self.write(false, |held| held.log.truncate(kept)).map_err(failure)
+        let kept = self.position(from.index + 1).unwrap();
+        self.write(false, |stored| stored.log.truncate(kept)).map_err(failure)
     }
 
     async fn purge(&mut self, last: LogId<u64>) -> Result<(), Failure> {

@@ -5,27 +5,27 @@ use std::fmt::Write as _;
 
 use squall_trace::text::time;
 
+use crate::format::thousands;
 use crate::record::Distribution;
-use crate::summary::Summary;
-use crate::view::{self, SituationRow, percent};
-use crate::words::grouped;
+use crate::summary::SweepSummary;
+use crate::view::{self, CoverageRow, percent};
 
 /// Maximum number of rows in the correlation table.
-const ASSOCIATIONS_MAX: usize = 20;
+const MAX_CORRELATIONS: usize = 20;
 
 /// Width of a full coverage bar, in characters.
 const BAR: u64 = 10;
 
 /// Escapes text for a table cell, so that it can't end the cell or be interpreted as HTML.
-pub(super) fn cell(text: &str) -> String {
+pub(super) fn escape_cell(text: &str) -> String {
     let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     line.replace('&', "&amp;").replace('<', "&lt;").replace('|', "\\|").replace('`', "'")
 }
 
 /// Appends the coverage table, with missed requirements first.
-pub(super) fn situations(text: &mut String, summary: &Summary) {
-    let rows = view::situations(summary);
-    let (shown, never): (Vec<SituationRow>, Vec<SituationRow>) =
+pub(super) fn coverage(text: &mut String, summary: &SweepSummary) {
+    let rows = view::coverage_rows(summary);
+    let (shown, never): (Vec<CoverageRow>, Vec<CoverageRow>) =
         rows.into_iter().partition(|row| row.seeds > 0 || !row.required_by.is_empty());
     if shown.is_empty() {
         return;
@@ -45,20 +45,20 @@ pub(super) fn situations(text: &mut String, summary: &Summary) {
         text.push_str(&format!(
             "| {name} | {} | {} | {} | {} | {} | {first} |\n",
             view::required_by(summary, row),
-            grouped(row.seeds),
+            thousands(row.seeds),
             percent((row.seeds, summary.run)),
             view::bar(row.seeds, summary.run, BAR),
-            grouped(row.hits),
+            thousands(row.hits),
         ));
     }
-    let name = |row: &SituationRow| format!("`{}`", row.name);
+    let name = |row: &CoverageRow| format!("`{}`", row.name);
     let possible: Vec<String> = never.iter().filter(|r| r.needs.is_none()).map(name).collect();
     if !possible.is_empty() {
         text.push_str(&format!("\nNever reached: {}.\n", possible.join(", ")));
     }
     let needs: Vec<String> = never
         .iter()
-        .filter_map(|row| Some(format!("`{}` ({})", row.name, cell(row.needs.as_ref()?))))
+        .filter_map(|row| Some(format!("`{}` ({})", row.name, escape_cell(row.needs.as_ref()?))))
         .collect();
     if !needs.is_empty() {
         text.push_str(&format!("\nUnreachable in these scenarios: {}.\n", needs.join(", ")));
@@ -66,8 +66,8 @@ pub(super) fn situations(text: &mut String, summary: &Summary) {
 }
 
 /// Appends the table of coverage points by active fault.
-pub(super) fn matrix(text: &mut String, summary: &Summary) {
-    let matrix = view::matrix(summary);
+pub(super) fn coverage_by_fault(text: &mut String, summary: &SweepSummary) {
+    let matrix = view::coverage_by_fault(summary);
     let faults: BTreeSet<&str> = matrix.values().flat_map(|row| row.keys().copied()).collect();
     if faults.is_empty() {
         return;
@@ -83,13 +83,13 @@ pub(super) fn matrix(text: &mut String, summary: &Summary) {
     text.push_str("\n|---|");
     text.push_str(&"---:|".repeat(faults.len()));
     text.push('\n');
-    let order = view::situations(summary);
+    let order = view::coverage_rows(summary);
     for row in order.iter().filter_map(|row| matrix.get_key_value(&*row.name)) {
-        let (situation, seeds) = row;
-        text.push_str(&format!("| `{situation}` |"));
+        let (point, seeds) = row;
+        text.push_str(&format!("| `{point}` |"));
         for fault in &faults {
             match seeds.get(fault) {
-                Some(seeds) => write!(text, " {} |", grouped(*seeds)),
+                Some(seeds) => write!(text, " {} |", thousands(*seeds)),
                 None => write!(text, " · |"),
             }
             .expect("writing to a String cannot fail");
@@ -99,8 +99,8 @@ pub(super) fn matrix(text: &mut String, summary: &Summary) {
 }
 
 /// Appends the table of knobs that correlate with failures.
-pub(super) fn associations(text: &mut String, summary: &Summary) {
-    let found = view::associations(summary);
+pub(super) fn correlations(text: &mut String, summary: &SweepSummary) {
+    let found = view::correlations(summary);
     if found.is_empty() {
         return;
     }
@@ -110,15 +110,15 @@ pub(super) fn associations(text: &mut String, summary: &Summary) {
          it |\n",
     );
     text.push_str("|---|---|---|---:|---:|\n");
-    for one in found.iter().take(ASSOCIATIONS_MAX) {
+    for one in found.iter().take(MAX_CORRELATIONS) {
         let share = |(part, whole): (u64, u64)| {
-            format!("{} ({}/{})", percent((part, whole)), grouped(part), grouped(whole))
+            format!("{} ({}/{})", percent((part, whole)), thousands(part), thousands(whole))
         };
         text.push_str(&format!(
             "| `{}` | {} | {} | {} | {} |\n",
             one.sig,
             one.scenario,
-            cell(&one.knob),
+            escape_cell(&one.knob),
             share(one.with),
             share(one.without),
         ));
@@ -126,7 +126,7 @@ pub(super) fn associations(text: &mut String, summary: &Summary) {
 }
 
 /// Appends the recovery time percentiles of each scenario.
-pub(super) fn recoveries(text: &mut String, summary: &Summary) {
+pub(super) fn recoveries(text: &mut String, summary: &SweepSummary) {
     let each = summary.scenarios.iter();
     let rows: Vec<_> = each.filter_map(|one| Some((&one.name, one.recovery.as_ref()?))).collect();
     if rows.is_empty() {
@@ -140,13 +140,13 @@ pub(super) fn recoveries(text: &mut String, summary: &Summary) {
     text.push_str("| scenario | recoveries | p50 | p99 | max |\n|---|---:|---:|---:|---:|\n");
     for (name, found) in rows {
         let (p50, p99, max) = (time(found.p50), time(found.p99), time(found.max));
-        let count = grouped(found.count);
+        let count = thousands(found.count);
         text.push_str(&format!("| {name} | {count} | {p50} | {p99} | {max} |\n"));
     }
 }
 
 /// Appends the minimum, mean and maximum of each per-run counter.
-pub(super) fn counters(text: &mut String, summary: &Summary) {
+pub(super) fn counters(text: &mut String, summary: &SweepSummary) {
     let mut sums: BTreeMap<&str, Distribution> = BTreeMap::new();
     for (name, spread) in summary.scenarios.iter().flat_map(|scenario| &scenario.counters) {
         sums.entry(name).and_modify(|sum| sum.add(spread)).or_insert_with(|| spread.clone());
@@ -158,8 +158,8 @@ pub(super) fn counters(text: &mut String, summary: &Summary) {
     text.push_str("| | min | mean | max |\n|---|---:|---:|---:|\n");
     for (name, spread) in sums {
         let mean = spread.sum / summary.run.max(1);
-        let (least, mean, most) = (grouped(spread.least), grouped(mean), grouped(spread.most));
-        text.push_str(&format!("| {name} | {least} | {mean} | {most} |\n"));
+        let (min, mean, max) = (thousands(spread.least), thousands(mean), thousands(spread.most));
+        text.push_str(&format!("| {name} | {min} | {mean} | {max} |\n"));
     }
     text.push_str("\n</details>\n");
 }

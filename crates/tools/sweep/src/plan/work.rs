@@ -5,7 +5,7 @@ use crate::record::ChunkRecord;
 
 /// The contents of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Work {
+pub enum ChunkWork {
     /// A consecutive slice of the plan's seeds, for one scenario.
     Seeds {
         /// The index of the scenario in the plan.
@@ -21,19 +21,19 @@ pub enum Work {
 
 impl SweepPlan {
     /// Returns the number of chunks per scenario.
-    pub(super) fn blocks(&self) -> u64 {
+    pub(super) fn chunks_per_scenario(&self) -> u64 {
         self.seeds.count().div_ceil(self.chunk)
     }
 
     /// Returns the number of chunks, excluding the canary.
-    fn seed_chunks(&self) -> u64 {
-        self.blocks() * self.scenarios.len() as u64
+    fn seed_chunk_count(&self) -> u64 {
+        self.chunks_per_scenario() * self.scenarios.len() as u64
     }
 
     /// Returns the number of chunks, including the canary, or 0 if there are no seeds to run.
     #[must_use]
-    pub fn chunks(&self) -> u64 {
-        match self.seed_chunks() {
+    pub fn chunk_count(&self) -> u64 {
+        match self.seed_chunk_count() {
             0 => 0,
             chunks => chunks + 1,
         }
@@ -41,26 +41,26 @@ impl SweepPlan {
 
     /// Returns the total number of runs, excluding the canary's.
     #[must_use]
-    pub fn runs(&self) -> u64 {
+    pub fn run_count(&self) -> u64 {
         self.seeds.count() * self.scenarios.len() as u64
     }
 
     /// Returns the contents of a chunk, or `None` if the chunk number is out of range.
     #[must_use]
-    pub fn work(&self, chunk: u64) -> Option<Work> {
-        let seeds = self.seed_chunks();
-        if chunk >= self.chunks() {
+    pub fn work(&self, chunk: u64) -> Option<ChunkWork> {
+        let seeds = self.seed_chunk_count();
+        if chunk >= self.chunk_count() {
             return None;
         }
         if chunk == seeds {
-            return Some(Work::Canary);
+            return Some(ChunkWork::Canary);
         }
-        let block = chunk % self.blocks();
+        let block = chunk % self.chunks_per_scenario();
         let from = block * self.chunk;
         let to = self.seeds.count().min(from + self.chunk);
-        let scenario =
-            usize::try_from(chunk / self.blocks()).expect("the scenario index fits in usize");
-        Some(Work::Seeds { scenario, from, to })
+        let scenario = usize::try_from(chunk / self.chunks_per_scenario())
+            .expect("the scenario index fits in usize");
+        Some(ChunkWork::Seeds { scenario, from, to })
     }
 
     /// Returns a chunk's scenario and its maximum number of seeds.
@@ -69,10 +69,12 @@ impl SweepPlan {
     ///
     /// Panics if `work` doesn't belong to this plan.
     #[must_use]
-    pub fn scenario_of(&self, work: Work) -> (&PlannedScenario, u64) {
+    pub fn scenario_of(&self, work: ChunkWork) -> (&PlannedScenario, u64) {
         match work {
-            Work::Seeds { scenario, from, to } => (&self.scenarios[scenario], to - from),
-            Work::Canary => (&self.canary, self.canary.within().expect("the canary was validated")),
+            ChunkWork::Seeds { scenario, from, to } => (&self.scenarios[scenario], to - from),
+            ChunkWork::Canary => {
+                (&self.canary, self.canary.canary_seed_limit().expect("the canary was validated"))
+            }
         }
     }
 
@@ -81,12 +83,12 @@ impl SweepPlan {
     #[must_use]
     pub fn chunk_of(&self, scenario: &str, seed: u64) -> Option<u64> {
         let scenario = self.scenarios.iter().position(|planned| planned.name == scenario)?;
-        let place = match &self.seeds {
+        let index = match &self.seeds {
             Seeds::Range { first, end } if seed < *end => seed.checked_sub(*first)?,
             Seeds::Range { .. } => return None,
             Seeds::List(seeds) => seeds.iter().position(|listed| *listed == seed)? as u64,
         };
-        Some(scenario as u64 * self.blocks() + place / self.chunk)
+        Some(scenario as u64 * self.chunks_per_scenario() + index / self.chunk)
     }
 
     /// Returns a chunk's half-open range of seed indexes.
@@ -95,10 +97,10 @@ impl SweepPlan {
     ///
     /// Panics if `work` doesn't belong to this plan.
     #[must_use]
-    pub fn places(&self, work: Work) -> (u64, u64) {
+    pub fn seed_indexes(&self, work: ChunkWork) -> (u64, u64) {
         match work {
-            Work::Seeds { from, to, .. } => (from, to),
-            Work::Canary => (0, self.scenario_of(work).1),
+            ChunkWork::Seeds { from, to, .. } => (from, to),
+            ChunkWork::Canary => (0, self.scenario_of(work).1),
         }
     }
 
@@ -108,10 +110,10 @@ impl SweepPlan {
     ///
     /// Panics if the index is past the end of an explicit seed list.
     #[must_use]
-    pub fn seed(&self, work: Work, place: u64) -> u64 {
+    pub fn seed(&self, work: ChunkWork, index: u64) -> u64 {
         match work {
-            Work::Seeds { .. } => self.seeds.at(place),
-            Work::Canary => place,
+            ChunkWork::Seeds { .. } => self.seeds.at(index),
+            ChunkWork::Canary => index,
         }
     }
 
@@ -130,9 +132,9 @@ impl SweepPlan {
     /// Returns all chunk numbers in execution order. The canary comes first, and the scenarios are
     /// then interleaved, so that a sweep that stops early has covered each of them.
     #[must_use]
-    pub fn order(&self) -> Vec<u64> {
-        let Some(canary) = self.chunks().checked_sub(1) else { return Vec::new() };
-        let blocks = self.blocks();
+    pub fn execution_order(&self) -> Vec<u64> {
+        let Some(canary) = self.chunk_count().checked_sub(1) else { return Vec::new() };
+        let blocks = self.chunks_per_scenario();
         let scenarios = self.scenarios.len() as u64;
         let rest = (0..blocks).flat_map(|block| (0..scenarios).map(move |s| s * blocks + block));
         std::iter::once(canary).chain(rest).collect()

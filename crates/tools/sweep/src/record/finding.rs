@@ -21,7 +21,7 @@ pub enum FindingVerdict {
 
 /// The details of a seed that didn't pass.
 #[derive(Default, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Finding {
+pub struct SeedFinding {
     /// The line's type tag, which is always `finding`.
     #[serde(rename = "type")]
     pub kind: String,
@@ -58,7 +58,7 @@ pub struct Finding {
     pub story: Vec<String>,
 }
 
-impl Finding {
+impl SeedFinding {
     /// Creates a finding with no signature, time, hash or other details.
     #[must_use]
     pub fn new(
@@ -68,14 +68,14 @@ impl Finding {
         verdict: FindingVerdict,
         message: &str,
     ) -> Self {
-        Finding {
+        SeedFinding {
             kind: "finding".to_owned(),
             chunk,
             scenario: scenario.to_owned(),
             seed,
             verdict,
             message: message.to_owned(),
-            ..Finding::default()
+            ..SeedFinding::default()
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use squall_trace::Histogram;
 
-use super::Finding;
+use super::SeedFinding;
 
 /// The result of a single run, as input to a chunk record.
 #[derive(Clone, Debug)]
@@ -14,26 +14,26 @@ pub struct RunRecord {
     /// The trace hash, or `None` if the run didn't complete.
     pub hash: Option<u64>,
     /// Whether the run was repeated in a fresh process.
-    pub twice: bool,
+    pub repeated: bool,
     /// The run's counters, such as elections or crashes, by name.
     pub counters: Vec<(&'static str, u64)>,
     /// The coverage points that the run reached.
-    pub situations: Vec<SituationHits>,
+    pub coverage: Vec<CoverageHits>,
     /// The name of each check, and whether the run exercised it.
     pub exercised: Vec<(&'static str, bool)>,
     /// The unsupported faults and operations that were skipped, each with the reason.
-    pub left_out: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
+    pub skipped: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
     /// The run's knob labels.
     pub knobs: BTreeSet<String>,
     /// The durations of the run's recoveries.
     pub recoveries: Histogram,
     /// The details of the run, if it didn't pass.
-    pub finding: Option<Finding>,
+    pub finding: Option<SeedFinding>,
 }
 
 /// A coverage point that was reached in one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SituationHits {
+pub struct CoverageHits {
     /// The name of the coverage point.
     pub name: String,
     /// The number of times that the run reached it.
@@ -49,11 +49,11 @@ impl RunRecord {
         RunRecord {
             seed,
             hash: None,
-            twice: false,
+            repeated: false,
             counters: Vec::new(),
-            situations: Vec::new(),
+            coverage: Vec::new(),
             exercised: Vec::new(),
-            left_out: Vec::new(),
+            skipped: Vec::new(),
             knobs,
             recoveries: Histogram::default(),
             finding: None,

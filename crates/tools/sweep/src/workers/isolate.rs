@@ -12,19 +12,19 @@ use std::io;
 use std::process::ExitStatus;
 
 use crate::record::RunRecord;
-use crate::{ChunkRecord, Finding, FindingVerdict, SweepPlan, Work};
+use crate::{ChunkRecord, ChunkWork, FindingVerdict, SeedFinding, SweepPlan};
 
-use crate::workers::WorkerProgram;
-use crate::workers::journal::Journal;
+use crate::workers::WorkerLauncher;
+use crate::workers::crash_record::CrashRecord;
 use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
 
 /// The number of times that a seed's process must die before the seed is given up.
-const DEATHS: usize = 2;
+const MAX_ATTEMPTS: usize = 2;
 
 /// The pool state that isolated runs need to consult.
-pub struct Supervision<'a> {
+pub struct IsolationContext<'a> {
     /// The crash record, which tracks the seeds in flight.
-    pub journal: &'a Journal,
+    pub journal: &'a CrashRecord,
     /// Returns whether the sweep has been canceled.
     pub stopped: &'a dyn Fn() -> bool,
     /// Returns whether the given seed's process was killed for exceeding the time limit.
@@ -42,34 +42,34 @@ pub struct Supervision<'a> {
 ///
 /// Panics if the chunk isn't in the plan.
 pub fn run(
-    program: WorkerProgram,
+    program: WorkerLauncher,
     plan: &SweepPlan,
     chunk: u64,
-    supervision: &Supervision<'_>,
+    context: &IsolationContext<'_>,
     on_seed: &mut dyn FnMut(u64, SharedChild),
 ) -> io::Result<Option<ChunkRecord>> {
     let work = plan.work(chunk).expect("the chunk is in the plan");
-    let (from, to) = plan.places(work);
+    let (from, to) = plan.seed_indexes(work);
     let mut record = plan.empty_record(chunk, from);
-    for place in from..to {
-        let seed = plan.seed(work, place);
-        let result = match supervision.journal.begin_alone(chunk, place) {
-            true => SeedResult::Ended(
+    for index in from..to {
+        let seed = plan.seed(work, index);
+        let result = match context.journal.begin_isolated(chunk, index) {
+            true => SeedResult::Died(
                 None,
                 "the whole sweep was killed externally on every attempt to run this seed"
                     .to_owned(),
             ),
-            false => run_seed(program, plan, chunk, place, supervision, on_seed)?,
+            false => run_seed(program, plan, chunk, index, context, on_seed)?,
         };
         match result {
             SeedResult::Record(part) => record.append(*part),
-            SeedResult::Ended(sig, cause) => {
-                record.push(ended(program, plan, chunk, seed, sig, &cause));
+            SeedResult::Died(sig, cause) => {
+                record.push(record_for_dead_process(program, plan, chunk, seed, sig, &cause));
             }
-            SeedResult::Stopped => return Ok(None),
+            SeedResult::Canceled => return Ok(None),
         }
-        supervision.journal.end_alone(chunk, place);
-        if work == Work::Canary && record.failure().is_some() {
+        context.journal.end_isolated(chunk, index);
+        if work == ChunkWork::Canary && record.first_failure().is_some() {
             break;
         }
     }
@@ -81,47 +81,47 @@ enum SeedResult {
     /// The run completed normally.
     Record(Box<ChunkRecord>),
     /// The process died. Holds a signature if the seed is at fault, and a description of the cause.
-    Ended(Option<&'static str>, String),
+    Died(Option<&'static str>, String),
     /// The sweep was canceled.
-    Stopped,
+    Canceled,
 }
 
 fn run_seed(
-    program: WorkerProgram,
+    program: WorkerLauncher,
     plan: &SweepPlan,
     chunk: u64,
-    place: u64,
-    supervision: &Supervision<'_>,
+    index: u64,
+    context: &IsolationContext<'_>,
     on_seed: &mut dyn FnMut(u64, SharedChild),
 ) -> io::Result<SeedResult> {
-    let seed = plan.seed(plan.work(chunk).expect("the chunk is in the plan"), place);
+    let seed = plan.seed(plan.work(chunk).expect("the chunk is in the plan"), index);
     let mut deaths = 0;
     loop {
-        if (supervision.stopped)() {
-            return Ok(SeedResult::Stopped);
+        if (context.stopped)() {
+            return Ok(SeedResult::Canceled);
         }
         let mut worker = WorkerHandle::spawn(program, plan)?;
         let child = worker.child();
-        let reply =
-            worker.ask(chunk, (place, place + 1), &mut |seed| on_seed(seed, child.clone()))?;
+        let reply = worker
+            .run_seeds(chunk, (index, index + 1), &mut |seed| on_seed(seed, child.clone()))?;
         let status = match reply {
             WorkerReply::Record(part) => return Ok(SeedResult::Record(part)),
-            WorkerReply::Died(_) if (supervision.stopped)() => return Ok(SeedResult::Stopped),
-            WorkerReply::Died(_) if (supervision.hung)(seed) => {
+            WorkerReply::Died(_) if (context.stopped)() => return Ok(SeedResult::Canceled),
+            WorkerReply::Died(_) if (context.hung)(seed) => {
                 let cause = "the run did not finish within --wall-limit".to_owned();
-                return Ok(SeedResult::Ended(Some("sut/hung"), cause));
+                return Ok(SeedResult::Died(Some("sut/hung"), cause));
             }
             WorkerReply::Died(status) => status,
         };
         deaths += 1;
-        if deaths == DEATHS {
-            let cause = cause(status);
-            return Ok(match is_from_outside(status) {
-                true => SeedResult::Ended(
+        if deaths == MAX_ATTEMPTS {
+            let cause = describe_exit(status);
+            return Ok(match was_killed_externally(status) {
+                true => SeedResult::Died(
                     None,
                     format!("the worker process was killed externally on every attempt: {cause}"),
                 ),
-                false => SeedResult::Ended(
+                false => SeedResult::Died(
                     Some("sut/aborted"),
                     format!("the worker process crashed: {cause}"),
                 ),
@@ -132,8 +132,8 @@ fn run_seed(
 
 /// Builds the record for a run whose process died: a failure if `sig` is given, and inconclusive
 /// otherwise.
-fn ended(
-    program: WorkerProgram,
+fn record_for_dead_process(
+    program: WorkerLauncher,
     plan: &SweepPlan,
     chunk: u64,
     seed: u64,
@@ -145,7 +145,7 @@ fn ended(
     let scenario = planned.parse().expect("the plan was validated");
     let knobs = (program.knobs)(&scenario, seed);
     let verdict = if sig.is_some() { FindingVerdict::Fail } else { FindingVerdict::Unknown };
-    let mut finding = Finding::new(chunk, &planned.name, seed, verdict, cause);
+    let mut finding = SeedFinding::new(chunk, &planned.name, seed, verdict, cause);
     sig.unwrap_or_default().clone_into(&mut finding.sig);
     finding.knobs.clone_from(&knobs);
     RunRecord { finding: Some(finding), ..RunRecord::new(seed, knobs) }
@@ -153,7 +153,7 @@ fn ended(
 
 /// Returns whether a process was killed by a signal that normally comes from outside: SIGHUP,
 /// SIGINT, SIGQUIT, SIGKILL or SIGTERM.
-fn is_from_outside(status: ExitStatus) -> bool {
+fn was_killed_externally(status: ExitStatus) -> bool {
     #[cfg(unix)]
     if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
         return matches!(signal, 1 | 2 | 3 | 9 | 15);
@@ -162,7 +162,7 @@ fn is_from_outside(status: ExitStatus) -> bool {
 }
 
 /// Describes the signal or exit code that ended a process.
-fn cause(status: ExitStatus) -> String {
+fn describe_exit(status: ExitStatus) -> String {
     #[cfg(unix)]
     if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
         return match signal {

@@ -9,10 +9,10 @@ use std::{io, thread};
 
 use crate::{ChunkRecord, SweepPlan};
 
-use crate::workers::WorkerProgram;
-use crate::workers::isolate::{self, Supervision};
-use crate::workers::journal::Journal;
-use crate::workers::usage::Usage;
+use crate::workers::WorkerLauncher;
+use crate::workers::crash_record::CrashRecord;
+use crate::workers::isolate::{self, IsolationContext};
+use crate::workers::usage::WorkerUsage;
 use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
 
 /// An event that a worker pool reports to its owner.
@@ -27,16 +27,16 @@ pub enum PoolEvent {
         chunk: u64,
     },
     /// A worker couldn't be started or reported a fatal error.
-    Broken(io::Error),
+    Error(io::Error),
 }
 
 /// The current activity of one worker.
 #[derive(Clone, Debug, Default)]
-pub struct Busy {
+pub struct WorkerActivity {
     /// The scenario, seed and start time of the current run.
-    pub at: Option<(String, u64, Instant)>,
+    pub current_run: Option<(String, u64, Instant)>,
     /// The number of seeds started in the current chunk.
-    pub begun: u64,
+    pub seeds_started: u64,
     /// The current chunk, if any.
     pub chunk: Option<u64>,
     child: Option<SharedChild>,
@@ -45,15 +45,15 @@ pub struct Busy {
 /// The state shared between the pool and its threads.
 #[derive(Debug)]
 struct Shared {
-    program: WorkerProgram,
+    program: WorkerLauncher,
     plan: SweepPlan,
-    journal: Journal,
+    journal: CrashRecord,
     chunks: Mutex<VecDeque<u64>>,
     /// Set to stop starting new chunks.
     closing: AtomicBool,
     /// Set to abandon the chunks in flight.
     killed: AtomicBool,
-    busy: Mutex<Vec<Busy>>,
+    activity: Mutex<Vec<WorkerActivity>>,
     /// The (chunk, seed) pairs that were killed for exceeding the time limit.
     hung: Mutex<BTreeSet<(u64, u64)>>,
 }
@@ -64,15 +64,15 @@ pub struct WorkerPool {
     shared: Arc<Shared>,
     /// The pool's events. The channel disconnects once every worker has exited.
     pub events: Receiver<PoolEvent>,
-    threads: Vec<thread::JoinHandle<Option<Usage>>>,
+    threads: Vec<thread::JoinHandle<Option<WorkerUsage>>>,
 }
 
 impl WorkerPool {
     /// Starts up to `jobs` workers, which take chunks from the front of `chunks`.
     pub fn start(
-        program: WorkerProgram,
+        program: WorkerLauncher,
         plan: &SweepPlan,
-        journal: Journal,
+        crash_record: CrashRecord,
         chunks: VecDeque<u64>,
         jobs: usize,
     ) -> Self {
@@ -81,11 +81,11 @@ impl WorkerPool {
         let shared = Arc::new(Shared {
             program,
             plan: plan.clone(),
-            journal,
+            journal: crash_record,
             chunks: Mutex::new(chunks),
             closing: AtomicBool::new(false),
             killed: AtomicBool::new(false),
-            busy: Mutex::new(vec![Busy::default(); jobs]),
+            activity: Mutex::new(vec![WorkerActivity::default(); jobs]),
             hung: Mutex::default(),
         });
         let threads = (0..jobs)
@@ -98,8 +98,8 @@ impl WorkerPool {
     }
 
     /// Returns a snapshot of each worker's activity.
-    pub fn busy(&self) -> Vec<Busy> {
-        self.shared.busy().clone()
+    pub fn activity(&self) -> Vec<WorkerActivity> {
+        self.shared.activity().clone()
     }
 
     /// Stops starting new chunks, and lets those in flight finish.
@@ -111,7 +111,7 @@ impl WorkerPool {
     pub fn kill(&self) {
         self.close();
         self.shared.killed.store(true, Ordering::SeqCst);
-        for busy in self.shared.busy().iter() {
+        for busy in self.shared.activity().iter() {
             if let Some(child) = &busy.child {
                 let _ = child.lock().expect("lock poisoned").kill();
             }
@@ -119,12 +119,12 @@ impl WorkerPool {
     }
 
     /// Kills each worker whose current seed has been running for longer than `limit`.
-    pub fn end_hung(&self, limit: Duration) {
-        for busy in self.shared.busy().iter_mut() {
+    pub fn kill_hung(&self, limit: Duration) {
+        for busy in self.shared.activity().iter_mut() {
             let late = |at: &&(String, u64, Instant)| at.2.elapsed() > limit;
-            let Some((_, seed, _)) = busy.at.as_ref().filter(late) else { continue };
+            let Some((_, seed, _)) = busy.current_run.as_ref().filter(late) else { continue };
             self.shared.hung().extend(busy.chunk.map(|chunk| (chunk, *seed)));
-            busy.at = None;
+            busy.current_run = None;
             if let Some(child) = &busy.child {
                 let _ = child.lock().expect("lock poisoned").kill();
             }
@@ -132,17 +132,18 @@ impl WorkerPool {
     }
 
     /// Removes a chunk from the crash record. Call this after saving the chunk's results.
-    pub fn settle(&self, chunk: u64) {
+    pub fn mark_saved(&self, chunk: u64) {
         self.shared.journal.end(chunk);
     }
 
     /// Waits for all workers to exit, removes abandoned chunks from the crash record, and returns
     /// each worker's resource usage.
-    pub fn join(self) -> Vec<Usage> {
+    pub fn join(self) -> Vec<WorkerUsage> {
         drop(self.events);
         let left = self.threads.into_iter().map(|thread| thread.join().ok().flatten());
         let used = left.flatten().collect();
-        let chunks: Vec<u64> = self.shared.busy().iter().filter_map(|busy| busy.chunk).collect();
+        let chunks: Vec<u64> =
+            self.shared.activity().iter().filter_map(|busy| busy.chunk).collect();
         for chunk in chunks {
             self.shared.journal.end(chunk);
         }
@@ -151,8 +152,8 @@ impl WorkerPool {
 }
 
 impl Shared {
-    fn busy(&self) -> std::sync::MutexGuard<'_, Vec<Busy>> {
-        self.busy.lock().expect("lock poisoned")
+    fn activity(&self) -> std::sync::MutexGuard<'_, Vec<WorkerActivity>> {
+        self.activity.lock().expect("lock poisoned")
     }
 
     fn hung(&self) -> std::sync::MutexGuard<'_, BTreeSet<(u64, u64)>> {
@@ -171,25 +172,25 @@ impl Shared {
     }
 
     /// Runs one pool thread, which processes chunks until the queue is empty or the pool is closed.
-    fn work(&self, number: usize, events: &Sender<PoolEvent>) -> Option<Usage> {
+    fn work(&self, number: usize, events: &Sender<PoolEvent>) -> Option<WorkerUsage> {
         let (mut worker, mut used) = (None, None);
         while let Some(chunk) = self.next() {
-            let begin = |busy: &mut Vec<Busy>| {
-                busy[number] = Busy { chunk: Some(chunk), ..Busy::default() };
+            let begin = |busy: &mut Vec<WorkerActivity>| {
+                busy[number] = WorkerActivity { chunk: Some(chunk), ..WorkerActivity::default() };
             };
-            begin(&mut self.busy());
+            begin(&mut self.activity());
             let done = match self.run(number, chunk, &mut worker, events) {
                 Ok(Some(record)) => events.send(PoolEvent::Done(Box::new(record))),
                 Ok(None) => break,
-                Err(stop) => events.send(PoolEvent::Broken(stop)),
+                Err(error) => events.send(PoolEvent::Error(error)),
             };
             if done.is_err() {
                 break;
             }
-            self.busy()[number] = Busy::default();
+            self.activity()[number] = WorkerActivity::default();
             used = worker
                 .as_ref()
-                .and_then(|worker: &WorkerHandle| Usage::of(worker.id(), used))
+                .and_then(|worker: &WorkerHandle| WorkerUsage::measure(worker.id(), used))
                 .or(used);
         }
         used
@@ -207,9 +208,9 @@ impl Shared {
         let work = self.plan.work(chunk).expect("the chunk is in the plan");
         let (planned, _) = self.plan.scenario_of(work);
         let mut begun = |seed, child| {
-            let mut busy = self.busy();
-            busy[number].at = Some((planned.name.clone(), seed, Instant::now()));
-            busy[number].begun += 1;
+            let mut busy = self.activity();
+            busy[number].current_run = Some((planned.name.clone(), seed, Instant::now()));
+            busy[number].seeds_started += 1;
             busy[number].child = Some(child);
         };
         if !self.journal.begin(chunk) {
@@ -218,9 +219,9 @@ impl Shared {
                 None => slot.insert(WorkerHandle::spawn(self.program, &self.plan)?),
             };
             let child = worker.child();
-            self.busy()[number].child = Some(child.clone());
-            let places = self.plan.places(work);
-            let answer = worker.ask(chunk, places, &mut |seed| begun(seed, child.clone()))?;
+            self.activity()[number].child = Some(child.clone());
+            let places = self.plan.seed_indexes(work);
+            let answer = worker.run_seeds(chunk, places, &mut |seed| begun(seed, child.clone()))?;
             if let WorkerReply::Record(record) = answer {
                 return Ok(Some(*record));
             }
@@ -230,13 +231,13 @@ impl Shared {
             return Ok(None);
         }
         let _ = events.send(PoolEvent::Died { chunk });
-        self.busy()[number].begun = 0;
-        let supervision = Supervision {
+        self.activity()[number].seeds_started = 0;
+        let context = IsolationContext {
             journal: &self.journal,
             stopped: &|| self.killed(),
             hung: &|seed| self.hung().contains(&(chunk, seed)),
         };
         self.hung().retain(|(of, _)| *of != chunk);
-        isolate::run(self.program, &self.plan, chunk, &supervision, &mut begun)
+        isolate::run(self.program, &self.plan, chunk, &context, &mut begun)
     }
 }

@@ -11,7 +11,7 @@ const PAGE_KIB: u64 = 4;
 
 /// The resource usage of one worker process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
+pub struct WorkerUsage {
     /// The CPU time of the worker and its completed child processes.
     pub cpu: Duration,
     /// The resident memory after the worker's first chunk, in KiB.
@@ -20,15 +20,15 @@ pub struct Usage {
     pub last_kib: u64,
 }
 
-impl Usage {
+impl WorkerUsage {
     /// Measures a running process, or returns `None` if `/proc` can't be read. `before` is its
     /// previous measurement, if any.
-    pub fn of(pid: u32, before: Option<Usage>) -> Option<Self> {
+    pub fn measure(pid: u32, before: Option<WorkerUsage>) -> Option<Self> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         let statm = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
         let kib = statm.split(' ').nth(1)?.parse::<u64>().ok()? * PAGE_KIB;
         let first_kib = before.map_or(kib, |before| before.first_kib);
-        Some(Usage { cpu: cpu(&stat)?, first_kib, last_kib: kib })
+        Some(WorkerUsage { cpu: cpu(&stat)?, first_kib, last_kib: kib })
     }
 }
 
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_found_behind_any_name() {
+    fn parses_cpu_time_after_arbitrary_process_name() {
         let stat = "17 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 100 20 3 7 20 0 1";
         assert_eq!(cpu(stat), Some(Duration::from_millis(1300)));
         assert_eq!(cpu("17 (a) S 1 2 3 x"), Some(Duration::ZERO));

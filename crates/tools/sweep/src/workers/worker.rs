@@ -5,10 +5,10 @@ use std::process::{Child, ChildStdin, ChildStdout, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::record::{Assembler, RecordLine};
+use crate::record::{RecordAssembler, RecordLine};
 use crate::{ChunkRecord, SweepPlan};
 
-use crate::workers::WorkerProgram;
+use crate::workers::WorkerLauncher;
 
 /// How long a worker has to exit after its stdin is closed, before it is killed.
 const GRACE: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ impl WorkerHandle {
     /// # Panics
     ///
     /// Panics if the child's stdin or stdout pipe is missing, which indicates a bug.
-    pub fn spawn(program: WorkerProgram, plan: &SweepPlan) -> io::Result<Self> {
+    pub fn spawn(program: WorkerLauncher, plan: &SweepPlan) -> io::Result<Self> {
         let mut child = (program.command)()
             .and_then(|mut command| {
                 command.arg("__worker").stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -54,7 +54,7 @@ impl WorkerHandle {
         let mut stdin = child.stdin.take().expect("stdin was piped");
         let stdout = BufReader::new(child.stdout.take().expect("stdout was piped"));
         // If the worker has already died, the first request will detect it.
-        let _ = stdin.write_all(plan.write().as_bytes());
+        let _ = stdin.write_all(plan.to_json().as_bytes());
         Ok(WorkerHandle { child: Arc::new(Mutex::new(child)), stdin: Some(stdin), stdout })
     }
 
@@ -80,19 +80,19 @@ impl WorkerHandle {
     /// # Errors
     ///
     /// Fails if the worker reports a fatal error or can't be waited for.
-    pub fn ask(
+    pub fn run_seeds(
         &mut self,
         chunk: u64,
         (from, to): (u64, u64),
         begun: &mut dyn FnMut(u64),
     ) -> io::Result<WorkerReply> {
-        let question = format!("{chunk} {from} {to}\n");
-        let is_asked =
-            self.stdin.as_mut().is_some_and(|stdin| stdin.write_all(question.as_bytes()).is_ok());
-        if !is_asked {
+        let request = format!("{chunk} {from} {to}\n");
+        let is_sent =
+            self.stdin.as_mut().is_some_and(|stdin| stdin.write_all(request.as_bytes()).is_ok());
+        if !is_sent {
             return self.reap();
         }
-        let mut assembler = Assembler::default();
+        let mut assembler = RecordAssembler::default();
         let mut line = String::new();
         loop {
             line.clear();
@@ -105,7 +105,7 @@ impl WorkerHandle {
             } else if let Some(message) = text.strip_prefix("stop ") {
                 let message = message.strip_prefix("error: ").unwrap_or(message);
                 return Err(io::Error::other(message));
-            } else if let RecordLine::Whole(record) = assembler.line(text) {
+            } else if let RecordLine::Complete(record) = assembler.push_line(text) {
                 return Ok(WorkerReply::Record(record));
             }
         }

@@ -11,10 +11,10 @@ use std::process::Command;
 use std::{fs, io};
 
 use squall_sweep::record::RunRecord;
-use squall_sweep::workers::isolate::{self, Supervision};
-use squall_sweep::workers::{Journal, WorkerProgram};
-use squall_sweep::{ChunkRecord, PlannedScenario, Seeds, Shard, SweepPlan, Verify};
-use squall_trace::Build;
+use squall_sweep::workers::isolate::{self, IsolationContext};
+use squall_sweep::workers::{CrashRecord, WorkerLauncher};
+use squall_sweep::{ChunkRecord, PlannedScenario, Seeds, Shard, SweepPlan, VerifyPolicy};
+use squall_trace::BuildInfo;
 
 /// A fake worker that replies with canned records from the directory `$0`. For each `dies-SEED-*`
 /// file, it deletes the file and aborts instead.
@@ -34,7 +34,7 @@ thread_local! {
     static DIRECTORY: RefCell<PathBuf> = RefCell::default();
 }
 
-const PROGRAM: WorkerProgram = WorkerProgram { command: worker, knobs: |_, _| BTreeSet::new() };
+const PROGRAM: WorkerLauncher = WorkerLauncher { command: worker, knobs: |_, _| BTreeSet::new() };
 
 fn worker() -> io::Result<Command> {
     let mut command = Command::new("sh");
@@ -48,16 +48,24 @@ fn plan() -> SweepPlan {
         .expect("the scenario is valid");
     let planned = PlannedScenario::new("calm", &scenario);
     let word = || "test".to_owned();
-    let version = Build { squall: word(), system: word(), ..Build::default() };
-    let program = squall_sweep::ProgramInfo { command: word(), version, build: word() };
+    let version = BuildInfo { squall: word(), system: word(), ..BuildInfo::default() };
+    let program = squall_sweep::BinaryInfo { command: word(), version, build: word() };
     let seeds = Seeds::Range { first: 0, end: 3 };
-    SweepPlan::new(&program, vec![planned.clone()], &[], seeds, Some(3), Verify::None, planned)
-        .expect("the plan is valid")
+    SweepPlan::new(
+        &program,
+        vec![planned.clone()],
+        &[],
+        seeds,
+        Some(3),
+        VerifyPolicy::None,
+        planned,
+    )
+    .expect("the plan is valid")
 }
 
 /// Runs the chunk in isolation, with the worker for seed 1 dying `deaths` times. `watch` receives
 /// the crash record's contents as each seed starts.
-fn run_alone(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecord {
+fn run_isolated(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecord {
     let directory = std::env::temp_dir().join(format!("squall-{name}-{}", std::process::id()));
     fs::create_dir_all(&directory).expect("cannot create directory");
     DIRECTORY.set(directory.clone());
@@ -67,13 +75,13 @@ fn run_alone(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -> C
     for seed in 0..3 {
         let mut record = ChunkRecord::new(&plan.plan, 0, "calm", seed);
         record.push(RunRecord::new(seed, BTreeSet::new()));
-        write(&format!("record-{seed}"), &record.write());
+        write(&format!("record-{seed}"), &record.to_json_lines());
     }
-    let journal = Journal::open(&directory, Shard::WHOLE);
-    let supervision = Supervision { journal: &journal, stopped: &|| false, hung: &|_| false };
+    let crash_record = CrashRecord::open(&directory, Shard::WHOLE);
+    let context = IsolationContext { journal: &crash_record, stopped: &|| false, hung: &|_| false };
     let file = directory.join("inflight-0-1");
     let mut begun = |seed, _| watch(seed, read(&file));
-    let record = isolate::run(PROGRAM, &plan, 0, &supervision, &mut begun);
+    let record = isolate::run(PROGRAM, &plan, 0, &context, &mut begun);
     assert_eq!(read(&file), "", "completed seeds should be removed from the crash record");
     fs::remove_dir_all(directory).expect("removed");
     record.expect("cannot start a worker").expect("the sweep is never canceled")
@@ -84,9 +92,9 @@ fn read(path: &Path) -> String {
 }
 
 #[test]
-fn a_seed_is_to_blame_only_if_its_process_dies_twice() {
+fn seed_fails_only_after_two_crashes() {
     for (deaths, failed) in [(1, 0), (2, 1)] {
-        let record = run_alone(&format!("blame-{deaths}"), deaths, &mut |_, _| {});
+        let record = run_isolated(&format!("blame-{deaths}"), deaths, &mut |_, _| {});
         let counts = (record.footer.run, record.footer.pass, record.footer.fail);
         assert_eq!(counts, (3, 3 - failed, failed), "{deaths} deaths");
         let found = record.findings.iter().map(|finding| (finding.seed, &*finding.sig));
@@ -95,9 +103,9 @@ fn a_seed_is_to_blame_only_if_its_process_dies_twice() {
 }
 
 #[test]
-fn the_journal_holds_only_the_seed_that_is_run_alone() {
+fn crash_record_contains_only_the_running_seed() {
     let mut seen = Vec::new();
-    run_alone("journal", 1, &mut |seed, journal| seen.push((seed, journal)));
+    run_isolated("journal", 1, &mut |seed, crash_record| seen.push((seed, crash_record)));
     let entry = |seed: u64| (seed, format!("{{\"0/{seed}\":1}}"));
     assert_eq!(seen, [0, 1, 1, 2].map(entry));
 }

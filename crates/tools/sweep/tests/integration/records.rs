@@ -6,46 +6,50 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use squall_scenario::{Expect, Scenario};
 use squall_sweep::record::RunRecord;
-use squall_sweep::set::RecordProblem;
-use squall_sweep::summary::Conclusion;
+use squall_sweep::record_set::RecordError;
+use squall_sweep::summary::SweepVerdict;
 use squall_sweep::{
-    ChunkRecord, Finding, FindingVerdict, PlannedScenario, ProgramInfo, RecordSet, Seeds, Shard,
-    SituationHits, Summary, SweepPlan, Verify, Work,
+    BinaryInfo, ChunkRecord, ChunkWork, CoverageHits, FindingVerdict, PlannedScenario, RecordSet,
+    SeedFinding, Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
 };
-use squall_trace::{Build, Histogram};
+use squall_trace::{BuildInfo, Histogram};
 
 fn planned(name: &str, expect: Expect) -> PlannedScenario {
     let name = name.to_owned();
-    let scenario =
-        Scenario { name: name.clone(), about: "A test.".to_owned(), expect, ..Scenario::default() };
+    let scenario = Scenario {
+        name: name.clone(),
+        description: "A test.".to_owned(),
+        expect,
+        ..Scenario::default()
+    };
     PlannedScenario::new(&name, &scenario)
 }
 
 fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
-    let program = ProgramInfo {
+    let program = BinaryInfo {
         command: "squall".to_owned(),
-        version: Build { squall: "1.2.3".to_owned(), ..Build::default() },
+        version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
         build: "0123456789abcdef".to_owned(),
     };
     let scenarios = scenarios.iter().map(|name| planned(name, Expect::Pass)).collect();
     let signatures = vec!["linearizable/*".to_owned()];
     let canary = planned("canary", Expect::Fail { signatures, within: 9 });
-    SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), Verify::Sample, canary)
+    SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample, canary)
         .expect("the plan is valid")
 }
 
 /// Fabricates the result of a run. Like a real one, it depends only on the scenario and seed.
 fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
-    let found = |verdict, sig: &str| Finding {
+    let found = |verdict, sig: &str| SeedFinding {
         sig: sig.to_owned(),
         t: Some(seed % 7 * 400_000_000),
         knobs: BTreeSet::from(["crash".to_owned()]),
-        ..Finding::new(chunk, scenario, seed, verdict, &format!("seed {seed} failed"))
+        ..SeedFinding::new(chunk, scenario, seed, verdict, &format!("seed {seed} failed"))
     };
     let finding = match seed % 11 {
         3 => Some(found(FindingVerdict::Fail, "linearizable/stale-read")),
         7 if scenario == "b" => Some(found(FindingVerdict::Fail, "sut/halted")),
-        9 => Some(Finding {
+        9 => Some(SeedFinding {
             message: "nothing to check".into(),
             ..found(FindingVerdict::Unknown, "")
         }),
@@ -53,7 +57,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
     };
     let mut recoveries = Histogram::default();
     (0..seed % 3).for_each(|outage| recoveries.add((seed + outage) * 1_000_000));
-    let sighting = |name: &str, hits| SituationHits {
+    let sighting = |name: &str, hits| CoverageHits {
         name: name.to_owned(),
         hits,
         faults: BTreeSet::from(["crash".to_owned()]),
@@ -61,15 +65,15 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
     RunRecord {
         seed,
         hash: Some(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
-        twice: plan.verify.wants(seed),
+        repeated: plan.verify.should_verify(seed),
         counters: vec![("elections", seed % 5), ("events", seed)],
-        situations: if seed.is_multiple_of(3) {
+        coverage: if seed.is_multiple_of(3) {
             vec![sighting("two-leaders", seed)]
         } else {
             Vec::new()
         },
         exercised: vec![("linearizable", true), ("lease", seed == 2)],
-        left_out: if seed % 4 == 1 {
+        skipped: if seed % 4 == 1 {
             vec![("transfer".into(), "not supported")]
         } else {
             Vec::new()
@@ -81,21 +85,21 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
 }
 
 /// Builds a chunk's record from two parts, split after `cut` seeds, or in one piece if `cut` is 0.
-fn record_cut(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
+fn record_split(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
     let work = plan.work(chunk).expect("the chunk is in the plan");
     let name = plan.scenario_of(work).0.name.clone();
-    let (from, to) = plan.places(work);
+    let (from, to) = plan.seed_indexes(work);
     let part = |from: u64, to: u64| {
         let mut record = ChunkRecord::new(&plan.plan, chunk, &name, plan.seed(work, from));
-        for place in from..to {
-            record.push(run(plan, chunk, &name, plan.seed(work, place)));
-            if work == Work::Canary && place == 3 {
+        for index in from..to {
+            record.push(run(plan, chunk, &name, plan.seed(work, index)));
+            if work == ChunkWork::Canary && index == 3 {
                 break;
             }
         }
         record
     };
-    if work == Work::Canary || cut == 0 {
+    if work == ChunkWork::Canary || cut == 0 {
         return part(from, to);
     }
     let mut whole = part(from, to.min(from + cut));
@@ -104,23 +108,23 @@ fn record_cut(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
 }
 
 fn record(plan: &SweepPlan, chunk: u64) -> ChunkRecord {
-    record_cut(plan, chunk, 0)
+    record_split(plan, chunk, 0)
 }
 
 /// Parses serialized records and merges them into a summary.
-fn sum(plan: &SweepPlan, texts: &[String]) -> Summary {
+fn summarize(plan: &SweepPlan, texts: &[String]) -> SweepSummary {
     let mut set = RecordSet::new(plan);
     for (number, text) in texts.iter().enumerate() {
         set.read(&format!("file {number}"), text.as_bytes())
             .expect("reading from memory cannot fail");
     }
-    assert_eq!(set.refused(), []);
-    squall_sweep::merge(&set, &Shard::WHOLE.order(plan), "RESUME")
+    assert_eq!(set.rejected(), []);
+    squall_sweep::merge(&set, &Shard::WHOLE.chunks(plan), "RESUME")
 }
 
 proptest! {
     #[test]
-    fn shards_share_out_every_chunk_once(
+    fn shards_partition_the_chunks(
         first in 0..1000_u64, count in 1..400_u64, chunk in 1..50_u64, shards in 1..20_u64,
         scenarios in 1..4_usize,
     ) {
@@ -128,85 +132,86 @@ proptest! {
         let plan = plan(&["a", "b", "c"][..scenarios], seeds, chunk);
         let mut owned: Vec<u64> = Vec::new();
         for index in 0..shards {
-            owned.extend(Shard::new(index, shards).expect("the shard is valid").order(&plan));
+            owned.extend(Shard::new(index, shards).expect("the shard is valid").chunks(&plan));
         }
         owned.sort_unstable();
-        prop_assert_eq!(&owned, &(0..plan.chunks()).collect::<Vec<_>>());
+        prop_assert_eq!(&owned, &(0..plan.chunk_count()).collect::<Vec<_>>());
         // Apart from the canary, the chunks cover each seed of each scenario exactly once.
         let mut runs: Vec<(usize, u64)> = Vec::new();
         for chunk in owned {
             match plan.work(chunk).expect("the chunk is in the plan") {
-                Work::Seeds { scenario, from, to } => {
+                ChunkWork::Seeds { scenario, from, to } => {
                     runs.extend((from..to).map(|place| (scenario, plan.seeds.at(place))));
                 }
-                Work::Canary => {}
+                ChunkWork::Canary => {}
             }
         }
         runs.sort_unstable();
         let name = plan.scenarios[scenarios - 1].name.clone();
         let last = plan.chunk_of(&name, first + count - 1);
-        prop_assert_eq!(last, plan.chunks().checked_sub(2));
+        prop_assert_eq!(last, plan.chunk_count().checked_sub(2));
         let all = (0..scenarios).flat_map(|s| (first..first + count).map(move |seed| (s, seed)));
         prop_assert_eq!(runs, all.collect::<Vec<_>>());
     }
 
     #[test]
-    fn the_sum_is_that_of_one(
+    fn sharded_summary_equals_unsharded_summary(
         count in 1..200_u64, chunk in 1..40_u64, shards in 1..7_u64, cut in 0..40_u64,
         twice in 0..50_u64, order in any::<u64>(),
     ) {
         let plan = plan(&["a", "b"], Seeds::Range { first: 5, end: 5 + count }, chunk);
-        let one: String = plan.order().iter().map(|c| record(&plan, *c).write()).collect();
+        let one: String = plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
         let mut texts: Vec<String> = Vec::new();
         for index in 0..shards {
             let shard = Shard::new(index, shards).expect("the shard is valid");
-            for chunk in shard.order(&plan) {
-                texts.push(record_cut(&plan, chunk, cut).write());
+            for chunk in shard.chunks(&plan) {
+                texts.push(record_split(&plan, chunk, cut).to_json_lines());
                 // Duplicate some chunks, as if a job that was still alive had been retried.
                 if chunk % 50 == twice {
-                    texts.push(record(&plan, chunk).write());
+                    texts.push(record(&plan, chunk).to_json_lines());
                 }
             }
         }
         texts.sort_by_key(|text| squall_system::Digest::new().u64(order).bytes(text.as_bytes()).finish());
-        prop_assert_eq!(sum(&plan, &[one]), sum(&plan, &texts));
+        prop_assert_eq!(summarize(&plan, &[one]), summarize(&plan, &texts));
     }
 
     /// Changing any single byte of a record causes it to be rejected.
     #[test]
-    fn an_altered_byte_is_seen(at in any::<prop::sample::Index>(), to in any::<u8>()) {
+    fn corrupt_record_is_rejected(at in any::<prop::sample::Index>(), to in any::<u8>()) {
         let plan = plan(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
         let whole = record(&plan, 0);
-        let mut bytes = whole.write().into_bytes();
+        let mut bytes = whole.to_json_lines().into_bytes();
         let at = at.index(bytes.len());
         prop_assume!(bytes[at] != to);
         bytes[at] = to;
         let mut set = RecordSet::new(&plan);
         set.read("altered", bytes.as_slice()).expect("reading from memory cannot fail");
         prop_assert_eq!(set.get(0), None);
-        prop_assert!(!set.refused().is_empty());
+        prop_assert!(!set.rejected().is_empty());
     }
 
     /// Truncating a record at any point causes it to be rejected.
     #[test]
-    fn a_torn_record_is_none(at in any::<prop::sample::Index>()) {
+    fn truncated_record_is_rejected(at in any::<prop::sample::Index>()) {
         let plan = plan(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
-        let text = record(&plan, 0).write();
+        let text = record(&plan, 0).to_json_lines();
         let torn = &text[..at.index(text.len())];
         let mut set = RecordSet::new(&plan);
         set.read("torn", torn.as_bytes()).expect("reading from memory cannot fail");
         prop_assert_eq!(set.get(0), None);
-        prop_assert_eq!(set.refused().len(), 1);
+        prop_assert_eq!(set.rejected().len(), 1);
     }
 }
 
 #[test]
-fn sums_do_not_depend_on_the_size_of_chunks() {
+fn totals_are_independent_of_chunk_size() {
     let seeds = Seeds::Range { first: 0, end: 100 };
     let [small, large] = [7, 100].map(|chunk| {
         let plan = plan(&["a", "b"], seeds.clone(), chunk);
-        let texts: Vec<String> = plan.order().iter().map(|c| record(&plan, *c).write()).collect();
-        sum(&plan, &texts)
+        let texts: Vec<String> =
+            plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
+        summarize(&plan, &texts)
     });
     assert_eq!(small.digest, large.digest);
     assert_eq!(small.signatures, large.signatures);
@@ -215,11 +220,12 @@ fn sums_do_not_depend_on_the_size_of_chunks() {
 }
 
 #[test]
-fn failures_are_grouped() {
+fn failures_are_grouped_by_signature() {
     let plan = plan(&["a", "b"], Seeds::Range { first: 0, end: 110 }, 10);
-    let texts: Vec<String> = plan.order().iter().map(|c| record(&plan, *c).write()).collect();
-    let summary = sum(&plan, &texts);
-    assert_eq!(summary.conclusion, Conclusion::Failure);
+    let texts: Vec<String> =
+        plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
+    let summary = summarize(&plan, &texts);
+    assert_eq!(summary.conclusion, SweepVerdict::Failure);
     let counts = (summary.run, summary.pass, summary.fail, summary.unknown);
     assert_eq!(counts, (220, 220 - 30 - 20, 30, 20));
     let [stale, halted] = &summary.signatures[..] else { panic!("{:?}", summary.signatures) };
@@ -228,7 +234,7 @@ fn failures_are_grouped() {
     // Seed 14 is the lowest that both fails (14 % 11 == 3) and does so at time 0 (14 % 7 == 0).
     assert_eq!((stale.best.seed, stale.t), (14, Some(0)));
     assert_eq!(stale.reproduce, "squall run a --seed 14");
-    let examples: Vec<u64> = stale.examples.iter().map(|place| place.seed).collect();
+    let examples: Vec<u64> = stale.examples.iter().map(|index| index.seed).collect();
     assert_eq!(examples, [3, 3, 14, 14]);
     assert_eq!(stale.times.values().sum::<u64>(), 20);
     assert_eq!((halted.seeds, halted.scenarios.len()), (10, 1));
@@ -247,18 +253,18 @@ fn failures_are_grouped() {
     assert_eq!((seen.seeds, seen.first), (37, 0));
     let canary = summary.canary.as_ref().expect("the canary was run");
     assert_eq!((canary.caught, canary.seed, canary.seeds), (true, Some(3), 4));
-    let text = squall_sweep::text::human(&summary);
+    let text = squall_sweep::text::render(&summary);
     assert!(text.lines().last().is_some_and(|l| l.ends_with("squall run b --seed 7")), "{text}");
 }
 
 /// Summarizes a sweep of one scenario that expects the signature `expected` within `within` seeds.
-fn sum_of(expected: &str, within: u64) -> Summary {
+fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
     let whole = plan(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
     let signatures = vec![expected.to_owned()];
     let scenario = planned("b", Expect::Fail { signatures, within });
-    let program = ProgramInfo {
+    let program = BinaryInfo {
         command: "squall".to_owned(),
-        version: Build { squall: "1.2.3".to_owned(), ..Build::default() },
+        version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
         build: "0123456789abcdef".to_owned(),
     };
     let plan = SweepPlan::new(
@@ -267,109 +273,113 @@ fn sum_of(expected: &str, within: u64) -> Summary {
         &[],
         whole.seeds.clone(),
         Some(5),
-        Verify::Sample,
+        VerifyPolicy::Sample,
         whole.canary.clone(),
     );
     let plan = plan.expect("the plan is valid");
-    let texts: Vec<String> = (0..plan.chunks()).map(|chunk| record(&plan, chunk).write()).collect();
-    sum(&plan, &texts)
+    let texts: Vec<String> =
+        (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines()).collect();
+    summarize(&plan, &texts)
 }
 
 #[test]
-fn what_a_scenario_expects_is_no_failure() {
+fn expected_failures_are_counted_separately() {
     // Seeds 3 and 14 fail with a stale read, and seeds 7 and 18 with a halt.
-    let one = sum_of("linearizable/*", 10);
-    assert_eq!((one.fail, one.expected, one.conclusion), (2, 2, Conclusion::Failure));
+    let one = summarize_expecting("linearizable/*", 10);
+    assert_eq!((one.fail, one.expected, one.conclusion), (2, 2, SweepVerdict::Failure));
     assert_eq!(one.failures().map(|s| s.sig.as_str()).collect::<Vec<_>>(), ["sut/halted"]);
-    let halts = sum_of("sut/halted", 10);
+    let halts = summarize_expecting("sut/halted", 10);
     assert_eq!((halts.fail, halts.expected), (2, 2));
-    assert!(halts.missed().next().is_none());
+    assert!(halts.missed_failures().next().is_none());
 }
 
 #[test]
-fn an_expected_failure_that_never_comes_is_one() {
-    let missed = sum_of("durability/acked-write-lost", 22);
-    let sentence = missed
-        .missed()
+fn missing_expected_failure_fails_the_sweep() {
+    let missed = summarize_expecting("durability/acked-write-lost", 22);
+    let message = missed
+        .missed_failures()
         .next()
         .expect("the expected failure should be reported as missed")
         .1
         .to_owned();
     assert!(
-        sentence.contains("should fail with durability/acked-write-lost within 22"),
-        "{sentence}"
+        message.contains("should fail with durability/acked-write-lost within 22"),
+        "{message}"
     );
-    assert_eq!(missed.conclusion, Conclusion::Failure);
-    assert!(squall_sweep::text::human(&missed).contains("! missed  b should fail"), "{missed:?}");
+    assert_eq!(missed.conclusion, SweepVerdict::Failure);
+    assert!(squall_sweep::text::render(&missed).contains("! missed  b should fail"), "{missed:?}");
     assert!(squall_sweep::junit(&missed, &["sut"]).contains("expected/missed"));
     // With fewer runs than `within`, the failure isn't reported as missed.
-    assert!(sum_of("durability/acked-write-lost", 23).missed().next().is_none());
+    assert!(
+        summarize_expecting("durability/acked-write-lost", 23).missed_failures().next().is_none()
+    );
 }
 
 #[test]
-fn what_is_missing_is_named_with_the_command_that_runs_it() {
+fn missing_chunks_are_listed_with_resume_command() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 3 }, 1);
-    let texts = [record(&plan, 1).write(), record(&plan, 3).write()];
-    let summary = sum(&plan, &texts);
-    assert_eq!(summary.conclusion, Conclusion::Incomplete);
+    let texts = [record(&plan, 1).to_json_lines(), record(&plan, 3).to_json_lines()];
+    let summary = summarize(&plan, &texts);
+    assert_eq!(summary.conclusion, SweepVerdict::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
     assert_eq!(summary.chunks.finish.as_deref(), Some("RESUME"));
-    let text = squall_sweep::text::human(&summary);
+    let text = squall_sweep::text::render(&summary);
     assert!(text.contains("missing  2 of 4 chunks: 0 2\n  resume  RESUME"), "{text}");
 }
 
 #[test]
-fn two_records_of_a_chunk_that_differ_are_nondeterminism_in_any_order() {
+fn conflicting_records_are_nondeterminism_in_any_order() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
     let mut other = ChunkRecord::new(&plan.plan, 0, "a", 0);
     for seed in 0..2 {
         let hash = Some(seed + 1);
         other.push(RunRecord { hash, ..run(&plan, 0, "a", seed) });
     }
-    let (one, other, canary) = (record(&plan, 0).write(), other.write(), record(&plan, 1).write());
-    let there = sum(&plan, &[one.clone(), other.clone(), canary.clone()]);
-    let back = sum(&plan, &[canary, other, one.clone(), one]);
+    let (one, other, canary) =
+        (record(&plan, 0).to_json_lines(), other.to_json_lines(), record(&plan, 1).to_json_lines());
+    let there = summarize(&plan, &[one.clone(), other.clone(), canary.clone()]);
+    let back = summarize(&plan, &[canary, other, one.clone(), one]);
     assert_eq!(there, back);
-    assert_eq!(there.conclusion, Conclusion::Nondeterminism);
+    assert_eq!(there.conclusion, SweepVerdict::Nondeterminism);
     assert_eq!(there.nondeterminism.len(), 1);
     assert!(there.nondeterminism[0].message.contains("2 conflicting records for chunk 0"));
 }
 
 #[test]
-fn a_canary_that_lives_makes_a_sweep_blind() {
+fn passing_canary_makes_the_sweep_vacuous() {
     let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
     let mut alive = ChunkRecord::new(&plan.plan, 1, "canary", 0);
     for seed in 0..9 {
         alive.push(RunRecord { finding: None, ..run(&plan, 1, "canary", seed) });
     }
-    let summary = sum(&plan, &[record(&plan, 0).write(), alive.write()]);
-    assert_eq!(summary.conclusion, Conclusion::Blind);
+    let summary = summarize(&plan, &[record(&plan, 0).to_json_lines(), alive.to_json_lines()]);
+    assert_eq!(summary.conclusion, SweepVerdict::Blind);
     assert!(summary.canary.is_some_and(|canary| !canary.caught && canary.seeds == 9));
 }
 
 #[test]
-fn records_of_another_plan_and_ones_that_do_not_fit_are_refused() {
+fn mismatched_records_are_rejected() {
     let seeds = || Seeds::Range { first: 0, end: 4 };
     let ours = plan(&["a"], seeds(), 2);
     let theirs = plan(&["b"], seeds(), 2);
     let mut set = RecordSet::new(&ours);
-    set.read("theirs", record(&theirs, 0).write().as_bytes())
+    set.read("theirs", record(&theirs, 0).to_json_lines().as_bytes())
         .expect("reading from memory cannot fail");
-    assert_eq!(set.refused()[0].why, RecordProblem::OtherPlan(theirs.plan.clone()));
+    assert_eq!(set.rejected()[0].reason, RecordError::OtherPlan(theirs.plan.clone()));
     // This record has the right plan ID but is missing a seed.
     let mut short = ChunkRecord::new(&ours.plan, 0, "a", 0);
     short.push(run(&ours, 0, "a", 0));
-    set.read("short", short.write().as_bytes()).expect("reading from memory cannot fail");
+    set.read("short", short.to_json_lines().as_bytes()).expect("reading from memory cannot fail");
     assert!(
-        matches!(&set.refused()[1].why, RecordProblem::Damaged(how) if how.contains("2 seeds of a"))
+        matches!(&set.rejected()[1].reason, RecordError::Corrupt(how) if how.contains("2 seeds of a"))
     );
     assert!(!set.contains(0));
 }
 
 #[test]
-fn records_are_found_among_other_lines_and_mixed_with_each_other() {
+fn interleaved_records_are_reassembled() {
     let plan = plan(&["b"], Seeds::Range { first: 0, end: 40 }, 20);
-    let [one, two] = [0, 1].map(|chunk| record(&plan, chunk).write());
+    let [one, two] = [0, 1].map(|chunk| record(&plan, chunk).to_json_lines());
     let (mut left, mut right) = (one.lines(), two.lines());
     let mut mixed = String::from("starting up\n{\"type\":\"else\"}\n");
     loop {
@@ -383,18 +393,18 @@ fn records_are_found_among_other_lines_and_mixed_with_each_other() {
     }
     let mut set = RecordSet::new(&plan);
     set.read("stream", mixed.as_bytes()).expect("reading from memory cannot fail");
-    assert_eq!(set.refused(), []);
+    assert_eq!(set.rejected(), []);
     assert!(set.contains(0) && set.contains(1));
 }
 
 #[test]
-fn a_plan_that_was_changed_is_refused() {
+fn modified_or_invalid_plan_is_rejected() {
     let plan = plan(&["a"], Seeds::List(vec![4, 9, 2]), 2);
-    let text = plan.write();
-    assert_eq!(SweepPlan::read(&text), Ok(plan.clone()));
+    let text = plan.to_json();
+    assert_eq!(SweepPlan::from_json(&text), Ok(plan.clone()));
     let changed = text.replace("[4,9,2]", "[4,9,3]");
-    assert!(SweepPlan::read(&changed).is_err_and(|p| p.0.contains("has been modified")));
-    assert!(SweepPlan::read("{}").is_err_and(|p| p.0.contains("invalid sweep plan")));
+    assert!(SweepPlan::from_json(&changed).is_err_and(|p| p.0.contains("has been modified")));
+    assert!(SweepPlan::from_json("{}").is_err_and(|p| p.0.contains("invalid sweep plan")));
     let backwards = Seeds::Range { first: 9, end: 3 };
     for (seeds, chunk, problem) in [
         (backwards, 2, "backwards"),
@@ -402,13 +412,14 @@ fn a_plan_that_was_changed_is_refused() {
         (Seeds::Range { first: 0, end: 9 }, 0, "at least 1"),
         (Seeds::Range { first: 0, end: u64::MAX }, 1, "chunks"),
     ] {
-        let program = ProgramInfo {
+        let program = BinaryInfo {
             command: "squall".to_owned(),
-            version: Build::default(),
+            version: BuildInfo::default(),
             build: String::new(),
         };
         let (a, canary) = (planned("a", Expect::Pass), planned("c", Expect::Pass));
-        let made = SweepPlan::new(&program, vec![a], &[], seeds, Some(chunk), Verify::All, canary);
+        let made =
+            SweepPlan::new(&program, vec![a], &[], seeds, Some(chunk), VerifyPolicy::All, canary);
         assert!(made.as_ref().is_err_and(|found| found.0.contains(problem)), "{made:?}");
     }
 }

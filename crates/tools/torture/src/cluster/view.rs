@@ -4,9 +4,9 @@ use squall_system::{NodeId, NodeSet};
 
 /// A server's response to `/v1/status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct View {
+pub(crate) struct ServerStatus {
     pub(crate) id: NodeId,
-    pub(crate) leads: bool,
+    pub(crate) is_leader: bool,
     pub(crate) term: u64,
     pub(crate) commit: u64,
     pub(crate) applied: u64,
@@ -18,16 +18,16 @@ pub(crate) struct View {
     pub(crate) knows_disks: bool,
 }
 
-impl View {
-    pub(super) fn of(id: NodeId, status: &serde_json::Value) -> Option<View> {
+impl ServerStatus {
+    pub(super) fn parse(id: NodeId, status: &serde_json::Value) -> Option<ServerStatus> {
         let members = status["members"].as_array()?;
         let with_vote = |vote| -> NodeSet {
-            let those = members.iter().filter(|member| member["voter"].as_bool() == Some(vote));
-            those.filter_map(|member| member["id"].as_u64()).collect()
+            let matching = members.iter().filter(|member| member["voter"].as_bool() == Some(vote));
+            matching.filter_map(|member| member["id"].as_u64()).collect()
         };
-        Some(View {
+        Some(ServerStatus {
             id,
-            leads: status["role"].as_str()? == "leader",
+            is_leader: status["role"].as_str()? == "leader",
             term: status["term"].as_u64()?,
             commit: status["commit"].as_u64()?,
             applied: status["applied"].as_u64()?,

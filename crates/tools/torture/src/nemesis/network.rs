@@ -1,25 +1,25 @@
 //! Network faults.
 
-use squall_scenario::{Fault, Flap, LinkFault, Shape};
-use squall_sim::Stream;
-use squall_sim::partition::Pair;
+use squall_scenario::{Fault, Flap, LinkFault, LinkShape};
+use squall_sim::RngStream;
+use squall_sim::partition::DirectedLink;
 use squall_system::{Nanos, NodeSet};
 use squall_trace::{FaultDetail, FaultId};
 
-use super::{Due, Nemesis};
-use crate::differences;
+use super::{Nemesis, NemesisAction};
+use crate::limitations;
 
 impl Nemesis<'_> {
     pub(super) fn partition(
         &mut self,
         number: FaultId,
-        shape: &Shape,
-        lasts: Nanos,
-        stream: &mut Stream,
+        shape: &LinkShape,
+        duration: Nanos,
+        stream: &mut RngStream,
     ) {
-        if let Some(pairs) = self.trouble(number, shape, "partition", None, stream) {
+        if let Some(pairs) = self.start_link_fault(number, shape, "partition", None, stream) {
             self.links.cut(number, pairs);
-            self.end_later(number, lasts);
+            self.schedule_end(number, duration);
         }
     }
 
@@ -27,28 +27,28 @@ impl Nemesis<'_> {
     pub(super) fn clog(
         &mut self,
         number: FaultId,
-        shape: &Shape,
-        lasts: Nanos,
-        stream: &mut Stream,
+        shape: &LinkShape,
+        duration: Nanos,
+        stream: &mut RngStream,
     ) {
-        if let Some(pairs) = self.trouble(number, shape, "clog", None, stream) {
+        if let Some(pairs) = self.start_link_fault(number, shape, "clog", None, stream) {
             self.links.clog(number, pairs);
-            self.end_later(number, lasts);
+            self.schedule_end(number, duration);
         }
     }
 
-    pub(super) fn begin_flapping(
+    pub(super) fn start_flapping(
         &mut self,
         number: FaultId,
-        shape: &Shape,
+        shape: &LinkShape,
         period: Nanos,
-        lasts: Nanos,
-        stream: &mut Stream,
+        duration: Nanos,
+        stream: &mut RngStream,
     ) {
-        if let Some(pairs) = self.trouble(number, shape, "flap", Some(period), stream) {
+        if let Some(pairs) = self.start_link_fault(number, shape, "flap", Some(period), stream) {
             self.flapping.push((number, pairs, false));
             self.flap(number);
-            self.end_later(number, lasts);
+            self.schedule_end(number, duration);
         }
     }
 
@@ -65,33 +65,33 @@ impl Nemesis<'_> {
         } else {
             self.links.end(number);
         }
-        self.push(self.recorder.now() + period, Due::Flap(number));
+        self.schedule_at(self.recorder.now() + period, NemesisAction::Flap(number));
     }
 
-    pub(super) fn change_links(&mut self, number: FaultId, change: &LinkFault, lasts: Nanos) {
-        let Some(change) = differences::of_links(change) else { return };
+    pub(super) fn change_links(&mut self, number: FaultId, change: &LinkFault, duration: Nanos) {
+        let Some(change) = limitations::conditions_override(change) else { return };
         self.fault_started(number, "links", FaultDetail::new("all links"));
-        self.links.set_quality(number, change);
-        self.end_later(number, lasts);
+        self.links.override_conditions(number, change);
+        self.schedule_end(number, duration);
     }
 
     /// Resolves `shape` to links and records the start of the fault. Returns `None` if the fault
     /// would exceed the availability budget.
-    fn trouble(
+    fn start_link_fault(
         &mut self,
         number: FaultId,
-        shape: &Shape,
+        shape: &LinkShape,
         name: &'static str,
         every: Option<Nanos>,
-        stream: &mut Stream,
-    ) -> Option<Vec<Pair>> {
+        stream: &mut RngStream,
+    ) -> Option<Vec<DirectedLink>> {
         let all: NodeSet = self.cluster().processes.iter().map(|process| process.id).collect();
-        let victim = |target, stream: &mut Stream| self.targets(target, stream).iter().next();
+        let victim = |target, stream: &mut RngStream| self.targets(target, stream).iter().next();
         if all.len() < 2 {
             return None;
         }
         let (pairs, detail) = squall_testbed::resolve_shape(shape, all, victim, stream);
-        if !self.affords(NodeSet::EMPTY, &pairs) {
+        if !self.within_budget(NodeSet::EMPTY, &pairs) {
             return None;
         }
         let detail = every.into_iter().fold(detail, |detail, every| detail.with("every_ns", every));

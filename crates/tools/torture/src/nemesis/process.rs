@@ -1,36 +1,36 @@
 //! Process faults, and the availability budget.
 
-use squall_scenario::{CrashHow, CrashLoop, Fault, Target};
-use squall_sim::partition::Pair;
-use squall_sim::{Stream, StreamName};
-use squall_system::{Nanos, NodeId, NodeSet, Setup};
+use squall_scenario::{CrashLoop, CrashMode, Fault, Target};
+use squall_sim::partition::DirectedLink;
+use squall_sim::{RngStream, StreamKey};
+use squall_system::{ConfigOverrides, Nanos, NodeId, NodeSet};
 use squall_trace::{FaultDetail, FaultId};
 
-use super::{Due, Nemesis, start};
-use crate::process::Life;
+use super::{Nemesis, NemesisAction, start};
+use crate::process::ProcessState;
 
 impl Nemesis<'_> {
     /// Takes the targeted processes down. Each restarts on its own directory after `down`, with the
     /// overrides in `setup` if given.
-    pub(super) fn strike(
+    pub(super) fn crash(
         &mut self,
         number: FaultId,
         target: Target,
-        how: CrashHow,
-        setup: Option<&Setup>,
+        how: CrashMode,
+        setup: Option<&ConfigOverrides>,
         down: Nanos,
-        stream: &mut Stream,
+        stream: &mut RngStream,
     ) {
         let victims = self.victims(target, stream);
         if victims.is_empty() {
             return;
         }
         let name = if setup.is_some() { "restart" } else { "crash" };
-        let way = if how == CrashHow::Stop { "stop" } else { "kill" };
-        self.fault_started(number, name, FaultDetail::of_nodes(way, victims));
+        let way = if how == CrashMode::Stop { "stop" } else { "kill" };
+        self.fault_started(number, name, FaultDetail::for_nodes(way, victims));
         for id in victims.iter() {
             if let Some(setup) = setup {
-                self.cluster().process(id).setup = setup.clone();
+                self.cluster().process(id).overrides = setup.clone();
             }
             self.take_down(id, how, number, down);
         }
@@ -42,7 +42,7 @@ impl Nemesis<'_> {
         number: FaultId,
         target: Target,
         down: Nanos,
-        stream: &mut Stream,
+        stream: &mut RngStream,
     ) {
         let is_allowed = self.plan.scenario.budget.data_loss > 0;
         let victim = self.victims(target, stream).iter().next();
@@ -51,17 +51,17 @@ impl Nemesis<'_> {
         self.fault_started(
             number,
             "disk",
-            FaultDetail::of_nodes("wipe", [id].into_iter().collect()),
+            FaultDetail::for_nodes("wipe", [id].into_iter().collect()),
         );
         self.kill(id, number, down);
         self.cluster().wipe(wipe, number);
     }
 
     /// Kills or stops a process, and restarts it after `down`.
-    fn take_down(&mut self, id: NodeId, how: CrashHow, fault: FaultId, down: Nanos) {
+    fn take_down(&mut self, id: NodeId, how: CrashMode, fault: FaultId, down: Nanos) {
         match how {
-            CrashHow::Power | CrashHow::Kill => self.kill(id, fault, down),
-            CrashHow::Stop => self.ask_to_end(id, fault, down),
+            CrashMode::Power | CrashMode::Kill => self.kill(id, fault, down),
+            CrashMode::Stop => self.terminate(id, fault, down),
         }
     }
 
@@ -70,13 +70,13 @@ impl Nemesis<'_> {
         cluster.kill(id, fault);
         let incarnation = cluster.process(id).incarnation;
         drop(cluster);
-        self.push(self.recorder.now() + down, Due::Restart(id, incarnation));
+        self.schedule_at(self.recorder.now() + down, NemesisAction::Restart(id, incarnation));
     }
 
     pub(super) fn restart(&mut self, id: NodeId, incarnation: u64) {
         let mut cluster = self.cluster();
         let process = cluster.process(id);
-        if process.life != Life::Down || process.incarnation != incarnation {
+        if process.state != ProcessState::Down || process.incarnation != incarnation {
             return;
         }
         start(&mut cluster, id);
@@ -90,32 +90,32 @@ impl Nemesis<'_> {
             Fault::CrashLoop(CrashLoop { up, .. }) => stream.between(up.0, up.1),
             _ => return,
         };
-        self.push(now + up, Due::CrashAgain(id, fault));
+        self.schedule_at(now + up, NemesisAction::CrashAgain(id, fault));
     }
 
     /// Crashes and restarts the targeted processes repeatedly until the fault ends.
-    pub(super) fn begin_loop(
+    pub(super) fn start_crash_loop(
         &mut self,
         number: FaultId,
         target: Target,
-        how: CrashHow,
+        how: CrashMode,
         up: (Nanos, Nanos),
-        lasts: Nanos,
-        stream: &mut Stream,
+        duration: Nanos,
+        stream: &mut RngStream,
     ) {
         let victims = self.victims(target, stream);
         if victims.is_empty() {
             return;
         }
-        self.fault_started(number, "crash-loop", FaultDetail::of_nodes("", victims));
-        let until = self.recorder.now() + lasts;
+        self.fault_started(number, "crash-loop", FaultDetail::for_nodes("", victims));
+        let until = self.recorder.now() + duration;
         for id in victims.iter() {
-            let mut own = self.chance.stream(StreamName::Crash { node: id, number: number.into() });
+            let mut own = self.rng.stream(StreamKey::Crash { node: id, number: number.into() });
             let down = own.between(up.0, up.1);
             self.looping.push((number, id, until, own));
             self.take_down(id, how, number, down);
         }
-        self.end_later(number, lasts);
+        self.schedule_end(number, duration);
     }
 
     pub(super) fn crash_again(&mut self, id: NodeId, fault: FaultId) {
@@ -137,28 +137,28 @@ impl Nemesis<'_> {
         &mut self,
         number: FaultId,
         target: Target,
-        lasts: Nanos,
-        stream: &mut Stream,
+        duration: Nanos,
+        stream: &mut RngStream,
     ) {
         let victims = self.victims(target, stream);
         if victims.is_empty() {
             return;
         }
-        self.fault_started(number, "pause", FaultDetail::of_nodes("", victims));
+        self.fault_started(number, "pause", FaultDetail::for_nodes("", victims));
         let mut cluster = self.cluster();
         for id in victims.iter() {
             cluster.process(id).pause(number);
         }
         drop(cluster);
-        self.end_later(number, lasts);
+        self.schedule_end(number, duration);
     }
 
     /// Returns as many of the nodes that match `target` as the availability budget allows.
-    fn victims(&self, target: Target, stream: &mut Stream) -> NodeSet {
+    fn victims(&self, target: Target, stream: &mut RngStream) -> NodeSet {
         let mut victims = NodeSet::EMPTY;
         for id in self.targets(target, stream).iter() {
             let more = victims.union([id].into_iter().collect());
-            if self.affords(more, &[]) {
+            if self.within_budget(more, &[]) {
                 victims = more;
             }
         }
@@ -167,18 +167,24 @@ impl Nemesis<'_> {
 
     /// Returns whether the availability budget allows taking these nodes and links down in addition
     /// to the current faults.
-    pub(super) fn affords(&self, taken: NodeSet, cut: &[Pair]) -> bool {
-        let Some(most) = self.plan.scenario.budget.unavailable else { return true };
+    pub(super) fn within_budget(&self, taken: NodeSet, cut: &[DirectedLink]) -> bool {
+        let Some(max_unavailable) = self.plan.scenario.budget.unavailable else { return true };
         let cluster = self.cluster();
-        let is_member = |life| !matches!(life, Life::Unborn | Life::Left | Life::Refused);
-        let members = cluster.processes.iter().filter(|process| is_member(process.life));
+        let is_member = |state| {
+            !matches!(
+                state,
+                ProcessState::NotStarted | ProcessState::Removed | ProcessState::Rejected
+            )
+        };
+        let members = cluster.processes.iter().filter(|process| is_member(process.state));
         let members: NodeSet = members.map(|process| process.id).collect();
         let loops: NodeSet = self.looping.iter().map(|(_, node, ..)| *node).collect();
         let up = cluster.up().intersection(members).difference(taken).difference(loops);
-        let mut cuts = self.links.troubled();
+        let mut cuts = self.links.blocked_links();
         cuts.extend_from_slice(cut);
         // A flapping partition counts even while it is momentarily healed.
         cuts.extend(self.flapping.iter().flat_map(|(_, pairs, _)| pairs.clone()));
-        squall_testbed::unavailable(members, up, |pair| cuts.contains(&pair)).len() as u64 <= most
+        squall_testbed::unavailable(members, up, |pair| cuts.contains(&pair)).len() as u64
+            <= max_unavailable
     }
 }

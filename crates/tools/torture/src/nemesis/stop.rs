@@ -3,13 +3,13 @@
 use squall_system::{Nanos, NodeId};
 use squall_trace::FaultId;
 
-use super::{Due, Nemesis};
+use super::{Nemesis, NemesisAction};
 
 /// How long a process may take to exit after SIGTERM. The simulator uses the same limit.
-const TIMEOUT: Nanos = 5_000_000_000;
+const STOP_TIMEOUT: Nanos = 5_000_000_000;
 
 /// How often to check whether a stopping process has exited.
-const POLL_INTERVAL: Nanos = 10_000_000;
+const STOP_POLL_INTERVAL: Nanos = 10_000_000;
 
 /// A process that has been sent SIGTERM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,26 +25,26 @@ pub(super) struct Stopping {
 
 impl Nemesis<'_> {
     /// Sends SIGTERM to a process, unless it is already stopping or down.
-    pub(super) fn ask_to_end(&mut self, node: NodeId, fault: FaultId, down: Nanos) {
+    pub(super) fn terminate(&mut self, node: NodeId, fault: FaultId, down: Nanos) {
         let mut cluster = self.cluster();
         let process = cluster.process(node);
-        if process.is_asked || !process.is_up() {
+        if process.is_stopping || !process.is_up() {
             return;
         }
-        process.ask_to_end();
+        process.terminate();
         let incarnation = process.incarnation;
         drop(cluster);
         let now = self.recorder.now();
-        let until = now + TIMEOUT;
-        self.push(
-            now + POLL_INTERVAL,
-            Due::Stop(Stopping { node, incarnation, fault, down, until }),
+        let until = now + STOP_TIMEOUT;
+        self.schedule_at(
+            now + STOP_POLL_INTERVAL,
+            NemesisAction::PollStop(Stopping { node, incarnation, fault, down, until }),
         );
     }
 
     /// Schedules the restart of a stopping process once it has exited, and kills it if it misses
     /// its deadline.
-    pub(super) fn look_at_stop(&mut self, stopping: Stopping) {
+    pub(super) fn poll_stop(&mut self, stopping: Stopping) {
         let Stopping { node, incarnation, fault, down, until } = stopping;
         let mut cluster = self.cluster();
         cluster.reap();
@@ -55,9 +55,13 @@ impl Nemesis<'_> {
         match (is_same, is_up) {
             // Another fault has already killed and restarted the process.
             (false, _) => {}
-            (true, false) => self.push(now + down, Due::Restart(node, incarnation)),
+            (true, false) => {
+                self.schedule_at(now + down, NemesisAction::Restart(node, incarnation))
+            }
             (true, true) if now >= until => self.kill(node, fault, down),
-            (true, true) => self.push(now + POLL_INTERVAL, Due::Stop(stopping)),
+            (true, true) => {
+                self.schedule_at(now + STOP_POLL_INTERVAL, NemesisAction::PollStop(stopping))
+            }
         }
     }
 }

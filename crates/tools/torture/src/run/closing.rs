@@ -5,21 +5,24 @@ use std::time::Duration;
 
 use squall_history::{OpId, Violation};
 
-use super::{Error, Run, TIMEOUT};
+use super::{Run, TIMEOUT, TortureError};
 use squall_trace::Phase;
 
 use crate::client::Client;
 
 impl Run<'_> {
     /// Reads every key, dividing the keys among the clients.
-    pub(super) fn final_reads(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, Error> {
+    pub(super) fn final_reads(
+        &self,
+        clients: &mut [Client<'_>],
+    ) -> Result<Vec<Violation>, TortureError> {
         self.phase(Phase::FinalReads);
         let reads = squall_testbed::final_reads(&self.plan.scenario.workload);
         let keys = reads.len();
         let count = clients.len();
         let missing: Vec<OpId> = std::thread::scope(|scope| {
-            let readers = clients.iter_mut().enumerate().map(|(place, client)| {
-                let share = reads.iter().skip(place).step_by(count).cloned().collect();
+            let readers = clients.iter_mut().enumerate().map(|(index, client)| {
+                let share = reads.iter().skip(index).step_by(count).cloned().collect();
                 scope.spawn(move || client.read_all(share, TIMEOUT))
             });
             let readers: Vec<_> = readers.collect();
@@ -29,7 +32,7 @@ impl Run<'_> {
                 .collect()
         });
         if self.stop.load(Ordering::Relaxed) {
-            return Err(Error::Interrupted);
+            return Err(TortureError::Interrupted);
         }
         if missing.is_empty() {
             return Ok(Vec::new());
@@ -42,11 +45,14 @@ impl Run<'_> {
     }
     /// Has every client complete a write, as the simulator does, because a cluster that only serves
     /// reads has not recovered.
-    pub(super) fn final_writes(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, Error> {
+    pub(super) fn final_writes(
+        &self,
+        clients: &mut [Client<'_>],
+    ) -> Result<Vec<Violation>, TortureError> {
         self.phase(Phase::FinalWrites);
         let missing = write_all(clients, TIMEOUT);
         if self.stop.load(Ordering::Relaxed) {
-            return Err(Error::Interrupted);
+            return Err(TortureError::Interrupted);
         }
         if missing.is_empty() {
             return Ok(Vec::new());
@@ -64,7 +70,7 @@ impl Run<'_> {
 /// did not succeed.
 fn write_all(clients: &mut [Client<'_>], within: Duration) -> Vec<OpId> {
     std::thread::scope(|scope| {
-        let writers = clients.iter_mut().map(|client| scope.spawn(|| client.write_at_end(within)));
+        let writers = clients.iter_mut().map(|client| scope.spawn(|| client.final_write(within)));
         let writers: Vec<_> = writers.collect();
         writers
             .into_iter()
@@ -79,14 +85,14 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
     use std::sync::atomic::AtomicBool;
 
-    use squall_sim::Chance;
+    use squall_sim::KeyedRng;
 
     use super::*;
-    use crate::api::{Api, Dialect};
-    use crate::client::Field;
+    use crate::api::{Api, Protocol};
+    use crate::client::ClientContext;
     use crate::recorder::Recorder;
 
-    const TAKEN: &str = "204 No Content\r\n";
+    const ACCEPTED: &str = "204 No Content\r\n";
     const REFUSED: &str = "503 Service Unavailable\r\nRaftkv-Outcome: failed\r\n";
     const TOO_LARGE: &str = "413 Payload Too Large\r\nRaftkv-Outcome: failed\r\n";
 
@@ -123,22 +129,22 @@ mod tests {
         let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
             .expect("the scenario is valid");
         let (never, servers) = (AtomicBool::new(false), [serve(answer)]);
-        let field = Field {
+        let context = ClientContext {
             workload: &scenario.workload,
             recorder: &Recorder::new(),
             servers: &servers,
-            over: &never,
+            phase_ended: &never,
             stop: &never,
         };
-        let api = Api::new(&Dialect::Own, None);
-        let client = |id| Client::new(&field, id, &Chance::new(1), api.clone());
+        let api = Api::new(&Protocol::Raftkv, None);
+        let client = |id| Client::new(&context, id, &KeyedRng::new(1), api.clone());
         write_all(&mut [client(1), client(2)], Duration::from_millis(200)).len()
     }
 
     #[test]
-    fn a_cluster_that_takes_no_write_is_found() {
+    fn rejected_final_writes_are_reported() {
         let writes = "{ get = 1, put = 1 }";
-        assert_eq!(missing(TAKEN, writes), 0);
+        assert_eq!(missing(ACCEPTED, writes), 0);
         assert_eq!(missing(REFUSED, writes), 2);
         assert_eq!(missing(TOO_LARGE, writes), 0, "an oversized write is not a liveness failure");
         assert_eq!(missing(REFUSED, "{ get = 1 }"), 0, "a read-only workload has no final writes");

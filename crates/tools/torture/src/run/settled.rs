@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 use squall_history::Violation;
 use squall_system::NodeSet;
 
-use super::{Error, POLL_INTERVAL, Run, TIMEOUT};
-use crate::cluster::View;
-use crate::process::Life;
+use super::{POLL_INTERVAL, Run, TIMEOUT, TortureError};
+use crate::cluster::ServerStatus;
+use crate::process::ProcessState;
 
 impl Run<'_> {
     /// Waits until there is a leader and all members have the same state. Returns a violation on
     /// timeout.
-    pub(super) fn settle(&self, when: &str) -> Result<Vec<Violation>, Error> {
-        let patience = TIMEOUT.max(Duration::from_nanos(self.plan.scenario.limits.settle));
+    pub(super) fn await_convergence(&self, when: &str) -> Result<Vec<Violation>, TortureError> {
+        let timeout = TIMEOUT.max(Duration::from_nanos(self.plan.scenario.limits.settle));
         let begun = Instant::now();
         loop {
             self.start_missing();
@@ -23,14 +23,14 @@ impl Run<'_> {
                 (self.log)(&format!("converged {when} in {took} ms"));
                 return Ok(Vec::new());
             }
-            if let Some(words) = disagreement.filter(|_| begun.elapsed() > patience) {
+            if let Some(words) = disagreement.filter(|_| begun.elapsed() > timeout) {
                 let message = format!(
                     "{when}, the members did not converge within {}s: {words}",
-                    patience.as_secs()
+                    timeout.as_secs()
                 );
                 return Ok(vec![self.finding(crate::NOT_SETTLED, message, Vec::new())]);
             }
-            self.rest(POLL_INTERVAL)?;
+            self.sleep(POLL_INTERVAL)?;
         }
     }
 
@@ -39,13 +39,14 @@ impl Run<'_> {
         let mut cluster = self.cluster();
         cluster.reap();
         cluster.replace_wiped();
-        let left = cluster.processes.iter().filter(|p| p.life == Life::Left).map(|p| p.id);
-        let left: NodeSet = left.collect();
-        let members = if left.is_empty() { None } else { cluster.roster() };
+        let removed =
+            cluster.processes.iter().filter(|p| p.state == ProcessState::Removed).map(|p| p.id);
+        let removed: NodeSet = removed.collect();
+        let members = if removed.is_empty() { None } else { cluster.roster() };
         let members = members.map_or(NodeSet::EMPTY, |r| r.voters.union(r.learners));
-        let down = cluster.processes.iter().filter(|p| p.life == Life::Down).map(|p| p.id);
+        let down = cluster.processes.iter().filter(|p| p.state == ProcessState::Down).map(|p| p.id);
         let down: NodeSet = down.collect();
-        for id in down.union(left.intersection(members)).iter() {
+        for id in down.union(removed.intersection(members)).iter() {
             if let Err(error) = cluster.start(id) {
                 (self.log)(&format!("cannot start n{id}: {error}"));
             }
@@ -55,22 +56,23 @@ impl Run<'_> {
     /// Describes why the cluster has not converged, or returns `None` if it has.
     fn disagreement(&self) -> Option<String> {
         let cluster = self.cluster();
-        if !cluster.reports_itself() {
-            return cluster.echo();
+        if !cluster.reports_status() {
+            return cluster.probe_replication();
         }
-        let views: Vec<View> = cluster.up().iter().filter_map(|id| cluster.view(id)).collect();
-        let words = || views.iter().map(in_words).collect::<Vec<_>>().join("; ");
-        cluster.open_wipe().or_else(|| (!is_settled(&views)).then(words))
+        let views: Vec<ServerStatus> =
+            cluster.up().iter().filter_map(|id| cluster.status(id)).collect();
+        let message = || views.iter().map(describe_status).collect::<Vec<_>>().join("; ");
+        cluster.pending_wipe().or_else(|| (!has_converged(&views)).then(message))
     }
 }
 
 /// Returns whether there is exactly one leader, and every member has its term, voters and state
 /// digest and has applied up to its commit index.
-fn is_settled(views: &[View]) -> bool {
-    let leaders: Vec<&View> = views.iter().filter(|view| view.leads).collect();
+fn has_converged(views: &[ServerStatus]) -> bool {
+    let leaders: Vec<&ServerStatus> = views.iter().filter(|view| view.is_leader).collect();
     let [leader] = leaders[..] else { return false };
     let members = leader.voters.union(leader.learners);
-    let agrees = |view: &View| {
+    let agrees = |view: &ServerStatus| {
         (view.voters, view.digest) == (leader.voters, leader.digest)
             && (view.term, view.applied) == (leader.term, leader.commit)
     };
@@ -78,9 +80,9 @@ fn is_settled(views: &[View]) -> bool {
 }
 
 /// Formats a server's status for a violation message.
-fn in_words(view: &View) -> String {
-    let leads = if view.leads { " (leader)" } else { "" };
-    let View { id, term, commit, applied, digest, voters, .. } = view;
+fn describe_status(view: &ServerStatus) -> String {
+    let leads = if view.is_leader { " (leader)" } else { "" };
+    let ServerStatus { id, term, commit, applied, digest, voters, .. } = view;
     format!(
         "n{id}{leads} in term {term}, commit {commit}, applied {applied}, digest \
              {digest:04x}, voters {voters}"
@@ -91,12 +93,12 @@ fn in_words(view: &View) -> String {
 mod tests {
     use super::*;
 
-    fn view(id: u64, leads: bool, applied: u64) -> View {
-        let voters = NodeSet::first(3);
+    fn view(id: u64, leads: bool, applied: u64) -> ServerStatus {
+        let voters = NodeSet::first_n(3);
         let learners = NodeSet::EMPTY;
-        View {
+        ServerStatus {
             id,
-            leads,
+            is_leader: leads,
             term: 2,
             commit: 9,
             applied,
@@ -108,18 +110,18 @@ mod tests {
     }
 
     #[test]
-    fn all_members_must_have_applied_what_is_committed() {
+    fn convergence_requires_all_members_to_match_the_leader() {
         let settled = [view(1, false, 9), view(2, true, 9), view(3, false, 9)];
-        assert!(is_settled(&settled));
-        assert!(!is_settled(&settled[..2]), "n3 is missing");
-        assert!(!is_settled(&[view(1, false, 8), view(2, true, 9), view(3, false, 9)]));
-        assert!(!is_settled(&[view(1, false, 9), view(2, false, 9), view(3, false, 9)]));
-        assert!(!is_settled(&[view(1, true, 9), view(2, true, 9), view(3, false, 9)]));
-        let other = View { digest: 6, ..view(3, false, 9) };
+        assert!(has_converged(&settled));
+        assert!(!has_converged(&settled[..2]), "n3 is missing");
+        assert!(!has_converged(&[view(1, false, 8), view(2, true, 9), view(3, false, 9)]));
+        assert!(!has_converged(&[view(1, false, 9), view(2, false, 9), view(3, false, 9)]));
+        assert!(!has_converged(&[view(1, true, 9), view(2, true, 9), view(3, false, 9)]));
+        let other = ServerStatus { digest: 6, ..view(3, false, 9) };
         assert!(
-            !is_settled(&[view(1, false, 9), view(2, true, 9), other]),
+            !has_converged(&[view(1, false, 9), view(2, true, 9), other]),
             "n3 has a different digest"
         );
-        assert!(!is_settled(&[]));
+        assert!(!has_converged(&[]));
     }
 }

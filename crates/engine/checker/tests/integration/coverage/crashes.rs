@@ -1,6 +1,6 @@
 //! Test cases for coverage points that involve crashes.
 
-use squall_trace::Situation as S;
+use squall_trace::CoveragePoint as S;
 
 use crate::coverage::Case;
 

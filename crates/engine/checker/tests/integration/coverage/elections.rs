@@ -1,7 +1,7 @@
 //! Test cases for coverage points that involve elections.
 
 use squall_system::Role;
-use squall_trace::Situation as S;
+use squall_trace::CoveragePoint as S;
 
 use crate::coverage::Case;
 

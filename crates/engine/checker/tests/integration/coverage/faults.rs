@@ -1,8 +1,8 @@
 //! Test cases for coverage points that involve disk, network, process and clock faults.
 
-use squall_system::{DiskError, EffectKind, HaltReason, MessageKind, Note};
-use squall_trace::Situation as S;
-use squall_trace::{DropReason, Kind};
+use squall_system::{DiskError, EffectKind, HaltReason, MessageKind, RaftEvent};
+use squall_trace::CoveragePoint as S;
+use squall_trace::{DropReason, EventKind};
 
 use crate::coverage::Case;
 use crate::coverage::script::Script;
@@ -10,7 +10,7 @@ use crate::coverage::script::Script;
 pub(crate) const CASES: &[Case] = &[
     (
         S::TornTailCut,
-        |run| run.report(1, Note::TailCut { bytes: 3 }),
+        |run| run.report(1, RaftEvent::TailCut { bytes: 3 }),
         |run| run.restart(1, 1, 0, 2),
     ),
     (
@@ -48,5 +48,11 @@ pub(crate) const CASES: &[Case] = &[
 
 fn fails(run: Script, error: DiskError) -> Script {
     let path = "wal/1.wal".into();
-    run.event(Kind::Disk { node: 1, act: EffectKind::Append, path, bytes: 0, error: Some(error) })
+    run.event(EventKind::Disk {
+        node: 1,
+        act: EffectKind::Append,
+        path,
+        bytes: 0,
+        error: Some(error),
+    })
 }

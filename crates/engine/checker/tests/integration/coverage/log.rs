@@ -1,7 +1,7 @@
 //! Test cases for coverage points that involve the log.
 
 use squall_system::EntryKind;
-use squall_trace::Situation as S;
+use squall_trace::CoveragePoint as S;
 
 use crate::coverage::Case;
 

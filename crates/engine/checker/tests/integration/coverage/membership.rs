@@ -1,7 +1,7 @@
 //! Test cases for coverage points that involve membership changes and leadership transfers.
 
-use squall_system::{EntryKind, Note};
-use squall_trace::Situation as S;
+use squall_system::{EntryKind, RaftEvent};
+use squall_trace::CoveragePoint as S;
 
 use crate::coverage::Case;
 
@@ -64,12 +64,12 @@ pub(crate) const CASES: &[Case] = &[
     ),
     (
         S::TransferCompleted,
-        |run| run.report(1, Note::TransferEnded { to: 2, moved: true }),
-        |run| run.report(1, Note::Transfer { to: 2 }).lead(2, 2),
+        |run| run.report(1, RaftEvent::TransferEnded { to: 2, moved: true }),
+        |run| run.report(1, RaftEvent::Transfer { to: 2 }).lead(2, 2),
     ),
     (
         S::TransferFailed,
-        |run| run.report(1, Note::TransferEnded { to: 2, moved: false }),
-        |run| run.report(1, Note::TransferEnded { to: 2, moved: true }),
+        |run| run.report(1, RaftEvent::TransferEnded { to: 2, moved: false }),
+        |run| run.report(1, RaftEvent::TransferEnded { to: 2, moved: true }),
     ),
 ];

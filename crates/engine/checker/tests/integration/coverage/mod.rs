@@ -10,11 +10,11 @@ mod script;
 mod snapshots;
 
 use script::Script;
-use squall_trace::{Kind, Phase, Situation};
+use squall_trace::{CoveragePoint, EventKind, Phase};
 
 /// A coverage point, a script that reaches it exactly once, and a similar script that doesn't reach
 /// it.
-pub(crate) type Case = (Situation, fn(Script) -> Script, fn(Script) -> Script);
+pub(crate) type Case = (CoveragePoint, fn(Script) -> Script, fn(Script) -> Script);
 
 #[test]
 fn every_coverage_point_is_distinguished_from_near_miss() {
@@ -28,22 +28,17 @@ fn every_coverage_point_is_distinguished_from_near_miss() {
         faults::CASES,
     ];
     let mut shown = Vec::new();
-    for (situation, reaching, near_miss) in tables.concat() {
+    for (point, reaching, near_miss) in tables.concat() {
         let hits = |play: fn(Script) -> Script| {
             let reached = play(Script::new()).reached();
-            reached.iter().find(|seen| seen.situation == situation).map_or(0, |seen| seen.hits)
+            reached.iter().find(|seen| seen.point == point).map_or(0, |seen| seen.hits)
         };
-        assert_eq!(hits(reaching), 1, "{} should be reached once", situation.name());
-        assert_eq!(
-            hits(near_miss),
-            0,
-            "{} should not be reached by the near miss",
-            situation.name()
-        );
-        shown.push(situation);
+        assert_eq!(hits(reaching), 1, "{} should be reached once", point.name());
+        assert_eq!(hits(near_miss), 0, "{} should not be reached by the near miss", point.name());
+        shown.push(point);
     }
     shown.sort();
-    assert_eq!(shown, Situation::ALL, "every coverage point needs exactly one test case");
+    assert_eq!(shown, CoveragePoint::ALL, "every coverage point needs exactly one test case");
 }
 
 #[test]
@@ -55,7 +50,7 @@ fn hits_record_active_faults() {
     assert_eq!(faults(send(cut.end("partition").end("links"))), ["partition"]);
     let twice = send(Script::new().begin("links")).end("links");
     assert_eq!(faults(send(twice)), ["links", "none"]);
-    let healed = Script::new().begin("disk").event(Kind::Phase { name: Phase::Settle });
+    let healed = Script::new().begin("disk").event(EventKind::Phase { name: Phase::Settle });
     assert_eq!(faults(send(healed)), ["none"]);
 }
 
@@ -63,7 +58,7 @@ fn hits_record_active_faults() {
 fn crash_is_active_until_node_recovers() {
     let send = |script: Script| {
         let reached = script.send_snapshot(1, 2).reached();
-        let sent = reached.iter().find(|seen| seen.situation == Situation::SnapshotSent);
+        let sent = reached.iter().find(|seen| seen.point == CoveragePoint::SnapshotSent);
         sent.unwrap().faults.clone()
     };
     let down = Script::new().begin("crash").crash(3);

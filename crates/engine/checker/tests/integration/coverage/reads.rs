@@ -1,8 +1,8 @@
 //! Test cases for coverage points that involve reads and clients.
 
 use squall_system::MessageKind::{Append, Propose};
-use squall_system::{Note, Op, ReadPath};
-use squall_trace::Situation as S;
+use squall_system::{Op, RaftEvent, ReadPath};
+use squall_trace::CoveragePoint as S;
 
 use crate::coverage::Case;
 
@@ -33,7 +33,7 @@ pub(crate) const CASES: &[Case] = &[
     ),
     (
         S::LeaseRefused,
-        |run| run.report(1, Note::LeaseRefused { request: 1 }),
+        |run| run.report(1, RaftEvent::LeaseRefused { request: 1 }),
         |run| run.serve(1, 1, ReadPath::Lease),
     ),
     (S::ForwardDoubled, |run| run.double(Propose), |run| run.double(Append)),

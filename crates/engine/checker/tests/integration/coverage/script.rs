@@ -1,16 +1,16 @@
 //! A builder that feeds scripted events to a coverage tracker, starting with three running
 //! followers.
 
-use squall_checker::{Founding, Reached, Situations};
+use squall_checker::{CoverageTracker, InitialMembers, ReachedPoint};
 use squall_history::{OpId, Outcome};
 use squall_system::{
-    EffectKind, EntryKind, HaltReason, MessageKind, NodeId, NodeSet, Note, Op, Output, ReadPath,
-    RequestId, Role,
+    EffectKind, EntryKind, HaltReason, MessageKind, NodeId, NodeSet, Op, Output, RaftEvent,
+    ReadPath, RequestId, Role,
 };
-use squall_trace::{CrashKind, DropReason, Event, Kind, MessageId};
+use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId};
 
 pub(crate) struct Script {
-    watch: Situations,
+    tracker: CoverageTracker,
     seq: u64,
 }
 
@@ -20,31 +20,31 @@ pub(crate) fn set(ids: &[NodeId]) -> NodeSet {
 
 impl Script {
     pub(crate) fn new() -> Script {
-        let founding = Founding { voters: NodeSet::first(3), learners: set(&[4]) };
-        let script = Script { watch: Situations::new(founding), seq: 0 };
+        let members = InitialMembers { voters: NodeSet::first_n(3), learners: set(&[4]) };
+        let script = Script { tracker: CoverageTracker::new(members), seq: 0 };
         (1..=3).fold(script, |script, node| {
-            let script = script.event(Kind::Start { node, incarnation: 0 });
+            let script = script.event(EventKind::Start { node, incarnation: 0 });
             script.role(node, Role::Follower, 0)
         })
     }
 
-    pub(crate) fn reached(&self) -> Vec<Reached> {
-        self.watch.reached()
+    pub(crate) fn reached(&self) -> Vec<ReachedPoint> {
+        self.tracker.reached()
     }
 
-    pub(crate) fn event(mut self, kind: Kind) -> Script {
-        self.watch.observe(&Event { seq: self.seq, at: 0, cause: Event::NO_CAUSE, kind });
+    pub(crate) fn event(mut self, kind: EventKind) -> Script {
+        self.tracker.observe(&Event { seq: self.seq, at: 0, cause: Event::NO_CAUSE, kind });
         self.seq += 1;
         self
     }
 
-    pub(crate) fn report(self, node: NodeId, note: Note) -> Script {
-        self.event(Kind::Note { node, note })
+    pub(crate) fn report(self, node: NodeId, note: RaftEvent) -> Script {
+        self.event(EventKind::Note { node, note })
     }
 
     pub(crate) fn role(self, node: NodeId, role: Role, term: u64) -> Script {
         let leader = if role == Role::Leader { node } else { 0 };
-        self.report(node, Note::Role { role, term, leader })
+        self.report(node, RaftEvent::Role { role, term, leader })
     }
 
     pub(crate) fn follow(self, node: NodeId, term: u64) -> Script {
@@ -53,7 +53,7 @@ impl Script {
 
     /// Makes the node a follower of `leader`.
     pub(crate) fn follow_leader(self, node: NodeId, term: u64, leader: NodeId) -> Script {
-        self.report(node, Note::Role { role: Role::Follower, term, leader })
+        self.report(node, RaftEvent::Role { role: Role::Follower, term, leader })
     }
 
     pub(crate) fn campaign(self, node: NodeId, term: u64) -> Script {
@@ -69,23 +69,23 @@ impl Script {
     }
 
     pub(crate) fn entry(self, node: NodeId, index: u64, kind: EntryKind) -> Script {
-        self.report(node, Note::Append { index, term: 1, kind, digest: index })
+        self.report(node, RaftEvent::Append { index, term: 1, kind, digest: index })
     }
 
     pub(crate) fn truncate(self, node: NodeId, from: u64) -> Script {
-        self.report(node, Note::Truncate { from })
+        self.report(node, RaftEvent::Truncate { from })
     }
 
     pub(crate) fn commit(self, node: NodeId, index: u64) -> Script {
-        self.report(node, Note::Commit { index })
+        self.report(node, RaftEvent::Commit { index })
     }
 
     pub(crate) fn vote(self, node: NodeId, term: u64) -> Script {
-        self.report(node, Note::Vote { term, candidate: node })
+        self.report(node, RaftEvent::Vote { term, candidate: node })
     }
 
     pub(crate) fn persist(self, node: NodeId, last_index: u64) -> Script {
-        self.report(node, Note::Persisted { term: 1, vote: 0, commit: 0, last_index })
+        self.report(node, RaftEvent::Persisted { term: 1, vote: 0, commit: 0, last_index })
     }
 
     pub(crate) fn conf(
@@ -95,7 +95,7 @@ impl Script {
         [voters, outgoing, learners]: [&[NodeId]; 3],
     ) -> Script {
         let [voters, outgoing, learners] = [set(voters), set(outgoing), set(learners)];
-        self.report(node, Note::Conf { index, voters, outgoing, learners })
+        self.report(node, RaftEvent::Conf { index, voters, outgoing, learners })
     }
 
     pub(crate) fn crash(self, node: NodeId) -> Script {
@@ -110,16 +110,16 @@ impl Script {
         torn_writes: u32,
     ) -> Script {
         let (how, during) = (CrashKind::Power, EffectKind::named(during));
-        self.event(Kind::Crash { node, how, fault: 1, during, lost_bytes, torn_writes })
+        self.event(EventKind::Crash { node, how, fault: 1, during, lost_bytes, torn_writes })
     }
 
     pub(crate) fn halt(self, node: NodeId, reason: HaltReason) -> Script {
-        self.event(Kind::Halt { node, reason, detail: Box::default() })
+        self.event(EventKind::Halt { node, reason, detail: Box::default() })
     }
 
     /// Restarts the node with a snapshot at the index `snapshot` and a log that ends at `last`.
     pub(crate) fn restart(self, node: NodeId, term: u64, snapshot: u64, last: u64) -> Script {
-        let recovered = Note::Recovered {
+        let recovered = RaftEvent::Recovered {
             term,
             vote: 0,
             commit: snapshot,
@@ -128,14 +128,14 @@ impl Script {
             snapshot_index: snapshot,
             snapshot_digest: 0,
         };
-        let script = self.event(Kind::Start { node, incarnation: 1 }).report(node, recovered);
+        let script = self.event(EventKind::Start { node, incarnation: 1 }).report(node, recovered);
         let script = (snapshot + 1..=last).fold(script, |script, index| script.append(node, index));
         script.follow(node, term)
     }
 
     pub(crate) fn disk(self, node: NodeId, act: &'static str, path: &str) -> Script {
         let act = EffectKind::named(act).expect("the effect name is valid");
-        self.event(Kind::Disk { node, act, path: path.into(), bytes: 1, error: None })
+        self.event(EventKind::Disk { node, act, path: path.into(), bytes: 1, error: None })
     }
 
     /// Writes, syncs and renames a snapshot file, without syncing its directory.
@@ -148,37 +148,37 @@ impl Script {
     }
 
     pub(crate) fn begin(self, name: &'static str) -> Script {
-        self.event(Kind::FaultStart { fault: 1, name: name.into(), detail: Box::default() })
+        self.event(EventKind::FaultStart { fault: 1, name: name.into(), detail: Box::default() })
     }
 
     pub(crate) fn end(self, name: &'static str) -> Script {
-        self.event(Kind::FaultEnd { fault: 1, name: name.into() })
+        self.event(EventKind::FaultEnd { fault: 1, name: name.into() })
     }
 
     pub(crate) fn send_snapshot(self, node: NodeId, to: NodeId) -> Script {
-        self.report(node, Note::SnapshotSent { to, index: 9 })
+        self.report(node, RaftEvent::SnapshotSent { to, index: 9 })
     }
 
     pub(crate) fn install(self, node: NodeId, index: u64) -> Script {
-        self.report(node, Note::SnapshotInstalled { index, term: 1, digest: 0 })
+        self.report(node, RaftEvent::SnapshotInstalled { index, term: 1, digest: 0 })
     }
 
     pub(crate) fn receive(self, from: NodeId, to: NodeId, kind: MessageKind) -> Script {
-        self.event(Kind::Receive { message: MessageId { from, to, number: 1 }, kind })
+        self.event(EventKind::Receive { message: MessageId { from, to, number: 1 }, kind })
     }
 
     pub(crate) fn lose(self, kind: MessageKind, why: DropReason) -> Script {
         let message = MessageId { from: 1, to: 2, number: 1 };
-        self.event(Kind::Drop { message, kind, why, fault: 0 })
+        self.event(EventKind::Drop { message, kind, why, fault: 0 })
     }
 
     pub(crate) fn double(self, kind: MessageKind) -> Script {
-        self.event(Kind::Duplicate { message: MessageId { from: 1, to: 2, number: 1 }, kind })
+        self.event(EventKind::Duplicate { message: MessageId { from: 1, to: 2, number: 1 }, kind })
     }
 
     /// Invokes operation `number` of client 1.
     pub(crate) fn invoke(self, number: u64, op: Op) -> Script {
-        self.event(Kind::Invoke { id: OpId { client: 1, number }, op: Box::new(op) })
+        self.event(EventKind::Invoke { id: OpId { client: 1, number }, op: Box::new(op) })
     }
 
     pub(crate) fn get(self, number: u64) -> Script {
@@ -187,20 +187,20 @@ impl Script {
 
     /// Delivers a request for operation `number` of client 1 to `node`.
     pub(crate) fn take(self, node: NodeId, number: u64) -> Script {
-        self.event(Kind::Request { node, id: OpId { client: 1, number } })
+        self.event(EventKind::Request { node, id: OpId { client: 1, number } })
     }
 
     pub(crate) fn serve(self, node: NodeId, number: u64, path: ReadPath) -> Script {
         let request: RequestId = 1 << 40 | number << 12 | 1;
-        self.report(node, Note::Read { request, path, index: 1 })
+        self.report(node, RaftEvent::Read { request, path, index: 1 })
     }
 
     pub(crate) fn answer(self, number: u64, path: ReadPath) -> Script {
         let outcome = Box::new(Outcome::Ok { output: Output::Done, path, index: 1 });
-        self.event(Kind::Return { id: OpId { client: 1, number }, outcome, node: 1 })
+        self.event(EventKind::Return { id: OpId { client: 1, number }, outcome, node: 1 })
     }
 
     pub(crate) fn propose(self, node: NodeId, forwarded: bool) -> Script {
-        self.report(node, Note::Proposed { request: 1, forwarded })
+        self.report(node, RaftEvent::Proposed { request: 1, forwarded })
     }
 }

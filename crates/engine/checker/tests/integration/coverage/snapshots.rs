@@ -1,8 +1,8 @@
 //! Test cases for coverage points that involve snapshots.
 
 use squall_system::MessageKind::{Append, Snapshot};
+use squall_trace::CoveragePoint as S;
 use squall_trace::DropReason;
-use squall_trace::Situation as S;
 
 use crate::coverage::Case;
 

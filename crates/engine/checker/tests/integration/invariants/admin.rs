@@ -1,8 +1,8 @@
 //! Tests for the check on responses to membership changes and leadership transfers.
 
 use squall_history::OpId;
-use squall_system::{Admin, ConfChange, NodeId, NodeSet, Note, Transition};
-use squall_trace::Kind;
+use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, RaftEvent, Transition};
+use squall_trace::EventKind;
 
 use super::run::Run;
 
@@ -13,33 +13,36 @@ const NOT_MOVED: &str = "admin-answers/not-moved";
 const ID: OpId = OpId { client: 0, number: 1 };
 
 impl Run {
-    fn request_admin(&mut self, number: u64, admin: Admin) -> &mut Self {
-        self.event(Kind::AdminInvoke { id: OpId { client: 0, number }, admin: Box::new(admin) })
+    fn request_admin(&mut self, number: u64, admin: AdminRequest) -> &mut Self {
+        self.event(EventKind::AdminInvoke {
+            id: OpId { client: 0, number },
+            admin: Box::new(admin),
+        })
     }
 
     fn request_change(&mut self, changes: &[ConfChange]) -> &mut Self {
         let (changes, transition) = (changes.to_vec(), Transition::Auto);
-        self.request_admin(1, Admin::Reconfigure { changes, transition })
+        self.request_admin(1, AdminRequest::Reconfigure { changes, transition })
     }
 
     fn request_transfer(&mut self, to: NodeId) -> &mut Self {
-        self.request_admin(1, Admin::Transfer { to })
+        self.request_admin(1, AdminRequest::Transfer { to })
     }
 
     fn done(&mut self) -> &mut Self {
-        self.event(Kind::AdminDone { id: ID })
+        self.event(EventKind::AdminDone { id: ID })
     }
 
     fn given_up(&mut self) -> &mut Self {
-        self.event(Kind::AdminFailed { id: ID, error: "gave up".into() })
+        self.event(EventKind::AdminFailed { id: ID, error: "gave up".into() })
     }
 
     fn start_transfer(&mut self, from: NodeId, to: NodeId) -> &mut Self {
-        self.report(from, Note::Transfer { to })
+        self.report(from, RaftEvent::Transfer { to })
     }
 
     fn end_transfer(&mut self, from: NodeId, to: NodeId, moved: bool) -> &mut Self {
-        self.report(from, Note::TransferEnded { to, moved })
+        self.report(from, RaftEvent::TransferEnded { to, moved })
     }
 }
 
@@ -76,7 +79,7 @@ fn successful_change_must_have_taken_effect() {
 fn every_part_of_a_change_must_take_effect() {
     let conf = |learners: &[NodeId], voters: &[NodeId]| {
         let [voters, learners] = [voters, learners].map(|set| set.iter().copied().collect());
-        Note::Conf { index: 5, voters, outgoing: NodeSet::EMPTY, learners }
+        RaftEvent::Conf { index: 5, voters, outgoing: NodeSet::EMPTY, learners }
     };
     let learn = [ConfChange::AddLearner(3), ConfChange::AddLearner(4)];
     configured().request_change(&learn).report(1, conf(&[3, 4], &[1, 2])).done().assert_ok();
@@ -138,7 +141,7 @@ fn old_configuration_does_not_satisfy_request() {
 fn response_is_matched_to_its_own_request() {
     let change = |change| {
         let (changes, transition) = (vec![change], Transition::Auto);
-        Admin::Reconfigure { changes, transition }
+        AdminRequest::Reconfigure { changes, transition }
     };
     let mut run = configured();
     run.request_admin(1, change(ConfChange::AddVoter(4)))
@@ -196,10 +199,10 @@ fn violation_cites_request_and_response() {
     let add = [ConfChange::AddVoter(4)];
     let mut run = configured();
     run.request_change(&add).done();
-    assert_eq!(run.proof(), (vec![], vec![4, 5]));
+    assert_eq!(run.evidence(), (vec![], vec![4, 5]));
     assert_eq!(run.checker.violations()[0].ops, [ID]);
-    let proof = Run::new().lead(1, 5).start_transfer(1, 2).end_transfer(1, 2, true).proof();
-    assert_eq!(proof, (vec![1, 2], vec![4, 5]));
+    let evidence = Run::new().lead(1, 5).start_transfer(1, 2).end_transfer(1, 2, true).evidence();
+    assert_eq!(evidence, (vec![1, 2], vec![4, 5]));
 }
 
 #[test]

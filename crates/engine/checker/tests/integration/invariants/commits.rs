@@ -1,6 +1,6 @@
 //! Tests for the commit quorum check.
 
-use squall_system::Note;
+use squall_system::RaftEvent;
 
 use super::run::Run;
 
@@ -100,7 +100,7 @@ fn truncated_or_replaced_entries_are_not_durable() {
     };
     // n2 replaces its entries with the leader's, but only in memory.
     let cut = |run: &mut Run| {
-        run.report(2, Note::Truncate { from: 2 }).append(2, 2, 2).append(2, 3, 2);
+        run.report(2, RaftEvent::Truncate { from: 2 }).append(2, 2, 2).append(2, 3, 2);
     };
     let mut run = long();
     cut(&mut run);
@@ -110,7 +110,7 @@ fn truncated_or_replaced_entries_are_not_durable() {
     run.sync(2, 3).commit(1, 3).assert_ok();
     // A snapshot replaces n2's log, so n2 no longer has index 3.
     let mut run = long();
-    run.report(2, Note::SnapshotInstalled { index: 2, term: 2, digest: 7 });
+    run.report(2, RaftEvent::SnapshotInstalled { index: 2, term: 2, digest: 7 });
     run.commit(1, 3).assert_violation(quorum);
     // While n2 is restarting, its disk still has the entries from the old term.
     long().crash(2).start(2).commit(1, 3).assert_violation(quorum);

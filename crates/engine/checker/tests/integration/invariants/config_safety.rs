@@ -1,6 +1,6 @@
 //! Tests for the configuration safety check. Each rule has a violating run and a similar valid one.
 
-use squall_system::{EntryKind, NodeId, Note};
+use squall_system::{EntryKind, NodeId, RaftEvent};
 
 use super::run::Run;
 
@@ -15,7 +15,7 @@ fn cluster() -> Run {
 
 impl Run {
     fn append_kind(&mut self, node: NodeId, index: u64, term: u64, kind: EntryKind) -> &mut Self {
-        self.report(node, Note::Append { index, term, kind, digest: index * 100 + term })
+        self.report(node, RaftEvent::Append { index, term, kind, digest: index * 100 + term })
     }
 
     fn change(&mut self, node: NodeId, index: u64, term: u64) -> &mut Self {
@@ -80,14 +80,14 @@ fn leader_has_at_most_one_uncommitted_change() {
     cluster().change(2, 1, 1).change(2, 2, 1).assert_ok();
     // The first change was truncated.
     let mut run = cluster();
-    run.change(1, 1, 1).report(1, Note::Truncate { from: 1 });
+    run.change(1, 1, 1).report(1, RaftEvent::Truncate { from: 1 });
     run.append_kind(1, 1, 2, EntryKind::Empty).lead(1, 3).change(1, 2, 3).assert_ok();
     // The first change was discarded when a snapshot replaced the log.
     let mut run = cluster();
     run.append_kind(1, 1, 1, EntryKind::Command)
         .append_kind(1, 2, 1, EntryKind::Command)
         .change(1, 3, 1);
-    run.report(1, Note::SnapshotInstalled { index: 2, term: 2, digest: 7 });
+    run.report(1, RaftEvent::SnapshotInstalled { index: 2, term: 2, digest: 7 });
     run.append_kind(1, 3, 2, EntryKind::Empty).lead(1, 3).change(1, 4, 3).assert_ok();
     // A new leader inherits an uncommitted change and appends another.
     cluster()
@@ -129,7 +129,10 @@ fn uncommitted_configuration_may_be_replaced() {
     let mut run = cluster();
     run.change(1, 1, 1).conf(1, 1, &four, &[]);
     run.change(2, 1, 2).conf(2, 1, &five, &[]).commit(2, 1);
-    run.report(1, Note::Truncate { from: 1 }).change(1, 1, 2).conf(1, 1, &five, &[]).commit(1, 1);
+    run.report(1, RaftEvent::Truncate { from: 1 })
+        .change(1, 1, 2)
+        .conf(1, 1, &five, &[])
+        .commit(1, 1);
     run.assert_ok();
     // The conflict becomes a violation once both configurations are committed.
     let mut run = cluster();
@@ -144,6 +147,6 @@ fn snapshot_discards_uncommitted_configuration() {
     let mut run = cluster();
     run.change(1, 1, 1).conf(1, 1, &four, &[]);
     run.change(2, 1, 2).conf(2, 1, &five, &[]).commit(2, 1);
-    run.report(1, Note::SnapshotInstalled { index: 1, term: 2, digest: 7 });
+    run.report(1, RaftEvent::SnapshotInstalled { index: 1, term: 2, digest: 7 });
     run.conf(1, 1, &five, &[]).commit(1, 1).assert_ok();
 }

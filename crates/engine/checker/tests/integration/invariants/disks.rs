@@ -1,10 +1,10 @@
 //! Tests for the checks on disk contents: `log-kept` at each restart, and `durability` at the end
 //! of a run.
 
-use squall_history::linearizability::Limits;
+use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Operation, Outcome};
-use squall_system::{DiskFault, Note, Op, Output, ReadPath};
-use squall_trace::{Autopsy, Kind, Verdict};
+use squall_system::{DiskFault, Op, Output, RaftEvent, ReadPath};
+use squall_trace::{DiskContents, EventKind, Verdict};
 
 use super::run::Run;
 
@@ -43,16 +43,16 @@ fn persisted_entries_survive_restart() {
     run.assert_ok();
     // A truncated suffix may be gone before its replacement is persisted.
     let mut run = three_entries(3);
-    run.report(1, Note::Truncate { from: 2 });
+    run.report(1, RaftEvent::Truncate { from: 2 });
     restart(&mut run, 1);
     run.assert_ok();
     let mut run = three_entries(3);
-    run.report(1, Note::Truncate { from: 2 });
+    run.report(1, RaftEvent::Truncate { from: 2 });
     restart(&mut run, 0);
     run.assert_violation("log-kept/forgotten");
     // A snapshot replaced the whole log.
     let mut run = three_entries(3);
-    run.report(1, Note::SnapshotInstalled { index: 2, term: 1, digest: 5 });
+    run.report(1, RaftEvent::SnapshotInstalled { index: 2, term: 1, digest: 5 });
     restart(&mut run, 2);
     run.assert_ok();
 }
@@ -71,7 +71,7 @@ fn recovered_entries_match_persisted_ones() {
     // The leader of term 2 replaced the last two entries.
     let replaced = |durable: u64| {
         let mut run = three_entries(3);
-        run.report(1, Note::Truncate { from: 2 }).append(1, 2, 2).append(1, 3, 2);
+        run.report(1, RaftEvent::Truncate { from: 2 }).append(1, 2, 2).append(1, 3, 2);
         if durable > 1 {
             run.sync(1, durable);
         }
@@ -106,13 +106,13 @@ fn recovered_entries_match_persisted_ones() {
         [(2, &[1, 1, 1][..], true), (3, &[1, 1, 1], true), (2, &[1], false)]
     {
         let mut run = three_entries(3);
-        run.report(1, Note::SnapshotInstalled { index, term: 2, digest: 5 });
+        run.report(1, RaftEvent::SnapshotInstalled { index, term: 2, digest: 5 });
         recovers(&mut run, terms);
         if is_right { run.assert_ok() } else { run.assert_violation("log-kept/forgotten") }
     }
     // The term of the entry just before the start of the log is checked too.
     let mut run = replaced(3);
-    let predecessor = Note::Recovered {
+    let predecessor = RaftEvent::Recovered {
         term: 2,
         vote: 0,
         commit: 3,
@@ -126,7 +126,7 @@ fn recovered_entries_match_persisted_ones() {
     // durable.
     for is_durable in [true, false] {
         let mut run = three_entries(3);
-        run.report(1, Note::SnapshotInstalled { index: 3, term: 2, digest: 5 });
+        run.report(1, RaftEvent::SnapshotInstalled { index: 3, term: 2, digest: 5 });
         if is_durable {
             run.sync(1, 3);
         }
@@ -139,7 +139,7 @@ fn recovered_entries_match_persisted_ones() {
 fn node_with_damaged_disk_is_exempt() {
     let lost_by = |what| {
         let mut run = three_entries(3);
-        run.event(Kind::DiskFault { node: 1, fault: 1, what, path: "wal".into(), bytes: 0 });
+        run.event(EventKind::DiskFault { node: 1, fault: 1, what, path: "wal".into(), bytes: 0 });
         restart(&mut run, 2);
         run
     };
@@ -163,7 +163,7 @@ fn acknowledged(index: u64) -> History {
 #[test]
 fn verdict_includes_linearizability() {
     let mut history = acknowledged(0);
-    let verdict = Run::new().checker.finish(&history, Limits::new(1000));
+    let verdict = Run::new().checker.finish(&history, SearchLimits::new(1000));
     assert_eq!(verdict, Verdict::Pass);
     let mut read = history.operations[0].clone();
     read.id = OpId { client: 2, number: 1 };
@@ -171,7 +171,7 @@ fn verdict_includes_linearizability() {
     (read.invoked_seq, read.returned_seq) = (3, 4);
     read.outcome = Outcome::Ok { output: Output::Value(None), path: ReadPath::Log, index: 0 };
     history.operations.push(read);
-    let Verdict::Fail(found) = Run::new().checker.finish(&history, Limits::new(1000)) else {
+    let Verdict::Fail(found) = Run::new().checker.finish(&history, SearchLimits::new(1000)) else {
         panic!("the lost write was not detected");
     };
     let found: Vec<String> = found.iter().map(|found| found.signature()).collect();
@@ -185,33 +185,33 @@ fn committed_run() -> Run {
 }
 
 fn signature(run: Run, index: u64) -> Option<String> {
-    run.checker.finish(&acknowledged(index), Limits::new(1000)).signature()
+    run.checker.finish(&acknowledged(index), SearchLimits::new(1000)).signature()
 }
 
 #[test]
 fn acknowledged_write_must_be_on_quorum_of_disks() {
     let mut run = committed_run();
-    run.autopsy(1, &[(1, 101)]).autopsy(2, &[(1, 101)]).autopsy(3, &[]);
-    assert_eq!(run.checker.finish(&acknowledged(1), Limits::new(1000)), Verdict::Pass);
+    run.final_disk(1, &[(1, 101)]).final_disk(2, &[(1, 101)]).final_disk(3, &[]);
+    assert_eq!(run.checker.finish(&acknowledged(1), SearchLimits::new(1000)), Verdict::Pass);
     let lost = Some("durability/acked-write-lost".to_owned());
     let mut run = committed_run();
-    run.autopsy(1, &[(1, 101)]).autopsy(2, &[]).autopsy(3, &[]);
-    let verdict = run.checker.finish(&acknowledged(1), Limits::new(1000));
+    run.final_disk(1, &[(1, 101)]).final_disk(2, &[]).final_disk(3, &[]);
+    let verdict = run.checker.finish(&acknowledged(1), SearchLimits::new(1000));
     assert_eq!(verdict.signature(), lost);
     let Verdict::Fail(found) = verdict else {
         unreachable!("a verdict with a signature is a failure")
     };
-    let proof = &found[0];
+    let evidence = &found[0];
     assert_eq!(
-        (&proof.ops[..], &proof.nodes[..]),
+        (&evidence.ops[..], &evidence.nodes[..]),
         (&[OpId { client: 1, number: 1 }][..], &[1, 2, 3][..])
     );
-    assert_eq!(proof.core, [1, 2, 8, 9, 10], "invocation, response and three disks");
+    assert_eq!(evidence.core, [1, 2, 8, 9, 10], "invocation, response and three disks");
     let mut run = committed_run();
-    run.autopsy(1, &[(1, 101)]).autopsy(2, &[(2, 102)]).autopsy(3, &[]);
+    run.final_disk(1, &[(1, 101)]).final_disk(2, &[(2, 102)]).final_disk(3, &[]);
     assert_eq!(signature(run, 1), lost);
     let mut run = committed_run();
-    run.autopsy(1, &[]);
+    run.final_disk(1, &[]);
     assert_eq!(signature(run, 2), Some("durability/acked-not-committed".to_owned()));
 }
 
@@ -219,15 +219,15 @@ fn acknowledged_write_must_be_on_quorum_of_disks() {
 fn snapshot_with_correct_digest_covers_write() {
     let snapshot = |digest| {
         let mut run = committed_run();
-        let found = Autopsy {
+        let found = DiskContents {
             snapshot_index: 1,
             snapshot_digest: digest,
             first_index: 2,
-            ..Autopsy::default()
+            ..DiskContents::default()
         };
         let found = Box::new(found);
-        run.autopsy(1, &[(1, 101)]).autopsy(3, &[]);
-        run.event(Kind::Autopsy { node: 2, found });
+        run.final_disk(1, &[(1, 101)]).final_disk(3, &[]);
+        run.event(EventKind::DiskContents { node: 2, found });
         signature(run, 1)
     };
     assert_eq!(snapshot(5), None);
@@ -237,7 +237,10 @@ fn snapshot_with_correct_digest_covers_write() {
 #[test]
 fn unreadable_disk_is_distinguished_from_lost_write() {
     let mut run = committed_run();
-    let found = Box::new(Autopsy { refused: Some("damaged".into()), ..Autopsy::default() });
-    run.autopsy(1, &[(1, 101)]).autopsy(3, &[]).event(Kind::Autopsy { node: 2, found });
+    let found =
+        Box::new(DiskContents { refused: Some("damaged".into()), ..DiskContents::default() });
+    run.final_disk(1, &[(1, 101)])
+        .final_disk(3, &[])
+        .event(EventKind::DiskContents { node: 2, found });
     assert_eq!(signature(run, 1), Some("durability/unreadable".to_owned()));
 }

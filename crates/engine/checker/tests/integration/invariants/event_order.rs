@@ -1,39 +1,39 @@
 //! Tests that misordered Raft events are blamed on the adapter, not on the Raft implementation.
 
-use squall_system::{EntryKind, Note, Role};
-use squall_trace::{Event, Kind};
+use squall_system::{EntryKind, RaftEvent, Role};
+use squall_trace::{Event, EventKind};
 
 use crate::invariants::run::Run;
 
 const OUT_OF_ORDER: &str = "adapter/note-order";
 
-const LEADS: Note = Note::Role { role: Role::Leader, term: 2, leader: 1 };
-const FOLLOWS: Note = Note::Role { role: Role::Follower, term: 1, leader: 2 };
+const LEADS: RaftEvent = RaftEvent::Role { role: Role::Leader, term: 2, leader: 1 };
+const FOLLOWS: RaftEvent = RaftEvent::Role { role: Role::Follower, term: 1, leader: 2 };
 
-fn append(index: u64, term: u64) -> Note {
-    Note::Append { index, term, kind: EntryKind::Command, digest: index * 10 + term }
+fn append(index: u64, term: u64) -> RaftEvent {
+    RaftEvent::Append { index, term, kind: EntryKind::Command, digest: index * 10 + term }
 }
 
-fn applied(index: u64) -> Note {
-    Note::Apply { index, term: 1, digest: index }
+fn applied(index: u64) -> RaftEvent {
+    RaftEvent::Apply { index, term: 1, digest: index }
 }
 
-fn installed(index: u64) -> Note {
-    Note::SnapshotInstalled { index, term: 1, digest: index }
+fn installed(index: u64) -> RaftEvent {
+    RaftEvent::SnapshotInstalled { index, term: 1, digest: index }
 }
 
-fn taken(index: u64) -> Note {
-    Note::SnapshotTaken { index, term: 1, digest: index }
+fn taken(index: u64) -> RaftEvent {
+    RaftEvent::SnapshotTaken { index, term: 1, digest: index }
 }
 
 /// Returns the signatures that result if n1 reports each group of events in `turns` at its own
 /// virtual time.
-fn found(turns: &[&[Note]]) -> Vec<String> {
+fn found(turns: &[&[RaftEvent]]) -> Vec<String> {
     let mut run = Run::new();
     let mut seq = 3;
     for (at, turn) in (10..).zip(turns) {
         for note in *turn {
-            let kind = Kind::Note { node: 1, note: *note };
+            let kind = EventKind::Note { node: 1, note: *note };
             run.checker.observe(&Event { seq, at, cause: Event::NO_CAUSE, kind });
             seq += 1;
         }
@@ -45,34 +45,34 @@ fn found(turns: &[&[Note]]) -> Vec<String> {
 
 #[test]
 fn misordered_events_are_blamed_on_adapter() {
-    let log: &[Note] = &[FOLLOWS, append(1, 1), append(2, 1)];
-    let committed = Note::Commit { index: 2 };
-    let cases: [(&str, &[Note], &[Note]); 9] = [
-        ("Truncate < Role", log, &[LEADS, Note::Truncate { from: 2 }]),
-        ("Truncate < Append", log, &[append(2, 2), Note::Truncate { from: 2 }]),
-        ("Append < Commit", log, &[Note::Commit { index: 3 }, append(3, 1)]),
+    let log: &[RaftEvent] = &[FOLLOWS, append(1, 1), append(2, 1)];
+    let committed = RaftEvent::Commit { index: 2 };
+    let cases: [(&str, &[RaftEvent], &[RaftEvent]); 9] = [
+        ("Truncate < Role", log, &[LEADS, RaftEvent::Truncate { from: 2 }]),
+        ("Truncate < Append", log, &[append(2, 2), RaftEvent::Truncate { from: 2 }]),
+        ("Append < Commit", log, &[RaftEvent::Commit { index: 3 }, append(3, 1)]),
         ("SnapshotInstalled < Append", log, &[append(9, 1), installed(8)]),
-        ("SnapshotInstalled < Commit", log, &[Note::Commit { index: 8 }, installed(8)]),
+        ("SnapshotInstalled < Commit", log, &[RaftEvent::Commit { index: 8 }, installed(8)]),
         (
             "Commit < Apply",
-            &[append(1, 1), Note::Commit { index: 1 }, applied(1), append(2, 1)],
+            &[append(1, 1), RaftEvent::Commit { index: 1 }, applied(1), append(2, 1)],
             &[applied(2), committed],
         ),
         ("SnapshotInstalled < Apply", &[append(1, 1)], &[applied(9), installed(8)]),
         (
             "Apply < SnapshotTaken",
-            &[append(1, 1), Note::Commit { index: 1 }],
+            &[append(1, 1), RaftEvent::Commit { index: 1 }],
             &[taken(1), applied(1)],
         ),
         (
             "SnapshotTaken < Compact",
-            &[append(1, 1), Note::Commit { index: 1 }, applied(1)],
-            &[Note::Compact { first_index: 2 }, taken(1)],
+            &[append(1, 1), RaftEvent::Commit { index: 1 }, applied(1)],
+            &[RaftEvent::Compact { first_index: 2 }, taken(1)],
         ),
     ];
     for (name, before, reversed) in cases {
         assert_eq!(found(&[before, reversed]), [OUT_OF_ORDER], "{name}");
-        let right: Vec<Note> = reversed.iter().rev().copied().collect();
+        let right: Vec<RaftEvent> = reversed.iter().rev().copied().collect();
         assert_eq!(found(&[before, &right]), [""; 0], "{name}, in order");
     }
 }
@@ -80,10 +80,10 @@ fn misordered_events_are_blamed_on_adapter() {
 /// Events at different virtual times can't be an ordering error, so the original violation stands.
 #[test]
 fn later_event_does_not_excuse_violation() {
-    let log: &[Note] = &[FOLLOWS, append(1, 1), append(2, 1)];
-    let cut = found(&[log, &[LEADS], &[Note::Truncate { from: 2 }]]);
+    let log: &[RaftEvent] = &[FOLLOWS, append(1, 1), append(2, 1)];
+    let cut = found(&[log, &[LEADS], &[RaftEvent::Truncate { from: 2 }]]);
     assert_eq!(cut, ["leader-append-only/truncated"]);
-    let beyond = found(&[log, &[Note::Commit { index: 3 }], &[append(3, 1)]]);
+    let beyond = found(&[log, &[RaftEvent::Commit { index: 3 }], &[append(3, 1)]]);
     assert_eq!(beyond, ["commit-monotonic/beyond-log"]);
 }
 

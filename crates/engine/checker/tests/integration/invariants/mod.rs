@@ -15,9 +15,9 @@ mod states;
 
 use run::Run;
 use squall_history::History;
-use squall_history::linearizability::Limits;
-use squall_system::{DiskFault, HaltReason, MessageKind, Note, ReadPath};
-use squall_trace::{Kind, PanicInfo, Phase};
+use squall_history::linearizability::SearchLimits;
+use squall_system::{DiskFault, HaltReason, MessageKind, RaftEvent, ReadPath};
+use squall_trace::{EventKind, PanicInfo, Phase};
 
 #[test]
 fn at_most_one_leader_per_term() {
@@ -81,12 +81,12 @@ fn unpersisted_unrevealed_leadership_is_forgotten() {
         .assert_ok();
     // The forgotten leader doesn't invalidate the lease of term 1 either.
     let mut run = sole_voter_loses_term(false);
-    run.lead(2, 1).request_read(2, 1).answer(2, 1, ReadPath::Lease, 1).assert_ok();
+    run.lead(2, 1).request_read(2, 1).serve_read(2, 1, ReadPath::Lease, 1).assert_ok();
 }
 
 #[test]
 fn leader_must_step_down_before_truncating() {
-    let cut = Note::Truncate { from: 1 };
+    let cut = RaftEvent::Truncate { from: 1 };
     Run::new().lead(1, 2).append(1, 1, 2).follow(1, 3).report(1, cut).assert_ok();
     Run::new()
         .lead(1, 2)
@@ -115,7 +115,7 @@ fn unreplicated_entry_lost_in_crash_is_forgotten() {
     again(run.append(1, 1, 2).append(2, 1, 2));
     run.assert_violation("log-matching/diverged");
     // The entry had been persisted.
-    let durable = Note::Persisted { term: 1, vote: 1, commit: 0, last_index: 1 };
+    let durable = RaftEvent::Persisted { term: 1, vote: 1, commit: 0, last_index: 1 };
     let mut run = Run::new();
     again(run.append(1, 1, 2).report(1, durable));
     run.assert_violations(&["log-kept/changed", "log-matching/diverged"]);
@@ -136,7 +136,7 @@ fn terms_in_log_never_decrease() {
     Run::new().append(1, 1, 2).append(1, 2, 2).append(1, 3, 3).assert_ok();
     Run::new().append(1, 1, 2).append(1, 2, 1).assert_violation("log-matching/terms-fall");
     // The preceding term comes from a snapshot.
-    let installed = Note::SnapshotInstalled { index: 4, term: 3, digest: 9 };
+    let installed = RaftEvent::SnapshotInstalled { index: 4, term: 3, digest: 9 };
     Run::new().report(1, installed).append(1, 5, 2).assert_violation("log-matching/terms-fall");
 }
 
@@ -155,7 +155,7 @@ fn leader_has_entries_committed_in_earlier_terms() {
         .assert_violation("leader-completeness/missing-committed");
     // A commit in term 5 puts no requirement on a stale leader of term 4.
     Run::new().lead(1, 5).append(1, 1, 5).commit(1, 1).lead(3, 4).assert_ok();
-    let installed = Note::SnapshotInstalled { index: 1, term: 1, digest: 9 };
+    let installed = RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 9 };
     committed().report(3, installed).lead(3, 2).assert_ok();
 }
 
@@ -185,7 +185,7 @@ fn late_commit_is_checked_against_later_leaders() {
     // The leader's snapshot covers the entry.
     let mut run = Run::new();
     run.lead(1, 1).append(1, 1, 1).append(2, 1, 1);
-    run.report(3, Note::SnapshotInstalled { index: 1, term: 1, digest: 9 });
+    run.report(3, RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 9 });
     run.lead(3, 3).commit(1, 1).assert_ok();
     // A commit reported in a later term may have happened after the election.
     elected(&[(1, 1)]).follow(1, 4).commit(1, 2).assert_ok();
@@ -211,7 +211,7 @@ fn commit_index_stays_within_log() {
     recovered(3).assert_violation(beyond);
     // A snapshot may cover the commit index, and a system that doesn't report its log is not
     // checked.
-    let installed = Note::SnapshotInstalled { index: 3, term: 1, digest: 9 };
+    let installed = RaftEvent::SnapshotInstalled { index: 3, term: 1, digest: 9 };
     entries().report(1, installed).commit(1, 3).assert_ok();
     Run::new().commit(1, 3).assert_ok();
 }
@@ -239,18 +239,19 @@ fn commit_index_never_decreases_within_incarnation() {
     };
     entries().crash(1).start(1).recover(1, 1, 0).append(1, 1, 1).commit(1, 1).assert_ok();
     entries().commit(1, 1).assert_violation("commit-monotonic/went-back");
-    entries().append(1, 3, 1).report(1, Note::Truncate { from: 3 }).assert_ok();
-    let cut = Note::Truncate { from: 2 };
+    entries().append(1, 3, 1).report(1, RaftEvent::Truncate { from: 3 }).assert_ok();
+    let cut = RaftEvent::Truncate { from: 2 };
     entries().report(1, cut).assert_violation("commit-monotonic/truncated-committed");
     // Installing a snapshot advances the commit index.
     let installed = || {
         let mut run = entries();
-        run.report(1, Note::SnapshotInstalled { index: 5, term: 1, digest: 9 }).append(1, 6, 1);
+        run.report(1, RaftEvent::SnapshotInstalled { index: 5, term: 1, digest: 9 })
+            .append(1, 6, 1);
         run
     };
     installed().commit(1, 6).assert_ok();
     installed().commit(1, 4).assert_violation("commit-monotonic/went-back");
-    let cut = Note::Truncate { from: 5 };
+    let cut = RaftEvent::Truncate { from: 5 };
     installed().report(1, cut).assert_violation("commit-monotonic/truncated-committed");
 }
 
@@ -274,7 +275,7 @@ fn vote_is_binding_once_persisted_or_sent() {
 
 #[test]
 fn replicas_must_converge_after_healing() {
-    let phase = || Kind::Phase { name: Phase::FinalReads };
+    let phase = || EventKind::Phase { name: Phase::FinalReads };
     Run::new().apply(1, 1, 1, 5).apply(2, 1, 1, 5).apply(2, 2, 1, 6).event(phase()).assert_ok();
     let mut run = Run::new();
     run.apply(1, 1, 1, 5).apply(2, 1, 1, 6).event(phase());
@@ -285,14 +286,14 @@ fn replicas_must_converge_after_healing() {
 #[test]
 fn panics_and_unexpected_halts_are_violations() {
     let panic = PanicInfo { place: "raft_log.rs:7".into(), message: "out of range".into() };
-    let panic = Kind::Panic { node: 1, panic: Box::new(panic) };
+    let panic = EventKind::Panic { node: 1, panic: Box::new(panic) };
     Run::new().event(panic.clone()).event(panic).assert_violation("sut/panic#raft_log.rs:7");
-    let halt = |reason| Kind::Halt { node: 1, reason, detail: "".into() };
+    let halt = |reason| EventKind::Halt { node: 1, reason, detail: "".into() };
     Run::new().event(halt(HaltReason::Corrupt)).assert_violation("sut/halt#corrupt");
     Run::new().event(halt(HaltReason::Inconsistent)).assert_violation("sut/halt#inconsistent");
     Run::new().event(halt(HaltReason::Library)).assert_violation("sut/halt#library");
     // After a fault has corrupted the disk, halting because of corruption is legitimate.
-    let rot = Kind::DiskFault {
+    let rot = EventKind::DiskFault {
         node: 1,
         fault: 1,
         what: DiskFault::BitRot,
@@ -307,6 +308,6 @@ fn panics_and_unexpected_halts_are_violations() {
 
 #[test]
 fn run_without_successful_operation_is_unknown() {
-    let verdict = Run::new().checker.finish(&History::default(), Limits::new(1000));
+    let verdict = Run::new().checker.finish(&History::default(), SearchLimits::new(1000));
     assert_eq!(verdict.name(), "unknown");
 }

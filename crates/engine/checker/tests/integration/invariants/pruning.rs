@@ -1,10 +1,10 @@
 //! Tests that a pruned checker uses bounded memory, and never passes a run that depends on pruned
 //! data.
 
-use squall_history::linearizability::Limits;
+use squall_history::linearizability::SearchLimits;
 use squall_history::{HistoryBuilder, OpId, Outcome};
-use squall_system::{Note, Op, Output, ReadPath};
-use squall_trace::{Autopsy, Kind, Verdict};
+use squall_system::{Op, Output, RaftEvent, ReadPath};
+use squall_trace::{DiskContents, EventKind, Verdict};
 
 use super::run::Run;
 
@@ -22,8 +22,8 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
         }
         for node in nodes {
             run.commit(node, index).apply(node, index, 1, index);
-            run.report(node, Note::SnapshotTaken { index, term: 1, digest: index });
-            run.report(node, Note::Compact { first_index: index + 1 });
+            run.report(node, RaftEvent::SnapshotTaken { index, term: 1, digest: index });
+            run.report(node, RaftEvent::Compact { first_index: index + 1 });
         }
         let put = Op::Put { key: "x".into(), value: index.to_string().into() };
         let seen = Output::Value(put.value().cloned());
@@ -35,7 +35,7 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
             history.end(id, &Outcome::Ok { output, path: ReadPath::Log, index }, 2 * number + 1, 0);
         }
         if index % 100 == 0 {
-            run.checker.fold(&mut history, Limits::new(1000), 0);
+            run.checker.prune(&mut history, SearchLimits::new(1000), 0);
             assert!(run.checker.retained() < 1300 && history.retained() < 3300, "at {index}");
         }
     }
@@ -44,23 +44,23 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
 
 /// Finishes the run with `found` on the disks of n1 and n2. Returns the reason for an unknown
 /// verdict, or an empty string for a pass.
-fn unknown_reason((mut run, history): (Run, HistoryBuilder), found: &Autopsy) -> String {
+fn unknown_reason((mut run, history): (Run, HistoryBuilder), found: &DiskContents) -> String {
     for node in 1..=2 {
-        run.event(Kind::Autopsy { node, found: Box::new(found.clone()) });
+        run.event(EventKind::DiskContents { node, found: Box::new(found.clone()) });
     }
-    match run.checker.finish(&history.finish(), Limits::new(1000)) {
+    match run.checker.finish(&history.finish(), SearchLimits::new(1000)) {
         Verdict::Pass => String::new(),
         Verdict::Unknown(why) => why,
         Verdict::Fail(found) => panic!("a pruned checker must not fail a run: {found:?}"),
     }
 }
 
-fn snapshot() -> Autopsy {
-    Autopsy {
+fn snapshot() -> DiskContents {
+    DiskContents {
         first_index: LAST + 1,
         snapshot_index: LAST,
         snapshot_digest: LAST,
-        ..Autopsy::default()
+        ..DiskContents::default()
     }
 }
 
@@ -78,7 +78,7 @@ fn lagging_node_is_still_checked_after_pruning() {
 #[test]
 fn report_of_pruned_index_prevents_pass() {
     let mut long = long_run(500);
-    long.0.report(3, Note::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
+    long.0.report(3, RaftEvent::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
     assert!(unknown_reason(long, &snapshot()).contains("a pruned log index"));
 }
 
@@ -92,7 +92,7 @@ fn pruned_writes_must_be_durable() {
     // The snapshot is old and the log starts well after it, which leaves a gap among the pruned
     // indexes.
     let entries = (4000..=LAST).map(|index| (1, index * 100 + 1)).collect();
-    let gap = Autopsy {
+    let gap = DiskContents {
         first_index: 4000,
         entries,
         snapshot_index: 1256,

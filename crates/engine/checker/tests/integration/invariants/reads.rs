@@ -1,6 +1,6 @@
 //! Tests for the read freshness, lease and read quorum checks.
 
-use squall_system::{Note, ReadPath};
+use squall_system::{RaftEvent, ReadPath};
 
 use super::run::Run;
 
@@ -18,33 +18,41 @@ fn committed() -> Run {
 fn read_reflects_commits_before_its_request() {
     let stale = "read-freshness/stale";
     for path in [ReadPath::ReadIndex, ReadPath::FollowerReadIndex, ReadPath::Lease, ReadPath::Log] {
-        committed().request_read(2, 1).answer(2, 1, path, 2).assert_ok();
-        committed().request_read(2, 1).answer(2, 1, path, 1).assert_violation(stale);
+        committed().request_read(2, 1).serve_read(2, 1, path, 2).assert_ok();
+        committed().request_read(2, 1).serve_read(2, 1, path, 1).assert_violation(stale);
     }
-    committed().request_read(2, 1).answer(2, 1, ReadPath::Local, 1).assert_ok();
-    committed().request_read(2, 1).answer(2, 1, ReadPath::Session, 1).assert_ok();
+    committed().request_read(2, 1).serve_read(2, 1, ReadPath::Local, 1).assert_ok();
+    committed().request_read(2, 1).serve_read(2, 1, ReadPath::Session, 1).assert_ok();
 }
 
 #[test]
 fn read_may_miss_commits_after_its_request() {
     let path = ReadPath::ReadIndex;
     let mut run = committed();
-    run.request_read(2, 1).append(1, 3, 1).commit(1, 3).answer(2, 1, path, 2).assert_ok();
+    run.request_read(2, 1).append(1, 3, 1).commit(1, 3).serve_read(2, 1, path, 2).assert_ok();
     // After a retry to the same node, the response may still be to the first request.
     let mut run = committed();
     run.request_read(2, 1)
         .append(1, 3, 1)
         .commit(1, 3)
         .request_read(2, 1)
-        .answer(2, 1, path, 2)
+        .serve_read(2, 1, path, 2)
         .assert_ok();
     // A retry to a different node is measured from when that node received it.
     let mut run = committed();
-    run.request_read(1, 1).append(1, 3, 1).commit(1, 3).request_read(2, 1).answer(2, 1, path, 2);
+    run.request_read(1, 1)
+        .append(1, 3, 1)
+        .commit(1, 3)
+        .request_read(2, 1)
+        .serve_read(2, 1, path, 2);
     run.assert_violation("read-freshness/stale");
     // The client's next operation is measured from its own request.
     let mut run = committed();
-    run.request_read(2, 1).append(1, 3, 1).commit(1, 3).request_read(2, 2).answer(2, 2, path, 2);
+    run.request_read(2, 1)
+        .append(1, 3, 1)
+        .commit(1, 3)
+        .request_read(2, 2)
+        .serve_read(2, 2, path, 2);
     run.assert_violation("read-freshness/stale");
     // A late response to an abandoned operation is not checked.
     let mut run = committed();
@@ -52,14 +60,14 @@ fn read_may_miss_commits_after_its_request() {
         .append(1, 3, 1)
         .commit(1, 3)
         .request_read(2, 2)
-        .answer(2, 1, path, 1)
+        .serve_read(2, 1, path, 1)
         .assert_ok();
 }
 
 #[test]
 fn lease_read_requires_no_newer_leader() {
     let read = |run: &mut Run| {
-        run.request_read(1, 1).answer(1, 1, ReadPath::Lease, 2);
+        run.request_read(1, 1).serve_read(1, 1, ReadPath::Lease, 2);
     };
     let mut run = committed();
     read(&mut run);
@@ -68,14 +76,14 @@ fn lease_read_requires_no_newer_leader() {
     read(run.lead(2, 2));
     run.assert_violation("lease/deposed");
     // The lease only has to be valid when the request arrives, even if the response is delayed.
-    committed().request_read(1, 1).lead(2, 2).answer(1, 1, ReadPath::Lease, 2).assert_ok();
+    committed().request_read(1, 1).lead(2, 2).serve_read(1, 1, ReadPath::Lease, 2).assert_ok();
     // The lease check doesn't apply to ReadIndex reads.
-    committed().lead(2, 2).request_read(1, 1).answer(1, 1, ReadPath::ReadIndex, 2).assert_ok();
+    committed().lead(2, 2).request_read(1, 1).serve_read(1, 1, ReadPath::ReadIndex, 2).assert_ok();
     // n1 has been reelected in an even later term.
     let mut run = committed();
     read(run.lead(2, 2).lead(1, 3));
     run.assert_ok();
-    let other = Note::Role { role: squall_system::Role::Candidate, term: 2, leader: 0 };
+    let other = RaftEvent::Role { role: squall_system::Role::Candidate, term: 2, leader: 0 };
     let mut run = committed();
     read(run.report(2, other));
     run.assert_ok();
@@ -90,22 +98,22 @@ fn read_index_needs_quorum_after_request() {
         run.conf(1, 1, &[1, 2, 3], &[]);
         run
     };
-    leader().request_read(1, 1).heartbeat_response(1, 2).answer(1, 1, path, 2).assert_ok();
-    leader().request_read(1, 1).answer(1, 1, path, 2).assert_violation(unconfirmed);
+    leader().request_read(1, 1).heartbeat_response(1, 2).serve_read(1, 1, path, 2).assert_ok();
+    leader().request_read(1, 1).serve_read(1, 1, path, 2).assert_violation(unconfirmed);
     // Messages from before the request, and messages from non-voters, don't count as confirmation.
     leader()
         .heartbeat_response(1, 2)
         .request_read(1, 1)
-        .answer(1, 1, path, 2)
+        .serve_read(1, 1, path, 2)
         .assert_violation(unconfirmed);
     leader()
         .request_read(1, 1)
         .heartbeat_response(1, 4)
-        .answer(1, 1, path, 2)
+        .serve_read(1, 1, path, 2)
         .assert_violation(unconfirmed);
     // Other read paths are not checked.
-    leader().request_read(1, 1).answer(1, 1, ReadPath::Local, 2).assert_ok();
-    leader().request_read(1, 1).answer(1, 1, ReadPath::FollowerReadIndex, 2).assert_ok();
+    leader().request_read(1, 1).serve_read(1, 1, ReadPath::Local, 2).assert_ok();
+    leader().request_read(1, 1).serve_read(1, 1, ReadPath::FollowerReadIndex, 2).assert_ok();
 }
 
 #[test]
@@ -116,8 +124,8 @@ fn joint_read_needs_quorum_of_both_voter_sets() {
         run.conf(1, 2, &[1, 4, 5], &[1, 2, 3]).request_read(1, 1).heartbeat_response(1, 4);
         run
     };
-    joint().heartbeat_response(1, 2).answer(1, 1, path, 2).assert_ok();
-    joint().answer(1, 1, path, 2).assert_violation("read-quorum/unconfirmed");
+    joint().heartbeat_response(1, 2).serve_read(1, 1, path, 2).assert_ok();
+    joint().serve_read(1, 1, path, 2).assert_violation("read-quorum/unconfirmed");
     // The configuration changed during the read, so it is unclear which quorum applies.
-    joint().conf(1, 3, &[1, 4, 5], &[]).answer(1, 1, path, 2).assert_ok();
+    joint().conf(1, 3, &[1, 4, 5], &[]).serve_read(1, 1, path, 2).assert_ok();
 }

@@ -1,6 +1,6 @@
 //! Tests for the exactly-once check.
 
-use squall_history::linearizability::Limits;
+use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Operation, Outcome, Violation};
 use squall_system::{Op, Output, ReadPath, Value};
 
@@ -55,7 +55,7 @@ impl HistoryScript {
 
     fn violations(&self) -> Vec<Violation> {
         let history = History { initial: None, operations: self.0.clone() };
-        let verdict = Run::new().checker.finish(&history, Limits::new(100_000));
+        let verdict = Run::new().checker.finish(&history, SearchLimits::new(100_000));
         let squall_trace::Verdict::Fail(found) = verdict else { return Vec::new() };
         found.into_iter().filter(|v| v.check == "exactly-once").collect()
     }
@@ -69,8 +69,12 @@ fn write_is_not_visible_before_its_index() {
         HistoryScript::default().put("a", 1).read("a2;", 2).append("2;", 3).found(),
         ["seen-before"]
     );
-    let proof = HistoryScript::default().read("a", 2).put("a", 3).violations().remove(0);
-    assert_eq!((proof.ops.len(), proof.core), (2, vec![2, 3, 4, 5]), "both operations are cited");
+    let evidence = HistoryScript::default().read("a", 2).put("a", 3).violations().remove(0);
+    assert_eq!(
+        (evidence.ops.len(), evidence.core),
+        (2, vec![2, 3, 4, 5]),
+        "both operations are cited"
+    );
     // Reads and writes without a log index can't be compared.
     assert_eq!(HistoryScript::default().read("a", 0).put("a", 3).found(), [""; 0]);
     assert_eq!(

@@ -1,9 +1,11 @@
 //! A builder that feeds scripted events to a checker.
 
-use squall_checker::{Founding, Judge};
+use squall_checker::{Checker, InitialMembers};
 use squall_history::OpId;
-use squall_system::{EntryKind, MessageKind, NodeId, NodeSet, Note, ReadPath, Role, Summary};
-use squall_trace::{Autopsy, CrashKind, Event, Kind, MessageId};
+use squall_system::{
+    EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, ReadPath, Role,
+};
+use squall_trace::{CrashKind, DiskContents, Event, EventKind, MessageId};
 
 fn set(ids: &[NodeId]) -> NodeSet {
     ids.iter().copied().collect()
@@ -11,13 +13,14 @@ fn set(ids: &[NodeId]) -> NodeSet {
 
 /// A scripted run of a three-node cluster.
 pub(crate) struct Run {
-    pub(crate) checker: Judge,
+    pub(crate) checker: Checker,
     seq: u64,
 }
 
 impl Run {
     pub(crate) fn new() -> Run {
-        let checker = Judge::new(Founding { voters: NodeSet::first(3), learners: NodeSet::EMPTY });
+        let checker =
+            Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
         let mut run = Run { checker, seq: 0 };
         for node in 1..=3 {
             run.start(node);
@@ -25,36 +28,43 @@ impl Run {
         run
     }
 
-    pub(crate) fn event(&mut self, kind: Kind) -> &mut Self {
+    pub(crate) fn event(&mut self, kind: EventKind) -> &mut Self {
         self.caused(Event::NO_CAUSE, kind)
     }
 
-    fn caused(&mut self, cause: u64, kind: Kind) -> &mut Self {
+    fn caused(&mut self, cause: u64, kind: EventKind) -> &mut Self {
         let event = Event { seq: self.seq, at: self.seq, cause, kind };
         self.checker.observe(&event);
         self.seq += 1;
         self
     }
 
-    pub(crate) fn report(&mut self, node: NodeId, note: Note) -> &mut Self {
-        self.event(Kind::Note { node, note })
+    pub(crate) fn report(&mut self, node: NodeId, note: RaftEvent) -> &mut Self {
+        self.event(EventKind::Note { node, note })
     }
 
     pub(crate) fn start(&mut self, node: NodeId) -> &mut Self {
-        self.event(Kind::Start { node, incarnation: 0 })
+        self.event(EventKind::Start { node, incarnation: 0 })
     }
 
     pub(crate) fn crash(&mut self, node: NodeId) -> &mut Self {
         let how = CrashKind::Power;
-        self.event(Kind::Crash { node, how, fault: 0, during: None, lost_bytes: 0, torn_writes: 0 })
+        self.event(EventKind::Crash {
+            node,
+            how,
+            fault: 0,
+            during: None,
+            lost_bytes: 0,
+            torn_writes: 0,
+        })
     }
 
     pub(crate) fn lead(&mut self, node: NodeId, term: u64) -> &mut Self {
-        self.report(node, Note::Role { role: Role::Leader, term, leader: node })
+        self.report(node, RaftEvent::Role { role: Role::Leader, term, leader: node })
     }
 
     pub(crate) fn follow(&mut self, node: NodeId, term: u64) -> &mut Self {
-        self.report(node, Note::Role { role: Role::Follower, term, leader: 0 })
+        self.report(node, RaftEvent::Role { role: Role::Follower, term, leader: 0 })
     }
 
     pub(crate) fn append(&mut self, node: NodeId, index: u64, term: u64) -> &mut Self {
@@ -68,7 +78,7 @@ impl Run {
         term: u64,
         digest: u64,
     ) -> &mut Self {
-        self.report(node, Note::Append { index, term, kind: EntryKind::Command, digest })
+        self.report(node, RaftEvent::Append { index, term, kind: EntryKind::Command, digest })
     }
 
     pub(crate) fn conf(
@@ -79,7 +89,7 @@ impl Run {
         from: &[NodeId],
     ) -> &mut Self {
         let (voters, outgoing) = (set(to), set(from));
-        self.report(node, Note::Conf { index, voters, outgoing, learners: NodeSet::EMPTY })
+        self.report(node, RaftEvent::Conf { index, voters, outgoing, learners: NodeSet::EMPTY })
     }
 
     pub(crate) fn recover(&mut self, node: NodeId, term: u64, vote: NodeId) -> &mut Self {
@@ -95,7 +105,7 @@ impl Run {
     ) -> &mut Self {
         self.report(
             node,
-            Note::Recovered {
+            RaftEvent::Recovered {
                 term,
                 vote,
                 commit,
@@ -108,16 +118,16 @@ impl Run {
     }
 
     pub(crate) fn persist(&mut self, node: NodeId, term: u64, vote: NodeId) -> &mut Self {
-        self.report(node, Note::Persisted { term, vote, commit: 0, last_index: 0 })
+        self.report(node, RaftEvent::Persisted { term, vote, commit: 0, last_index: 0 })
     }
 
     /// Reports the node's log as durable up to `last_index`.
     pub(crate) fn sync(&mut self, node: NodeId, last_index: u64) -> &mut Self {
-        self.report(node, Note::Persisted { term: 1, vote: 0, commit: 0, last_index })
+        self.report(node, RaftEvent::Persisted { term: 1, vote: 0, commit: 0, last_index })
     }
 
     pub(crate) fn vote(&mut self, node: NodeId, term: u64, candidate: NodeId) -> &mut Self {
-        self.report(node, Note::Vote { term, candidate })
+        self.report(node, RaftEvent::Vote { term, candidate })
     }
 
     pub(crate) fn send_vote(&mut self, from: NodeId, to: NodeId, term: u64) -> &mut Self {
@@ -131,7 +141,7 @@ impl Run {
         kind: MessageKind,
         term: u64,
     ) -> &mut Self {
-        let summary = Summary {
+        let summary = MessageSummary {
             kind,
             reject: false,
             entries: 0,
@@ -141,7 +151,7 @@ impl Run {
             log_term: 0,
             commit: 0,
         };
-        self.event(Kind::Send { message: MessageId { from, to, number: 1 }, summary })
+        self.event(EventKind::Send { message: MessageId { from, to, number: 1 }, summary })
     }
 
     /// Sends a heartbeat response from `to` back to `from`, and delivers it immediately.
@@ -149,20 +159,20 @@ impl Run {
         let kind = MessageKind::HeartbeatResponse;
         self.send(to, from, kind, 1);
         let message = MessageId { from: to, to: from, number: 1 };
-        self.caused(self.seq - 1, Kind::Receive { message, kind })
+        self.caused(self.seq - 1, EventKind::Receive { message, kind })
     }
 
     pub(crate) fn commit(&mut self, node: NodeId, index: u64) -> &mut Self {
-        self.report(node, Note::Commit { index })
+        self.report(node, RaftEvent::Commit { index })
     }
 
     /// Delivers a request for operation `number` of client 1 to `node`.
     pub(crate) fn request_read(&mut self, node: NodeId, number: u64) -> &mut Self {
-        self.event(Kind::Request { node, id: OpId { client: 1, number } })
+        self.event(EventKind::Request { node, id: OpId { client: 1, number } })
     }
 
     /// Makes `node` serve operation `number` of client 1 from its state at `index`.
-    pub(crate) fn answer(
+    pub(crate) fn serve_read(
         &mut self,
         node: NodeId,
         number: u64,
@@ -170,17 +180,20 @@ impl Run {
         index: u64,
     ) -> &mut Self {
         let request = 1 << 40 | number << 12 | 1;
-        self.report(node, Note::Read { request, path, index })
+        self.report(node, RaftEvent::Read { request, path, index })
     }
 
     pub(crate) fn apply(&mut self, node: NodeId, index: u64, term: u64, digest: u64) -> &mut Self {
-        self.report(node, Note::Apply { index, term, digest })
+        self.report(node, RaftEvent::Apply { index, term, digest })
     }
 
-    pub(crate) fn autopsy(&mut self, node: NodeId, entries: &[(u64, u64)]) -> &mut Self {
-        let found =
-            Box::new(Autopsy { first_index: 1, entries: entries.to_vec(), ..Autopsy::default() });
-        self.event(Kind::Autopsy { node, found })
+    pub(crate) fn final_disk(&mut self, node: NodeId, entries: &[(u64, u64)]) -> &mut Self {
+        let found = Box::new(DiskContents {
+            first_index: 1,
+            entries: entries.to_vec(),
+            ..DiskContents::default()
+        });
+        self.event(EventKind::DiskContents { node, found })
     }
 
     pub(crate) fn assert_violation(&self, signature: &str) {
@@ -194,7 +207,7 @@ impl Run {
 
     /// Returns the nodes and sequence numbers that the latest violation cites. Events 0 to 2 are
     /// the starts of the three nodes.
-    pub(crate) fn proof(&self) -> (Vec<NodeId>, Vec<u64>) {
+    pub(crate) fn evidence(&self) -> (Vec<NodeId>, Vec<u64>) {
         let newest = self.checker.violations().last().expect("the run has a violation");
         (newest.nodes.clone(), newest.core.clone())
     }

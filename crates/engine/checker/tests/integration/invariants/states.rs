@@ -1,6 +1,6 @@
 //! Tests for the checks on applied entries and snapshots.
 
-use squall_system::Note;
+use squall_system::RaftEvent;
 
 use super::run::Run;
 
@@ -17,7 +17,7 @@ fn entries_are_applied_in_order() {
     Run::new().apply(1, 1, 1, 1).apply(1, 3, 1, 3).assert_violation("apply-order/gap");
     Run::new().apply(1, 1, 1, 1).apply(1, 1, 1, 1).assert_violation("apply-order/again");
     Run::new().apply(1, 1, 1, 1).crash(1).start(1).apply(1, 1, 1, 1).assert_ok();
-    let installed = |index| Note::SnapshotInstalled { index, term: 1, digest: 5 };
+    let installed = |index| RaftEvent::SnapshotInstalled { index, term: 1, digest: 5 };
     Run::new().report(1, installed(5)).apply(1, 6, 1, 6).assert_ok();
     Run::new().report(1, installed(5)).apply(1, 5, 1, 5).assert_violation("apply-order/again");
     Run::new().report(1, installed(5)).apply(1, 7, 1, 5).assert_violation("apply-order/gap");
@@ -42,8 +42,8 @@ fn only_committed_entries_are_applied() {
 #[test]
 fn snapshot_matches_applied_state() {
     let differs = "snapshot-prefix/differs";
-    let taken = |index, digest| Note::SnapshotTaken { index, term: 1, digest };
-    let installed = |digest| Note::SnapshotInstalled { index: 1, term: 1, digest };
+    let taken = |index, digest| RaftEvent::SnapshotTaken { index, term: 1, digest };
+    let installed = |digest| RaftEvent::SnapshotInstalled { index: 1, term: 1, digest };
     let applied = || {
         let mut run = Run::new();
         run.apply(1, 1, 1, 10);
@@ -53,12 +53,12 @@ fn snapshot_matches_applied_state() {
     applied().report(1, taken(1, 11)).assert_violation(differs);
     applied().report(2, installed(11)).assert_violation(differs);
     // The snapshot has the right digest but the wrong term.
-    let other = Note::SnapshotInstalled { index: 1, term: 2, digest: 10 };
+    let other = RaftEvent::SnapshotInstalled { index: 1, term: 2, digest: 10 };
     applied().report(2, other).assert_violation(differs);
     // The snapshot is reported before the entry is applied.
     Run::new().report(2, installed(11)).apply(1, 1, 1, 10).assert_violation(differs);
     // The snapshot is recovered from disk.
-    let recovered = |snapshot_digest| Note::Recovered {
+    let recovered = |snapshot_digest| RaftEvent::Recovered {
         term: 1,
         vote: 0,
         commit: 1,
@@ -73,8 +73,8 @@ fn snapshot_matches_applied_state() {
 
 #[test]
 fn snapshot_index_is_between_compacted_and_applied() {
-    let taken = |index| Note::SnapshotTaken { index, term: 1, digest: 20 };
-    let compact = |first_index| Note::Compact { first_index };
+    let taken = |index| RaftEvent::SnapshotTaken { index, term: 1, digest: 20 };
+    let compact = |first_index| RaftEvent::Compact { first_index };
     let applied = || {
         let mut run = Run::new();
         run.append(1, 1, 1).append(1, 2, 1).append(1, 3, 1);

@@ -1,7 +1,7 @@
 //! An independent definition of each [`Claim`], written as assertions on a history.
 
-use squall_history::foreign::lock;
-use squall_history::linearizability::{Claim, Kind};
+use squall_history::formats::lock;
+use squall_history::linearizability::{AnomalyKind, Claim};
 use squall_history::{Operation, Outcome};
 use squall_system::{Op, Output, Value};
 
@@ -230,7 +230,7 @@ impl Case<'_> {
         );
     }
 
-    fn replaced(&self, by: &Operation, observer: Option<&Operation>, kind: Kind) {
+    fn replaced(&self, by: &Operation, observer: Option<&Operation>, kind: AnomalyKind) {
         let (seen, last) = (self.seen(), self.last);
         assert!(
             by.returned_seq < last.invoked_seq,
@@ -250,8 +250,8 @@ impl Case<'_> {
         let in_part = is_of_part && (holds(&part) || took && saw(by).as_ref() == Some(&seen));
         assert!(holds(self) || in_part, "the value may have been written again");
         match kind {
-            Kind::StaleRead => {}
-            Kind::LostUpdate => {
+            AnomalyKind::StaleRead => {}
+            AnomalyKind::LostUpdate => {
                 let left = match &by.op {
                     Op::Put { value, .. } | Op::Cas { value, .. } => Some(bytes(value)),
                     Op::Delete { .. } => None,
@@ -268,7 +268,7 @@ impl Case<'_> {
                     "the lost write was observed"
                 );
             }
-            Kind::ValueCameBack => {
+            AnomalyKind::ValueCameBack => {
                 assert!(saw(by).is_some_and(|held| held != seen));
                 let was_there = |o: &Operation| {
                     saw(o).as_ref() == Some(&seen)
@@ -281,7 +281,7 @@ impl Case<'_> {
                     "the value did not exist before the witness"
                 );
             }
-            Kind::NonMonotonicReads => {
+            AnomalyKind::NonMonotonicReads => {
                 assert!(by.op.is_read() && last.op.is_read());
                 assert_eq!(by.id.client, last.id.client);
             }
@@ -393,17 +393,17 @@ impl Case<'_> {
         match claim {
             Claim::NeverWritten => self.never_written(),
             Claim::NotYetWritten(write) => self.not_yet_written(write),
-            Claim::Failed(write) => self.dirty(write),
-            Claim::Repeated { appends, times } => self.repeated(appends, *times),
+            Claim::FailedWrite(write) => self.dirty(write),
+            Claim::RepeatedAppend { appends, times } => self.repeated(appends, *times),
             Claim::BothSwapped { other, since } => self.both_swapped(other, since.as_ref()),
-            Claim::Replaced { by, since, kind } => self.replaced(by, since.as_ref(), *kind),
-            Claim::Beside { other, since } => self.beside(other, since),
-            Claim::Unchanged(by) => self.unchanged(by.as_ref()),
-            Claim::Held(holder) => self.held(holder),
-            Claim::NotHeld(other) => self.not_held(other.as_ref()),
+            Claim::Overwritten { by, since, kind } => self.replaced(by, since.as_ref(), *kind),
+            Claim::ConflictingReads { other, since } => self.beside(other, since),
+            Claim::SpuriousMismatch(by) => self.unchanged(by.as_ref()),
+            Claim::LockHeld(holder) => self.held(holder),
+            Claim::LockNotHeld(other) => self.not_held(other.as_ref()),
             // The caller verifies separately that the counterexample has no linearization.
             Claim::NoOrder(_) => {}
-            Claim::NotInOrder(_) => panic!("key-value histories have no object calls"),
+            Claim::NoObjectOrder(_) => panic!("key-value histories have no object calls"),
         }
     }
 }

@@ -8,10 +8,12 @@ use crate::scale;
 use std::collections::BTreeMap;
 
 use crate::reference::{corrupt_responses, wing_gong_lowe};
-use crate::synthetic::{Mix, Shape, SplitMix64, history};
+use crate::synthetic::{Mix, Shape, SplitMix64, generate};
 use case::{Case, bytes, output};
-use squall_history::foreign::lock;
-use squall_history::linearizability::{Explained, Kind, Limits, Proof, explain};
+use squall_history::formats::lock;
+use squall_history::linearizability::{
+    AnomalyKind, Counterexample, ExplainedVerdict, SearchLimits, explain,
+};
 use squall_history::violation::ViolationKind;
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED};
 use squall_system::{Op, Output, Value};
@@ -23,9 +25,9 @@ const PART_MAX: usize = 24;
 
 /// Returns the counterexample's operations, making those that returned after its last event
 /// optional.
-fn part(proof: &Proof, history: &History) -> Vec<Operation> {
+fn part(proof: &Counterexample, history: &History) -> Vec<Operation> {
     let horizon = *proof.violation.core.last().expect("the violation has evidence");
-    let shown = |o: &&Operation| proof.part.contains(&o.id);
+    let shown = |o: &&Operation| proof.operations.contains(&o.id);
     let mut operations: Vec<Operation> = history.operations.iter().filter(shown).cloned().collect();
     for operation in operations.iter_mut().filter(|o| o.returned_seq > horizon) {
         operation.returned_seq = u64::MAX;
@@ -73,14 +75,16 @@ fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
 
 /// Verifies the checker's report on `history`. Returns the kind of anomaly, or `None` if there is
 /// no violation.
-fn verify(history: &History, what: &str) -> Option<Kind> {
-    let Explained::No(proof) = explain(history, Limits::new(10_000_000), &mut |_, _| true) else {
+fn verify(history: &History, what: &str) -> Option<AnomalyKind> {
+    let ExplainedVerdict::No(proof) =
+        explain(history, SearchLimits::new(10_000_000), &mut |_, _| true)
+    else {
         return None;
     };
     let find = |id: OpId| {
         history.operations.iter().find(|o| o.id == id).expect("the operation is in the history")
     };
-    let last = find(proof.next);
+    let last = find(proof.failing_op);
     let violation = &proof.violation;
     let show = || format!("{what}: {}\n{:#?}\n{history:#?}", violation.message, proof.claim);
     let part = part(&proof, history);
@@ -115,7 +119,10 @@ fn verify(history: &History, what: &str) -> Option<Kind> {
 }
 
 /// Verifies the reports on many random histories, and counts each kind of anomaly.
-fn verify_all(seed: u64, draw_one: impl Fn(&mut SplitMix64) -> History) -> BTreeMap<Kind, u64> {
+fn verify_all(
+    seed: u64,
+    draw_one: impl Fn(&mut SplitMix64) -> History,
+) -> BTreeMap<AnomalyKind, u64> {
     let mut kinds = BTreeMap::new();
     for number in 0..HISTORIES * scale() {
         let seed = seed << 32 | number;
@@ -134,7 +141,7 @@ fn verify_all(seed: u64, draw_one: impl Fn(&mut SplitMix64) -> History) -> BTree
 }
 
 fn corrupted(draw: &mut SplitMix64, mix: Mix, values: u64) -> History {
-    let mut history = history(&Shape {
+    let mut history = generate(&Shape {
         operations: 4 + draw.below(22),
         clients: 1 + draw.below(5),
         keys: 1,
@@ -149,13 +156,13 @@ fn corrupted(draw: &mut SplitMix64, mix: Mix, values: u64) -> History {
     history
 }
 
-fn expect(kinds: &BTreeMap<Kind, u64>, wanted: &[Kind]) {
+fn expect(kinds: &BTreeMap<AnomalyKind, u64>, wanted: &[AnomalyKind]) {
     for kind in wanted {
         assert!(kinds.get(kind).is_some_and(|&count| count >= 2 * scale()), "{kind:?}: {kinds:?}");
     }
     // Most violations should get a specific kind.
     let all: u64 = kinds.values().sum();
-    let unnamed = kinds.get(&Kind::NotLinearizable).copied().unwrap_or(0);
+    let unnamed = kinds.get(&AnomalyKind::NotLinearizable).copied().unwrap_or(0);
     assert!(
         all > HISTORIES * scale() / 5 && unnamed < all / 6,
         "{unnamed} of {all} violations are unclassified"
@@ -168,8 +175,14 @@ fn register_claims_hold() {
         let values = draw.below(5);
         corrupted(draw, Mix::REGISTER, values)
     });
-    expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::ValueCameBack]);
-    expect(&kinds, &[Kind::DirtyRead, Kind::NonMonotonicReads, Kind::LostUpdate]);
+    expect(
+        &kinds,
+        &[AnomalyKind::StaleRead, AnomalyKind::ValueNeverWritten, AnomalyKind::ValueCameBack],
+    );
+    expect(
+        &kinds,
+        &[AnomalyKind::DirtyRead, AnomalyKind::NonMonotonicReads, AnomalyKind::LostUpdate],
+    );
 }
 
 #[test]
@@ -179,7 +192,10 @@ fn cas_claims_hold() {
         let values = draw.below(4);
         corrupted(draw, mix, values)
     });
-    expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::LostUpdate]);
+    expect(
+        &kinds,
+        &[AnomalyKind::StaleRead, AnomalyKind::ValueNeverWritten, AnomalyKind::LostUpdate],
+    );
 }
 
 #[test]
@@ -188,7 +204,10 @@ fn store_claims_hold() {
         let values = draw.below(4);
         corrupted(draw, Mix::STORE, values)
     });
-    expect(&kinds, &[Kind::StaleRead, Kind::ValueNeverWritten, Kind::DirtyRead]);
+    expect(
+        &kinds,
+        &[AnomalyKind::StaleRead, AnomalyKind::ValueNeverWritten, AnomalyKind::DirtyRead],
+    );
 }
 
 #[test]
@@ -207,7 +226,14 @@ fn append_claims_hold() {
         }
         history
     });
-    expect(&kinds, &[Kind::DuplicateApplication, Kind::StaleRead, Kind::ValueNeverWritten]);
+    expect(
+        &kinds,
+        &[
+            AnomalyKind::DuplicateApplication,
+            AnomalyKind::StaleRead,
+            AnomalyKind::ValueNeverWritten,
+        ],
+    );
 }
 
 /// Generates the history of a lock that occasionally allows an illegal acquire or release.
@@ -255,7 +281,7 @@ fn locks(draw: &mut SplitMix64) -> History {
 #[test]
 fn lock_claims_hold() {
     let kinds = verify_all(5, locks);
-    expect(&kinds, &[Kind::TwoHolders, Kind::NotHeld]);
-    let known = [Kind::TwoHolders, Kind::NotHeld, Kind::NotLinearizable];
+    expect(&kinds, &[AnomalyKind::TwoHolders, AnomalyKind::NotHeld]);
+    let known = [AnomalyKind::TwoHolders, AnomalyKind::NotHeld, AnomalyKind::NotLinearizable];
     assert!(kinds.keys().all(|kind| known.contains(kind)), "{kinds:?}");
 }

@@ -17,8 +17,8 @@ use dialects::{Dialect, Keys};
 use object::{Call, State};
 use order::{Event, is_linearizable, is_linearizable_by_all_orders};
 use record::{Params, Record, Rng, draw};
-use squall_history::foreign::{self, FormatHints, Model};
-use squall_history::linearizability::{Decision, Limits, Linearizable, decide, linearizable};
+use squall_history::formats::{self, FormatHints, HistoryModel};
+use squall_history::linearizability::{Decision, Linearizable, SearchLimits, decide, linearizable};
 
 /// One in this many histories also goes through counterexample construction.
 const EXPLAINED: usize = 16;
@@ -26,7 +26,7 @@ const CONFIGURATIONS_MAX: u64 = 10_000_000;
 
 /// The model, dialect and initial state of one test case.
 struct TestCase {
-    model: Model,
+    model: HistoryModel,
     dialect: Dialect,
     initial: State,
     /// The initial value to pass as a hint, for formats that can't express it.
@@ -43,28 +43,28 @@ struct Tally {
     with_burst: usize,
 }
 
-fn value(rng: &mut Rng, model: Model) -> String {
+fn value(rng: &mut Rng, model: HistoryModel) -> String {
     let values: &[&str] =
-        if model == Model::Kv { &["x", "y", "xy"] } else { &["0", "1", "2", "3"] };
+        if model == HistoryModel::Kv { &["x", "y", "xy"] } else { &["0", "1", "2", "3"] };
     rng.pick(values).to_owned()
 }
 
-fn call(rng: &mut Rng, model: Model, dialect: Dialect) -> Call {
+fn call(rng: &mut Rng, model: HistoryModel, dialect: Dialect) -> Call {
     let (first, second) = (value(rng, model), value(rng, model));
     let absent = !matches!(dialect, Dialect::Log) && rng.once_in(4);
     let cas = Call::Cas((!absent).then_some(first.clone()), second);
     let from: &[Call] = match model {
-        Model::Register => &[Call::Read, Call::Read, Call::Write(first)],
-        Model::CasRegister => &[Call::Read, Call::Write(first), cas.clone(), cas],
-        Model::Mutex => &[Call::Acquire, Call::Release],
-        Model::Kv if dialect == Dialect::KvLines => {
+        HistoryModel::Register => &[Call::Read, Call::Read, Call::Write(first)],
+        HistoryModel::CasRegister => &[Call::Read, Call::Write(first), cas.clone(), cas],
+        HistoryModel::Mutex => &[Call::Acquire, Call::Release],
+        HistoryModel::Kv if dialect == Dialect::KvLines => {
             &[Call::Read, Call::Write(first.clone()), Call::Append(first)]
         }
-        Model::Kv => {
+        HistoryModel::Kv => {
             let append = Call::Append(first.clone());
             &[Call::Read, Call::Read, Call::Write(first), append, cas, Call::Delete]
         }
-        Model::Object(_) => unreachable!("objects have their own tests"),
+        HistoryModel::Object(_) => unreachable!("objects have their own tests"),
     };
     rng.pick(from)
 }
@@ -84,11 +84,11 @@ fn compare(test_case: TestCase, seed: u64, tallies: &mut BTreeMap<&str, Tally>) 
     let text = test_case.dialect.text(&records, &test_case.initial, &mut rng);
     let expected = by_definition(&test_case, &records);
     let known = FormatHints { initial: test_case.known.clone(), ..FormatHints::default() };
-    let found = match foreign::read(text.as_bytes(), &known) {
+    let found = match formats::read(text.as_bytes(), &known) {
         Ok(found) => found,
-        Err(problem) => panic!("{dialect:?}, seed {seed}: {problem}\n{text}"),
+        Err(error) => panic!("{dialect:?}, seed {seed}: {error}\n{text}"),
     };
-    let limits = Limits::new(CONFIGURATIONS_MAX);
+    let limits = SearchLimits::new(CONFIGURATIONS_MAX);
     let answer = match decide(&found.history, limits) {
         Decision::Yes => true,
         Decision::No(_) => false,
@@ -136,7 +136,7 @@ fn has_burst(records: &[Record]) -> bool {
 /// Compares `histories` random histories of `model`, which must cover `dialects` different
 /// dialects.
 fn compare_all(
-    model: Model,
+    model: HistoryModel,
     histories: usize,
     dialects: usize,
     draw_one: &dyn Fn(&mut Rng) -> TestCase,
@@ -144,8 +144,9 @@ fn compare_all(
     let histories = histories * scale() as usize;
     let mut tallies: BTreeMap<&str, Tally> = BTreeMap::new();
     for number in 0..histories as u64 {
-        let pos =
-            Model::all().position(|known| known == model).expect("the model is built in") as u64;
+        let pos = HistoryModel::all()
+            .position(|known| known == model)
+            .expect("the model is built in") as u64;
         let seed = (pos + 1) << 32 | number;
         let test_case = draw_one(&mut Rng::new(seed ^ 0xaaaa));
         compare(test_case, seed, &mut tallies);
@@ -177,7 +178,7 @@ fn edn(rng: &mut Rng, keys: Keys) -> Dialect {
 }
 
 /// Chooses a dialect for a register test. Dialects with keys may get two registers.
-fn registers(rng: &mut Rng, model: Model) -> TestCase {
+fn registers(rng: &mut Rng, model: HistoryModel) -> TestCase {
     let test_case = |dialect, initial| TestCase { model, dialect, initial, known: None, keys: 1 };
     match rng.below(5) {
         0 => {
@@ -201,8 +202,13 @@ fn registers(rng: &mut Rng, model: Model) -> TestCase {
 
 fn stores(rng: &mut Rng) -> TestCase {
     let keys = 1 + rng.below(2);
-    let test_case =
-        |dialect, initial| TestCase { model: Model::Kv, dialect, initial, known: None, keys };
+    let test_case = |dialect, initial| TestCase {
+        model: HistoryModel::Kv,
+        dialect,
+        initial,
+        known: None,
+        keys,
+    };
     match rng.below(4) {
         0 => {
             let (dialect, initial) = lines(rng);
@@ -218,7 +224,7 @@ fn stores(rng: &mut Rng) -> TestCase {
 }
 
 fn locks(rng: &mut Rng) -> TestCase {
-    let (model, initial) = (Model::Mutex, State::Free);
+    let (model, initial) = (HistoryModel::Mutex, State::Free);
     let keys = rng.pick(&[Keys::None, Keys::None, Keys::Field]);
     let count = if keys == Keys::None { 1 } else { 2 };
     TestCase { model, dialect: edn(rng, keys), initial, known: None, keys: count }
@@ -226,22 +232,24 @@ fn locks(rng: &mut Rng) -> TestCase {
 
 #[test]
 fn register_matches_definition() {
-    compare_all(Model::Register, 5_000, 6, &|rng| registers(rng, Model::Register));
+    compare_all(HistoryModel::Register, 5_000, 6, &|rng| registers(rng, HistoryModel::Register));
 }
 
 #[test]
 fn cas_register_matches_definition() {
-    compare_all(Model::CasRegister, 6_000, 6, &|rng| registers(rng, Model::CasRegister));
+    compare_all(HistoryModel::CasRegister, 6_000, 6, &|rng| {
+        registers(rng, HistoryModel::CasRegister)
+    });
 }
 
 #[test]
 fn store_matches_definition() {
-    compare_all(Model::Kv, 6_000, 5, &stores);
+    compare_all(HistoryModel::Kv, 6_000, 5, &stores);
 }
 
 #[test]
 fn lock_matches_definition() {
-    compare_all(Model::Mutex, 4_000, 2, &locks);
+    compare_all(HistoryModel::Mutex, 4_000, 2, &locks);
 }
 
 /// Checks that the reference's own optimizations (memoization and symmetry breaking) don't change
@@ -251,8 +259,11 @@ fn optimized_reference_matches_plain_reference() {
     let (mut right, mut wrong) = (0, 0);
     for seed in 0..400 * scale() {
         let mut rng = Rng::new(seed ^ 0xaaaa);
-        let test_case =
-            if rng.once_in(2) { stores(&mut rng) } else { registers(&mut rng, Model::CasRegister) };
+        let test_case = if rng.once_in(2) {
+            stores(&mut rng)
+        } else {
+            registers(&mut rng, HistoryModel::CasRegister)
+        };
         let &TestCase { model, dialect, .. } = &test_case;
         let wanted = Params {
             keys: 1,

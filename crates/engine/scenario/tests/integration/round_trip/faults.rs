@@ -5,16 +5,16 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use squall_scenario::{
-    Clog, Crash, CrashHow, CrashLoop, CrashPoint, Direction, Disk, DiskFaultKind, DiskFaultOptions,
-    Drift, EffectClass, EffectRange, EffectStage, Fault, FaultRange, Flap, Jump, LinkFault,
-    LinkOptions, LinkRange, Links, Load, MemberChange, MemberKind, MemberRange, Membership,
-    NewPace, Orders, Pace, Partition, Pause, Reconfigure, Restart, ScriptedFault, SetupChoices,
-    Shape, Swarm, Target, TickStall, Transfer, Trigger, VoterBounds, When,
+    Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointRange, Direction, Disk, DiskFaultKind,
+    DiskFaultOptions, Drift, EffectClass, EffectStage, Fault, FaultRange, Flap, Jump, LinkFault,
+    LinkOptions, LinkRange, LinkShape, Links, Load, LoadChange, MemberChange, MemberChangeKind,
+    MemberRange, Membership, Pace, PaceOverride, Partition, Pause, Reconfigure, Restart,
+    ScriptedFault, SetupChoices, Swarm, Target, TickStall, Transfer, Trigger, VoterBounds, When,
 };
 use squall_sim::PathPrefix;
-use squall_system::options::Value;
-use squall_system::{ConfChange, MessageKind, NodeSet, Setup, Transition};
-use squall_trace::{Query, Situation};
+use squall_system::options::OptionValue;
+use squall_system::{ConfChange, ConfigOverrides, MessageKind, NodeSet, Transition};
+use squall_trace::{CoveragePoint, Query};
 
 use crate::round_trip::{INT_MAX, NODES, delay, nanos, positive, ppm};
 
@@ -28,28 +28,28 @@ fn target() -> impl Strategy<Value = Target> {
     ]
 }
 
-fn groups() -> impl Strategy<Value = Shape> {
+fn groups() -> impl Strategy<Value = LinkShape> {
     (btree_set(1..=NODES, 2..6), 1..2_usize).prop_map(|(nodes, cut)| {
         let nodes: Vec<u64> = nodes.into_iter().collect();
         let (left, right) = nodes.split_at(cut);
         let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
-        Shape::Groups(vec![set(left), set(right)])
+        LinkShape::Groups(vec![set(left), set(right)])
     })
 }
 
-fn shape() -> impl Strategy<Value = Shape> {
+fn shape() -> impl Strategy<Value = LinkShape> {
     prop_oneof![
         groups(),
-        Just(Shape::Halves),
-        Just(Shape::MajorityRing),
-        Just(Shape::Bridge),
-        Just(Shape::Pair),
-        Just(Shape::OneWay),
-        target().prop_map(Shape::Isolate),
-        target().prop_map(Shape::Mute),
-        target().prop_map(Shape::Deaf),
-        vec((1..4_u64, 4..=NODES), 1..3).prop_map(Shape::Pairs),
-        (vec(target(), 1..3), vec(target(), 1..3)).prop_map(|(a, b)| Shape::FromTo(a, b)),
+        Just(LinkShape::Halves),
+        Just(LinkShape::MajorityRing),
+        Just(LinkShape::Bridge),
+        Just(LinkShape::Pair),
+        Just(LinkShape::OneWay),
+        target().prop_map(LinkShape::Isolate),
+        target().prop_map(LinkShape::Mute),
+        target().prop_map(LinkShape::Deaf),
+        vec((1..4_u64, 4..=NODES), 1..3).prop_map(LinkShape::Pairs),
+        (vec(target(), 1..3), vec(target(), 1..3)).prop_map(|(a, b)| LinkShape::FromTo(a, b)),
     ]
 }
 
@@ -58,23 +58,23 @@ fn kinds() -> impl Strategy<Value = Vec<MessageKind>> {
 }
 
 /// Generates a `[[net.link]]` entry.
-pub(crate) fn placed() -> impl Strategy<Value = LinkOptions> {
-    let quality =
+pub(crate) fn link_options() -> impl Strategy<Value = LinkOptions> {
+    let conditions =
         (links(), ppm()).prop_map(|(links, loss)| LinkFault { loss: Some(loss), ..links });
     let node = || (1..=NODES).prop_map(Target::Node);
     let shape = prop_oneof![
         groups(),
-        (vec(node(), 1..3), vec(node(), 1..3)).prop_map(|(a, b)| Shape::FromTo(a, b)),
+        (vec(node(), 1..3), vec(node(), 1..3)).prop_map(|(a, b)| LinkShape::FromTo(a, b)),
     ];
-    (shape, kinds(), quality).prop_map(|(shape, kinds, quality)| LinkOptions {
+    (shape, kinds(), conditions).prop_map(|(shape, kinds, conditions)| LinkOptions {
         shape,
         kinds,
-        quality,
+        quality: conditions,
     })
 }
 
-fn crash_how() -> impl Strategy<Value = CrashHow> {
-    prop_oneof![Just(CrashHow::Power), Just(CrashHow::Kill), Just(CrashHow::Stop)]
+fn crash_how() -> impl Strategy<Value = CrashMode> {
+    prop_oneof![Just(CrashMode::Power), Just(CrashMode::Kill), Just(CrashMode::Stop)]
 }
 
 fn links() -> impl Strategy<Value = LinkFault> {
@@ -109,10 +109,10 @@ fn directions() -> impl Strategy<Value = Vec<Direction>> {
 
 /// Generates restart settings, in the order in which the parser returns them.
 fn setup() -> impl Strategy<Value = SetupChoices> {
-    let ints = || option::of(vec((512..=INT_MAX).prop_map(Value::Int), 1..3));
-    let flags = || option::of(vec(any::<bool>().prop_map(Value::Flag), 1..3));
+    let ints = || option::of(vec((512..=INT_MAX).prop_map(OptionValue::Int), 1..3));
+    let flags = || option::of(vec(any::<bool>().prop_map(OptionValue::Flag), 1..3));
     let members =
-        option::of((1..=1_u64 << (NODES - 1)).prop_map(|bits| vec![Value::Int(2 * bits)]));
+        option::of((1..=1_u64 << (NODES - 1)).prop_map(|bits| vec![OptionValue::Int(2 * bits)]));
     let options = (ints(), ints(), flags(), flags(), members);
     options.prop_map(|(snapshots, segments, pre_vote, quorum, members)| {
         let lists = [
@@ -120,7 +120,7 @@ fn setup() -> impl Strategy<Value = SetupChoices> {
             ("segment-bytes", segments),
             ("pre-vote", pre_vote),
             ("check-quorum", quorum),
-            (Setup::MEMBERS, members),
+            (ConfigOverrides::MEMBERS, members),
         ];
         SetupChoices(
             lists.into_iter().filter_map(|(key, values)| Some((key.into(), values?))).collect(),
@@ -132,7 +132,7 @@ fn up() -> impl Strategy<Value = (u64, u64)> {
     range(1_000_000..10_000_000_000_u64)
 }
 
-fn drawn_storm() -> impl Strategy<Value = FaultRange> {
+fn random_process_or_clock_fault() -> impl Strategy<Value = FaultRange> {
     let targets = || vec(target(), 1..3);
     let how = || vec(crash_how(), 1..3);
     prop_oneof![
@@ -157,14 +157,14 @@ fn drawn_storm() -> impl Strategy<Value = FaultRange> {
     ]
 }
 
-const PACES: [NewPace; 4] = [
-    NewPace::Same,
-    NewPace::Lull,
-    NewPace::Other(Pace::Closed { think: 0 }),
-    NewPace::Other(Pace::Open { every: 2_000 }),
+const PACES: [PaceOverride; 4] = [
+    PaceOverride::Unchanged,
+    PaceOverride::Paused,
+    PaceOverride::Custom(Pace::Closed { think: 0 }),
+    PaceOverride::Custom(Pace::Open { every: 2_000 }),
 ];
 
-fn scripted_storm() -> impl Strategy<Value = Fault> {
+fn scripted_process_or_clock_fault() -> impl Strategy<Value = Fault> {
     prop_oneof![
         shape().prop_map(|shape| Fault::Clog(Clog { shape })),
         (shape(), positive()).prop_map(|(shape, period)| Fault::Flap(Flap { shape, period })),
@@ -172,8 +172,8 @@ fn scripted_storm() -> impl Strategy<Value = Fault> {
         target().prop_map(|target| Fault::TickStall(TickStall { target })),
         (vec(1..=3_u64, 0..3), select(PACES.to_vec()), 1..=NODES).prop_map(
             |(clients, pace, to)| {
-                let to = (pace == NewPace::Same || to > 2).then_some(to);
-                Fault::Load(Load { orders: Orders { clients, pace, to } })
+                let to = (pace == PaceOverride::Unchanged || to > 2).then_some(to);
+                Fault::Load(Load { orders: LoadChange { clients, pace, to } })
             }
         ),
         (target(), crash_how(), up()).prop_map(|(target, how, up)| Fault::CrashLoop(CrashLoop {
@@ -200,7 +200,7 @@ fn effect_class() -> impl Strategy<Value = EffectClass> {
 }
 
 /// Generates a disk fault with all parameters set, including those that its kind ignores.
-fn strike() -> impl Strategy<Value = DiskFaultOptions> {
+fn disk_fault() -> impl Strategy<Value = DiskFaultOptions> {
     let numbers = (ppm(), 0..1_u64 << 40, 1..=1_000_u32, 2..=1_000_000_u32);
     let files = option::of("[a-z*/]{1,6}".prop_map(|text| PathPrefix::new(&text)));
     (select(DiskFaultKind::ALL.to_vec()), numbers, any::<bool>(), files).prop_map(
@@ -224,72 +224,79 @@ fn one(kind: DiskFaultKind, like: &DiskFaultOptions) -> DiskFaultOptions {
         BitRot, Full, IoError, LyingSync, Misdirect, Restore, Slow, Stall, SyncDrops, SyncKeeps,
         Unreadable, Wipe,
     };
-    let usual = DiskFaultOptions::of(kind);
-    let some = DiskFaultOptions { files: like.files.clone(), ..usual.clone() };
+    let default = DiskFaultOptions::new(kind);
+    let some = DiskFaultOptions { files: like.files.clone(), ..default.clone() };
     match kind {
         IoError | SyncDrops | SyncKeeps | LyingSync | Misdirect => {
             DiskFaultOptions { chance: like.chance, ..some }
         }
         BitRot | Unreadable => DiskFaultOptions { count: like.count, ..some },
         Slow => DiskFaultOptions { times: like.times, sync: like.sync, ..some },
-        Restore => DiskFaultOptions { age: like.age, from: like.from, ..usual },
-        Full => DiskFaultOptions { room: like.room, ..usual },
-        Wipe => DiskFaultOptions { unnoticed: like.unnoticed, ..usual },
-        Stall => usual,
+        Restore => DiskFaultOptions { age: like.age, from: like.from, ..default },
+        Full => DiskFaultOptions { room: like.room, ..default },
+        Wipe => DiskFaultOptions { unnoticed: like.unnoticed, ..default },
+        Stall => default,
     }
 }
 
 pub(crate) fn swarm() -> impl Strategy<Value = Swarm> {
-    let fault =
-        prop_oneof![
-            vec(shape(), 1..4).prop_map(|shape| FaultRange::Partition { shape }),
-            ((vec(target(), 1..3), vec(crash_how(), 1..3), ppm()), vec(effect_class(), 0..3))
-                .prop_map(|((target, how, chance), of)| FaultRange::Crash {
-                    target,
-                    how,
-                    point: EffectRange { chance, of },
-                }),
-            (vec(target(), 1..3), subsequence(DiskFaultKind::ALL.to_vec(), 1..5), strike())
-                .prop_map(|(target, whats, like)| FaultRange::Disk {
-                    target,
-                    fault: whats.into_iter().map(|what| one(what, &like)).collect(),
-                }),
-            (link_ranges(), vec(shape(), 0..3), kinds())
-                .prop_map(|(quality, shape, kinds)| FaultRange::Links { quality, shape, kinds }),
-            (vec(member_kind(), 1..4), ppm(), voters()).prop_map(|(kinds, joint, voters)| {
-                FaultRange::Membership { change: MemberRange { kinds, joint, voters } }
+    let fault = prop_oneof![
+        vec(shape(), 1..4).prop_map(|shape| FaultRange::Partition { shape }),
+        ((vec(target(), 1..3), vec(crash_how(), 1..3), ppm()), vec(effect_class(), 0..3)).prop_map(
+            |((target, how, chance), of)| FaultRange::Crash {
+                target,
+                how,
+                point: CrashPointRange { chance, classes: of },
+            }
+        ),
+        (vec(target(), 1..3), subsequence(DiskFaultKind::ALL.to_vec(), 1..5), disk_fault())
+            .prop_map(|(target, whats, like)| FaultRange::Disk {
+                target,
+                fault: whats.into_iter().map(|what| one(what, &like)).collect(),
             }),
-            drawn_storm(),
-        ];
+        (link_ranges(), vec(shape(), 0..3), kinds()).prop_map(|(conditions, shape, kinds)| {
+            FaultRange::Links { quality: conditions, shape, kinds }
+        }),
+        (vec(member_kind(), 1..4), ppm(), voters()).prop_map(|(kinds, joint, voters)| {
+            FaultRange::Membership { change: MemberRange { kinds, joint, voters } }
+        }),
+        random_process_or_clock_fault(),
+    ];
     let every = (positive(), positive()).prop_map(|(a, b)| (a.min(b), a.max(b)));
-    let lasts = (nanos(), nanos());
-    (ppm(), every, lasts, vec(when(), 0..3), fault).prop_map(|(on, every, (a, b), when, fault)| {
-        Swarm { on, every, lasts: (a.min(b), a.max(b)), when, fault }
-    })
+    let duration = (nanos(), nanos());
+    (ppm(), every, duration, vec(when(), 0..3), fault).prop_map(
+        |(on, every, (a, b), when, fault)| Swarm {
+            probability: on,
+            every,
+            duration: (a.min(b), a.max(b)),
+            when,
+            fault,
+        },
+    )
 }
 
 fn when() -> impl Strategy<Value = When> {
     let query = select(vec!["k:raft.role node:n2 candidate", "type:Append from:n1 -to:n3"]);
     let what = prop_oneof![
         query.prop_map(|text| Trigger::Event(Query::parse(text).expect("valid filter"))),
-        select(Situation::ALL.to_vec()).prop_map(Trigger::Situation),
+        select(CoveragePoint::ALL.to_vec()).prop_map(Trigger::Coverage),
     ];
     let numbers = (1..=u32::MAX, nanos(), 1..=1_000_u32, nanos());
     (what, numbers).prop_map(|(what, (nth, after, times, every))| When {
-        what,
+        trigger: what,
         nth,
         after,
         times,
-        every,
+        cooldown: every,
     })
 }
 
-fn member_kind() -> impl Strategy<Value = MemberKind> {
-    select(MemberKind::ALL.to_vec())
+fn member_kind() -> impl Strategy<Value = MemberChangeKind> {
+    select(MemberChangeKind::ALL.to_vec())
 }
 
 fn voters() -> impl Strategy<Value = VoterBounds> {
-    (1..=63_u64, 1..=63_u64).prop_map(|(a, b)| VoterBounds { least: a.min(b), most: a.max(b) })
+    (1..=63_u64, 1..=63_u64).prop_map(|(a, b)| VoterBounds { min: a.min(b), max: a.max(b) })
 }
 
 fn change() -> impl Strategy<Value = Fault> {
@@ -310,38 +317,37 @@ fn change() -> impl Strategy<Value = Fault> {
 }
 
 pub(crate) fn fault() -> impl Strategy<Value = ScriptedFault> {
-    let place =
+    let stage =
         prop_oneof![Just(EffectStage::Before), Just(EffectStage::Inside), Just(EffectStage::After)];
     let point = prop_oneof![
         Just(CrashPoint::Now),
-        (1..=u32::MAX, effect_class(), place, option::of(0..1_u64 << 52))
-            .prop_map(|(n, of, place, outcome)| CrashPoint::Effect { n, of, place, outcome }),
+        (1..=u32::MAX, effect_class(), stage, option::of(0..1_u64 << 52)).prop_map(
+            |(n, of, stage, outcome)| CrashPoint::Effect { n, class: of, stage, outcome }
+        ),
     ];
     let fault = prop_oneof![
         shape().prop_map(|shape| Fault::Partition(Partition { shape })),
         (target(), crash_how(), point).prop_map(|(target, how, point)| {
-            let point = if how == CrashHow::Stop { CrashPoint::Now } else { point };
+            let point = if how == CrashMode::Stop { CrashPoint::Now } else { point };
             Fault::Crash(Crash { target, how, point })
         }),
-        (links(), option::of(shape()), kinds())
-            .prop_map(|(quality, shape, kinds)| Fault::Links(Links { quality, shape, kinds })),
-        (target(), strike())
+        (links(), option::of(shape()), kinds()).prop_map(
+            |(conditions, shape, kinds)| Fault::Links(Links { quality: conditions, shape, kinds })
+        ),
+        (target(), disk_fault())
             .prop_map(|(target, like)| Fault::Disk(Disk { target, fault: one(like.kind, &like) })),
         change(),
         (member_kind(), any::<u64>(), any::<bool>(), voters()).prop_map(
             |(kind, draw, joint, voters)| {
-                Fault::Membership(Membership { change: MemberChange { kind, draw, joint, voters } })
+                Fault::Membership(Membership {
+                    change: MemberChange { kind, seed: draw, joint, voters },
+                })
             }
         ),
-        scripted_storm(),
+        scripted_process_or_clock_fault(),
     ];
     let times = (nanos(), nanos(), option::of(when()));
-    (times, any::<bool>(), fault).prop_map(|((at, lasts, when), optional, fault)| ScriptedFault {
-        id: String::new(),
-        at,
-        when,
-        lasts,
-        optional,
-        fault,
+    (times, any::<bool>(), fault).prop_map(|((at, duration, when), optional, fault)| {
+        ScriptedFault { id: String::new(), at, when, duration, optional, fault }
     })
 }

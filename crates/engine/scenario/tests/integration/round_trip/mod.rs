@@ -12,15 +12,15 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 use squall_scenario::{
-    Budget, Case, CaseExpect, ClusterOptions, Delay, DiskOptions, Draw, Expect, Heal,
-    KeyDistribution, LargeValues, Limits, Mix, NetworkOptions, Pace, Profile, Recorded,
-    RecoveryBounds, Scenario, ScriptedFault, ScriptedOp, Workload, fault_document, parse_case,
-    parse_fault, parse_scenario,
+    Budget, Case, CaseExpect, CaseOrigin, ClusterOptions, Delay, DiskOptions, Draw, Expect, Heal,
+    KeyDistribution, LargeValues, Limits, Mix, NetworkOptions, Pace, Profile, RecoveryBounds,
+    Scenario, ScriptedFault, ScriptedOp, Workload, fault_document, parse_case, parse_fault,
+    parse_scenario,
 };
-use squall_system::options::Value as OptionValue;
+use squall_system::options::OptionValue;
 use squall_system::{Op, ReadMode};
 use squall_system::{OptionValues, PortableSettings};
-use squall_trace::Situation;
+use squall_trace::CoveragePoint;
 
 pub(crate) const NODES: u64 = 9;
 pub(crate) const INT_MAX: u64 = i64::MAX as u64;
@@ -90,7 +90,8 @@ fn workload() -> impl Strategy<Value = Workload> {
         Just(ReadMode::Log),
         Just(ReadMode::Local),
     ];
-    let large = (ppm(), 1..1_u32 << 20).prop_map(|(chance, bytes)| LargeValues { chance, bytes });
+    let large = (ppm(), 1..1_u32 << 20)
+        .prop_map(|(chance, bytes)| LargeValues { probability: chance, bytes });
     let values = (1..100_u32, option::of(large), ppm());
     let first = (pace, 1..100_u64, distribution, mix, values);
     let second = (read, any::<bool>(), positive(), positive(), vec(scripted_op(), 0..4));
@@ -185,10 +186,10 @@ fn end() -> impl Strategy<Value = (Limits, Expect)> {
     let heal = prop_oneof![Just(Heal::All), Just(Heal::Quorum)];
     let numbers = (1..=INT_MAX, 1..=INT_MAX, 1..=INT_MAX, ppm(), any::<bool>());
     let limits = (positive(), positive(), heal, nanos(), numbers).prop_map(
-        |(storm, settle, heal, available_within, numbers)| {
+        |(fault_phase, settle, heal, available_within, numbers)| {
             let (events_max, steps_max, check_max, witness, stop_on_violation) = numbers;
             Limits {
-                storm,
+                storm: fault_phase,
                 settle,
                 heal,
                 available_within,
@@ -221,26 +222,40 @@ fn draw() -> impl Strategy<Value = Draw> {
 }
 
 fn scenario() -> impl Strategy<Value = Scenario> {
-    let words =
-        ("[a-z]\\PC{0,12}", "[A-Z]\\PC{0,40}", any::<bool>(), vec(select(Situation::ALL), 0..3));
+    let words = (
+        "[a-z]\\PC{0,12}",
+        "[A-Z]\\PC{0,40}",
+        any::<bool>(),
+        vec(select(CoveragePoint::ALL), 0..3),
+    );
     let faults = (vec(draw(), 0..3), vec(swarm(), 0..4), vec(fault(), 0..6));
     let budget = (option::of(0..=63_u64), 0..=63_u64, 0..=63_u64).prop_map(
         |(unavailable, data_loss, silent_loss)| Budget { unavailable, data_loss, silent_loss },
     );
     let end = (end(), budget);
-    let world = (world(), vec(faults::placed(), 0..3));
+    let world = (world(), vec(faults::link_options(), 0..3));
     (words, node(), workload(), world, faults, end).prop_map(
-        |((name, about, correct, require), node, workload, ((net, disk), links), drawn, end)| {
+        |(
+            (name, description, correct, require),
+            node,
+            workload,
+            ((net, disk), links),
+            drawn,
+            end,
+        )| {
             let (draws, swarm, faults) = drawn;
             let (end, budget) = end;
             let recovery = RecoveryBounds {
-                p50: about.len().is_multiple_of(3).then_some(1_000_000 + about.len() as u64),
-                p99: about.len().is_multiple_of(2).then_some(5_000_000_000),
+                p50: description
+                    .len()
+                    .is_multiple_of(3)
+                    .then_some(1_000_000 + description.len() as u64),
+                p99: description.len().is_multiple_of(2).then_some(5_000_000_000),
                 max: None,
             };
             let excuse = match name.len() % 2 {
                 0 => BTreeMap::new(),
-                _ => BTreeMap::from([("lease".to_owned(), format!("No: {about}"))]),
+                _ => BTreeMap::from([("lease".to_owned(), format!("No: {description}"))]),
             };
             // Arbitrary faults may be ineffective, which the parser only accepts if they are
             // optional.
@@ -251,7 +266,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
             });
             Scenario {
                 name,
-                about,
+                description,
                 profile: if correct { Profile::Correct } else { Profile::Raftexample },
                 flaw: (require.len() == 1).then(|| "no-fsync".to_owned()),
                 sut: (require.len() == 2).then(|| "exec:./node --id 'a b'".to_owned()),
@@ -272,7 +287,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 draws,
                 swarm,
                 faults: faults.collect(),
-                require,
+                required_coverage: require,
                 limits: end.0,
                 expect: end.1,
                 recovery,
@@ -284,48 +299,48 @@ fn scenario() -> impl Strategy<Value = Scenario> {
 
 proptest! {
     #[test]
-    fn a_scenario_is_read_as_it_was_written(scenario in scenario()) {
+    fn scenario_round_trips_through_json(scenario in scenario()) {
         let compact = scenario.to_document().to_string();
         match parse_scenario("other.json", &compact, &[]) {
             Ok(read) => prop_assert_eq!(&read, &scenario),
-            Err(problems) => prop_assert!(false, "{}", problems.render(false)),
+            Err(diagnostics) => prop_assert!(false, "{}", diagnostics.render(false)),
         }
         let pretty = serde_json::to_string_pretty(&scenario.to_document()).unwrap();
         prop_assert_eq!(parse_scenario("other.json", &pretty, &[]).ok(), Some(scenario));
     }
 
     #[test]
-    fn a_scenario_is_read_from_toml_as_well(scenario in scenario()) {
+    fn scenario_round_trips_through_toml(scenario in scenario()) {
         let text = toml::to_string(&scenario.to_document()).unwrap();
         prop_assert_eq!(parse_scenario("other.toml", &text, &[]).ok(), Some(scenario));
     }
 
     #[test]
-    fn a_case_is_read_as_it_was_written(scenario in scenario(), seed: u64) {
+    fn arbitrary_case_round_trips(scenario in scenario(), seed: u64) {
         let faults = (1..).zip(&scenario.faults);
         let faults: Vec<_> =
             faults.map(|(n, fault)| ScriptedFault { id: format!("f{n}"), ..fault.clone() }).collect();
-        let recorded = Recorded {
+        let recorded = CaseOrigin {
             squall: "0".to_owned(),
             system: "x 1".to_owned(),
             hash: "0123456789ab".to_owned(),
             events: seed >> 1,
         };
-        let expect = CaseExpect::Pass { was: Some("a/b".to_owned()) };
+        let expect = CaseExpect::Pass { former_signature: Some("a/b".to_owned()) };
         // Add a fault that starts as the fault phase ends, as shrinking can produce.
         let last = |fault: &ScriptedFault| ScriptedFault {
             id: "last".to_owned(), at: scenario.limits.storm, optional: false, ..fault.clone()
         };
         let faults: Vec<_> = faults.iter().cloned().chain(faults.first().map(last)).collect();
-        let case = Case::of_run("A \"case\".".to_owned(), expect, &scenario, (seed, &faults), recorded);
-        match parse_case("other.case.toml", &case.to_text(), &[], &mut |_| Err(String::new())) {
+        let case = Case::from_run("A \"case\".".to_owned(), expect, &scenario, (seed, &faults), recorded);
+        match parse_case("other.case.toml", &case.to_toml(), &[], &mut |_| Err(String::new())) {
             Ok(read) => prop_assert_eq!(read, case),
-            Err(problems) => prop_assert!(false, "{}", problems.render(false)),
+            Err(diagnostics) => prop_assert!(false, "{}", diagnostics.render(false)),
         }
     }
 
     #[test]
-    fn a_fault_of_a_plan_is_read_as_it_was_written(fault in fault()) {
+    fn fault_round_trips(fault in fault()) {
         let fault = ScriptedFault { id: "f7".to_owned(), ..fault };
         prop_assert_eq!(parse_fault(&fault_document(&fault)), Ok(fault));
     }

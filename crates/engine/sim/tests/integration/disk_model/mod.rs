@@ -5,7 +5,7 @@ mod model;
 
 use model::{Model, Op, View};
 use proptest::prelude::*;
-use squall_sim::{Chance, Delay, Disk, DiskFault, DiskOptions, Rates, Trouble};
+use squall_sim::{Delay, Disk, DiskFault, DiskFaultRates, DiskFaultSpec, DiskOptions, KeyedRng};
 use squall_system::{DiskError, Effect};
 
 const SECTOR: u32 = 4;
@@ -18,13 +18,13 @@ enum Step {
     Inside(Op, bool),
     PowerLoss,
     /// Activates a fault with these rates and this amount of free space.
-    Fault(Rates, Option<u64>),
+    Fault(DiskFaultRates, Option<u64>),
     Clear,
 }
 
 fn disk(seed: u64, survive: u32, tear: u32) -> Disk {
     let [write, sync] = [Delay::Fixed(1), Delay::Fixed(2)];
-    Disk::new(DiskOptions::sound(write, sync, SECTOR, survive, tear), 1, &Chance::new(seed))
+    Disk::new(DiskOptions::fault_free(write, sync, SECTOR, survive, tear), 1, &KeyedRng::new(seed))
 }
 
 fn effect(op: &Op) -> Effect<()> {
@@ -76,7 +76,7 @@ fn power_loss(disk: &mut Disk, model: &Model) -> Result<Model, TestCaseError> {
     let after = view(disk);
     prop_assert!(model.may_leave(&after, SECTOR as usize), "{before:?} became {after:?}");
     prop_assert_eq!(disk.dirty_bytes(), 0);
-    if loss == squall_sim::Loss::default() && before != after {
+    if loss == squall_sim::PowerLossReport::default() && before != after {
         // An empty report allows only undone truncations, which don't affect names.
         prop_assert!(before.keys().eq(after.keys()), "{before:?} became {after:?}");
     }
@@ -105,12 +105,12 @@ fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseEr
     };
     prop_assert_eq!(injected.len(), 1);
     prop_assert_eq!(fault.fault, 1);
-    let expected = match (fault.what, op) {
+    let expected = match (fault.kind, op) {
         (DiskFault::IoError | DiskFault::Full, Op::Append(..) | Op::Write(..)) => {
             if let Some(part) = part(op, fault.bytes) {
                 prop_assert!(model.perform(&part).is_ok());
             }
-            Err(if fault.what == DiskFault::Full { DiskError::Full } else { DiskError::Io })
+            Err(if fault.kind == DiskFault::Full { DiskError::Full } else { DiskError::Io })
         }
         (DiskFault::IoError, _) => Err(DiskError::Io),
         (DiskFault::SyncKeeps, Op::Sync(_) | Op::SyncDir(_)) => Err(DiskError::Io),
@@ -137,12 +137,13 @@ fn run_steps(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
         match step {
             Step::Perform(op) => perform(&mut disk, &mut model, op)?,
             Step::Fault(rates, room) => {
-                let trouble = Trouble { rates: *rates, room: *room, ..Trouble::default() };
-                disk.set_fault(1, trouble);
+                let spec =
+                    DiskFaultSpec { rates: *rates, free_bytes: *room, ..DiskFaultSpec::default() };
+                disk.set_fault(1, spec);
             }
             Step::Clear => disk.clear_fault(1),
             Step::Inside(op, power) => {
-                let written = disk.perform_inside(&effect(op));
+                let written = disk.perform_interrupted(&effect(op));
                 let outcomes = interrupted(&model, op, written);
                 let shown = view(&mut disk);
                 let outcome = outcomes.into_iter().find(|outcome| outcome.view() == shown);
@@ -194,13 +195,14 @@ fn op() -> impl Strategy<Value = Op> {
 /// Generates fault rates that are high enough for several faults to interact.
 fn faults() -> impl Strategy<Value = Step> {
     let rate = || prop_oneof![3 => Just(0_u32), 1 => Just(200_000), 1 => Just(1_000_000)];
-    let rates = (rate(), rate(), rate(), rate()).prop_map(|(io, drops, keeps, lies)| Rates {
-        io_error: io / 2,
-        sync_drops: drops,
-        sync_keeps: keeps,
-        lying_sync: lies,
-        misdirect: 0,
-    });
+    let rates =
+        (rate(), rate(), rate(), rate()).prop_map(|(io, drops, keeps, lies)| DiskFaultRates {
+            io_error: io / 2,
+            sync_drops: drops,
+            sync_keeps: keeps,
+            lying_sync: lies,
+            misdirect: 0,
+        });
     (rates, prop::option::of(0_u64..20)).prop_map(|(rates, room)| Step::Fault(rates, room))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_system::DiskError;
-use squall_system::files::directory;
+use squall_system::files::parent_dir;
 
 /// The content of each file, by path, as a node would read it.
 pub(crate) type View = BTreeMap<String, Vec<u8>>;
@@ -103,7 +103,7 @@ impl Model {
             Op::SyncDir(dir) => {
                 let (synced, rest) = std::mem::take(&mut self.changes)
                     .into_iter()
-                    .partition::<Vec<_>, _>(|change| directory(change.path()) == dir);
+                    .partition::<Vec<_>, _>(|change| parent_dir(change.path()) == dir);
                 synced.iter().for_each(|change| change.apply(&mut self.durable));
                 self.changes = rest;
             }

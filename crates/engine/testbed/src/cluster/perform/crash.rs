@@ -1,10 +1,10 @@
 use squall_scenario::{EffectClass, EffectStage};
 use squall_system::{Effect, System};
 
-use crate::cluster::slot::{ArmedCrash, Slot};
+use crate::cluster::node::{ArmedCrash, SimNode};
 use crate::world::World;
 
-impl<S: System> Slot<S> {
+impl<S: System> SimNode<S> {
     /// Counts an effect toward the armed crash, and crashes the node if its turn has come. Returns
     /// `true` if the node crashed.
     pub(super) fn crashes_at<M>(
@@ -13,19 +13,21 @@ impl<S: System> Slot<S> {
         effect: &Effect<M>,
     ) -> bool {
         let Some(armed) = self.count_down(effect) else { return false };
-        let mut goes_on = false;
+        let mut next_is_immediate = false;
         if effect.is_disk() {
             let mut disk = self.disk.borrow_mut();
-            match armed.place {
+            match armed.stage {
                 EffectStage::Before => {}
                 EffectStage::Inside => {
-                    disk.perform_inside(effect);
+                    disk.perform_interrupted(effect);
                 }
                 // A sync takes time, so the next effect would not have started at the same instant.
-                EffectStage::After => goes_on = disk.perform(effect).is_ok() && !effect.is_sync(),
+                EffectStage::After => {
+                    next_is_immediate = disk.perform(effect).is_ok() && !effect.is_sync()
+                }
             }
         }
-        self.fall(world, armed, effect, goes_on);
+        self.fire_crash(world, armed, effect, next_is_immediate);
         true
     }
 
@@ -41,11 +43,11 @@ impl<S: System> Slot<S> {
         };
         let Some(armed) = self.count_down(effect) else { return false };
         // With pending latency, the send would have happened at a later instant.
-        let is_late = self.debt > 0;
-        if armed.place == EffectStage::After {
+        let is_late = self.pending_latency > 0;
+        if armed.stage == EffectStage::After {
             self.send(world, *to, message.clone(), None);
         }
-        self.fall(world, armed, effect, armed.place == EffectStage::After && !is_late);
+        self.fire_crash(world, armed, effect, armed.stage == EffectStage::After && !is_late);
         true
     }
 
@@ -53,40 +55,42 @@ impl<S: System> Slot<S> {
     /// countdown reaches zero.
     fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
         let armed = self.crash.as_mut().expect("a crash is armed");
-        if !is_of(armed.of, effect) {
+        if !is_in_class(armed.class, effect) {
             return None;
         }
-        armed.left -= 1;
-        (armed.left == 0).then_some(*armed)
+        armed.remaining -= 1;
+        (armed.remaining == 0).then_some(*armed)
     }
 
     /// Fires an armed crash. The flag says whether the next effect would have started at the same
     /// instant, which lets the exhaustive crash test skip an equivalent crash point.
-    fn fall<M>(
+    fn fire_crash<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
         armed: ArmedCrash,
         effect: &Effect<M>,
-        goes_on: bool,
+        next_is_immediate: bool,
     ) {
-        if goes_on && armed.outcome.is_some() {
+        if next_is_immediate && armed.outcome.is_some() {
             let waits = self.submissions.is_busy();
             let next = self
                 .effects
                 .pop()
-                .filter(|next| is_of(EffectClass::Any, next) && !(waits && next.is_disk()));
+                .filter(|next| is_in_class(EffectClass::Any, next) && !(waits && next.is_disk()));
             world.set_next_effect(next.map(|next| next.kind()));
         }
-        self.end(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
-        self.restart_after(world, armed.down);
+        self.terminate(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
+        self.restart_after(world, armed.downtime);
     }
 }
 
 /// Returns `true` if `effect` belongs to `class`.
-fn is_of<M>(class: EffectClass, effect: &Effect<M>) -> bool {
+fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
     match (class, effect) {
-        (_, Effect::Called(called)) => is_of(class, &called.effect),
-        (EffectClass::Any, effect) => !matches!(effect, Effect::Note(_) | Effect::Submit { .. }),
+        (_, Effect::Resolved(called)) => is_in_class(class, &called.effect),
+        (EffectClass::Any, effect) => {
+            !matches!(effect, Effect::RaftEvent(_) | Effect::Submit { .. })
+        }
         (EffectClass::Write, effect) => {
             matches!(effect, Effect::Append { .. } | Effect::Write { .. })
         }

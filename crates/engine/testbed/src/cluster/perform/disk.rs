@@ -1,32 +1,32 @@
 use squall_system::{DiskError, DiskFailure, DiskFault, Effect, Input, Nanos, System};
-use squall_trace::{FaultId, Kind};
+use squall_trace::{EventKind, FaultId};
 
 use super::Done;
-use crate::cluster::slot::{Slot, Waiting};
+use crate::cluster::node::{QueuedInput, SimNode};
 use crate::world::World;
 
-impl<S: System> Slot<S> {
+impl<S: System> SimNode<S> {
     pub(super) fn perform_disk(
         &mut self,
         world: &mut World<'_, S::Message>,
         effect: Effect<S::Message>,
     ) -> Done {
-        if !is_answered(&effect)
+        if !is_resolved(&effect)
             && let Some(failure) = self.submissions.failure().cloned()
         {
             self.drop_effects(failure);
             return Done::Yes;
         }
         if let Effect::Append { data, .. } | Effect::Write { data, .. } = &effect {
-            self.compute(world, data.len() as u64);
+            self.charge_cpu(world, data.len() as u64);
         }
-        let debt = self.debt;
-        let (latency, takes_time) = self.time_of(world, &effect, debt);
-        if takes_time && latency + self.debt > 0 {
+        let pending_latency = self.pending_latency;
+        let (latency, takes_time) = self.disk_latency(world, &effect, pending_latency);
+        if takes_time && latency + self.pending_latency > 0 {
             self.current = Some(effect);
             return self.wait(world, latency);
         }
-        self.debt += latency;
+        self.pending_latency += latency;
         self.complete_disk(world, &effect);
         Done::Yes
     }
@@ -39,57 +39,65 @@ impl<S: System> Slot<S> {
         effect: &Effect<S::Message>,
     ) {
         let cause = self.cause;
-        if let Err(error) = self.change_disk(world, effect, cause)
-            && !is_answered(effect)
+        if let Err(error) = self.apply_to_disk(world, effect, cause)
+            && !is_resolved(effect)
         {
-            self.drop_effects(DiskFailure::of(effect, error));
+            self.drop_effects(DiskFailure::new(effect, error));
         }
     }
 
     /// Samples the latency of a disk operation that starts after the given pending latency. Also
     /// returns whether it blocks, which is the case for syncs and during a disk stall.
-    pub(super) fn time_of<M>(
+    pub(super) fn disk_latency<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
         effect: &Effect<M>,
-        debt: Nanos,
+        pending_latency: Nanos,
     ) -> (Nanos, bool) {
         let now = world.now();
         let latency = self.disk.borrow_mut().latency(effect);
         let (until, fault) = self.stall;
-        let stalled = until.saturating_sub(now + debt);
+        let stalled = until.saturating_sub(now + pending_latency);
         if stalled > 0 {
             let (cause, path, what) = (self.cause, effect.path().clone(), DiskFault::Stall);
-            world.record(cause, Kind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
+            world
+                .record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
         }
         (latency + stalled, stalled > 0 || effect.is_sync())
     }
 
     /// Applies an operation to the disk and records the result.
-    pub(super) fn change_disk<M>(
+    pub(super) fn apply_to_disk<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
         effect: &Effect<M>,
         cause: u64,
     ) -> Result<(), DiskError> {
         let result = self.disk.borrow_mut().perform(effect);
-        if !self.disk.borrow().is_quiet() {
-            self.record_struck(world, 0);
+        if !self.disk.borrow().no_faults_injected() {
+            self.record_disk_faults(world, 0);
         }
         let (bytes, error) = (result.unwrap_or(0), result.err());
         let path = effect.path().clone();
-        world.record(cause, Kind::Disk { node: self.id, act: effect.kind(), path, bytes, error });
+        world.record(
+            cause,
+            EventKind::Disk { node: self.id, act: effect.kind(), path, bytes, error },
+        );
         result.map(|_| ())
     }
 
     /// Records the faults that the disk has injected since the last call. Those without a fault id
     /// are attributed to `number`.
-    pub(crate) fn record_struck(&mut self, world: &mut World<'_, S::Message>, number: FaultId) {
+    pub(crate) fn record_disk_faults(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        number: FaultId,
+    ) {
         let cause = self.cause;
-        let struck = self.disk.borrow_mut().take_injected();
-        for squall_sim::InjectedFault { what, fault, path, bytes } in struck {
+        let injected = self.disk.borrow_mut().take_injected();
+        for squall_sim::InjectedDiskFault { kind: what, fault, path, bytes } in injected {
             let fault = if fault == 0 { number } else { fault };
-            world.record(cause, Kind::DiskFault { node: self.id, fault, what, path, bytes });
+            world.record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes });
         }
     }
 
@@ -99,11 +107,11 @@ impl<S: System> Slot<S> {
         self.effects.clear();
         let input = Input::DiskFailed(DiskFailure { dropped, ..failure });
         let cause = self.cause;
-        self.mailbox.push_front(Waiting { input, cause });
+        self.mailbox.push_front(QueuedInput { input, cause });
     }
 }
 
 /// Returns `true` if the effect is a synchronous call whose result the node has already received.
-fn is_answered<M>(effect: &Effect<M>) -> bool {
-    matches!(effect, Effect::Called(called) if called.is_answered)
+fn is_resolved<M>(effect: &Effect<M>) -> bool {
+    matches!(effect, Effect::Resolved(called) if called.is_result_returned)
 }

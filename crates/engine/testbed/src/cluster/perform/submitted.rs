@@ -1,12 +1,12 @@
 use squall_system::{DiskFailure, FileEffect, Input, System};
 
-use crate::cluster::slot::Slot;
+use crate::cluster::node::SimNode;
 use crate::cluster::submissions::Submission;
-use crate::world::{NodeDue, World};
+use crate::world::{ScheduledNodeEvent, World};
 
-impl<S: System> Slot<S> {
+impl<S: System> SimNode<S> {
     /// Queues the input that reports a submission's completion.
-    fn post_end(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
+    fn post_completion(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
         self.post(Input::Completed { token: submission.token, failure }, submission.cause);
     }
 
@@ -32,13 +32,13 @@ impl<S: System> Slot<S> {
         let submission = Submission { token, effects: effects.into(), cause: self.cause };
         if let Some(failure) = self.submissions.failure.clone() {
             let dropped = submission.effects.len();
-            return self.post_end(&submission, Some(DiskFailure { dropped, ..failure }));
+            return self.post_completion(&submission, Some(DiskFailure { dropped, ..failure }));
         }
         let is_idle = !self.submissions.is_busy();
         self.submissions.waiting.push_back(submission);
         self.effects.set_submitting(true);
         if is_idle {
-            self.work_off(world);
+            self.drive_submissions(world);
         }
     }
 
@@ -47,33 +47,33 @@ impl<S: System> Slot<S> {
         if let Some(effect) = self.submissions.current.take() {
             self.complete_submitted(world, &effect);
         }
-        self.work_off(world);
-        self.serve(world);
+        self.drive_submissions(world);
+        self.run_until_blocked(world);
     }
 
     /// Performs submitted operations in order until one has to wait.
-    fn work_off(&mut self, world: &mut World<'_, S::Message>) {
+    fn drive_submissions(&mut self, world: &mut World<'_, S::Message>) {
         while let Some(first) = self.submissions.waiting.front_mut() {
             let next = first.effects.pop_front();
-            let debt = self.submissions.debt;
+            let pending_latency = self.submissions.pending_latency;
             if let Some(effect) = next {
                 if self.crash.is_some() && self.crashes_at(world, &effect) {
                     return;
                 }
-                let (latency, takes_time) = self.time_of(world, &effect, debt);
+                let (latency, takes_time) = self.disk_latency(world, &effect, pending_latency);
                 let submissions = &mut self.submissions;
-                submissions.debt += latency;
-                if takes_time && submissions.debt > 0 {
+                submissions.pending_latency += latency;
+                if takes_time && submissions.pending_latency > 0 {
                     submissions.current = Some(effect);
-                    return self.pass_time(world);
+                    return self.wait_for_submission(world);
                 }
                 self.complete_submitted(world, &effect);
-            } else if debt > 0 {
-                return self.pass_time(world);
+            } else if pending_latency > 0 {
+                return self.wait_for_submission(world);
             } else {
                 let ended =
                     self.submissions.waiting.pop_front().expect("a submission is in flight");
-                self.post_end(&ended, None);
+                self.post_completion(&ended, None);
             }
         }
         self.effects.set_submitting(false);
@@ -82,20 +82,20 @@ impl<S: System> Slot<S> {
         }
     }
 
-    fn pass_time(&mut self, world: &mut World<'_, S::Message>) {
-        let after = std::mem::take(&mut self.submissions.debt);
-        self.schedule(world, after, NodeDue::Submitted);
+    fn wait_for_submission(&mut self, world: &mut World<'_, S::Message>) {
+        let after = std::mem::take(&mut self.submissions.pending_latency);
+        self.schedule(world, after, ScheduledNodeEvent::Submitted);
     }
 
     /// Applies a submitted operation to the disk. If it fails, all pending submissions fail with
     /// it.
     fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
         let cause = self.submissions.waiting.front().expect("a submission is in flight").cause;
-        let Err(error) = self.change_disk(world, effect, cause) else { return };
-        let failure = DiskFailure::of(effect, error);
+        let Err(error) = self.apply_to_disk(world, effect, cause) else { return };
+        let failure = DiskFailure::new(effect, error);
         for submission in std::mem::take(&mut self.submissions.waiting) {
             let dropped = submission.effects.len();
-            self.post_end(&submission, Some(DiskFailure { dropped, ..failure.clone() }));
+            self.post_completion(&submission, Some(DiskFailure { dropped, ..failure.clone() }));
         }
         self.submissions.failure = Some(failure);
     }

@@ -15,7 +15,7 @@ type Packet = Message<Term, ()>;
 
 /// A candidate must only count votes from its current term (*Raft §5.2*).
 #[test]
-fn a_vote_of_an_earlier_term_elects() {
+fn candidate_counts_vote_from_earlier_term() {
     let vote = Message::VoteResponse { from_id: 2, term: 1, vote_granted: true };
     let (network, _) = run(0, vec![None, None, Some(vote)]);
     assert_eq!(network.leader, Some(1));
@@ -25,14 +25,14 @@ fn a_vote_of_an_earlier_term_elects() {
 /// compacted.
 #[test]
 #[should_panic(expected = "LogCompacted")]
-fn entries_before_the_snapshot_panic() {
+fn append_before_snapshot_index_panics() {
     run(3, vec![append(1, 0, 3, 3), append(1, 0, 3, 3)]);
 }
 
 /// A follower must replace an entry that conflicts with the leader's (*Raft §5.3*), but fails to do
 /// so after a snapshot.
 #[test]
-fn a_replaced_entry_is_applied() {
+fn conflicting_entry_is_applied_after_snapshot() {
     let turns = || vec![append(1, 0, 4, 3), append(2, 3, 1, 4)];
     assert_eq!(run(0, turns()).1, [1, 1, 1, 2]);
     assert_eq!(run(3, turns()).1, [1, 1, 1, 1]);
@@ -40,7 +40,7 @@ fn a_replaced_entry_is_applied() {
 
 /// The log with the later last term is more up to date, regardless of length (*Raft §5.4.1*).
 #[test]
-fn a_longer_log_and_a_newer_one_get_no_vote() {
+fn vote_requires_both_longer_and_newer_log() {
     let is_granted = |log, request| {
         let (network, _) = run(0, vec![log, Some(request)]);
         matches!(network.sent.last(), Some(Message::VoteResponse { vote_granted: true, .. }))
@@ -54,7 +54,7 @@ fn a_longer_log_and_a_newer_one_get_no_vote() {
 /// figure 2*).
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the library reads the real clock")]
-fn a_refused_vote_restarts_the_timeout() {
+fn rejected_vote_resets_election_timer() {
     let timeout = Duration::from_millis(50);
     let mut refused = Instant::now();
     let turns = [append(1, 0, 1, 0), Some(vote_request(0, 0)), None].into_iter().inspect(|turn| {
@@ -74,7 +74,7 @@ fn a_refused_vote_restarts_the_timeout() {
 
 /// A node that sees a later term must become a follower (*Raft §5.1*).
 #[test]
-fn a_leader_ignores_the_leader_of_a_later_term() {
+fn leader_ignores_append_from_later_term() {
     let vote = Message::VoteResponse { from_id: 2, term: 1, vote_granted: true };
     let (network, _) = run(0, vec![None, Some(vote), append(2, 0, 1, 1)]);
     assert_eq!(network.leader, Some(1));

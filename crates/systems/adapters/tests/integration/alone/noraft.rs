@@ -8,7 +8,7 @@ use noraft_old::{
 /// Version 0.4.0 compares log lengths instead of last terms, so a candidate with a long, outdated
 /// log can win and overwrite committed entries (*Raft §5.4.1*).
 #[test]
-fn noraft_votes_for_a_log_that_ends_in_an_older_term() {
+fn grants_vote_to_longer_but_outdated_log() {
     let mut config = ClusterConfig::new();
     config.voters.extend([1, 2, 3].map(NodeId::new));
     let log = [LogEntry::ClusterConfig(config), LogEntry::Term(Term::new(4)), LogEntry::Command];
@@ -31,7 +31,7 @@ fn noraft_votes_for_a_log_that_ends_in_an_older_term() {
 /// In version 0.4.0, a leader that removes itself forgets its vote, and can vote again in the same
 /// term (*Raft §5.2*).
 #[test]
-fn noraft_votes_twice_after_its_removal() {
+fn removed_leader_votes_twice_in_0_4() {
     let [id, other, third] = [1, 2, 3].map(NodeId::new);
     let mut node = Node::start(id);
     node.create_cluster(&[id]);
@@ -57,7 +57,7 @@ fn noraft_votes_twice_after_its_removal() {
 
 /// Version 0.7.1 still votes twice after removing itself.
 #[test]
-fn the_newest_noraft_votes_twice_after_its_removal() {
+fn removed_leader_votes_twice_in_0_7() {
     use noraft::{Message, Node, NodeId};
     let [id, from, third] = [1, 2, 3].map(NodeId::new);
     let mut node = Node::start(id);
@@ -76,7 +76,7 @@ fn the_newest_noraft_votes_twice_after_its_removal() {
 /// The election timer must only be reset by the leader's messages and by granting a vote (*Raft,
 /// figure 2*).
 #[test]
-fn noraft_restarts_its_timeout_when_it_refuses_a_vote() {
+fn rejected_vote_resets_election_timer() {
     let term = Term::new(1);
     let log = LogEntries::from_iter(LogPosition::ZERO, [LogEntry::Term(term)]);
     let log = Log::new(ClusterConfig::new(), log);
@@ -89,7 +89,7 @@ fn noraft_restarts_its_timeout_when_it_refuses_a_vote() {
 
 /// A sole voter is a majority by itself, but version 0.4.0 only checks for that when it is elected.
 #[test]
-fn a_leader_that_is_left_alone_commits_nothing() {
+fn sole_remaining_voter_cannot_commit() {
     let [id, from] = [1, 2].map(NodeId::new);
     let mut node = Node::start(id);
     node.create_cluster(&[id, from]);
@@ -105,7 +105,7 @@ fn a_leader_that_is_left_alone_commits_nothing() {
 
 /// A node whose removal is uncommitted must still stand for election (*thesis §4.2.2*).
 #[test]
-fn a_leader_that_is_half_removed_neither_stands_nor_votes() {
+fn uncommitted_self_removal_blocks_elections() {
     use noraft::{Message, Node, NodeId};
     let [id, from] = [1, 2].map(NodeId::new);
     let mut node = Node::start(id);

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// A follower that catches up with a delta snapshot loses the entries that it had already decided.
 #[test]
-fn a_delta_snapshot_loses_decided_entries() {
+fn delta_snapshot_loses_decided_entries() {
     let mut cluster = Cluster::new();
     cluster.0[1].append(Write(1)).unwrap();
     cluster.settle(|_| true);
@@ -26,7 +26,7 @@ fn a_delta_snapshot_loses_decided_entries() {
 /// A follower that resynchronizes while it holds a stop sign counts it twice, and can then no
 /// longer read the preceding entries.
 #[test]
-fn a_stop_sign_is_counted_twice() {
+fn stop_sign_is_counted_twice() {
     let mut cluster = Cluster::new();
     cluster.0[1].append(Write(1)).unwrap();
     cluster.0[1].reconfigure(members(2), None).unwrap();
@@ -42,7 +42,7 @@ fn a_stop_sign_is_counted_twice() {
 /// A lost `Decide` is never resent, although other messages are resent after
 /// `resend_message_tick_timeout`.
 #[test]
-fn the_last_decide_is_never_sent_again() {
+fn lost_decide_is_never_resent() {
     let mut cluster = Cluster::new();
     cluster.0[1].append(Write(1)).unwrap();
     cluster.settle(|message| !matches!(message, Message::SequencePaxos(it) if matches!(it.msg, PaxosMsg::Decide(_))));
@@ -53,7 +53,7 @@ fn the_last_decide_is_never_sent_again() {
 /// The leader resends an unacknowledged stop sign, but a follower that already has it never
 /// acknowledges it again.
 #[test]
-fn a_stop_sign_is_answered_once() {
+fn stop_sign_is_acknowledged_only_once() {
     let mut cluster = Cluster::new();
     cluster.0[1].reconfigure(members(2), None).unwrap();
     cluster.settle(|message| message.get_sender() == 2);

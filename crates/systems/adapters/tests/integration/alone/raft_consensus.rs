@@ -37,7 +37,7 @@ impl Node {
     }
 
     /// Delivers a message, and returns the node's replies to the sender.
-    fn hear(&mut self, from: u64, message: impl Into<PeerMessage>) -> Vec<PeerMessage> {
+    fn deliver(&mut self, from: u64, message: impl Into<PeerMessage>) -> Vec<PeerMessage> {
         self.asked.clear();
         self.raft.apply_peer_message(&mut self.asked, ServerId(from), message.into()).unwrap();
         self.asked.peer_messages.remove(&ServerId(from)).unwrap_or_default()
@@ -47,43 +47,43 @@ impl Node {
 /// A leader must only commit by counting replicas for entries from its own term (*Raft §5.4.2,
 /// figure 8*).
 #[test]
-fn a_leader_commits_an_entry_of_an_earlier_term() {
+fn leader_commits_entry_from_earlier_term() {
     let mut node = Node::with_log(&[1, 2]);
     node.elect();
-    node.hear(2, RequestVoteResponse::Granted(Term(3)));
-    node.hear(2, AppendEntriesResponse::Success(Term(3), LogIndex(2)));
+    node.deliver(2, RequestVoteResponse::Granted(Term(3)));
+    node.deliver(2, AppendEntriesResponse::Success(Term(3), LogIndex(2)));
     assert_eq!(node.applied.try_iter().count(), 2);
 }
 
 /// A follower must acknowledge only the entries that match the leader's, not its whole log (*Raft,
 /// figure 2*).
 #[test]
-fn a_follower_acknowledges_entries_of_another_leader() {
+fn follower_acknowledges_unmatched_entries() {
     let mut node = Node::with_log(&[1]);
-    let answer = node.hear(2, heartbeat(2, 0));
+    let answer = node.deliver(2, heartbeat(2, 0));
     assert_eq!(answer, [AppendEntriesResponse::Success(Term(2), LogIndex(1)).into()]);
 }
 
 /// A node must vote at most once per term (*Raft §5.2*).
 #[test]
-fn a_candidate_that_follows_another_votes_again_in_its_term() {
+fn former_candidate_votes_twice_in_one_term() {
     let mut node = Node::with_log(&[]);
     node.elect();
-    node.hear(2, heartbeat(1, 0));
+    node.deliver(2, heartbeat(1, 0));
     let (term, last_log_index, last_log_term) = (Term(1), LogIndex(0), Term(0));
-    let answer = node.hear(3, RequestVoteRequest { term, last_log_index, last_log_term });
+    let answer = node.deliver(3, RequestVoteRequest { term, last_log_index, last_log_term });
     assert_eq!(answer, [RequestVoteResponse::Granted(Term(1)).into()]);
 }
 
 /// The log with the later last term is more up to date, regardless of length (*Raft §5.4.1*).
 #[test]
-fn a_longer_log_and_a_newer_one_refuse_each_other() {
+fn longer_and_newer_logs_reject_each_other() {
     let (longer, newer) = (&[1, 1][..], &[2][..]);
     for (voter, candidate) in [(longer, newer), (newer, longer)] {
         let (last_log_index, last_log_term) =
             (LogIndex(candidate.len() as u64), Term(candidate[0]));
         let request = RequestVoteRequest { term: Term(3), last_log_index, last_log_term };
-        let answer = Node::with_log(voter).hear(2, request);
+        let answer = Node::with_log(voter).deliver(2, request);
         assert_eq!(answer, [RequestVoteResponse::InconsistentLog(Term(3)).into()]);
     }
 }
@@ -91,7 +91,7 @@ fn a_longer_log_and_a_newer_one_refuse_each_other() {
 /// The only node of a cluster has persisted a vote for itself, and must be able to restart with it.
 #[test]
 #[should_panic(expected = "voted_for")]
-fn a_lone_node_cannot_start_again() {
+fn single_node_panics_after_restart() {
     let mut log = MemLog::new();
     log.set_voted_for(ServerId(1)).unwrap();
     let raft = Consensus::new(ServerId(1), Vec::new(), log, ChannelStateMachine::new().0);
@@ -101,9 +101,9 @@ fn a_lone_node_cannot_start_again() {
 /// An append without entries must still advance the follower's commit index (*Raft §5.3, figure
 /// 2*).
 #[test]
-fn a_follower_learns_no_commit_from_a_heartbeat() {
+fn heartbeat_does_not_advance_commit_index() {
     let mut node = Node::with_log(&[1]);
-    let answer = node.hear(2, heartbeat(1, 1));
+    let answer = node.deliver(2, heartbeat(1, 1));
     assert_eq!(answer, [AppendEntriesResponse::Success(Term(1), LogIndex(1)).into()]);
     assert_eq!(node.applied.try_iter().count(), 0);
 }

@@ -4,7 +4,7 @@ use raft_io::{Action, Event, MemoryLog, RaftConfig, RaftLog, RaftNode};
 
 /// A new leader's first entry repeats the configuration, but omits the learners.
 #[test]
-fn a_leader_of_raft_io_drops_the_learners() {
+fn new_leader_drops_learners() {
     let mut log = MemoryLog::new();
     log.append(&[raft_io::LogEntry::config_with_learners(1, 1, &[1], &[2])]).unwrap();
     let mut node = RaftNode::with_log(RaftConfig::single(1), log);
@@ -30,7 +30,7 @@ fn settle(nodes: &mut [RaftNode], id: u64, event: Event) {
 /// A leader that is removing itself must not count toward the new majority (*thesis §4.2.2*), but
 /// it does for reads.
 #[test]
-fn a_leader_that_removes_itself_reads_stale() {
+fn self_removing_leader_serves_stale_read() {
     let mut nodes = [(1, 2), (2, 1)].map(|(id, peer)| RaftNode::new(RaftConfig::new(id, [peer])));
     while !nodes[0].is_leader() {
         settle(&mut nodes, 1, Event::Tick);
@@ -53,7 +53,7 @@ fn a_leader_that_removes_itself_reads_stale() {
 /// A leader must abort a transfer after an election timeout and accept writes again (*thesis
 /// §3.10*).
 #[test]
-fn a_transfer_to_a_lost_node_never_ends() {
+fn transfer_to_unreachable_node_never_times_out() {
     let mut nodes =
         [(1, 2), (2, 1)].map(|(id, peer)| RaftNode::new(RaftConfig::new(id, [peer, 3])));
     while !nodes[0].is_leader() {
@@ -72,7 +72,7 @@ fn a_transfer_to_a_lost_node_never_ends() {
 /// number. A restarted leader numbers its probes from 0 again, so it accepts that response as
 /// confirming new reads.
 #[test]
-fn a_probe_of_an_earlier_term_confirms_reads() {
+fn probe_from_earlier_term_confirms_reads() {
     let mut nodes = elected_pair();
     let probes = (0..2).flat_map(|id| nodes[0].step(Event::Read { id }).unwrap());
     let Some(Action::Send { message: late, .. }) = probes.last() else {
@@ -96,7 +96,7 @@ fn a_probe_of_an_earlier_term_confirms_reads() {
 
 /// A node whose removal is uncommitted must still stand for election (*thesis §4.2.2*).
 #[test]
-fn a_leader_that_restarts_during_its_removal_blocks_elections() {
+fn restart_during_self_removal_blocks_elections() {
     let mut nodes = elected_pair();
     nodes[0].step(Event::RemoveServer(1)).unwrap();
     nodes[0] = restarted(&nodes[0]);

@@ -87,7 +87,7 @@ fn acknowledge(node: &mut Node) {
 /// steps down (*Raft §5.1*). The library relies on that server starting an election instead, which
 /// a learner never does.
 #[test]
-fn a_learner_of_a_later_term_is_lost() {
+fn learner_with_higher_term_is_stranded() {
     for (check_quorum, answers) in [(false, 0), (true, 1)] {
         let config = Config { id: 1, check_quorum, ..Config::default() };
         let mut learner = start(&config, &[2, 3], &[1]);
@@ -104,7 +104,7 @@ fn a_learner_of_a_later_term_is_lost() {
 /// its own progress in step 7.
 #[test]
 #[should_panic(expected = "called `Option::unwrap()` on a `None` value")]
-fn a_leader_that_removes_itself_panics() {
+fn self_removing_leader_panics() {
     let mut node = leader(&Config::new(1), &[1, 2]);
     let mut removal = ConfChangeSingle { node_id: 1, ..ConfChangeSingle::default() };
     removal.set_change_type(ConfChangeType::RemoveNode);
@@ -119,7 +119,7 @@ fn a_leader_that_removes_itself_panics() {
 /// With `LeaseBased`, an isolated leader serves reads for almost two election timeouts, although a
 /// new leader can be elected after one. This requires no clock drift.
 #[test]
-fn a_lease_outlives_an_election_timeout() {
+fn lease_outlives_election_timeout() {
     let read_only_option = ReadOnlyOption::LeaseBased;
     let config =
         Config { id: 1, check_quorum: true, pre_vote: true, read_only_option, ..Config::default() };
@@ -139,7 +139,7 @@ fn a_lease_outlives_an_election_timeout() {
 /// library doesn't check that they follow its index, so the receiver acknowledges entries that it
 /// doesn't have.
 #[test]
-fn batched_entries_do_not_follow_their_message() {
+fn batch_append_sends_noncontiguous_entries() {
     let config = Config { id: 1, batch_append: true, ..Config::default() };
     let mut node = leader(&config, &[1, 2, 3]);
     let held = node.raft.raft_log.last_index();
@@ -161,7 +161,7 @@ fn batched_entries_do_not_follow_their_message() {
 /// A late duplicate of a follower's ReadIndex request is queued behind newer reads. A duplicate of
 /// the old heartbeat response then confirms all of them, without any new quorum check.
 #[test]
-fn a_copied_request_confirms_later_reads() {
+fn duplicate_read_index_confirms_later_reads() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     let name = |bytes: &'static [u8]| bytes.to_vec();
     let entry = Entry { data: name(b"old").into(), ..Entry::default() };
@@ -187,7 +187,7 @@ fn a_copied_request_confirms_later_reads() {
 /// The entry that leaves a joint configuration has no data, and the documented loop skips empty
 /// entries.
 #[test]
-fn the_documented_steps_never_leave_a_joint_configuration() {
+fn documented_loop_never_leaves_joint_configuration() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);
     let change_type = ConfChangeType::AddLearnerNode;
     let add = |node_id| ConfChangeSingle { change_type, node_id, ..Default::default() };
@@ -205,7 +205,7 @@ fn the_documented_steps_never_leave_a_joint_configuration() {
 /// a restarted node can use a configuration that is two changes old, and commit without nodes that
 /// may have elected another leader.
 #[test]
-fn a_node_that_forgets_a_commit_decides_alone() {
+fn unsaved_commit_index_allows_commit_without_quorum() {
     let mut node = start(&Config::new(1), &[1], &[]);
     node.campaign().unwrap();
     proceed(&mut node);

@@ -16,7 +16,7 @@ use tokio::task::{LocalSet, spawn_local, yield_now};
 use node::{State, Types, start};
 
 #[test]
-fn a_deposed_leader_sends_the_entries_of_its_successor() {
+fn deposed_leader_replicates_successors_entries() {
     run(async {
         // Entry 2 from term 1 reaches only node 2.
         let state = State { acknowledged: Some(id(1, 2)), cut_off: vec![3, 4, 5], ..leader() };
@@ -24,7 +24,7 @@ fn a_deposed_leader_sends_the_entries_of_its_successor() {
         let _second = raft.client_write_ff(()).await.unwrap();
         settle().await;
         let disk = world.0.borrow().clone();
-        let (follower, its_world) = start(2, State { applied: Vec::new(), ..disk }).await;
+        let (follower, follower_world) = start(2, State { applied: Vec::new(), ..disk }).await;
 
         // A slow heartbeat to node 2 delays the queued command to replicate entry 3.
         world.0.borrow_mut().acknowledged = None;
@@ -45,12 +45,12 @@ fn a_deposed_leader_sends_the_entries_of_its_successor() {
         assert!(follower.append_entries(late).await.unwrap().is_success());
         replicate(&follower, 3, id(3, 3), &[], id(3, 3)).await;
         assert_eq!(world.0.borrow().applied[2..], [id(3, 2), id(3, 3)]);
-        assert_eq!(its_world.0.borrow().applied[2..], [id(1, 2), id(3, 3)]);
+        assert_eq!(follower_world.0.borrow().applied[2..], [id(1, 2), id(3, 3)]);
     });
 }
 
 #[test]
-fn a_higher_vote_before_a_snapshot_ends_the_leader() {
+fn higher_vote_before_snapshot_is_fatal() {
     run(async {
         let state = State {
             snapshot: snapshot_at(id(1, 1)),
@@ -71,7 +71,7 @@ fn a_higher_vote_before_a_snapshot_ends_the_leader() {
 }
 
 #[test]
-fn the_log_is_purged_before_the_snapshot_is_there() {
+fn log_is_purged_before_snapshot_is_installed() {
     run(async {
         let (raft, world) = start(1, State { is_slow: true, ..leader() }).await;
         let installed = spawn_local(install_snapshot(raft));
@@ -82,7 +82,7 @@ fn the_log_is_purged_before_the_snapshot_is_there() {
 }
 
 #[test]
-fn a_write_under_a_snapshot_is_never_answered() {
+fn write_covered_by_snapshot_never_completes() {
     run(async {
         let (raft, world) = start(1, leader()).await;
         let written = spawn_local(raft.client_write_ff(()).await.unwrap());
@@ -95,7 +95,7 @@ fn a_write_under_a_snapshot_is_never_answered() {
 }
 
 #[test]
-fn a_restarted_leader_reads_before_what_it_announced_as_committed() {
+fn restarted_leader_reads_below_announced_commit() {
     run(async {
         let state = State { is_slow: true, acknowledged: Some(id(1, 2)), ..leader() };
         let (raft, world) = start(1, state).await;
@@ -111,7 +111,7 @@ fn a_restarted_leader_reads_before_what_it_announced_as_committed() {
 }
 
 #[test]
-fn a_write_is_applied_after_forward_to_leader() {
+fn write_is_applied_after_forward_to_leader_error() {
     run(async {
         let (raft, world) = start(1, leader()).await;
         let written = raft.client_write_ff(()).await.unwrap();

@@ -46,11 +46,11 @@ pub(crate) struct State {
 /// Acts as the node's log, state machine and network. The second field is the target peer when it
 /// is used as a network client.
 #[derive(Clone)]
-pub(crate) struct World(pub(crate) Rc<RefCell<State>>, u64);
+pub(crate) struct TestBackend(pub(crate) Rc<RefCell<State>>, u64);
 
 /// Starts a node, with timeouts so long that no timer fires during a test.
-pub(crate) async fn start(id: u64, state: State) -> (Raft<Types>, World) {
-    let world = World(Rc::new(state.into()), 0);
+pub(crate) async fn start(id: u64, state: State) -> (Raft<Types>, TestBackend) {
+    let world = TestBackend(Rc::new(state.into()), 0);
     let config = Config {
         heartbeat_interval: 1_000_000,
         election_timeout_min: 2_000_000,
@@ -61,7 +61,7 @@ pub(crate) async fn start(id: u64, state: State) -> (Raft<Types>, World) {
     (raft.unwrap(), world)
 }
 
-impl World {
+impl TestBackend {
     async fn wait_while(&self, holds: impl Fn(&State) -> bool) {
         while holds(&self.0.borrow()) {
             tokio::task::yield_now().await;
@@ -69,7 +69,7 @@ impl World {
     }
 }
 
-impl RaftLogReader<Types> for World {
+impl RaftLogReader<Types> for TestBackend {
     async fn try_get_log_entries<R: RangeBounds<u64>>(
         &mut self,
         range: R,
@@ -79,15 +79,15 @@ impl RaftLogReader<Types> for World {
     }
 }
 
-impl RaftLogStorage<Types> for World {
-    type LogReader = World;
+impl RaftLogStorage<Types> for TestBackend {
+    type LogReader = TestBackend;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, Failure> {
         let last_log_id = self.0.borrow().log.last().map(|entry| entry.log_id);
         Ok(LogState { last_purged_log_id: self.0.borrow().snapshot.last_log_id, last_log_id })
     }
 
-    async fn get_log_reader(&mut self) -> World {
+    async fn get_log_reader(&mut self) -> TestBackend {
         self.clone()
     }
 
@@ -131,8 +131,8 @@ impl RaftLogStorage<Types> for World {
     }
 }
 
-impl RaftStateMachine<Types> for World {
-    type SnapshotBuilder = World;
+impl RaftStateMachine<Types> for TestBackend {
+    type SnapshotBuilder = TestBackend;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, Members), Failure> {
         let meta = self.0.borrow().snapshot.clone();
@@ -147,7 +147,7 @@ impl RaftStateMachine<Types> for World {
         Ok(entries.into_iter().map(|entry| applied.push(entry.log_id)).collect())
     }
 
-    async fn get_snapshot_builder(&mut self) -> World {
+    async fn get_snapshot_builder(&mut self) -> TestBackend {
         self.clone()
     }
 
@@ -170,28 +170,29 @@ impl RaftStateMachine<Types> for World {
     }
 }
 
-impl RaftSnapshotBuilder<Types> for World {
+impl RaftSnapshotBuilder<Types> for TestBackend {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, Failure> {
         unreachable!("these tests never trigger a snapshot")
     }
 }
 
-impl RaftNetworkFactory<Types> for World {
-    type Network = World;
+impl RaftNetworkFactory<Types> for TestBackend {
+    type Network = TestBackend;
 
-    async fn new_client(&mut self, peer: u64, (): &()) -> World {
-        World(Rc::clone(&self.0), peer)
+    async fn new_client(&mut self, peer: u64, (): &()) -> TestBackend {
+        TestBackend(Rc::clone(&self.0), peer)
     }
 }
 
-type Answer<T, E = openraft::error::Infallible> = Result<T, RPCError<u64, (), RaftError<u64, E>>>;
+type RpcResult<T, E = openraft::error::Infallible> =
+    Result<T, RPCError<u64, (), RaftError<u64, E>>>;
 
-impl RaftNetwork<Types> for World {
+impl RaftNetwork<Types> for TestBackend {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Answer<AppendEntriesResponse<u64>> {
+    ) -> RpcResult<AppendEntriesResponse<u64>> {
         self.0.borrow_mut().sent.push(request.clone());
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         self.wait_while(|state| last > state.acknowledged || state.cut_off.contains(&self.1)).await;
@@ -203,11 +204,11 @@ impl RaftNetwork<Types> for World {
         &mut self,
         _: InstallSnapshotRequest<Types>,
         _: RPCOption,
-    ) -> Answer<InstallSnapshotResponse<u64>, InstallSnapshotError> {
+    ) -> RpcResult<InstallSnapshotResponse<u64>, InstallSnapshotError> {
         pending().await
     }
 
-    async fn vote(&mut self, _: VoteRequest<u64>, _: RPCOption) -> Answer<VoteResponse<u64>> {
+    async fn vote(&mut self, _: VoteRequest<u64>, _: RPCOption) -> RpcResult<VoteResponse<u64>> {
         pending().await
     }
 }

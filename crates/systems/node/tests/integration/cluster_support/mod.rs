@@ -12,10 +12,10 @@ use std::rc::Rc;
 
 use raft::eraftpb::Message;
 use squall_node::{Config, RaftNode};
-use squall_sim::{Chance, Delay, Disk, DiskOptions, SharedDisk, Stream, StreamName};
+use squall_sim::{Delay, Disk, DiskOptions, KeyedRng, RngStream, SharedDisk, StreamKey};
 use squall_system::{
-    Boot, Effect, Effects, FileEffect, Input, Nanos, NodeId, Note, Random, Reply, Request,
-    RequestId, Start, System, Timer, View,
+    Boot, Effect, Effects, FileEffect, Input, Nanos, NodeId, NodeStatus, RaftEvent, Random, Reply,
+    Request, RequestId, StartMode, System, Timer,
 };
 
 /// A node together with its disk and effect queue.
@@ -23,7 +23,7 @@ struct Host {
     disk: SharedDisk,
     effects: Effects<Box<Message>>,
     node: Option<RaftNode>,
-    start: Start,
+    start: StartMode,
     incarnation: u64,
     /// The submissions that the disk has not executed yet.
     submitted: VecDeque<(u64, Vec<FileEffect>)>,
@@ -44,9 +44,9 @@ impl Random for Fixed {
 }
 
 /// A seeded RNG, for randomized tests.
-struct Drawn(Stream);
+struct Seeded(RngStream);
 
-impl Random for Drawn {
+impl Random for Seeded {
     fn next_u64(&mut self) -> u64 {
         self.0.next_u64()
     }
@@ -58,18 +58,18 @@ struct Packet {
 }
 
 /// A cluster, its network, and a transcript of its effects.
-pub(crate) struct World {
+pub(crate) struct TestCluster {
     pub(crate) config: Config,
     /// If set, nodes get seeded random numbers instead of fixed election timeouts.
-    pub(crate) rng: Option<Chance>,
+    pub(crate) rng: Option<KeyedRng>,
     /// The partitioned links, as `(from, to)` pairs.
-    pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
+    pub(crate) partitioned: BTreeSet<(NodeId, NodeId)>,
     /// Whether submissions wait for an explicit call to `save`.
-    pub(crate) disks_wait: bool,
+    pub(crate) disks_paused: bool,
     /// Whether the transcript includes every effect instead of only the notable ones.
-    pub(crate) shows_all: bool,
+    pub(crate) verbose: bool,
     /// The transcript since it was last taken.
-    pub(crate) story: String,
+    pub(crate) transcript: String,
     /// The reply to each request.
     pub(crate) replies: BTreeMap<RequestId, Reply>,
     hosts: BTreeMap<NodeId, Host>,
@@ -78,15 +78,15 @@ pub(crate) struct World {
     now: Nanos,
 }
 
-impl World {
+impl TestCluster {
     pub(crate) fn new(config: Config) -> Self {
-        World {
+        TestCluster {
             config,
             rng: None,
-            cut: BTreeSet::new(),
-            disks_wait: false,
-            shows_all: false,
-            story: String::new(),
+            partitioned: BTreeSet::new(),
+            disks_paused: false,
+            verbose: false,
+            transcript: String::new(),
             replies: BTreeMap::new(),
             hosts: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -96,9 +96,9 @@ impl World {
     }
 
     /// Adds a node with an empty disk and starts it.
-    pub(crate) fn add(&mut self, id: NodeId, start: Start) {
-        let options = DiskOptions::sound(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
-        let disk = SharedDisk::new(Disk::new(options, id, &Chance::new(0)));
+    pub(crate) fn add(&mut self, id: NodeId, start: StartMode) {
+        let options = DiskOptions::fault_free(Delay::Fixed(0), Delay::Fixed(0), 512, 0, 0);
+        let disk = SharedDisk::new(Disk::new(options, id, &KeyedRng::new(0)));
         let effects = Effects::new(Rc::new(disk.clone()));
         let submitted = VecDeque::new();
         let host = Host { disk, effects, node: None, start, incarnation: 0, submitted };
@@ -111,7 +111,7 @@ impl World {
         let host = self.hosts.get_mut(&id).expect("the node exists");
         let incarnation = host.incarnation;
         let random: Box<dyn Random> = match &self.rng {
-            Some(rng) => Box::new(Drawn(rng.stream(StreamName::Node { id, incarnation }))),
+            Some(rng) => Box::new(Seeded(rng.stream(StreamKey::Node { id, incarnation }))),
             None => Box::new(Fixed {
                 id,
                 election_ticks: u64::from(self.config.election_ticks),
@@ -120,11 +120,11 @@ impl World {
         };
         host.incarnation += 1;
         let (now, start) = (self.now, host.start);
-        let boot = Boot { id, incarnation, now, start, has_lived: incarnation > 0, random };
+        let boot = Boot { id, incarnation, now, start, has_prior_state: incarnation > 0, random };
         match RaftNode::boot(&self.config, boot, &host.effects) {
             Ok(node) => host.node = Some(node),
             Err(halt) => {
-                let _ = writeln!(self.story, "n{id} cannot start: {}", halt.detail);
+                let _ = writeln!(self.transcript, "n{id} cannot start: {}", halt.detail);
             }
         }
         self.perform(id);
@@ -153,8 +153,8 @@ impl World {
         self.hosts.keys().copied().collect()
     }
 
-    pub(crate) fn view(&self, id: NodeId) -> Option<View> {
-        self.hosts[&id].node.as_ref().map(RaftNode::view)
+    pub(crate) fn view(&self, id: NodeId) -> Option<NodeStatus> {
+        self.hosts[&id].node.as_ref().map(RaftNode::status)
     }
 
     pub(crate) fn node(&self, id: NodeId) -> Option<&RaftNode> {
@@ -214,7 +214,7 @@ impl World {
     /// recipient is down.
     pub(crate) fn deliver_one(&mut self, link: (NodeId, NodeId)) {
         let (from, to) = link;
-        let arrives = !self.cut.contains(&link) && self.hosts[&to].node.is_some();
+        let arrives = !self.partitioned.contains(&link) && self.hosts[&to].node.is_some();
         let Some(packet) = self.take(link) else { return };
         if arrives {
             self.input(to, Input::Message { from, message: packet.message });
@@ -230,7 +230,7 @@ impl World {
     }
 
     /// Duplicates the oldest message on a link, queuing the copy last.
-    pub(crate) fn repeat_one(&mut self, link: (NodeId, NodeId)) {
+    pub(crate) fn duplicate_one(&mut self, link: (NodeId, NodeId)) {
         if let Some(queue) = self.links.get_mut(&link) {
             let message = queue.front().expect("the link has a message").message.clone();
             queue.push_back(Packet { message, report: None });
@@ -256,7 +256,7 @@ impl World {
         loop {
             let host = self.hosts.get_mut(&id).expect("the node exists");
             let Some(effect) = host.effects.pop() else { break };
-            describe(&mut self.story, id, &effect, self.shows_all);
+            describe(&mut self.transcript, id, &effect, self.verbose);
             if effect.is_disk() {
                 // Earlier submissions must execute first, except for background ones. The node is
                 // told of their completion later.
@@ -264,7 +264,7 @@ impl World {
                 let before =
                     before.by_ref().filter(|(token, _)| token & squall_node::BACKGROUND == 0);
                 let before: Vec<_> = before.flat_map(|(_, all)| all.drain(..)).collect();
-                let waits = self.disks_wait && self.rng.is_none() && !before.is_empty();
+                let waits = self.disks_paused && self.rng.is_none() && !before.is_empty();
                 assert!(!waits, "the script makes the node block on a paused disk");
                 for submitted in before {
                     host.disk.borrow_mut().perform(&submitted).expect("the disk has no faults");
@@ -293,16 +293,16 @@ impl World {
                 _ => {}
             }
         }
-        while !self.disks_wait && self.save(id) {}
+        while !self.disks_paused && self.save(id) {}
     }
 }
 
 /// Appends a line for an effect to the transcript, if it is notable or `all` is set.
-fn describe(story: &mut String, id: NodeId, effect: &Effect<Box<Message>>, all: bool) {
+fn describe(transcript: &mut String, id: NodeId, effect: &Effect<Box<Message>>, all: bool) {
     let line = match effect {
         Effect::Reply { request, reply } => format!("r{request} {}", reply_text(reply)),
         Effect::Halt(halt) => format!("halts: {}, {}", halt.reason.name(), halt.detail),
-        Effect::Note(note) => match note_text(note, all) {
+        Effect::RaftEvent(event) => match event_text(event, all) {
             Some(text) => text,
             None => return,
         },
@@ -316,20 +316,20 @@ fn describe(story: &mut String, id: NodeId, effect: &Effect<Box<Message>>, all: 
         effect if all && effect.is_disk() => effect.name().to_owned(),
         _ => return,
     };
-    let _ = writeln!(story, "n{id} {line}");
+    let _ = writeln!(transcript, "n{id} {line}");
 }
 
-fn note_text(note: &Note, all: bool) -> Option<String> {
-    Some(match *note {
-        Note::Role { role, term, leader: 0 } => format!("{} t{term}", role.name()),
-        Note::Role { role, term, leader } => format!("{} t{term} of n{leader}", role.name()),
-        Note::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
+fn event_text(event: &RaftEvent, all: bool) -> Option<String> {
+    Some(match *event {
+        RaftEvent::Role { role, term, leader: 0 } => format!("{} t{term}", role.name()),
+        RaftEvent::Role { role, term, leader } => format!("{} t{term} of n{leader}", role.name()),
+        RaftEvent::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
             "recovered t{term} vote={vote} commit={commit} first={first_index} \
              snapshot={snapshot_index}"
         ),
-        Note::TailCut { bytes } => format!("cut {bytes} bytes"),
-        Note::Truncate { from } => format!("truncates from {from}"),
-        Note::Conf { index, voters, outgoing, learners } => {
+        RaftEvent::TailCut { bytes } => format!("cut {bytes} bytes"),
+        RaftEvent::Truncate { from } => format!("truncates from {from}"),
+        RaftEvent::Conf { index, voters, outgoing, learners } => {
             let mut text = format!("conf@{index} {voters}");
             if !outgoing.is_empty() {
                 let _ = write!(text, " leaving {outgoing}");
@@ -339,24 +339,26 @@ fn note_text(note: &Note, all: bool) -> Option<String> {
             }
             text
         }
-        Note::SnapshotTaken { index, .. } => format!("snapshot {index}"),
-        Note::SnapshotSent { to, index } => format!("sends snapshot {index} to n{to}"),
-        Note::SnapshotInstalled { index, .. } => format!("installs snapshot {index}"),
-        Note::Compact { first_index } => format!("log begins at {first_index}"),
-        Note::Transfer { to } => format!("transfers to n{to}"),
-        Note::Proposed { request, forwarded: true } => format!("forwards r{request}"),
+        RaftEvent::SnapshotTaken { index, .. } => format!("snapshot {index}"),
+        RaftEvent::SnapshotSent { to, index } => format!("sends snapshot {index} to n{to}"),
+        RaftEvent::SnapshotInstalled { index, .. } => format!("installs snapshot {index}"),
+        RaftEvent::Compact { first_index } => format!("log begins at {first_index}"),
+        RaftEvent::Transfer { to } => format!("transfers to n{to}"),
+        RaftEvent::Proposed { request, forwarded: true } => format!("forwards r{request}"),
         _ if !all => return None,
-        Note::Append { index, term, kind, .. } => format!("entry {index} t{term} {}", kind.name()),
-        Note::Vote { term, candidate } => format!("vote t{term} n{candidate}"),
-        Note::Persisted { last_index, commit, .. } => {
+        RaftEvent::Append { index, term, kind, .. } => {
+            format!("entry {index} t{term} {}", kind.name())
+        }
+        RaftEvent::Vote { term, candidate } => format!("vote t{term} n{candidate}"),
+        RaftEvent::Persisted { last_index, commit, .. } => {
             format!("persisted last={last_index} commit={commit}")
         }
-        Note::Commit { index } => format!("commit {index}"),
-        Note::Apply { index, .. } => format!("apply {index}"),
-        Note::Read { request, index, .. } => format!("read r{request} @{index}"),
-        Note::Proposed { request, .. } => format!("proposes r{request}"),
-        Note::TransferEnded { to, moved } => format!("transfer to n{to} moved={moved}"),
-        Note::LeaseRefused { request } => format!("no lease for r{request}"),
+        RaftEvent::Commit { index } => format!("commit {index}"),
+        RaftEvent::Apply { index, .. } => format!("apply {index}"),
+        RaftEvent::Read { request, index, .. } => format!("read r{request} @{index}"),
+        RaftEvent::Proposed { request, .. } => format!("proposes r{request}"),
+        RaftEvent::TransferEnded { to, moved } => format!("transfer to n{to} moved={moved}"),
+        RaftEvent::LeaseRefused { request } => format!("no lease for r{request}"),
     })
 }
 
@@ -364,7 +366,7 @@ fn reply_text(reply: &Reply) -> String {
     use squall_system::{Output, Refusal, Response};
     match reply {
         Reply::Ok { response, index, path } => {
-            let what = match response {
+            let content = match response {
                 Response::Output(Output::Done) => "done".to_owned(),
                 Response::Output(Output::Swapped(swapped)) => format!("swapped={swapped}"),
                 Response::Output(Output::Value(None)) => "absent".to_owned(),
@@ -374,7 +376,7 @@ fn reply_text(reply: &Reply) -> String {
                 Response::Session(session) => format!("session={session}"),
                 Response::Changed => "changed".to_owned(),
             };
-            format!("ok {what} @{index} by {}", path.name())
+            format!("ok {content} @{index} by {}", path.name())
         }
         Reply::Failed(Refusal::NotLeader { hint }) => format!("failed not-leader hint=n{hint}"),
         Reply::Failed(refusal) => format!("failed {}", refusal.name()),

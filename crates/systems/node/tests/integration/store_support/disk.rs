@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use squall_node::store::Effects;
-use squall_system::files::directory;
-use squall_system::{DiskAnswer, DiskError, Effect, FileEffect, FilePath, Files};
+use squall_system::files::parent_dir;
+use squall_system::{DiskError, DiskOutcome, Effect, FileEffect, FilePath, Files};
 
 /// The sector size. The store assumes at least 512 bytes.
 const SECTOR_BYTES: usize = 512;
@@ -23,7 +23,7 @@ enum Change {
 
 /// The outcome of an unsynced change in a power failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum CrashOutcome {
     Survives,
     Vanishes,
     /// Only the even-numbered sectors of a write survive.
@@ -39,12 +39,12 @@ struct Image {
 }
 
 impl Image {
-    fn apply(&mut self, change: &Change, fate: Fate) {
-        if fate == Fate::Vanishes {
+    fn apply(&mut self, change: &Change, outcome: CrashOutcome) {
+        if outcome == CrashOutcome::Vanishes {
             return;
         }
         match change {
-            Change::Write { inode, offset, data } => self.write(*inode, *offset, data, fate),
+            Change::Write { inode, offset, data } => self.write(*inode, *offset, data, outcome),
             Change::Truncate { inode, len } => {
                 let len = *len;
                 self.inode(*inode).truncate(len);
@@ -71,12 +71,12 @@ impl Image {
         &mut self.inodes[inode]
     }
 
-    fn write(&mut self, inode: usize, offset: usize, data: &[u8], fate: Fate) {
+    fn write(&mut self, inode: usize, offset: usize, data: &[u8], outcome: CrashOutcome) {
         let bytes = self.inode(inode);
         let end = offset + data.len();
         for sector in offset / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES) {
-            let parity = if sector % 2 == 0 { Fate::Even } else { Fate::Odd };
-            if fate != Fate::Survives && fate != parity {
+            let parity = if sector % 2 == 0 { CrashOutcome::Even } else { CrashOutcome::Odd };
+            if outcome != CrashOutcome::Survives && outcome != parity {
                 continue;
             }
             let from = offset.max(sector * SECTOR_BYTES);
@@ -104,33 +104,38 @@ impl Disk {
     }
 
     /// Returns the possible outcomes of unsynced change `i`.
-    pub fn fates(&self, i: usize) -> &'static [Fate] {
+    pub fn outcomes(&self, i: usize) -> &'static [CrashOutcome] {
         match &self.dirty[i] {
             Change::Write { offset, data, .. }
                 if offset / SECTOR_BYTES != (offset + data.len() - 1) / SECTOR_BYTES =>
             {
-                &[Fate::Vanishes, Fate::Survives, Fate::Even, Fate::Odd]
+                &[
+                    CrashOutcome::Vanishes,
+                    CrashOutcome::Survives,
+                    CrashOutcome::Even,
+                    CrashOutcome::Odd,
+                ]
             }
-            _ => &[Fate::Vanishes, Fate::Survives],
+            _ => &[CrashOutcome::Vanishes, CrashOutcome::Survives],
         }
     }
 
     /// Simulates a power failure, with one outcome for each unsynced change.
-    pub fn crash(&mut self, fates: &[Fate]) {
-        assert_eq!(fates.len(), self.dirty.len());
-        for (change, fate) in self.dirty.iter().zip(fates) {
-            self.durable.apply(change, *fate);
+    pub fn crash(&mut self, outcomes: &[CrashOutcome]) {
+        assert_eq!(outcomes.len(), self.dirty.len());
+        for (change, outcome) in self.dirty.iter().zip(outcomes) {
+            self.durable.apply(change, *outcome);
         }
         self.dirty.clear();
         self.current = self.durable.clone();
     }
 
     /// Returns every combination of outcomes for the unsynced changes.
-    pub fn fate_sets(&self) -> Vec<Vec<Fate>> {
+    pub fn outcome_combinations(&self) -> Vec<Vec<CrashOutcome>> {
         let mut sets = vec![Vec::new()];
         for i in 0..self.dirty.len() {
-            let extend = |set: Vec<Fate>| {
-                self.fates(i).iter().map(move |&fate| [&set[..], &[fate]].concat())
+            let extend = |set: Vec<CrashOutcome>| {
+                self.outcomes(i).iter().map(move |&outcome| [&set[..], &[outcome]].concat())
             };
             sets = sets.into_iter().flat_map(extend).collect();
         }
@@ -173,8 +178,8 @@ impl Disk {
             }
             Effect::SyncDir { dir } => self.make_durable(|change| match change {
                 Change::Write { .. } | Change::Truncate { .. } => false,
-                Change::Create { path, .. } | Change::Remove { path } => directory(path) == &*dir,
-                Change::Rename { to, .. } => directory(to) == &*dir,
+                Change::Create { path, .. } | Change::Remove { path } => parent_dir(path) == &*dir,
+                Change::Rename { to, .. } => parent_dir(to) == &*dir,
             }),
             other => panic!("unexpected effect from the store: {}", other.name()),
         }
@@ -183,7 +188,7 @@ impl Disk {
     fn make_durable(&mut self, concerns: impl Fn(&Change) -> bool) {
         for change in std::mem::take(&mut self.dirty) {
             if concerns(&change) {
-                self.durable.apply(&change, Fate::Survives);
+                self.durable.apply(&change, CrashOutcome::Survives);
             } else {
                 self.dirty.push(change);
             }
@@ -191,7 +196,7 @@ impl Disk {
     }
 
     fn change(&mut self, change: Change) {
-        self.current.apply(&change, Fate::Survives);
+        self.current.apply(&change, CrashOutcome::Survives);
         self.dirty.push(change);
     }
 
@@ -262,11 +267,11 @@ impl Files for SharedDisk {
 
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
         let disk = self.0.borrow();
-        Ok(disk.current.names.keys().filter(|path| directory(path) == dir).cloned().collect())
+        Ok(disk.current.names.keys().filter(|path| parent_dir(path) == dir).cloned().collect())
     }
 
-    fn call(&self, effect: &FileEffect) -> DiskAnswer {
+    fn resolve(&self, effect: &FileEffect) -> DiskOutcome {
         self.0.borrow_mut().perform(effect.clone());
-        DiskAnswer { number: 0, result: Ok(()) }
+        DiskOutcome { ticket: 0, result: Ok(()) }
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use raft::eraftpb::{ConfState, HardState, Message};
 use raft::storage::Storage;
 use squall_node::Config;
-use squall_node::store::{Recovered, Store};
+use squall_node::store::{Recovery, Store};
 use squall_system::Effect;
 
 use super::disk::{Disk, SharedDisk};
@@ -15,7 +15,7 @@ use super::{conf_state, entry, hard_state, snapshot_file, snapshot_message};
 /// An operation on the store.
 #[derive(Clone, Debug)]
 pub enum Call {
-    Found,
+    Bootstrap,
     /// Saves `terms.len()` entries of `bytes` bytes each, overwriting the last `back` entries.
     /// `terms` and `commit` are increments.
     Save {
@@ -49,7 +49,7 @@ pub struct State {
     pub reset: (u64, u64),
     /// The index and term of the current snapshot.
     pub mark: Option<(u64, u64)>,
-    pub founding: Option<ConfState>,
+    pub initial_conf: Option<ConfState>,
 }
 
 impl State {
@@ -97,13 +97,13 @@ impl Run {
     pub fn call(&mut self, call: &Call) -> bool {
         let mut state = self.state().clone();
         match call {
-            Call::Found => {
+            Call::Bootstrap => {
                 if state != State::default() {
                     return false;
                 }
                 let conf = conf_state(&[1, 2, 3]);
-                self.store.found(conf.clone());
-                state.founding = Some(conf);
+                self.store.bootstrap(conf.clone());
+                state.initial_conf = Some(conf);
             }
             Call::Save { back, terms, bytes, commit, sync } => {
                 self.save(&mut state, *back, terms, *bytes, *commit, *sync);
@@ -197,7 +197,7 @@ impl Run {
     }
 
     /// Recovers a new store from `disk`, and asserts that it matches one of the recoverable states.
-    pub fn recover(&self, disk: Disk) -> (Run, Recovered) {
+    pub fn recover(&self, disk: Disk) -> (Run, Recovery) {
         let disk = SharedDisk::new(disk);
         let effects = disk.effects();
         let (store, recovered) = Store::open(&self.options, &effects)
@@ -222,13 +222,13 @@ impl Run {
 
 /// Returns whether a recovered store matches `state`. Its log may include entries that had been
 /// compacted in memory.
-fn agrees(store: &Store, recovered: &Recovered, state: &State) -> bool {
+fn agrees(store: &Store, recovered: &Recovery, state: &State) -> bool {
     let mut hard = state.hard_state.clone();
     hard.commit = hard.commit.max(state.snapshot_index());
     let snapshot = state.mark.map(|(index, term)| snapshot_file(index, term));
     let conf = match &snapshot {
         Some(snapshot) => snapshot.conf_state.clone(),
-        None => state.founding.clone().unwrap_or_default(),
+        None => state.initial_conf.clone().unwrap_or_default(),
     };
     let log = (store.first_index()..=store.last_index()).all(|index| {
         let entry = store.entry(index).expect("the log has no gaps");

@@ -3,10 +3,11 @@
 
 use squall_node::{Config, RaftNode};
 use squall_system::{
-    Admin, Boot, Capabilities, ConfChange, Contract, Effect, EntryMark, Halt, Nanos, ReadMode,
-    Request, RestartContract, Setup, Summary, System, Transition, View,
+    AdminRequest, Boot, Capabilities, ConfChange, ConfigOverrides, Contract, Effect,
+    EntryFingerprint, Halt, MessageSummary, Nanos, NodeStatus, ReadMode, Request, RestartContract,
+    System, Transition,
 };
-use squall_trace::{DropReason, Event, Kind, MessageId};
+use squall_trace::{DropReason, Event, EventKind, MessageId};
 
 use crate::forward::forward_to_node;
 
@@ -24,24 +25,24 @@ pub(crate) struct Declared {
 }
 
 /// The reference node under a substitute contract.
-pub(crate) struct Guarded {
+pub(crate) struct Restricted {
     node: RaftNode,
     notes: bool,
     offers: Capabilities,
 }
 
-impl Guarded {
+impl Restricted {
     fn hide(&self, effects: &Effects) {
         if !self.notes {
             effects.rewrite(0, |mut list| {
-                list.retain(|effect| !matches!(effect, Effect::Note(_)));
+                list.retain(|effect| !matches!(effect, Effect::RaftEvent(_)));
                 list
             });
         }
     }
 }
 
-impl System for Guarded {
+impl System for Restricted {
     type Config = Declared;
     type Message = Message;
 
@@ -49,16 +50,16 @@ impl System for Guarded {
         declared.contract
     }
 
-    fn configured(declared: &Declared, setup: &Setup) -> Declared {
+    fn apply_overrides(declared: &Declared, setup: &ConfigOverrides) -> Declared {
         let mut setup = setup.clone();
         setup.0.retain(|(key, _)| *key != "forward" || declared.contract.capabilities.sessions);
-        Declared { node: RaftNode::configured(&declared.node, &setup), ..*declared }
+        Declared { node: RaftNode::apply_overrides(&declared.node, &setup), ..*declared }
     }
 
     fn boot(declared: &Declared, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
         let node = RaftNode::boot(&declared.node, boot, effects)?;
-        let offers = declared.contract.capabilities;
-        let guarded = Guarded { node, notes: declared.notes, offers };
+        let capabilities = declared.contract.capabilities;
+        let guarded = Restricted { node, notes: declared.notes, offers: capabilities };
         guarded.hide(effects);
         Ok(guarded)
     }
@@ -88,7 +89,7 @@ impl System for Guarded {
 }
 
 /// Detects events that a contract excludes.
-pub(crate) struct Guard {
+pub(crate) struct ContractMonitor {
     contract: Contract,
     /// The last message received on each link.
     arrived: Vec<MessageId>,
@@ -96,9 +97,9 @@ pub(crate) struct Guard {
     pub(crate) breach: Option<String>,
 }
 
-impl Guard {
+impl ContractMonitor {
     pub(crate) fn new(contract: Contract) -> Self {
-        Guard { contract, arrived: Vec::new(), breach: None }
+        ContractMonitor { contract, arrived: Vec::new(), breach: None }
     }
 
     pub(crate) fn observe(&mut self, event: &Event) {
@@ -107,19 +108,19 @@ impl Guard {
         }
     }
 
-    fn breaks(&mut self, kind: &Kind) -> bool {
+    fn breaks(&mut self, kind: &EventKind) -> bool {
         let Contract { link, restart, capabilities, .. } = self.contract;
-        let is_lost = |why: &DropReason| *why != DropReason::Down;
+        let is_lost = |reason: &DropReason| *reason != DropReason::Down;
         match kind {
-            Kind::Drop { why, .. } => !link.loss && is_lost(why),
-            Kind::Duplicate { .. } => !link.duplicates,
-            Kind::Receive { message, .. } => self.overtakes(*message) && !link.reordering,
-            Kind::Crash { .. } => restart == RestartContract::Volatile,
-            Kind::Start { incarnation, .. } => {
+            EventKind::Drop { why: reason, .. } => !link.loss && is_lost(reason),
+            EventKind::Duplicate { .. } => !link.duplicates,
+            EventKind::Receive { message, .. } => self.overtakes(*message) && !link.reordering,
+            EventKind::Crash { .. } => restart == RestartContract::Volatile,
+            EventKind::Start { incarnation, .. } => {
                 *incarnation > 0 && restart == RestartContract::Volatile
             }
-            Kind::Invoke { op, .. } => !capabilities.has(op.kind()),
-            Kind::AdminInvoke { admin, .. } => !is_offered(admin, &capabilities),
+            EventKind::Invoke { op, .. } => !capabilities.supports(op.kind()),
+            EventKind::AdminInvoke { admin, .. } => !is_supported(admin, &capabilities),
             _ => false,
         }
     }
@@ -136,9 +137,13 @@ impl Guard {
     }
 }
 
-fn is_offered(admin: &Admin, offers: &Capabilities) -> bool {
-    let Admin::Reconfigure { changes, transition } = admin else { return offers.transfer };
+fn is_supported(admin: &AdminRequest, capabilities: &Capabilities) -> bool {
+    let AdminRequest::Reconfigure { changes, transition } = admin else {
+        return capabilities.transfer;
+    };
     let is_joint = changes.len() > 1 || *transition == Transition::Joint;
     let learns = changes.iter().any(|change| matches!(change, ConfChange::AddLearner(_)));
-    offers.membership && (offers.joint || !is_joint) && (offers.learners || !learns)
+    capabilities.membership
+        && (capabilities.joint || !is_joint)
+        && (capabilities.learners || !learns)
 }

@@ -3,19 +3,19 @@
 /// Implements the `System` methods that a wrapper delegates unchanged.
 macro_rules! forward_to_node {
     () => {
-        fn view(&self) -> View {
-            self.node.view()
+        fn status(&self) -> NodeStatus {
+            self.node.status()
         }
 
-        fn entry(&self, index: u64) -> Option<EntryMark> {
+        fn entry(&self, index: u64) -> Option<EntryFingerprint> {
             self.node.entry(index)
         }
 
-        fn tables(&self) -> Vec<squall_system::Table> {
-            self.node.tables()
+        fn memory_usage(&self) -> Vec<squall_system::MemoryUsage> {
+            self.node.memory_usage()
         }
 
-        fn summary(message: &Message) -> Summary {
+        fn summary(message: &Message) -> MessageSummary {
             RaftNode::summary(message)
         }
 

@@ -7,10 +7,10 @@ use std::ops::Range;
 use squall_scenario::{DiskFaultKind, Scenario};
 use squall_system::{
     Boot, Capabilities, Contract, DiskHandle, Effects, Halt, HaltReason, Input, Key, LinkContract,
-    MessageKind, Nanos, Note, Op, Output, ReadPath, Refusal, Reply, Request, Response,
-    RestartContract, Role, Summary, System, Value, View,
+    MessageKind, MessageSummary, Nanos, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal,
+    Reply, Request, Response, RestartContract, Role, System, Value,
 };
-use squall_trace::{Event, Kind, Verdict};
+use squall_trace::{Event, EventKind, Verdict};
 
 /// A durable key-value store.
 pub(crate) trait Engine: Sized {
@@ -19,15 +19,15 @@ pub(crate) trait Engine: Sized {
     fn open(disk: DiskHandle, has_lived: bool) -> Result<Self, Halt>;
 
     /// Returns the value of `key`.
-    fn get(&self, key: &Key) -> Result<Option<Value>, Trouble>;
+    fn get(&self, key: &Key) -> Result<Option<Value>, EngineError>;
 
     /// Sets or removes a key. The change must be durable when the call returns.
-    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), Trouble>;
+    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), EngineError>;
 }
 
 /// An error from a storage engine.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum EngineError {
     /// The operation had no effect, and the engine is still usable.
     Refused,
     /// The outcome is unknown, and the engine must be reopened.
@@ -45,13 +45,13 @@ pub(crate) fn corrupt(detail: impl ToString) -> Halt {
 }
 
 /// The single-node system.
-pub(crate) struct Shelf<E> {
+pub(crate) struct EngineNode<E> {
     engine: E,
     term: u64,
 }
 
-impl<E: Engine> Shelf<E> {
-    fn apply(&mut self, op: &Op) -> Result<Output, Trouble> {
+impl<E: Engine> EngineNode<E> {
+    fn apply(&mut self, op: &Op) -> Result<Output, EngineError> {
         let held = self.engine.get(op.key())?;
         let (value, output) = op.apply(held.as_ref());
         if value != held {
@@ -61,7 +61,7 @@ impl<E: Engine> Shelf<E> {
     }
 }
 
-impl<E: Engine> System for Shelf<E> {
+impl<E: Engine> System for EngineNode<E> {
     type Config = ();
     type Message = ();
 
@@ -73,18 +73,18 @@ impl<E: Engine> System for Shelf<E> {
                 delete: true,
                 cas: true,
                 append: true,
-                answers: true,
+                always_replies: true,
                 ..Capabilities::NONE
             },
-            ..Contract::LEAST
+            ..Contract::MINIMAL
         }
     }
 
     fn boot((): &(), boot: Boot, effects: &Effects<()>) -> Result<Self, Halt> {
         let term = boot.incarnation + 1;
-        let engine = E::open(effects.disk(), boot.has_lived)?;
-        effects.note(Note::Role { role: Role::Leader, term, leader: boot.id });
-        Ok(Shelf { engine, term })
+        let engine = E::open(effects.disk(), boot.has_prior_state)?;
+        effects.emit(RaftEvent::Role { role: Role::Leader, term, leader: boot.id });
+        Ok(EngineNode { engine, term })
     }
 
     fn handle(&mut self, _: Nanos, input: Input<()>, effects: &Effects<()>) {
@@ -97,18 +97,24 @@ impl<E: Engine> System for Shelf<E> {
                 let response = Response::Output(output);
                 effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Local });
             }
-            Err(Trouble::Refused) => effects.reply(id, Reply::Failed(Refusal::Dropped)),
-            Err(Trouble::Broken(halt)) => effects.halt(halt),
+            Err(EngineError::Refused) => effects.reply(id, Reply::Failed(Refusal::Dropped)),
+            Err(EngineError::Broken(halt)) => effects.halt(halt),
         }
     }
 
-    fn view(&self) -> View {
+    fn status(&self) -> NodeStatus {
         let voters = [1].into_iter().collect();
-        View { role: Role::Leader, term: self.term, leader: 1, voters, ..View::default() }
+        NodeStatus {
+            role: Role::Leader,
+            term: self.term,
+            leader: 1,
+            voters,
+            ..NodeStatus::default()
+        }
     }
 
-    fn summary((): &()) -> Summary {
-        Summary {
+    fn summary((): &()) -> MessageSummary {
+        MessageSummary {
             kind: MessageKind::Other,
             reject: false,
             entries: 0,
@@ -133,17 +139,22 @@ pub(crate) type Load = (u64, u64);
 
 /// Tests an engine under each kind of disk fault, combined with crashes. All runs must pass, except
 /// for the listed kinds, which must each cause at least one failure.
-pub(crate) fn storms<E: Engine>(seeds: Range<u64>, load: Load, not_borne: &[DiskFaultKind]) {
+pub(crate) fn assert_tolerates_faults<E: Engine>(
+    seeds: Range<u64>,
+    load: Load,
+    not_tolerated: &[DiskFaultKind],
+) {
     // No engine can survive being rolled back to a backup.
     let kinds = DiskFaultKind::ALL.into_iter().filter(|kind| *kind != DiskFaultKind::Restore);
     for kind in kinds {
-        let Outcome { failures, struck, crashed, answered } = storm::<E>(kind, seeds.clone(), load);
-        let is_borne = !not_borne.contains(&kind);
-        assert_eq!(failures.is_empty(), is_borne, "{}: {failures:#?}", kind.name());
+        let Outcome { failures, struck: injected, crashed, answered } =
+            run_with_fault::<E>(kind, seeds.clone(), load);
+        let is_tolerated = !not_tolerated.contains(&kind);
+        assert_eq!(failures.is_empty(), is_tolerated, "{}: {failures:#?}", kind.name());
         let is_common = answered > 100 * (seeds.end - seeds.start);
         assert!(
-            struck > 0 && is_common,
-            "{}: {struck} injected faults, {answered} responses",
+            injected > 0 && is_common,
+            "{}: {injected} injected faults, {answered} responses",
             kind.name()
         );
         assert!(crashed.contains("sync"), "{}: crashes in {crashed:?}", kind.name());
@@ -162,16 +173,22 @@ pub(crate) struct Outcome {
 }
 
 /// Runs the seeds with one kind of disk fault, combined with crashes.
-pub(crate) fn storm<E: Engine>(kind: DiskFaultKind, seeds: Range<u64>, load: Load) -> Outcome {
+pub(crate) fn run_with_fault<E: Engine>(
+    kind: DiskFaultKind,
+    seeds: Range<u64>,
+    load: Load,
+) -> Outcome {
     let mut outcome = Outcome::default();
     for seed in seeds {
         let plan = squall_testbed::plan(&scenario(kind, load), seed);
         let mut observer = |event: &Event| match &event.kind {
-            Kind::DiskFault { what, .. } if what.name() == kind.name() => outcome.struck += 1,
-            Kind::Crash { during: Some(effect), .. } => drop(outcome.crashed.insert(effect.name())),
+            EventKind::DiskFault { what, .. } if what.name() == kind.name() => outcome.struck += 1,
+            EventKind::Crash { during: Some(effect), .. } => {
+                drop(outcome.crashed.insert(effect.name()))
+            }
             _ => {}
         };
-        let report = squall_testbed::run_system::<Shelf<E>>(&plan, &(), &mut observer);
+        let report = squall_testbed::run_system::<EngineNode<E>>(&plan, &(), &mut observer);
         outcome.answered += report.counters.ok;
         if report.verdict != Verdict::Pass {
             outcome.failures.push((seed, report.verdict));

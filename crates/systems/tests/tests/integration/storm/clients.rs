@@ -1,6 +1,6 @@
 //! Tests of the `load` fault.
 
-use squall_trace::{Event, Kind};
+use squall_trace::{Event, EventKind};
 
 const MS: u64 = 1_000_000;
 
@@ -15,7 +15,7 @@ fn asked(load: &str) -> (Vec<u64>, usize) {
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let mut first = Vec::new();
     squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |event: &Event| {
-        if let Kind::Attempt { to, attempt: 1, .. } = event.kind {
+        if let EventKind::Attempt { to, attempt: 1, .. } = event.kind {
             first.push((event.at, to));
         }
     });
@@ -25,17 +25,17 @@ fn asked(load: &str) -> (Vec<u64>, usize) {
 }
 
 #[test]
-fn a_lull_is_quiet_and_a_rush_is_not() {
-    let usual = asked("to = 'n1'").0.len();
+fn load_fault_changes_request_rate() {
+    let default = asked("to = 'n1'").0.len();
     let (lull, after) = asked("pace = 'none'");
     assert!(lull.is_empty() && after > 0, "{lull:?} during the pause, {after} operations after it");
     let rush = asked("pace = { closed = { think = '0s' } }").0.len();
     let calm = asked("pace = { closed = { think = '200ms' } }").0.len();
-    assert!(3 * calm < usual && usual < rush, "{calm}, {usual}, {rush} operations");
+    assert!(3 * calm < default && default < rush, "{calm}, {default}, {rush} operations");
 }
 
 #[test]
-fn clients_ask_the_node_that_they_are_given() {
+fn load_fault_redirects_clients() {
     let (all, _) = asked("to = 'n3'");
     assert!(!all.is_empty() && all.iter().all(|to| *to == 3), "{all:?}");
     let (some, _) = asked("clients = ['c1', 'c2'], to = 'n3'");

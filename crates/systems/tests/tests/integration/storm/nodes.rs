@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Fault, Links, Scenario};
-use squall_system::{EffectKind, Note};
-use squall_trace::{CrashKind, Event, Kind, Phase, Verdict, fault};
+use squall_system::{EffectKind, RaftEvent};
+use squall_trace::{CrashKind, Event, EventKind, Phase, Verdict, fault};
 
 const MS: u64 = 1_000_000;
 
@@ -27,14 +27,16 @@ fn run(scenario: &Scenario) -> Vec<Event> {
 /// Returns the time, kind, interrupted effect and lost bytes of each crash.
 fn crashes(events: &[Event]) -> Vec<(u64, CrashKind, Option<EffectKind>, u64)> {
     let crashes = events.iter().filter_map(|event| match event.kind {
-        Kind::Crash { how, during, lost_bytes, .. } => Some((event.at, how, during, lost_bytes)),
+        EventKind::Crash { how, during, lost_bytes, .. } => {
+            Some((event.at, how, during, lost_bytes))
+        }
         _ => None,
     });
     crashes.collect()
 }
 
 #[test]
-fn a_kill_loses_no_byte() {
+fn kill_loses_no_data() {
     let crash = |how| {
         format!(
             "[limits]\nstorm = '2s'\n[[fault]]\ncrash = {{ at = '1s', for = '100ms', \
@@ -46,16 +48,16 @@ fn a_kill_loses_no_byte() {
 }
 
 #[test]
-fn a_crash_falls_on_the_effect_that_was_asked_for() {
+fn crash_fires_at_specified_effect() {
     let mut during = BTreeSet::new();
     for effect in 1..=12 {
-        for place in ["before", "inside", "after"] {
+        for stage in ["before", "inside", "after"] {
             let crash = format!(
                 "[limits]\nstorm = '1500ms'\n[[fault]]\ncrash = {{ at = '1s', for = '100ms', \
-                 target = 'leader', effect = {effect}, place = '{place}' }}"
+                 target = 'leader', effect = {effect}, place = '{stage}' }}"
             );
             let crashes = crashes(&run(&scenario(&crash)));
-            assert_eq!(crashes.len(), 1, "effect {effect}, {place}");
+            assert_eq!(crashes.len(), 1, "effect {effect}, {stage}");
             assert_ne!(crashes[0].2, None, "the crash should interrupt an effect");
             during.insert(crashes[0].2);
         }
@@ -66,7 +68,7 @@ fn a_crash_falls_on_the_effect_that_was_asked_for() {
 }
 
 #[test]
-fn a_crash_loop_crashes_again_and_ends() {
+fn crash_loop_repeats_until_fault_ends() {
     let events = run(&scenario(
         "[limits]\nstorm = '3s'\n[[fault]]\ncrash-loop = { at = '1s', for = '1s', node = 'n2', \
          how = 'power', up = ['1ms', '60ms'] }",
@@ -78,12 +80,13 @@ fn a_crash_loop_crashes_again_and_ends() {
         crashes.iter().any(|(.., during, _)| during.is_some()),
         "some crashes should interrupt an effect"
     );
-    let starts = events.iter().filter(|event| matches!(event.kind, Kind::Start { node: 2, .. }));
+    let starts =
+        events.iter().filter(|event| matches!(event.kind, EventKind::Start { node: 2, .. }));
     assert_eq!(starts.count(), crashes.len() + 1, "every crash should be followed by a restart");
 }
 
 #[test]
-fn a_restart_brings_another_setup() {
+fn restart_applies_new_settings() {
     let events = run(&scenario(
         "[node]\nsnapshot-every = 0\n[limits]\nstorm = '3s'\n[[fault]]\nrestart = { at = '1s', \
          for = '50ms', node = 'n2', setup = { snapshot-every = 20, segment-bytes = 1024 } }",
@@ -91,7 +94,7 @@ fn a_restart_brings_another_setup() {
     let snapshots: Vec<u64> = events
         .iter()
         .filter_map(|event| match event.kind {
-            Kind::Note { node, note: Note::SnapshotTaken { .. } } => Some(node),
+            EventKind::Note { node, note: RaftEvent::SnapshotTaken { .. } } => Some(node),
             _ => None,
         })
         .collect();
@@ -100,7 +103,7 @@ fn a_restart_brings_another_setup() {
         let files: BTreeSet<&str> = events
             .iter()
             .filter_map(|event| match &event.kind {
-                Kind::Disk { node, act: EffectKind::Append, path, .. } if *node == wanted => {
+                EventKind::Disk { node, act: EffectKind::Append, path, .. } if *node == wanted => {
                     Some(&**path)
                 }
                 _ => None,
@@ -112,44 +115,44 @@ fn a_restart_brings_another_setup() {
 }
 
 /// Returns the maximum number of nodes that were down or paused at the same time.
-fn most_away(events: &[Event]) -> usize {
-    let (mut away, mut most) = (BTreeSet::new(), 0);
+fn max_unavailable(events: &[Event]) -> usize {
+    let (mut away, mut max) = (BTreeSet::new(), 0);
     for event in events {
         match &event.kind {
-            Kind::Phase { name: Phase::Settle } => break,
-            Kind::Crash { node, .. } => _ = away.insert(format!("n{node}")),
-            Kind::Start { node, .. } => _ = away.remove(&format!("n{node}")),
-            Kind::FaultStart { name, detail, .. } if name == fault::PAUSE => {
+            EventKind::Phase { name: Phase::Settle } => break,
+            EventKind::Crash { node, .. } => _ = away.insert(format!("n{node}")),
+            EventKind::Start { node, .. } => _ = away.remove(&format!("n{node}")),
+            EventKind::FaultStart { name, detail, .. } if name == fault::PAUSE => {
                 away.extend(detail.nodes.iter().map(|node| format!("n{node}")));
             }
-            Kind::FaultEnd { name, .. } if name == fault::PAUSE => away.clear(),
+            EventKind::FaultEnd { name, .. } if name == fault::PAUSE => away.clear(),
             _ => {}
         }
-        most = most.max(away.len());
+        max = max.max(away.len());
     }
-    most
+    max
 }
 
 #[test]
-fn a_budget_bounds_who_is_away_at_the_same_time() {
+fn budget_limits_unavailable_nodes() {
     let crashes = "[limits]\nstorm = '4s'\n[[swarm]]\ncrash = { every = '50ms', \
                    for = ['100ms', '400ms'], target = ['any', 'all'] }\n";
     assert_eq!(
-        most_away(&run(&scenario(crashes))),
+        max_unavailable(&run(&scenario(crashes))),
         5,
         "without a budget, all nodes should go down"
     );
     let bound = |k| run(&scenario(&format!("[budget]\nunavailable = {k}\n{crashes}")));
-    assert_eq!(most_away(&bound(2)), 2);
-    assert_eq!(most_away(&bound(1)), 1);
-    assert_eq!(most_away(&bound(0)), 0);
+    assert_eq!(max_unavailable(&bound(2)), 2);
+    assert_eq!(max_unavailable(&bound(1)), 1);
+    assert_eq!(max_unavailable(&bound(0)), 0);
     let pauses = "[limits]\nstorm = '4s'\n[budget]\nunavailable = 1\n[[swarm]]\npause = { \
                   every = '100ms', for = ['100ms', '400ms'], target = ['any', 'all'] }\n";
-    assert_eq!(most_away(&run(&scenario(pauses))), 1);
+    assert_eq!(max_unavailable(&run(&scenario(pauses))), 1);
     let cuts = "[limits]\nstorm = '4s'\n[budget]\nunavailable = 1\n[[swarm]]\npartition = { \
                 every = '100ms', for = ['100ms', '400ms'], shape = ['halves', 'bridge'] }\n";
     let small = run(&scenario(cuts)).into_iter().filter_map(|event| match event.kind {
-        Kind::FaultStart { detail, .. } if detail.how != "bridge" => {
+        EventKind::FaultStart { detail, .. } if detail.how != "bridge" => {
             Some(detail.groups.first().map_or(0, |side| side.len()))
         }
         _ => None,
@@ -158,7 +161,7 @@ fn a_budget_bounds_who_is_away_at_the_same_time() {
 }
 
 #[test]
-fn each_seed_draws_its_own_strengths() {
+fn each_seed_samples_its_own_knobs() {
     let storm = scenario(
         "[[swarm]]\nlinks = { on = 0.5, every = ['100ms', '4s'], for = '100ms', \
          loss = [0.1, 0.3] }\n[[swarm]]\nlinks = { every = '1s', for = '100ms', reorder = 0.1 }\n\
@@ -187,7 +190,7 @@ fn each_seed_draws_its_own_strengths() {
 
 /// Sweep summaries rely on the scenario declaring the same knob names and ranges that plans use.
 #[test]
-fn every_strength_is_drawn_from_the_range_that_the_scenario_tells() {
+fn knobs_stay_within_declared_ranges() {
     let storm = scenario(
         "[[swarm]]\nlinks = { every = ['100ms', '4s'], for = '100ms', loss = [0.1, 0.3], \
          duplicate = [0, 0.1], reorder = [0, 0.2], corrupt = [0, 0.3], \
@@ -204,23 +207,24 @@ fn every_strength_is_drawn_from_the_range_that_the_scenario_tells() {
         drawn.retain(|(name, _)| name.contains('.'));
         let mut drawn_ranges = BTreeMap::new();
         for (entry, swarm) in storm.swarm.iter().enumerate() {
-            let ranges = swarm.strengths().into_iter();
-            drawn_ranges
-                .extend(ranges.map(|(n, range)| (format!("{}.{n}", storm.knob(entry)), range)));
+            let ranges = swarm.knob_ranges().into_iter();
+            drawn_ranges.extend(
+                ranges.map(|(n, range)| (format!("{}.{n}", storm.knob_name(entry)), range)),
+            );
         }
         assert!(
             drawn.iter().map(|(name, _)| name).eq(drawn_ranges.keys()),
             "{drawn:?} {drawn_ranges:?}"
         );
         for (name, value) in drawn {
-            let (least, most) = drawn_ranges[&name];
-            assert!((least..=most).contains(&value), "{name}: {value}");
+            let (min, max) = drawn_ranges[&name];
+            assert!((min..=max).contains(&value), "{name}: {value}");
         }
     }
 }
 
 #[test]
-fn turning_one_kind_off_leaves_the_others_as_they_were() {
+fn swarm_entries_are_independent() {
     let entries = [
         "[[swarm]]\nlinks = { every = ['100ms', '4s'], for = '100ms', loss = [0.1, 0.3] }\n",
         "[[swarm]]\ndrift = { every = ['100ms', '1s'], for = '100ms', rate = [0.1, 0.3] }\n",
@@ -229,7 +233,7 @@ fn turning_one_kind_off_leaves_the_others_as_they_were() {
     let first = squall_testbed::plan(&scenario(entries[0]), 9);
     let of = |plan: &squall_scenario::Plan| {
         let links = plan.faults.iter().filter(|fault| fault.fault.kind() == "links");
-        links.map(|fault| (fault.at, fault.lasts, fault.fault.clone())).collect::<Vec<_>>()
+        links.map(|fault| (fault.at, fault.duration, fault.fault.clone())).collect::<Vec<_>>()
     };
     assert_eq!(of(&both), of(&first));
     assert!(both.faults.len() > first.faults.len());

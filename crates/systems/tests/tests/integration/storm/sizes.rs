@@ -1,6 +1,6 @@
 //! Tests of bandwidth and message size limits.
 
-use squall_trace::{DropReason, Event, Kind};
+use squall_trace::{DropReason, Event, EventKind};
 
 fn run(lines: &str) -> Vec<Event> {
     let text = format!(
@@ -15,11 +15,11 @@ fn run(lines: &str) -> Vec<Event> {
 }
 
 fn answers(events: &[Event]) -> usize {
-    events.iter().filter(|event| matches!(event.kind, Kind::Return { .. })).count()
+    events.iter().filter(|event| matches!(event.kind, EventKind::Return { .. })).count()
 }
 
 #[test]
-fn bytes_cost_time_on_disks_and_in_nodes() {
+fn disk_and_cpu_bandwidth_limit_throughput() {
     let free = answers(&run(""));
     for slow in ["disk.bandwidth = 1000000", "cluster.cpu-bandwidth = 1000000"] {
         let answers = answers(&run(slow));
@@ -31,13 +31,13 @@ fn bytes_cost_time_on_disks_and_in_nodes() {
 }
 
 #[test]
-fn a_message_that_is_too_large_is_refused() {
+fn oversized_message_is_dropped() {
     let events = run("net.message-bytes-max = 9000");
     let [mut refused, mut sent] = [0, 0];
     for event in &events {
         match &event.kind {
-            Kind::Send { summary, .. } if summary.bytes > 9_000 => sent += 1,
-            Kind::Drop { why: DropReason::Size, .. } => refused += 1,
+            EventKind::Send { summary, .. } if summary.bytes > 9_000 => sent += 1,
+            EventKind::Drop { why: DropReason::Size, .. } => refused += 1,
             _ => {}
         }
     }

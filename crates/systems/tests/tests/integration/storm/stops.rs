@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use squall_history::Outcome;
-use squall_scenario::{Crash, CrashHow, CrashPoint, Fault, Plan, Scenario};
-use squall_system::{EffectKind, HaltReason, Note, Role};
-use squall_trace::{Build, CrashKind, Event, Kind, Phase, Recording, Verdict, fault};
+use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, Plan, Scenario};
+use squall_system::{EffectKind, HaltReason, RaftEvent, Role};
+use squall_trace::{BuildInfo, CrashKind, Event, EventKind, Phase, Recording, Verdict, fault};
 
 const MS: u64 = 1_000_000;
 
@@ -30,7 +30,7 @@ fn events(lines: &str) -> Vec<Event> {
 /// Returns the time and node of each graceful exit.
 fn stops(events: &[Event]) -> Vec<(u64, u64)> {
     let halts = events.iter().filter_map(|event| match event.kind {
-        Kind::Halt { node, reason: HaltReason::Stopped, .. } => Some((event.at, node)),
+        EventKind::Halt { node, reason: HaltReason::Stopped, .. } => Some((event.at, node)),
         _ => None,
     });
     halts.collect()
@@ -39,7 +39,7 @@ fn stops(events: &[Event]) -> Vec<(u64, u64)> {
 /// Returns the time and kind of each crash.
 fn crashes(events: &[Event]) -> Vec<(u64, CrashKind)> {
     let crashes = events.iter().filter_map(|event| match event.kind {
-        Kind::Crash { how, .. } => Some((event.at, how)),
+        EventKind::Crash { how, .. } => Some((event.at, how)),
         _ => None,
     });
     crashes.collect()
@@ -48,7 +48,7 @@ fn crashes(events: &[Event]) -> Vec<(u64, CrashKind)> {
 /// Returns the times at which the given node restarted.
 fn starts(events: &[Event], wanted: u64) -> Vec<u64> {
     let starts = events.iter().filter_map(|event| match event.kind {
-        Kind::Start { node, incarnation: 1.. } if node == wanted => Some(event.at),
+        EventKind::Start { node, incarnation: 1.. } if node == wanted => Some(event.at),
         _ => None,
     });
     starts.collect()
@@ -69,14 +69,14 @@ fn cut_off(how: &str) -> String {
 /// Counts the operations that ended with an unknown outcome within 100 ms after `moment`.
 fn unknown_at(events: &[Event], moment: u64) -> usize {
     let ends = events.iter().filter(|event| match &event.kind {
-        Kind::Return { outcome, .. } => matches!(**outcome, Outcome::Unknown(_)),
+        EventKind::Return { outcome, .. } => matches!(**outcome, Outcome::Unknown(_)),
         _ => false,
     });
     ends.filter(|event| (moment..moment + 100 * MS).contains(&event.at)).count()
 }
 
 #[test]
-fn a_stopped_node_answers_what_waits_and_comes_back() {
+fn stopped_node_answers_pending_requests_and_restarts() {
     let stopped = events(&cut_off("stop"));
     let [(gone, node)] = stops(&stopped)[..] else { panic!("{:?}", stops(&stopped)) };
     assert_eq!(crashes(&stopped), []);
@@ -89,20 +89,21 @@ fn a_stopped_node_answers_what_waits_and_comes_back() {
 }
 
 #[test]
-fn the_halt_names_the_fault_as_its_cause_and_the_start_the_halt() {
+fn stop_events_form_a_causal_chain() {
     let events = events(&cut_off("stop"));
-    let find = |is: &dyn Fn(&Kind) -> bool| {
+    let find = |is: &dyn Fn(&EventKind) -> bool| {
         events.iter().find(|event| is(&event.kind)).expect("the event exists")
     };
-    let fault = find(&|kind| matches!(kind, Kind::FaultStart { name, .. } if name == fault::CRASH));
-    let halt = find(&|kind| matches!(kind, Kind::Halt { .. }));
-    let start = find(&|kind| matches!(kind, Kind::Start { incarnation: 1, .. }));
-    assert!(matches!(&fault.kind, Kind::FaultStart { detail, .. } if detail.how == "stop"));
+    let fault =
+        find(&|kind| matches!(kind, EventKind::FaultStart { name, .. } if name == fault::CRASH));
+    let halt = find(&|kind| matches!(kind, EventKind::Halt { .. }));
+    let start = find(&|kind| matches!(kind, EventKind::Start { incarnation: 1, .. }));
+    assert!(matches!(&fault.kind, EventKind::FaultStart { detail, .. } if detail.how == "stop"));
     assert_eq!((halt.cause, start.cause), (fault.seq, halt.seq));
 }
 
 #[test]
-fn a_stop_waits_for_the_sync_that_is_under_way() {
+fn stop_waits_for_sync_in_flight() {
     let text = "[disk]\nsync = '40ms'\n[limits]\nstorm = '3s'\n[[fault]]\n\
                 crash = { at = '1s', for = '200ms', target = 'leader', how = 'stop' }";
     let mut waited = 0;
@@ -114,7 +115,7 @@ fn a_stop_waits_for_the_sync_that_is_under_way() {
         // The sync in flight must complete before the node exits.
         let is_sync = |event: &&Event| {
             (1_000 * MS..=gone).contains(&event.at)
-                && matches!(event.kind, Kind::Disk { node: n, act: EffectKind::Sync, error: None, .. } if n == node)
+                && matches!(event.kind, EventKind::Disk { node: n, act: EffectKind::Sync, error: None, .. } if n == node)
         };
         let last = events.iter().rfind(is_sync).map(|event| event.at);
         if gone > 1_000 * MS {
@@ -130,10 +131,10 @@ fn a_stop_waits_for_the_sync_that_is_under_way() {
 }
 
 #[test]
-fn a_paused_node_stops_when_it_goes_on_and_is_killed_if_it_does_not() {
-    let paused = |lasts: &str| {
+fn paused_node_stops_on_resume_or_is_killed() {
+    let paused = |duration: &str| {
         events(&format!(
-            "[limits]\nstorm = '9s'\n[[fault]]\npause = {{ at = '1s', for = '{lasts}', \
+            "[limits]\nstorm = '9s'\n[[fault]]\npause = {{ at = '1s', for = '{duration}', \
              node = 'n2' }}\n[[fault]]\ncrash = {{ at = '1200ms', for = '100ms', node = 'n2', \
              how = 'stop' }}"
         ))
@@ -148,7 +149,7 @@ fn a_paused_node_stops_when_it_goes_on_and_is_killed_if_it_does_not() {
 
 /// The clock probe ignores stop requests.
 #[test]
-fn a_node_that_does_not_stop_is_killed_in_its_time() {
+fn node_ignoring_stop_is_killed_after_timeout() {
     let stop = "[[fault]]\ncrash = { at = '1s', for = '100ms', node = 'n2', how = 'stop' }";
     let events = crate::storm::watch::watch_for("7s", stop);
     assert_eq!((stops(&events), crashes(&events)), (vec![], vec![(6_000 * MS, CrashKind::Kill)]));
@@ -158,7 +159,7 @@ fn a_node_that_does_not_stop_is_killed_in_its_time() {
 }
 
 #[test]
-fn a_node_that_stops_at_the_end_of_the_storm_is_back_for_what_follows() {
+fn node_stopping_at_heal_restarts_immediately() {
     let events = events(
         "[limits]\nstorm = '2s'\nsettle = '10s'\n[[fault]]\npause = { at = '1s', for = '4s', \
          node = 'n2' }\n[[fault]]\ncrash = { at = '1500ms', for = '50s', node = 'n2', \
@@ -169,7 +170,7 @@ fn a_node_that_stops_at_the_end_of_the_storm_is_back_for_what_follows() {
 }
 
 #[test]
-fn a_loop_of_stops_stops_again_and_again() {
+fn crash_loop_supports_graceful_stops() {
     let events = events(
         "[limits]\nstorm = '4s'\n[[fault]]\ncrash-loop = { at = '1s', for = '2s', node = 'n2', \
          how = 'stop', up = ['20ms', '200ms'] }",
@@ -188,7 +189,7 @@ fn a_restart_may_begin_with_a_stop() {
     );
     assert_eq!(stops(&events).len(), 1);
     let took = |event: &Event| match event.kind {
-        Kind::Note { node, note: Note::SnapshotTaken { .. } } => Some(node),
+        EventKind::Note { node, note: RaftEvent::SnapshotTaken { .. } } => Some(node),
         _ => None,
     };
     let snapshots: BTreeSet<u64> = events.iter().filter_map(took).collect();
@@ -202,10 +203,10 @@ const STORM: &str = "[limits]\nstorm = '6s'\n[budget]\nunavailable = 2\n\
 
 /// Random stops never wait for an effect, and stopping nodes count against the budget.
 #[test]
-fn stops_are_drawn_and_stay_within_the_budget() {
+fn random_stops_respect_budget() {
     let plan = squall_testbed::plan(&scenario(STORM), 3);
     let points = plan.faults.iter().filter_map(|fault| match fault.fault {
-        Fault::Crash(Crash { how: CrashHow::Stop, point, .. }) => Some(point),
+        Fault::Crash(Crash { how: CrashMode::Stop, point, .. }) => Some(point),
         _ => None,
     });
     let points: Vec<CrashPoint> = points.collect();
@@ -215,42 +216,42 @@ fn stops_are_drawn_and_stay_within_the_budget() {
     );
     let (events, _) = run(&plan);
     assert!(stops(&events).len() >= 3 && crashes(&events).len() >= 3);
-    let (most, leaders) = most_away(&events);
+    let (max, leaders) = max_unavailable(&events);
     assert!(
-        most <= 2 && leaders > 0,
-        "{most} nodes were down at once, and {leaders} leaders were terminated"
+        max <= 2 && leaders > 0,
+        "{max} nodes were down at once, and {leaders} leaders were terminated"
     );
 }
 
 /// Returns the maximum number of nodes that were down at once during the fault phase, and the
 /// number of leaders terminated.
-fn most_away(events: &[Event]) -> (usize, u64) {
-    let (mut away, mut most, mut leaders) = (BTreeSet::new(), 0, 0);
+fn max_unavailable(events: &[Event]) -> (usize, u64) {
+    let (mut away, mut max, mut leaders) = (BTreeSet::new(), 0, 0);
     let mut leads = BTreeSet::new();
-    for event in events.iter().take_while(|e| e.kind != Kind::Phase { name: Phase::Settle }) {
+    for event in events.iter().take_while(|e| e.kind != EventKind::Phase { name: Phase::Settle }) {
         match &event.kind {
-            Kind::Note { node, note: Note::Role { role: Role::Leader, .. } } => {
+            EventKind::Note { node, note: RaftEvent::Role { role: Role::Leader, .. } } => {
                 leads.insert(*node);
             }
-            Kind::Halt { node, .. } | Kind::Crash { node, .. } => {
+            EventKind::Halt { node, .. } | EventKind::Crash { node, .. } => {
                 leaders += u64::from(leads.remove(node));
                 away.insert(*node);
             }
-            Kind::Start { node, .. } => _ = away.remove(node),
+            EventKind::Start { node, .. } => _ = away.remove(node),
             _ => {}
         }
-        most = most.max(away.len());
+        max = max.max(away.len());
     }
-    (most, leaders)
+    (max, leaders)
 }
 
 #[test]
-fn who_is_about_to_stop_counts_as_away() {
+fn stopping_node_counts_as_unavailable() {
     let stops = "[disk]\nsync = '80ms'\n[limits]\nstorm = '6s'\n[[swarm]]\ncrash = { \
                  every = '20ms', for = '200ms', target = 'any', how = 'stop' }\n";
-    let most = |lines: &str| most_away(&events(&format!("{lines}{stops}"))).0;
-    assert!(most("") > 1, "without a budget, several nodes should be down at once");
-    assert_eq!(most("[budget]\nunavailable = 1\n"), 1);
+    let max = |lines: &str| max_unavailable(&events(&format!("{lines}{stops}"))).0;
+    assert!(max("") > 1, "without a budget, several nodes should be down at once");
+    assert_eq!(max("[budget]\nunavailable = 1\n"), 1);
 }
 
 /// The trace header must contain everything that is needed to replay graceful stops.
@@ -259,7 +260,7 @@ fn a_run_with_stops_is_replayed_from_its_header() {
     let plan = squall_testbed::plan(&scenario(STORM), 5);
     let (events, hash) = run(&plan);
     assert!(!stops(&events).is_empty());
-    let header = plan.header(&[], Build::default());
+    let header = plan.header(&[], BuildInfo::default());
     let mut trace = String::new();
     header.write(&mut trace);
     for event in &events {
@@ -269,7 +270,7 @@ fn a_run_with_stops_is_replayed_from_its_header() {
     let read = squall_trace::reader(trace.as_bytes()).and_then(|reader| reader.read_all());
     let Recording { header, events: read, .. } = read.expect("the trace can be read back");
     assert_eq!(read, events);
-    let again = Plan::recorded(&header).expect("the header contains a valid plan");
+    let again = Plan::from_header(&header).expect("the header contains a valid plan");
     assert_eq!(again, plan);
     assert_eq!(run(&again).1, hash);
 }

@@ -1,6 +1,6 @@
 //! Tests of clock, timer, pause and link faults, using a probe system that sends its local time.
 
-use squall_trace::{DropReason, Event, Kind};
+use squall_trace::{DropReason, Event, EventKind};
 
 use super::watch::{TICK, clock_of, watch};
 
@@ -12,14 +12,14 @@ fn during(times: &[(u64, u64)]) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn a_clock_is_true_without_a_fault() {
+fn clock_is_accurate_without_faults() {
     let times = clock_of(&watch(""), 2);
     assert!((195..=200).contains(&times.len()), "{}", times.len());
     assert!(times.iter().all(|(at, shown)| at == shown));
 }
 
 #[test]
-fn a_drifting_clock_shows_another_time_and_ticks_at_its_rate() {
+fn drift_changes_local_time_and_tick_rate() {
     for (way, rate) in [("ahead", 1_500_000), ("behind", 500_000)] {
         let drift = format!(
             "[[fault]]\ndrift = {{ at = '1s', for = '500ms', node = 'n2', rate = 0.5, \
@@ -63,7 +63,7 @@ fn a_clock_jumps_ahead_and_back() {
 }
 
 #[test]
-fn stalled_ticks_do_not_come() {
+fn tick_stall_suppresses_timers() {
     let stall = "[[fault]]\ntick-stall = { at = '1s', for = '500ms', node = 'n2' }";
     let events = watch(stall);
     let times = clock_of(&events, 2);
@@ -73,7 +73,7 @@ fn stalled_ticks_do_not_come() {
 }
 
 #[test]
-fn a_paused_node_does_nothing_until_it_goes_on() {
+fn paused_node_is_idle_until_resumed() {
     let events = watch("[[fault]]\npause = { at = '1s', for = '500ms', node = 'n1' }");
     let times = clock_of(&events, 1);
     assert_eq!(during(&times), [], "n1 should send nothing while paused");
@@ -81,13 +81,13 @@ fn a_paused_node_does_nothing_until_it_goes_on() {
     assert_eq!(*first, (1_500 * MS, 1_500 * MS), "the queued tick should be handled on resume");
     let took = events.iter().filter(|event| {
         (1_020 * MS..1_480 * MS).contains(&event.at)
-            && matches!(event.kind, Kind::Receive { message, .. } if message.to == 1)
+            && matches!(event.kind, EventKind::Receive { message, .. } if message.to == 1)
     });
     assert!(took.count() > 80, "messages should queue up during the pause");
 }
 
 #[test]
-fn a_paused_node_has_a_full_mailbox() {
+fn paused_node_overflows_its_mailbox() {
     let lines = "[net]\nmailbox = 10\n[[fault]]\npause = { at = '1s', for = '500ms', node = 'n1' }";
     let events = watch(lines);
     let dropped: Vec<_> = drops(&events, DropReason::Queue).collect();
@@ -98,19 +98,21 @@ fn a_paused_node_has_a_full_mailbox() {
 /// Returns the time and receiver of each message dropped for the given reason.
 fn drops(events: &[Event], wanted: DropReason) -> impl Iterator<Item = (u64, u64)> + '_ {
     events.iter().filter_map(move |event| match &event.kind {
-        Kind::Drop { message, why, .. } if *why == wanted => Some((event.at, message.to)),
+        EventKind::Drop { message, why: reason, .. } if *reason == wanted => {
+            Some((event.at, message.to))
+        }
         _ => None,
     })
 }
 
 #[test]
-fn a_clogged_link_bursts() {
+fn clog_delivers_held_messages_at_once() {
     let clog = "[[fault]]\nclog = { at = '1s', for = '500ms', groups = [['n1'], ['n2', 'n3']] }";
     let events = watch(clog);
     let at = |from: u64, to: u64| {
         let received = events.iter().filter(|event| {
             (from..to).contains(&event.at)
-                && matches!(event.kind, Kind::Receive { message, .. } if message.from == 2)
+                && matches!(event.kind, EventKind::Receive { message, .. } if message.from == 2)
         });
         received.count()
     };
@@ -120,7 +122,7 @@ fn a_clogged_link_bursts() {
 }
 
 #[test]
-fn a_flapping_partition_comes_and_goes() {
+fn flap_alternates_between_cut_and_healed() {
     let flap = "[[fault]]\nflap = { at = '1s', for = '500ms', period = '50ms', \
                 groups = [['n1'], ['n2', 'n3']] }";
     let events = watch(flap);
@@ -134,14 +136,14 @@ fn a_flapping_partition_comes_and_goes() {
 fn one_way_cuts_one_directed_link() {
     let events = watch("[[fault]]\npartition = { at = '1s', for = '900ms', shape = 'one-way' }");
     let cut = events.iter().find_map(|event| match &event.kind {
-        Kind::FaultStart { detail, .. } => Some(detail.links.clone()),
+        EventKind::FaultStart { detail, .. } => Some(detail.links.clone()),
         _ => None,
     });
     let cut = cut.expect("the fault starts");
     let links: std::collections::BTreeSet<_> = events
         .iter()
         .filter_map(|event| match &event.kind {
-            Kind::Drop { message, why: DropReason::Partition, .. } => {
+            EventKind::Drop { message, why: DropReason::Partition, .. } => {
                 Some((message.from, message.to))
             }
             _ => None,
@@ -155,7 +157,7 @@ fn one_way_cuts_one_directed_link() {
 #[test]
 fn flipped_bits_are_refused_by_the_checksum() {
     let events = watch("[net]\ncorrupt = 0.2");
-    let corrupted = count(&events, |kind| matches!(kind, Kind::Corrupt { .. }));
+    let corrupted = count(&events, |kind| matches!(kind, EventKind::Corrupt { .. }));
     assert!((80..=160).contains(&corrupted), "{corrupted} corrupted messages, expected about 120");
     let refused = drops(&events, DropReason::Corrupt).count();
     assert!(
@@ -163,8 +165,8 @@ fn flipped_bits_are_refused_by_the_checksum() {
         "{refused} of {corrupted} corrupted messages were rejected"
     );
     for event in &events {
-        let Kind::Corrupt { message, .. } = event.kind else { continue };
-        let taken = |kind: &Kind| matches!(kind, Kind::Receive { message: m, .. } if *m == message);
+        let EventKind::Corrupt { message, .. } = event.kind else { continue };
+        let taken = |kind: &EventKind| matches!(kind, EventKind::Receive { message: m, .. } if *m == message);
         assert_eq!(count(&events, taken), 0, "{message:?} was corrupted but delivered");
     }
 }
@@ -173,8 +175,8 @@ fn flipped_bits_are_refused_by_the_checksum() {
 fn without_a_checksum_damaged_messages_reach_nodes() {
     let events = watch("[net]\ncorrupt = 0.2\nchecksum = false");
     let taken = events.iter().filter(|event| {
-        let Kind::Corrupt { message, .. } = event.kind else { return false };
-        let taken = |kind: &Kind| matches!(kind, Kind::Receive { message: m, .. } if *m == message);
+        let EventKind::Corrupt { message, .. } = event.kind else { return false };
+        let taken = |kind: &EventKind| matches!(kind, EventKind::Receive { message: m, .. } if *m == message);
         count(&events, taken) == 1
     });
     // The probe decodes any eight bytes successfully.
@@ -182,6 +184,6 @@ fn without_a_checksum_damaged_messages_reach_nodes() {
     assert_eq!(drops(&events, DropReason::Corrupt).count(), 0);
 }
 
-fn count(events: &[Event], wanted: impl Fn(&Kind) -> bool) -> usize {
+fn count(events: &[Event], wanted: impl Fn(&EventKind) -> bool) -> usize {
     events.iter().filter(|event| wanted(&event.kind)).count()
 }

@@ -2,29 +2,29 @@
 //! sends its clock reading to n1, and n1 sends to n2.
 
 use squall_system::{
-    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, RestartContract, Summary,
-    System, Timer, View,
+    Boot, Contract, Effects, Halt, Input, LinkContract, MessageKind, MessageSummary, NodeStatus,
+    RestartContract, System, Timer,
 };
-use squall_trace::{Event, Kind, Phase};
+use squall_trace::{Event, EventKind, Phase};
 
-pub(crate) struct Watch {
+pub(crate) struct ClockProbe {
     to: u64,
 }
 
 pub(crate) const TICK: u64 = 10_000_000;
 
-impl System for Watch {
+impl System for ClockProbe {
     type Config = ();
     type Message = u64;
 
     fn contract((): &()) -> Contract {
         let (link, restart) = (LinkContract::DATAGRAMS, RestartContract::Durable);
-        Contract { link, restart, ..Contract::LEAST }
+        Contract { link, restart, ..Contract::MINIMAL }
     }
 
     fn boot((): &(), boot: Boot, effects: &Effects<u64>) -> Result<Self, Halt> {
         effects.set_timer(Timer("tick"), TICK, true);
-        Ok(Watch { to: if boot.id == 1 { 2 } else { 1 } })
+        Ok(ClockProbe { to: if boot.id == 1 { 2 } else { 1 } })
     }
 
     fn handle(&mut self, now: u64, input: Input<u64>, effects: &Effects<u64>) {
@@ -33,12 +33,12 @@ impl System for Watch {
         }
     }
 
-    fn view(&self) -> View {
-        View::default()
+    fn status(&self) -> NodeStatus {
+        NodeStatus::default()
     }
 
-    fn summary(message: &u64) -> Summary {
-        Summary {
+    fn summary(message: &u64) -> MessageSummary {
+        MessageSummary {
             kind: MessageKind::Other,
             reject: false,
             entries: 0,
@@ -77,19 +77,25 @@ pub(crate) fn watch_for(storm: &str, lines: &str) -> Vec<Event> {
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let mut events = Vec::new();
     let mut healed = false;
-    squall_testbed::run_system::<Watch>(&squall_testbed::plan(&scenario, 1), &(), &mut |event| {
-        healed |= event.kind == Kind::Phase { name: Phase::Settle };
-        if !healed {
-            events.push(event.clone());
-        }
-    });
+    squall_testbed::run_system::<ClockProbe>(
+        &squall_testbed::plan(&scenario, 1),
+        &(),
+        &mut |event| {
+            healed |= event.kind == EventKind::Phase { name: Phase::Settle };
+            if !healed {
+                events.push(event.clone());
+            }
+        },
+    );
     events
 }
 
 /// Returns `(virtual time, local time)` for each message that `node` sent.
 pub(crate) fn clock_of(events: &[Event], node: u64) -> Vec<(u64, u64)> {
     let sent = events.iter().filter_map(|event| match &event.kind {
-        Kind::Send { message, summary } if message.from == node => Some((event.at, summary.term)),
+        EventKind::Send { message, summary } if message.from == node => {
+            Some((event.at, summary.term))
+        }
         _ => None,
     });
     sent.collect()

@@ -2,50 +2,52 @@
 
 use proptest::prelude::*;
 use squall_history::OpId;
-use squall_report::why::{Target, why};
-use squall_system::{DiskFault, EffectKind, HaltReason, MessageKind, Note, Op, ReadPath, Role};
-use squall_trace::{CrashKind, Event, Kind};
+use squall_report::why::{ExplainTarget, why};
+use squall_system::{
+    DiskFault, EffectKind, HaltReason, MessageKind, Op, RaftEvent, ReadPath, Role,
+};
+use squall_trace::{CrashKind, Event, EventKind};
 
-use crate::why::made::{Made, request};
+use crate::why::made::{TraceBuilder, request};
 
 /// Some of everything that rules look at.
 fn everything() -> Vec<Event> {
-    let mut made = Made::cluster(3);
+    let mut trace = TraceBuilder::cluster(3);
     let op = OpId { client: 1, number: 1 };
-    made.note(1, Note::Vote { term: 1, candidate: 1 });
-    made.deliver((2, 1), MessageKind::VoteResponse, 1, 0);
-    made.role(1, Role::Leader, 1);
-    made.append(1, 1);
-    made.deliver((1, 2), MessageKind::Append, 1, 0);
-    made.deliver((2, 1), MessageKind::AppendResponse, 1, 1);
-    made.note(1, Note::Commit { index: 1 });
-    made.ask(op, Op::Get { key: "x".into() }, 2);
-    made.note(2, Note::Proposed { request: request(op, 1), forwarded: true });
-    made.deliver((1, 2), MessageKind::ReadIndexResponse, 1, 1);
+    trace.note(1, RaftEvent::Vote { term: 1, candidate: 1 });
+    trace.deliver((2, 1), MessageKind::VoteResponse, 1, 0);
+    trace.role(1, Role::Leader, 1);
+    trace.append(1, 1);
+    trace.deliver((1, 2), MessageKind::Append, 1, 0);
+    trace.deliver((2, 1), MessageKind::AppendResponse, 1, 1);
+    trace.note(1, RaftEvent::Commit { index: 1 });
+    trace.ask(op, Op::Get { key: "x".into() }, 2);
+    trace.note(2, RaftEvent::Proposed { request: request(op, 1), forwarded: true });
+    trace.deliver((1, 2), MessageKind::ReadIndexResponse, 1, 1);
     let path = ReadPath::FollowerReadIndex;
-    made.note(2, Note::Read { request: request(op, 1), path, index: 0 });
-    made.answer(op, 2, path, 0);
+    trace.note(2, RaftEvent::Read { request: request(op, 1), path, index: 0 });
+    trace.answer(op, 2, path, 0);
     for act in [EffectKind::Append, EffectKind::Rename, EffectKind::Remove] {
-        made.disk(1, act, "snap/1.snap");
+        trace.disk(1, act, "snap/1.snap");
     }
-    made.failed(1, EffectKind::Sync, "wal/1.wal");
-    made.persisted(1, 1, 1);
-    made.note(1, Note::SnapshotTaken { index: 1, term: 1, digest: 7 });
-    made.note(2, Note::SnapshotInstalled { index: 1, term: 1, digest: 8 });
-    made.struck(1, DiskFault::BitRot);
-    made.crash(1, CrashKind::Power);
-    made.start(1, 1);
+    trace.failed(1, EffectKind::Sync, "wal/1.wal");
+    trace.persisted(1, 1, 1);
+    trace.note(1, RaftEvent::SnapshotTaken { index: 1, term: 1, digest: 7 });
+    trace.note(2, RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 8 });
+    trace.struck(1, DiskFault::BitRot);
+    trace.crash(1, CrashKind::Power);
+    trace.start(1, 1);
     let detail = "commit 9 is beyond the last index 1".into();
-    made.add(Kind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
-    let lost = made.send((2, 3), MessageKind::Snapshot, 1, 1);
-    made.lose(lost, MessageKind::Snapshot);
-    let all: Vec<u64> = (0..made.events.len() as u64).collect();
+    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
+    let lost = trace.send((2, 3), MessageKind::Snapshot, 1, 1);
+    trace.lose(lost, MessageKind::Snapshot);
+    let all: Vec<u64> = (0..trace.events.len() as u64).collect();
     for check in CHECKS {
         let (check, kind) = check.split_once('/').expect("a signature");
-        made.violation(check, kind, &all, &[op]);
-        made.violation(check, kind, &[], &[]);
+        trace.violation(check, kind, &all, &[op]);
+        trace.violation(check, kind, &[], &[]);
     }
-    made.events
+    trace.events
 }
 
 const CHECKS: [&str; 23] = [
@@ -75,16 +77,17 @@ const CHECKS: [&str; 23] = [
 ];
 
 /// All that can be asked of a trace.
-fn targets(events: &[Event]) -> Vec<Target> {
-    let mut targets = vec![Target::Violation(None), Target::Entry(1, 1), Target::Fault(0)];
+fn targets(events: &[Event]) -> Vec<ExplainTarget> {
+    let mut targets =
+        vec![ExplainTarget::Violation(None), ExplainTarget::Entry(1, 1), ExplainTarget::Fault(0)];
     for event in events {
-        targets.push(Target::Event(event.seq));
-        let about = event.kind.about();
-        targets.extend(about.node.map(Target::Node));
-        targets.extend(about.message.map(Target::Message));
-        targets.extend(about.op.map(Target::Operation));
-        if let Kind::Violation { found } = &event.kind {
-            targets.push(Target::Violation(Some(found.signature())));
+        targets.push(ExplainTarget::Event(event.seq));
+        let about = event.kind.subject();
+        targets.extend(about.node.map(ExplainTarget::Node));
+        targets.extend(about.message.map(ExplainTarget::Message));
+        targets.extend(about.op.map(ExplainTarget::Operation));
+        if let EventKind::Violation { found } = &event.kind {
+            targets.push(ExplainTarget::Violation(Some(found.signature())));
         }
     }
     targets
@@ -104,7 +107,7 @@ fn every_event_has_an_answer() {
     let events = everything();
     for target in targets(&events) {
         let found = why(&events, &target);
-        assert!(found.is_ok() || target == Target::Fault(0), "{target}: {found:?}");
+        assert!(found.is_ok() || target == ExplainTarget::Fault(0), "{target}: {found:?}");
     }
 }
 

@@ -2,36 +2,36 @@
 
 use squall_history::{OpId, Outcome};
 use squall_system::{
-    DiskError, DiskFault, EffectKind, EntryKind, MessageKind, NodeId, NodeSet, Note, Op, Output,
-    ReadPath, Role, Summary,
+    DiskError, DiskFault, EffectKind, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, Op,
+    Output, RaftEvent, ReadPath, Role,
 };
-use squall_trace::{CrashKind, DropReason, Event, Kind, MessageId};
+use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId};
 
 /// A trace that grows. Each event happens a millisecond after the one before it.
 #[derive(Debug, Default)]
-pub(crate) struct Made {
+pub(crate) struct TraceBuilder {
     pub(crate) events: Vec<Event>,
     /// What brings about the next events.
     cause: Option<u64>,
     messages: u64,
 }
 
-impl Made {
+impl TraceBuilder {
     /// Nodes 1 to `count`, started and members of one cluster.
-    pub(crate) fn cluster(count: u64) -> Made {
-        let mut made = Made::default();
+    pub(crate) fn cluster(count: u64) -> TraceBuilder {
+        let mut trace = TraceBuilder::default();
         for node in 1..=count {
-            made.start(node, 0);
-            made.recovered(node, 0, 0);
-            let (voters, none) = (NodeSet::first(count), NodeSet::EMPTY);
-            made.note(node, Note::Conf { index: 0, voters, outgoing: none, learners: none });
-            made.role(node, Role::Follower, 0);
+            trace.start(node, 0);
+            trace.recovered(node, 0, 0);
+            let (voters, none) = (NodeSet::first_n(count), NodeSet::EMPTY);
+            trace.note(node, RaftEvent::Conf { index: 0, voters, outgoing: none, learners: none });
+            trace.role(node, Role::Follower, 0);
         }
-        made
+        trace
     }
 
     /// Adds an event, and returns its number.
-    pub(crate) fn add(&mut self, kind: Kind) -> u64 {
+    pub(crate) fn add(&mut self, kind: EventKind) -> u64 {
         let seq = self.events.len() as u64;
         let cause = self.cause.unwrap_or(Event::NO_CAUSE);
         self.events.push(Event { seq, at: seq * 1_000_000, cause, kind });
@@ -44,18 +44,18 @@ impl Made {
     }
 
     pub(crate) fn start(&mut self, node: NodeId, incarnation: u64) -> u64 {
-        self.add(Kind::Start { node, incarnation })
+        self.add(EventKind::Start { node, incarnation })
     }
 
-    pub(crate) fn note(&mut self, node: NodeId, note: Note) -> u64 {
-        self.add(Kind::Note { node, note })
+    pub(crate) fn note(&mut self, node: NodeId, note: RaftEvent) -> u64 {
+        self.add(EventKind::Note { node, note })
     }
 
     /// A node has read its disk.
     pub(crate) fn recovered(&mut self, node: NodeId, term: u64, vote: NodeId) -> u64 {
         self.note(
             node,
-            Note::Recovered {
+            RaftEvent::Recovered {
                 term,
                 vote,
                 commit: 0,
@@ -69,34 +69,44 @@ impl Made {
 
     pub(crate) fn role(&mut self, node: NodeId, role: Role, term: u64) -> u64 {
         let leader = if role == Role::Leader { node } else { 0 };
-        self.note(node, Note::Role { role, term, leader })
+        self.note(node, RaftEvent::Role { role, term, leader })
     }
 
     pub(crate) fn append(&mut self, node: NodeId, index: u64) -> u64 {
-        self.note(node, Note::Append { index, term: 1, kind: EntryKind::Command, digest: index })
+        self.note(
+            node,
+            RaftEvent::Append { index, term: 1, kind: EntryKind::Command, digest: index },
+        )
     }
 
     pub(crate) fn persisted(&mut self, node: NodeId, term: u64, last_index: u64) -> u64 {
-        self.note(node, Note::Persisted { term, vote: 0, commit: 0, last_index })
+        self.note(node, RaftEvent::Persisted { term, vote: 0, commit: 0, last_index })
     }
 
     /// A file effect that succeeds.
     pub(crate) fn disk(&mut self, node: NodeId, act: EffectKind, path: &str) -> u64 {
-        self.add(Kind::Disk { node, act, path: path.into(), bytes: 40, error: None })
+        self.add(EventKind::Disk { node, act, path: path.into(), bytes: 40, error: None })
     }
 
     /// A file effect that fails.
     pub(crate) fn failed(&mut self, node: NodeId, act: EffectKind, path: &str) -> u64 {
         let error = Some(DiskError::Io);
-        self.add(Kind::Disk { node, act, path: path.into(), bytes: 40, error })
+        self.add(EventKind::Disk { node, act, path: path.into(), bytes: 40, error })
     }
 
     pub(crate) fn struck(&mut self, node: NodeId, what: DiskFault) -> u64 {
-        self.add(Kind::DiskFault { node, what, fault: 0, path: "wal/1.wal".into(), bytes: 1 })
+        self.add(EventKind::DiskFault { node, what, fault: 0, path: "wal/1.wal".into(), bytes: 1 })
     }
 
     pub(crate) fn crash(&mut self, node: NodeId, how: CrashKind) -> u64 {
-        self.add(Kind::Crash { node, how, fault: 0, during: None, lost_bytes: 40, torn_writes: 0 })
+        self.add(EventKind::Crash {
+            node,
+            how,
+            fault: 0,
+            during: None,
+            lost_bytes: 40,
+            torn_writes: 0,
+        })
     }
 
     /// A message leaves; `index` is the one that it is about.
@@ -111,13 +121,14 @@ impl Made {
         let message = MessageId { from, to, number: self.messages };
         let entries = u32::from(kind == MessageKind::Append);
         let (reject, bytes, log_term, commit) = (false, 40, 0, 0);
-        let summary = Summary { kind, reject, entries, bytes, term, index, log_term, commit };
-        self.add(Kind::Send { message, summary });
+        let summary =
+            MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit };
+        self.add(EventKind::Send { message, summary });
         message
     }
 
     pub(crate) fn receive(&mut self, message: MessageId, kind: MessageKind) -> u64 {
-        self.add(Kind::Receive { message, kind })
+        self.add(EventKind::Receive { message, kind })
     }
 
     /// A message arrives at once.
@@ -133,25 +144,25 @@ impl Made {
     }
 
     pub(crate) fn lose(&mut self, message: MessageId, kind: MessageKind) -> u64 {
-        self.add(Kind::Drop { message, kind, why: DropReason::Loss, fault: 0 })
+        self.add(EventKind::Drop { message, kind, why: DropReason::Loss, fault: 0 })
     }
 
     /// A client asks a node for the first time.
     pub(crate) fn ask(&mut self, id: OpId, op: Op, node: NodeId) -> u64 {
-        self.add(Kind::Invoke { id, op: Box::new(op) });
+        self.add(EventKind::Invoke { id, op: Box::new(op) });
         self.attempt(id, node, 1)
     }
 
     /// A client asks a node.
     pub(crate) fn attempt(&mut self, id: OpId, node: NodeId, attempt: u32) -> u64 {
-        let attempt = self.add(Kind::Attempt { id, to: node, attempt });
+        let attempt = self.add(EventKind::Attempt { id, to: node, attempt });
         self.because(attempt);
-        self.add(Kind::Request { node, id })
+        self.add(EventKind::Request { node, id })
     }
 
     pub(crate) fn answer(&mut self, id: OpId, node: NodeId, path: ReadPath, index: u64) -> u64 {
         let outcome = Box::new(Outcome::Ok { output: Output::Done, path, index });
-        self.add(Kind::Return { node, id, outcome })
+        self.add(EventKind::Return { node, id, outcome })
     }
 
     /// A violation, read as a trace has it.
@@ -168,8 +179,10 @@ impl Made {
 
     /// The sentence of the explanation.
     pub(crate) fn sentence(&self) -> String {
-        let why =
-            squall_report::why::why(&self.events, &squall_report::why::Target::Violation(None));
+        let why = squall_report::why::why(
+            &self.events,
+            &squall_report::why::ExplainTarget::Violation(None),
+        );
         why.expect("there is a violation").sentence
     }
 }

@@ -1,57 +1,57 @@
 //! What a node promised and did not keep, and what never happened.
 
 use squall_system::EffectKind::{Append, Remove, Rename, Sync};
-use squall_system::{DiskFault, EntryKind, HaltReason, MessageKind, NodeSet, Note, Role};
-use squall_trace::{CrashKind, Kind};
+use squall_system::{DiskFault, EntryKind, HaltReason, MessageKind, NodeSet, RaftEvent, Role};
+use squall_trace::{CrashKind, EventKind};
 
-use crate::why::made::Made;
+use crate::why::made::TraceBuilder;
 
 const LOG: &str = "wal/1.wal";
 
 /// n1 votes for n2 in term 2.
-fn vote(made: &mut Made) -> u64 {
-    made.note(1, Note::Vote { term: 2, candidate: 2 })
+fn vote(trace: &mut TraceBuilder) -> u64 {
+    trace.note(1, RaftEvent::Vote { term: 2, candidate: 2 })
 }
 
 /// n1 loses its power and starts again without its vote.
-fn start_without_vote(made: &mut Made, promise: u64) {
-    made.crash(1, CrashKind::Power);
-    made.start(1, 1);
-    let now = made.recovered(1, 1, 0);
-    made.violation("vote-kept", "forgotten", &[promise, now], &[]);
+fn start_without_vote(trace: &mut TraceBuilder, promise: u64) {
+    trace.crash(1, CrashKind::Power);
+    trace.start(1, 1);
+    let now = trace.recovered(1, 1, 0);
+    trace.violation("vote-kept", "forgotten", &[promise, now], &[]);
 }
 
 #[test]
 fn a_vote_that_left_before_its_sync() {
-    let mut made = Made::cluster(3);
-    vote(&mut made);
-    made.send((1, 2), MessageKind::VoteResponse, 2, 0);
-    let sent = made.events.len() as u64 - 1;
-    made.disk(1, Append, LOG);
-    start_without_vote(&mut made, sent);
-    let sentence = made.sentence();
+    let mut trace = TraceBuilder::cluster(3);
+    vote(&mut trace);
+    trace.send((1, 2), MessageKind::VoteResponse, 2, 0);
+    let sent = trace.events.len() as u64 - 1;
+    trace.disk(1, Append, LOG);
+    start_without_vote(&mut trace, sent);
+    let sentence = trace.sentence();
     assert!(sentence.starts_with("n1 sent its VoteResp for term 2 to n2 before"), "{sentence}");
 }
 
 #[test]
 fn a_vote_that_was_called_durable_and_never_synced() {
-    let mut made = Made::cluster(3);
-    vote(&mut made);
-    made.disk(1, Append, LOG);
-    let promise = made.persisted(1, 2, 0);
-    start_without_vote(&mut made, promise);
-    let sentence = made.sentence();
+    let mut trace = TraceBuilder::cluster(3);
+    vote(&mut trace);
+    trace.disk(1, Append, LOG);
+    let promise = trace.persisted(1, 2, 0);
+    start_without_vote(&mut trace, promise);
+    let sentence = trace.sentence();
     assert!(sentence.contains("it had never synced that file"), "{sentence}");
 }
 
 #[test]
 fn an_election_in_which_nobody_is_asked() {
-    let mut made = Made::cluster(2);
+    let mut trace = TraceBuilder::cluster(2);
     for node in [1, 2] {
-        made.note(node, Note::Role { role: Role::PreCandidate, term: 0, leader: 0 });
+        trace.note(node, RaftEvent::Role { role: Role::PreCandidate, term: 0, leader: 0 });
     }
-    made.violation("liveness", "no-leader", &[], &[]);
-    let sentence = made.sentence();
+    trace.violation("liveness", "no-leader", &[], &[]);
+    let sentence = trace.sentence();
     assert!(
         sentence.starts_with("n1 started an election but has not sent any message"),
         "{sentence}"
@@ -60,54 +60,54 @@ fn an_election_in_which_nobody_is_asked() {
 
 #[test]
 fn a_sync_that_failed_and_was_believed_the_second_time() {
-    let mut made = Made::cluster(3);
-    vote(&mut made);
-    made.disk(1, Append, LOG);
-    made.failed(1, Sync, LOG);
-    made.disk(1, Sync, LOG);
-    let promise = made.persisted(1, 2, 0);
-    start_without_vote(&mut made, promise);
-    let sentence = made.sentence();
+    let mut trace = TraceBuilder::cluster(3);
+    vote(&mut trace);
+    trace.disk(1, Append, LOG);
+    trace.failed(1, Sync, LOG);
+    trace.disk(1, Sync, LOG);
+    let promise = trace.persisted(1, 2, 0);
+    start_without_vote(&mut trace, promise);
+    let sentence = trace.sentence();
     assert!(sentence.contains("the next sync succeeded without persisting it"), "{sentence}");
 }
 
 #[test]
 fn a_write_that_failed_and_was_ignored() {
-    let mut made = Made::cluster(3);
-    vote(&mut made);
-    made.failed(1, Append, LOG);
-    let promise = made.persisted(1, 2, 0);
-    start_without_vote(&mut made, promise);
-    let sentence = made.sentence();
+    let mut trace = TraceBuilder::cluster(3);
+    vote(&mut trace);
+    trace.failed(1, Append, LOG);
+    let promise = trace.persisted(1, 2, 0);
+    start_without_vote(&mut trace, promise);
+    let sentence = trace.sentence();
     assert!(sentence.contains("continued as if it had succeeded"), "{sentence}");
 }
 
 #[test]
 fn a_disk_that_was_emptied() {
-    let mut made = Made::cluster(3);
-    vote(&mut made);
-    made.disk(1, Append, LOG);
-    made.disk(1, Sync, LOG);
-    let promise = made.persisted(1, 2, 0);
-    made.struck(1, DiskFault::Wipe);
-    start_without_vote(&mut made, promise);
-    let sentence = made.sentence();
+    let mut trace = TraceBuilder::cluster(3);
+    vote(&mut trace);
+    trace.disk(1, Append, LOG);
+    trace.disk(1, Sync, LOG);
+    let promise = trace.persisted(1, 2, 0);
+    trace.struck(1, DiskFault::Wipe);
+    start_without_vote(&mut trace, promise);
+    let sentence = trace.sentence();
     assert!(sentence.contains("wiped the disk of n1"), "{sentence}");
 }
 
 #[test]
 fn an_entry_that_was_acknowledged_before_it_was_durable() {
-    let mut made = Made::cluster(3);
-    made.role(1, Role::Leader, 1);
+    let mut trace = TraceBuilder::cluster(3);
+    trace.role(1, Role::Leader, 1);
     for node in [1, 2, 3] {
-        made.append(node, 1);
+        trace.append(node, 1);
     }
-    made.persisted(1, 1, 1);
-    made.deliver((2, 1), MessageKind::AppendResponse, 1, 1);
-    let commit = made.note(1, Note::Commit { index: 1 });
-    made.persisted(2, 1, 1);
-    made.violation("commit-quorum", "not-durable", &[commit], &[]);
-    let sentence = made.sentence();
+    trace.persisted(1, 1, 1);
+    trace.deliver((2, 1), MessageKind::AppendResponse, 1, 1);
+    let commit = trace.note(1, RaftEvent::Commit { index: 1 });
+    trace.persisted(2, 1, 1);
+    trace.violation("commit-quorum", "not-durable", &[commit], &[]);
+    let sentence = trace.sentence();
     assert!(
         sentence.starts_with("n2 acknowledged entry 1 before it was on its disk"),
         "{sentence}"
@@ -116,65 +116,66 @@ fn an_entry_that_was_acknowledged_before_it_was_durable() {
 
 #[test]
 fn a_commit_that_nobody_told_of() {
-    let mut made = Made::cluster(3);
-    made.role(1, Role::Leader, 1);
-    made.role(2, Role::Follower, 1);
-    made.deliver((1, 2), MessageKind::Append, 1, 0);
-    made.append(2, 1);
-    let commit = made.note(2, Note::Commit { index: 1 });
-    made.violation("commit-quorum", "not-durable", &[commit], &[]);
-    let sentence = made.sentence();
+    let mut trace = TraceBuilder::cluster(3);
+    trace.role(1, Role::Leader, 1);
+    trace.role(2, Role::Follower, 1);
+    trace.deliver((1, 2), MessageKind::Append, 1, 0);
+    trace.append(2, 1);
+    let commit = trace.note(2, RaftEvent::Commit { index: 1 });
+    trace.violation("commit-quorum", "not-durable", &[commit], &[]);
+    let sentence = trace.sentence();
     assert!(sentence.contains("that any leader had sent it was 0"), "{sentence}");
 }
 
 #[test]
 fn a_snapshot_that_was_removed_before_the_next_one() {
-    let mut made = Made::cluster(1);
+    let mut trace = TraceBuilder::cluster(1);
     for act in [Append, Sync] {
-        made.disk(1, act, "snap/1.tmp");
+        trace.disk(1, act, "snap/1.tmp");
     }
-    made.disk(1, Rename, "snap/1.snap");
-    made.disk(1, Remove, "snap/1.snap");
-    made.disk(1, Append, "snap/2.tmp");
-    made.crash(1, CrashKind::Kill);
-    made.start(1, 1);
+    trace.disk(1, Rename, "snap/1.snap");
+    trace.disk(1, Remove, "snap/1.snap");
+    trace.disk(1, Append, "snap/2.tmp");
+    trace.crash(1, CrashKind::Kill);
+    trace.start(1, 1);
     let detail = "the log begins behind 9 and no snapshot reaches it".into();
-    let halt = made.add(Kind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
-    made.violation("sut", "halt#corrupt", &[halt], &[]);
-    let sentence = made.sentence();
+    let halt = trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
+    trace.violation("sut", "halt#corrupt", &[halt], &[]);
+    let sentence = trace.sentence();
     assert!(sentence.contains("deleted snap/1.snap, its only snapshot"), "{sentence}");
 }
 
 #[test]
 fn a_disk_that_lost_nothing_and_is_refused() {
-    let mut made = Made::cluster(1);
-    made.disk(1, Append, LOG);
-    made.disk(1, Sync, LOG);
-    made.persisted(1, 1, 1);
-    made.add(Kind::Halt { node: 1, reason: HaltReason::Stopped, detail: "".into() });
-    made.start(1, 1);
+    let mut trace = TraceBuilder::cluster(1);
+    trace.disk(1, Append, LOG);
+    trace.disk(1, Sync, LOG);
+    trace.persisted(1, 1, 1);
+    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Stopped, detail: "".into() });
+    trace.start(1, 1);
     let detail = "a record of 9 bytes".into();
-    let halt = made.add(Kind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
-    made.violation("sut", "halt#corrupt", &[halt], &[]);
-    let sentence = made.sentence();
+    let halt = trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
+    trace.violation("sut", "halt#corrupt", &[halt], &[]);
+    let sentence = trace.sentence();
     assert!(sentence.starts_with("The disk of n1 lost no data"), "{sentence}");
 }
 
 #[test]
 fn a_vote_for_an_older_log() {
-    let mut made = Made::cluster(3);
-    let append = |index, term| Note::Append { index, term, kind: EntryKind::Command, digest: term };
+    let mut trace = TraceBuilder::cluster(3);
+    let append =
+        |index, term| RaftEvent::Append { index, term, kind: EntryKind::Command, digest: term };
     for index in 1..=3 {
-        made.note(1, append(index, 1));
+        trace.note(1, append(index, 1));
     }
-    made.note(2, append(1, 1));
-    made.note(2, append(2, 2));
-    let commit = made.note(2, Note::Commit { index: 2 });
-    made.note(1, Note::Vote { term: 3, candidate: 1 });
-    made.deliver((2, 1), MessageKind::VoteResponse, 3, 0);
-    let leads = made.role(1, Role::Leader, 3);
-    made.violation("leader-completeness", "missing-committed", &[commit, leads], &[]);
-    let sentence = made.sentence();
+    trace.note(2, append(1, 1));
+    trace.note(2, append(2, 2));
+    let commit = trace.note(2, RaftEvent::Commit { index: 2 });
+    trace.note(1, RaftEvent::Vote { term: 3, candidate: 1 });
+    trace.deliver((2, 1), MessageKind::VoteResponse, 3, 0);
+    let leads = trace.role(1, Role::Leader, 3);
+    trace.violation("leader-completeness", "missing-committed", &[commit, leads], &[]);
+    let sentence = trace.sentence();
     let expected = "n2 voted for n1 although its own log was more up to date: it ended with entry 2 (term \
          2), while the log of n1 ended with entry 3 (term 1).";
     assert_eq!(sentence, expected);
@@ -182,42 +183,42 @@ fn a_vote_for_an_older_log() {
 
 #[test]
 fn two_leaders_of_which_one_knows_old_members() {
-    let mut made = Made::cluster(3);
+    let mut trace = TraceBuilder::cluster(3);
     let (only, none) = ([3].into_iter().collect(), NodeSet::EMPTY);
-    let conf = |index, voters| Note::Conf { index, voters, outgoing: none, learners: none };
+    let conf = |index, voters| RaftEvent::Conf { index, voters, outgoing: none, learners: none };
     for node in [1, 3] {
-        made.note(node, conf(9, only));
+        trace.note(node, conf(9, only));
     }
-    made.note(3, Note::Vote { term: 2, candidate: 3 });
-    let first = made.role(3, Role::Leader, 2);
-    made.crash(1, CrashKind::Kill);
-    made.start(1, 1);
-    made.recovered(1, 1, 0);
-    made.note(1, conf(0, NodeSet::first(1)));
-    made.note(1, Note::Vote { term: 2, candidate: 1 });
-    let second = made.role(1, Role::Leader, 2);
-    made.violation("election-safety", "two-leaders-one-term", &[first, second], &[]);
-    let sentence = made.sentence();
+    trace.note(3, RaftEvent::Vote { term: 2, candidate: 3 });
+    let first = trace.role(3, Role::Leader, 2);
+    trace.crash(1, CrashKind::Kill);
+    trace.start(1, 1);
+    trace.recovered(1, 1, 0);
+    trace.note(1, conf(0, NodeSet::first_n(1)));
+    trace.note(1, RaftEvent::Vote { term: 2, candidate: 1 });
+    let second = trace.role(1, Role::Leader, 2);
+    trace.violation("election-safety", "two-leaders-one-term", &[first, second], &[]);
+    let sentence = trace.sentence();
     assert!(sentence.contains("n1 restarted with the voters {n1} from index 0"), "{sentence}");
 }
 
 #[test]
 fn a_snapshot_whose_answer_was_lost() {
-    let mut made = Made::cluster(2);
-    made.role(1, Role::Leader, 1);
-    made.role(2, Role::Follower, 1);
+    let mut trace = TraceBuilder::cluster(2);
+    trace.role(1, Role::Leader, 1);
+    trace.role(2, Role::Follower, 1);
     for index in 1..=5 {
-        made.append(1, index);
+        trace.append(1, index);
     }
-    made.deliver((1, 2), MessageKind::Snapshot, 1, 3);
-    made.append(2, 3);
-    let answer = made.send((2, 1), MessageKind::AppendResponse, 1, 3);
-    made.lose(answer, MessageKind::AppendResponse);
+    trace.deliver((1, 2), MessageKind::Snapshot, 1, 3);
+    trace.append(2, 3);
+    let answer = trace.send((2, 1), MessageKind::AppendResponse, 1, 3);
+    trace.lose(answer, MessageKind::AppendResponse);
     for _ in 0..2_100 {
-        made.deliver((1, 2), MessageKind::Heartbeat, 1, 0);
-        made.deliver((2, 1), MessageKind::HeartbeatResponse, 1, 0);
+        trace.deliver((1, 2), MessageKind::Heartbeat, 1, 0);
+        trace.deliver((2, 1), MessageKind::HeartbeatResponse, 1, 0);
     }
-    made.violation("liveness", "not-converged", &[], &[]);
-    let sentence = made.sentence();
+    trace.violation("liveness", "not-converged", &[], &[]);
+    let sentence = trace.sentence();
     assert!(sentence.contains("the response to that Snapshot was dropped"), "{sentence}");
 }

@@ -4,21 +4,21 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use squall_history::foreign::{Format as FileFormat, FormatHints, Model};
+use squall_history::formats::{FormatHints, HistoryFormat as FileFormat, HistoryModel};
 
-use crate::cli::args::{OutputArgs, duration};
+use crate::cli::args::{OutputArgs, parse_duration};
 use crate::cli::program;
 
 /// Time and memory limits for the linearizability search.
 #[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct Effort {
+pub(crate) struct CheckLimits {
     /// Give up and report UNKNOWN if the linearizability search takes longer than this, such as 60s
     /// or 5m.
-    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     pub(crate) check_limit: Duration,
     /// Give up and report UNKNOWN if the search needs more memory than this, such as 512MiB or
     /// 2GiB.
-    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = bytes)]
+    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_size)]
     pub(crate) check_memory: u64,
 }
 
@@ -30,12 +30,12 @@ pub(crate) struct CheckArgs {
     pub(crate) target: String,
     /// The input format: trace, history, jepsen-edn, jepsen-txt, jepsen-log, porcupine-kv or
     /// porcupine. Detected by default.
-    #[arg(long, value_name = "FORMAT", value_parser = format_of)]
+    #[arg(long, value_name = "FORMAT", value_parser = parse_format)]
     pub(crate) from: Option<FileFormat>,
     /// The model to check against: register, cas-register, kv, mutex, queue, set, counter, lock or
     /// multi-register (see `squall list models`). Detected by default.
-    #[arg(long, value_name = "MODEL", value_parser = model_of)]
-    pub(crate) model: Option<Model>,
+    #[arg(long, value_name = "MODEL", value_parser = parse_model)]
+    pub(crate) model: Option<HistoryModel>,
     /// The initial value of every key, such as 0. By default, keys start out absent.
     #[arg(long, value_name = "VALUE")]
     pub(crate) initial: Option<String>,
@@ -47,7 +47,7 @@ pub(crate) struct CheckArgs {
     #[arg(long)]
     pub(crate) plain: bool,
     #[command(flatten)]
-    pub(crate) effort: Effort,
+    pub(crate) effort: CheckLimits,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
@@ -70,7 +70,7 @@ pub(crate) struct ExportArgs {
     #[arg(long, value_name = "FORMAT")]
     pub(crate) to: ExportFormat,
     /// The input format. Detected by default.
-    #[arg(long, value_name = "FORMAT", value_parser = format_of)]
+    #[arg(long, value_name = "FORMAT", value_parser = parse_format)]
     pub(crate) from: Option<FileFormat>,
     /// Write to this file instead of stdout.
     #[arg(short, long, value_name = "PATH")]
@@ -94,23 +94,22 @@ pub(crate) enum ExportFormat {
     Mermaid,
 }
 
-fn format_of(text: &str) -> Result<FileFormat, String> {
-    named(text, &FileFormat::ALL, FileFormat::name)
+fn parse_format(text: &str) -> Result<FileFormat, String> {
+    parse_named(text, &FileFormat::ALL, FileFormat::name)
 }
 
-fn model_of(text: &str) -> Result<Model, String> {
+fn parse_model(text: &str) -> Result<HistoryModel, String> {
     let text = if text == "fifo-queue" { "queue" } else { text };
-    let custom = program::models().into_iter().map(Model::Object);
-    let custom = custom.filter(|model| Model::all().all(|built_in| built_in != *model));
-    named(text, &Model::all().chain(custom).collect::<Vec<_>>(), Model::name).map_err(|expected| {
-        match Model::of_others(text) {
+    let custom = program::models().into_iter().map(HistoryModel::Object);
+    let custom = custom.filter(|model| HistoryModel::all().all(|built_in| built_in != *model));
+    parse_named(text, &HistoryModel::all().chain(custom).collect::<Vec<_>>(), HistoryModel::name)
+        .map_err(|expected| match HistoryModel::unsupported_message(text) {
             Some(others) => format!("{others}; {expected}"),
             None => expected,
-        }
-    })
+        })
 }
 
-fn named<T: Copy>(text: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
+fn parse_named<T: Copy>(text: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
     all.iter().copied().find(|one| name(*one) == text).ok_or_else(|| {
         let names: Vec<&str> = all.iter().map(|one| name(*one)).collect();
         format!("expected one of {}", names.join(", "))
@@ -118,7 +117,7 @@ fn named<T: Copy>(text: &str, all: &[T], name: fn(T) -> &'static str) -> Result<
 }
 
 /// Parses a size such as `64KiB`, `512MiB` or `2GiB` into bytes.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit: u64 = match &text[digits.len()..] {
         "KiB" => 1 << 10,
@@ -137,11 +136,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_a_unit() {
-        assert_eq!(bytes("512MiB"), Ok(512 << 20));
-        assert_eq!(bytes("2GiB"), Ok(2 << 30));
+    fn size_requires_a_unit() {
+        assert_eq!(parse_size("512MiB"), Ok(512 << 20));
+        assert_eq!(parse_size("2GiB"), Ok(2 << 30));
         for wrong in ["2", "GiB", "1.5GiB", "2GB", "-1MiB", "99999999999999GiB", ""] {
-            assert!(bytes(wrong).is_err(), "{wrong}");
+            assert!(parse_size(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -8,17 +8,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueEnum};
-use squall_scenario::{Case, CaseExpect, Recorded, Scenario};
-use squall_testbed::Report;
+use squall_scenario::{Case, CaseExpect, CaseOrigin, Scenario};
+use squall_testbed::RunReport;
 
-use super::{ENDING, KNOWN_BUGS, REGRESSIONS};
+use super::{CASE_SUFFIX, KNOWN_BUGS, REGRESSIONS};
 use crate::cli::case::{self, CaseOutcome};
 use crate::cli::output::{self, Color, CommandError, Style};
-use crate::cli::{exit, find, program, record, replay, runs, words};
+use crate::cli::{exit, find, format, program, record, replay, runs};
 
 /// The expected verdict of a new case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Expected {
+pub(crate) enum ExpectedVerdict {
     /// The case must pass. Use this for a regression test.
     Pass,
     /// The case must fail with the recorded signature. Use this for a known bug.
@@ -33,7 +33,7 @@ pub(crate) struct CorpusAddArgs {
     pub(crate) target: String,
     /// The expected verdict. Defaults to the recorded one.
     #[arg(long, value_name = "VERDICT")]
-    pub(crate) expect: Option<Expected>,
+    pub(crate) expect: Option<ExpectedVerdict>,
     /// A one-sentence description of the case. Defaults to the violation message.
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
@@ -51,62 +51,62 @@ pub(crate) fn add(
     directory: &Path,
     color: Color,
 ) -> Result<u8, CommandError> {
-    let source = runs::trace_of(&args.target)?;
+    let source = runs::resolve(&args.target)?;
     let name = source.display().to_string();
     let mut case = match squall_scenario::is_case(&name, &find::head(&source)?) {
-        true => of_case(args, &source, color)?,
-        false => of_trace(args, &source)?,
+        true => case_from_case(args, &source, color)?,
+        false => case_from_trace(args, &source)?,
     };
-    let (outcome, report) = proved(&case, color)?;
-    if let (CaseExpect::Fail { signature }, CaseOutcome::Gone) = (&case.expect, outcome) {
-        let now = case::ending(&report);
+    let (outcome, report) = round_trip(&case, color)?;
+    if let (CaseExpect::Fail { signature }, CaseOutcome::NotReproduced) = (&case.expect, outcome) {
+        let now = case::verdict_label(&report);
         let message = format!(
             "error: {name} does not reproduce: expected {signature}, but the verdict is now \
                  {now}; if the bug has been fixed, use --expect pass"
         );
-        return Err(CommandError { code: exit::GONE, message });
+        return Err(CommandError { code: exit::NOT_REPRODUCED, message });
     }
-    if outcome == CaseOutcome::Unknown || outcome == CaseOutcome::Differs {
+    if outcome == CaseOutcome::Unknown || outcome == CaseOutcome::Nondeterministic {
         let message =
             format!("error: cannot add {name}: the outcome of running it is `{}`", outcome.name());
-        return Err(CommandError { code: outcome.exit(), message });
+        return Err(CommandError { code: outcome.exit_code(), message });
     }
     case.recorded = Some(recorded(&case.scenario, &report));
-    let path = directory.join(place(&case, &report));
+    let path = directory.join(case_path(&case, &report));
     if path.exists() {
         return Err(CommandError::bad_input(format!("{} already exists", path.display())));
     }
     // Editors use the `#:schema` directive for validation and completion.
     let schema = directory.join(SCHEMA).is_file();
     let head = if schema { format!("#:schema ../{SCHEMA}\n") } else { String::new() };
-    let text = format!("{head}{}", case.to_text());
-    runs::write_whole(&path, |out| out.write_all(text.as_bytes()))?;
-    runs::mark(&source);
+    let text = format!("{head}{}", case.to_toml());
+    runs::write_atomically(&path, |out| out.write_all(text.as_bytes()))?;
+    runs::protect(&source);
     let mut text = format!(
         "{}  {}  {}\n",
-        output::label("added", Style::Good, color.on_stdout()),
+        output::label("added", Style::Success, color.on_stdout()),
         path.display(),
-        case::expectation(&case.expect)
+        case::format_expectation(&case.expect)
     );
-    if moves(&source, directory, &case) {
+    if replaces_source(&source, directory, &case) {
         fs::remove_file(&source)
             .map_err(|error| CommandError::environment(format!("cannot remove {name}: {error}")))?;
         text.push_str(&format!("          replaces {name}\n"));
     }
     if outcome == CaseOutcome::Failed {
-        let now = case::ending(&report);
+        let now = case::verdict_label(&report);
         text.push_str(&format!("          this case does not pass yet: it fails with {now}\n"));
     }
-    output::result(&text)?;
+    output::print_result(&text)?;
     Ok(exit::PASS)
 }
 
 /// Builds a case from the trace at `path`.
-fn of_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
-    let (plan, footer) = replay::ends(path)?;
+fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
+    let (plan, footer) = replay::read_plan_and_footer(path)?;
     let (name, seed) = (&plan.scenario.name, plan.seed);
     let expect = expectation(args, footer.signature.clone())?;
-    let reason = words::cut(&words::one_line(&footer.reason), TITLE_MAX);
+    let reason = format::truncate(&format::one_line(&footer.reason), TITLE_MAX);
     let title = match &args.title {
         Some(title) => title.clone(),
         None if reason.is_empty() => format!("{name} with seed {seed}"),
@@ -115,12 +115,12 @@ fn of_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
     let run = (seed, plan.faults.as_slice());
     let report = program::run(&plan, &mut |_| {});
     let recorded = recorded(&plan.scenario, &report);
-    let case = Case::of_run(title, expect, &plan.scenario, run, recorded);
+    let case = Case::from_run(title, expect, &plan.scenario, run, recorded);
     Ok(case)
 }
 
 /// Loads the case at `path` and applies the `--expect` and `--title` flags to it.
-fn of_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Case, CommandError> {
+fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Case, CommandError> {
     let mut case = case::load(path, &[], color)?;
     if args.expect.is_some() {
         case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
@@ -138,9 +138,11 @@ fn expectation(
     signature: Option<String>,
 ) -> Result<CaseExpect, CommandError> {
     match (args.expect, signature) {
-        (Some(Expected::Pass), was) | (None, was @ None) => Ok(CaseExpect::Pass { was }),
+        (Some(ExpectedVerdict::Pass), was) | (None, was @ None) => {
+            Ok(CaseExpect::Pass { former_signature: was })
+        }
         (_, Some(signature)) => Ok(CaseExpect::Fail { signature }),
-        (Some(Expected::Fail), None) => Err(CommandError::bad_input(
+        (Some(ExpectedVerdict::Fail), None) => Err(CommandError::bad_input(
             "cannot use --expect fail: the run did not fail, so it has no signature",
         )),
     }
@@ -148,10 +150,10 @@ fn expectation(
 
 /// Serializes the case, parses it again and runs it. Fails if the trace hash differs from that of
 /// the original run.
-fn proved(case: &Case, color: Color) -> Result<(CaseOutcome, Report), CommandError> {
-    let read = case::parse("the new case", case.to_text().as_bytes(), &[], color)?;
+fn round_trip(case: &Case, color: Color) -> Result<(CaseOutcome, RunReport), CommandError> {
+    let read = case::parse("the new case", case.to_toml().as_bytes(), &[], color)?;
     let (outcome, report) = case::run(&read)?;
-    let hash = squall_trace::hash_text(report.hash);
+    let hash = squall_trace::format_hash(report.hash);
     if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
         return Err(CommandError::bad_input(
             "cannot save this run as a case: the case produces a different trace",
@@ -160,19 +162,19 @@ fn proved(case: &Case, color: Color) -> Result<(CaseOutcome, Report), CommandErr
     Ok((outcome, report))
 }
 
-fn recorded(scenario: &Scenario, report: &Report) -> Recorded {
+fn recorded(scenario: &Scenario, report: &RunReport) -> CaseOrigin {
     let build = record::build(scenario);
-    Recorded {
+    CaseOrigin {
         squall: build.squall,
         system: format!("{} {}", build.system, build.system_version),
-        hash: squall_trace::hash_text(report.hash),
+        hash: squall_trace::format_hash(report.hash),
         events: report.events,
     }
 }
 
 /// Returns the case's path within the corpus, such as
 /// `known-bugs/raftexample-stale-read-d90420.case.toml`.
-fn place(case: &Case, report: &Report) -> PathBuf {
+fn case_path(case: &Case, report: &RunReport) -> PathBuf {
     let folder = match case.expect {
         CaseExpect::Pass { .. } => REGRESSIONS,
         CaseExpect::Fail { .. } => KNOWN_BUGS,
@@ -185,13 +187,13 @@ fn place(case: &Case, report: &Report) -> PathBuf {
     };
     let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
     let name: String = case.scenario.name.chars().map(plain).collect();
-    let hash = squall_trace::hash_text(report.hash);
-    Path::new(folder).join(format!("{name}-{kind}-{}{ENDING}", &hash[..6]))
+    let hash = squall_trace::format_hash(report.hash);
+    Path::new(folder).join(format!("{name}-{kind}-{}{CASE_SUFFIX}", &hash[..6]))
 }
 
 /// Returns whether `source` is a case in this corpus with the opposite expectation, which the new
 /// case replaces.
-fn moves(source: &Path, directory: &Path, case: &Case) -> bool {
+fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
     let old = match case.expect {
         CaseExpect::Pass { .. } => KNOWN_BUGS,
         CaseExpect::Fail { .. } => REGRESSIONS,

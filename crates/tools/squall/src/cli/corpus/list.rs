@@ -6,7 +6,7 @@ use clap::Args as ClapArgs;
 use serde_json::json;
 use squall_scenario::Case;
 
-use super::{Entry, entries};
+use super::{CorpusEntry, entries};
 use crate::cli::args::FormatArgs;
 use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::{case, exit};
@@ -28,14 +28,14 @@ pub(crate) fn list(
     for entry in entries(directory)? {
         let path = entry.path().display();
         let line = match (&entry, args.result.format) {
-            (Entry::Trace(_), Format::Human) => format!("{path:<60} golden trace"),
-            (Entry::Trace(_), Format::Json) => {
+            (CorpusEntry::Trace(_), Format::Human) => format!("{path:<60} golden trace"),
+            (CorpusEntry::Trace(_), Format::Json) => {
                 json!({ "type": "golden", "path": path.to_string() }).to_string()
             }
-            (Entry::Case(file), format) => {
+            (CorpusEntry::Case(file), format) => {
                 let case = case::load(file, &[], color)?;
                 match format {
-                    Format::Human => human(&path.to_string(), &case),
+                    Format::Human => format_case(&path.to_string(), &case),
                     Format::Json => json_line(&path.to_string(), &case),
                 }
             }
@@ -43,12 +43,12 @@ pub(crate) fn list(
         text.push_str(&line);
         text.push('\n');
     }
-    output::result(&text)?;
+    output::print_result(&text)?;
     Ok(exit::PASS)
 }
 
-fn human(path: &str, case: &Case) -> String {
-    let (expect, name) = (case::expectation(&case.expect), &case.scenario.name);
+fn format_case(path: &str, case: &Case) -> String {
+    let (expect, name) = (case::format_expectation(&case.expect), &case.scenario.name);
     format!("{path:<60} {expect}  {name} seed {}  {}", case.seed, case.title)
 }
 

@@ -14,7 +14,7 @@ use squall_scenario::Case;
 
 use super::cases;
 use crate::cli::output::{self, Color, CommandError, Style};
-use crate::cli::{exit, words};
+use crate::cli::{exit, format};
 
 /// Arguments of `squall corpus prune`.
 #[derive(Debug, ClapArgs)]
@@ -34,20 +34,20 @@ pub(crate) fn prune(
     color: Color,
 ) -> Result<u8, CommandError> {
     let cases = cases(directory, color)?;
-    let drop = superfluous(&cases, args.keep);
+    let drop = redundant_cases(&cases, args.keep);
     let word = if args.yes { "removed" } else { "surplus" };
-    let label = output::label(word, Style::Open, color.on_stdout());
+    let label = output::label(word, Style::Warning, color.on_stdout());
     for path in &drop {
         if args.yes {
             fs::remove_file(path).map_err(|error| {
                 CommandError::environment(format!("cannot remove {}: {error}", path.display()))
             })?;
         }
-        output::result(&format!("{label}  {}\n", path.display()))?;
+        output::print_result(&format!("{label}  {}\n", path.display()))?;
     }
-    let kept = words::count((cases.len() - drop.len()) as u64, "case", "cases");
+    let kept = format::count((cases.len() - drop.len()) as u64, "case", "cases");
     let hint = if drop.is_empty() || args.yes { "" } else { "; pass --yes to delete them" };
-    output::result(&format!(
+    output::print_result(&format!(
         "{}  {kept} to keep, {} redundant{hint}\n",
         output::label("corpus", Style::Plain, color.on_stdout()),
         drop.len(),
@@ -56,7 +56,7 @@ pub(crate) fn prune(
 }
 
 /// Returns the paths of all cases except the `keep` shortest of each group.
-fn superfluous(cases: &[(PathBuf, Case)], keep: usize) -> Vec<&PathBuf> {
+fn redundant_cases(cases: &[(PathBuf, Case)], keep: usize) -> Vec<&PathBuf> {
     let mut kinds: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (path, case) in cases {
         let expect = &case.expect;

@@ -10,11 +10,11 @@ use std::time::Instant;
 use clap::Args as ClapArgs;
 use serde_json::json;
 
-use super::{Entry, entries};
+use super::{CorpusEntry, entries};
 use crate::cli::args::FormatArgs;
 use crate::cli::case::{self, CaseOutcome};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::{exit, program, progress, replay, words};
+use crate::cli::{exit, format, program, progress, replay};
 
 /// Arguments of `squall corpus verify`.
 #[derive(Debug, ClapArgs)]
@@ -33,7 +33,7 @@ struct VerifiedFile {
     expect: String,
     outcome: CaseOutcome,
     /// The actual verdict or signature.
-    now: String,
+    actual: String,
     /// An optional remark appended to the human-readable line.
     note: String,
 }
@@ -48,94 +48,106 @@ pub(crate) fn verify(
     let entries = entries(directory)?;
     if entries.is_empty() {
         let message = format!("error: no cases or traces found in {}", directory.display());
-        return Err(CommandError { code: exit::NOTHING, message });
+        return Err(CommandError { code: exit::NOTHING_TO_RUN, message });
     }
     let mut outcomes = Vec::new();
     for (done, entry) in entries.iter().enumerate() {
-        progress::VERIFIED.note(done as u64, entries.len() as u64);
+        progress::VERIFIED.set(done as u64, entries.len() as u64);
         let verified = match entry {
-            Entry::Case(path) => of_case(path, color)?,
-            Entry::Trace(path) => of_trace(path)?,
+            CorpusEntry::Case(path) => verify_case(path, color)?,
+            CorpusEntry::Trace(path) => verify_trace(path)?,
         };
         outcomes.push(verified.outcome);
         let text = match args.result.format {
-            Format::Human if args.quiet && verified.outcome == CaseOutcome::Held => continue,
-            Format::Human => human(&verified, color.on_stdout()),
+            Format::Human if args.quiet && verified.outcome == CaseOutcome::AsExpected => continue,
+            Format::Human => render_text(&verified, color.on_stdout()),
             Format::Json => json_line(&verified),
         };
-        output::result(&text)?;
+        output::print_result(&text)?;
     }
-    let code = worst(&outcomes);
-    let held = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::Held).count();
+    let code = worst_exit_code(&outcomes);
+    let held = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::AsExpected).count();
     let text = match args.result.format {
         Format::Human => format!(
             "{}  {held} of {} verified in {}\n",
             output::label("corpus", Style::Plain, color.on_stdout()),
-            words::count(outcomes.len() as u64, "file", "files"),
-            words::wall(started.elapsed()),
+            format::count(outcomes.len() as u64, "file", "files"),
+            format::wall_time(started.elapsed()),
         ),
         Format::Json => {
             let line = json!({ "type": "corpus_end", "files": outcomes.len(), "held": held, "exit": code });
             format!("{line}\n")
         }
     };
-    output::result(&text)?;
+    output::print_result(&text)?;
     Ok(code)
 }
 
-fn of_case(path: &Path, color: Color) -> Result<VerifiedFile, CommandError> {
+fn verify_case(path: &Path, color: Color) -> Result<VerifiedFile, CommandError> {
     let case = case::load(path, &[], color)?;
     let (outcome, report) = case::run(&case)?;
     Ok(VerifiedFile {
         path: path.display().to_string(),
-        expect: case::expectation(&case.expect),
+        expect: case::format_expectation(&case.expect),
         outcome,
-        now: case::ending(&report),
-        note: case::moved(&case, &report),
+        actual: case::verdict_label(&report),
+        note: case::hash_change_note(&case, &report),
     })
 }
 
-fn of_trace(path: &Path) -> Result<VerifiedFile, CommandError> {
-    let (code, now) = replay::again(path)?;
+fn verify_trace(path: &Path) -> Result<VerifiedFile, CommandError> {
+    let (code, now) = replay::replay_quietly(path)?;
     let outcome = match code {
-        exit::GONE => CaseOutcome::Gone,
-        exit::NONDETERMINISM => CaseOutcome::Differs,
-        _ => CaseOutcome::Held,
+        exit::NOT_REPRODUCED => CaseOutcome::NotReproduced,
+        exit::NONDETERMINISM => CaseOutcome::Nondeterministic,
+        _ => CaseOutcome::AsExpected,
     };
     let expect = "the recorded events".to_owned();
-    Ok(VerifiedFile { path: path.display().to_string(), expect, outcome, now, note: String::new() })
+    Ok(VerifiedFile {
+        path: path.display().to_string(),
+        expect,
+        outcome,
+        actual: now,
+        note: String::new(),
+    })
 }
 
 /// Returns the exit code of the most severe outcome.
-fn worst(outcomes: &[CaseOutcome]) -> u8 {
+fn worst_exit_code(outcomes: &[CaseOutcome]) -> u8 {
     let order = [
-        CaseOutcome::Differs,
+        CaseOutcome::Nondeterministic,
         CaseOutcome::Failed,
-        CaseOutcome::Gone,
+        CaseOutcome::NotReproduced,
         CaseOutcome::Unknown,
-        CaseOutcome::Held,
+        CaseOutcome::AsExpected,
     ];
     let worst = order.into_iter().find(|outcome| outcomes.contains(outcome));
-    worst.map_or(exit::PASS, CaseOutcome::exit)
+    worst.map_or(exit::PASS, CaseOutcome::exit_code)
 }
 
-fn human(verified: &VerifiedFile, color: bool) -> String {
-    let VerifiedFile { path, expect, outcome, now, note } = verified;
+fn render_text(verified: &VerifiedFile, color: bool) -> String {
+    let VerifiedFile { path, expect, outcome, actual: now, note } = verified;
     let (label, style, what) = match outcome {
-        CaseOutcome::Held => ("held", Style::Good, format!("{expect}{note}")),
-        CaseOutcome::Gone => ("GONE", Style::Open, format!("expected {expect}, got {now}{note}")),
-        CaseOutcome::Failed => ("FAIL", Style::Bad, format!("expected {expect}, got {now}{note}")),
+        CaseOutcome::AsExpected => ("held", Style::Success, format!("{expect}{note}")),
+        CaseOutcome::NotReproduced => {
+            ("GONE", Style::Warning, format!("expected {expect}, got {now}{note}"))
+        }
+        CaseOutcome::Failed => {
+            ("FAIL", Style::Failure, format!("expected {expect}, got {now}{note}"))
+        }
         CaseOutcome::Unknown => {
-            ("UNKNOWN", Style::Open, format!("expected {expect}, but the run was inconclusive"))
+            ("UNKNOWN", Style::Warning, format!("expected {expect}, but the run was inconclusive"))
         }
-        CaseOutcome::Differs => {
-            ("NONDET", Style::Bad, format!("expected {expect}, but the events differ between runs"))
-        }
+        CaseOutcome::Nondeterministic => (
+            "NONDET",
+            Style::Failure,
+            format!("expected {expect}, but the events differ between runs"),
+        ),
     };
     let mut text = format!("{}  {path}  {what}\n", output::label(label, style, color));
-    if *outcome != CaseOutcome::Held {
+    if *outcome != CaseOutcome::AsExpected {
         let command = program::command();
-        text.push_str(&format!("          {command} replay {}\n", words::quoted(path)));
+        text.push_str(&format!("          {command} replay {}\n", format::shell_quote(path)));
     }
     text
 }
@@ -145,7 +157,7 @@ fn json_line(verified: &VerifiedFile) -> String {
         "type": "verified",
         "path": verified.path,
         "expect": verified.expect,
-        "now": verified.now,
+        "now": verified.actual,
         "outcome": verified.outcome.name(),
     });
     format!("{line}\n")
@@ -156,12 +168,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_outcome_counts() {
-        use CaseOutcome::{Differs, Failed, Gone, Held, Unknown};
-        assert_eq!(worst(&[Held, Gone, Unknown]), exit::GONE);
-        assert_eq!(worst(&[Gone, Failed, Held]), exit::FAIL);
-        assert_eq!(worst(&[Failed, Differs]), exit::NONDETERMINISM);
-        assert_eq!(worst(&[Held, Unknown]), exit::UNKNOWN);
-        assert_eq!(worst(&[Held]), exit::PASS);
+    fn most_severe_outcome_sets_exit_code() {
+        use CaseOutcome::{AsExpected, Failed, Nondeterministic, NotReproduced, Unknown};
+        assert_eq!(worst_exit_code(&[AsExpected, NotReproduced, Unknown]), exit::NOT_REPRODUCED);
+        assert_eq!(worst_exit_code(&[NotReproduced, Failed, AsExpected]), exit::FAIL);
+        assert_eq!(worst_exit_code(&[Failed, Nondeterministic]), exit::NONDETERMINISM);
+        assert_eq!(worst_exit_code(&[AsExpected, Unknown]), exit::UNKNOWN);
+        assert_eq!(worst_exit_code(&[AsExpected]), exit::PASS);
     }
 }

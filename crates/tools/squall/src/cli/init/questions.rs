@@ -2,27 +2,31 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use super::{InitArgs, NAME, crate_name, source, workflow};
+use super::{InitArgs, NAME, dependency_source, parse_crate_name, workflow};
 use crate::cli::output::{self, CommandError};
-use crate::cli::{program, words};
+use crate::cli::{format, program};
 
 /// The first prompt, which is answered with a number.
-const SUBJECTS: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
+const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
      implementation, in Rust\n  3  histories recorded by your own tests, in any language";
 
 /// Prompts for the arguments if none were given and this is an interactive terminal; otherwise
 /// returns them unchanged.
-pub(super) fn completed(args: InitArgs) -> Result<InitArgs, CommandError> {
-    let is_said = args.system.is_some() || args.histories || args.squall.is_some();
-    if is_said || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+pub(super) fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
+    let has_flags = args.system.is_some() || args.histories || args.squall.is_some();
+    if has_flags || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(args);
     }
-    let args = answered(args, &mut io::stdin().lock(), &mut io::stderr())?;
-    output::note(&format!("\nEquivalent command: {} init{}\n", program::command(), flags(&args)));
+    let args = prompt(args, &mut io::stdin().lock(), &mut io::stderr())?;
+    output::eprint_line(&format!(
+        "\nEquivalent command: {} init{}\n",
+        program::command(),
+        flags(&args)
+    ));
     Ok(args)
 }
 
-fn answered(
+fn prompt(
     mut args: InitArgs,
     input: &mut dyn BufRead,
     output: &mut dyn Write,
@@ -36,24 +40,25 @@ fn answered(
         }
         match check(line.trim()) {
             Ok(()) => return Ok(line.trim().to_owned()),
-            Err(why) => _ = writeln!(output, "{}", words::folded(&why, 0, 2)),
+            Err(reason) => _ = writeln!(output, "{}", format::wrap(&reason, 0, 2)),
         }
     };
-    let said = |stop: CommandError| stop.message;
+    let message_of = |error: CommandError| error.message;
     let is_subject = |text: &str| match ["1", "2", "3"].contains(&text) {
         true => Ok(()),
         false => Err("Enter a number from 1 to 3.".to_owned()),
     };
-    let is_repository = |text: &str| workflow("", text).map(drop).map_err(said);
-    match &*ask(&format!("{SUBJECTS}\n1, 2 or 3"), &is_subject)? {
+    let is_repository = |text: &str| workflow("", text).map(drop).map_err(message_of);
+    match &*ask(&format!("{FIRST_PROMPT}\n1, 2 or 3"), &is_subject)? {
         "2" => {
             let is_name = |text: &str| match text {
                 "" => Ok(()),
-                name => crate_name(name).map(drop),
+                name => parse_crate_name(name).map(drop),
             };
             let name = ask(&format!("Name of the new crate [{NAME}]"), &is_name)?;
             args.system = Some(if name.is_empty() { NAME.to_owned() } else { name });
-            let is_source = |text: &str| source(Some(text)).map(drop).map_err(said);
+            let is_source =
+                |text: &str| dependency_source(Some(text)).map(drop).map_err(message_of);
             let question = "Source of the squall dependency (local path, git URL or version)";
             args.squall = Some(ask(question, &is_source)?);
         }
@@ -76,11 +81,13 @@ fn answered(
 /// Returns the command-line flags that are equivalent to `args`.
 fn flags(args: &InitArgs) -> String {
     let named = |flag: &str, value: &Option<String>| {
-        value.as_ref().map_or(String::new(), |value| format!(" --{flag} {}", words::quoted(value)))
+        value
+            .as_ref()
+            .map_or(String::new(), |value| format!(" --{flag} {}", format::shell_quote(value)))
     };
     let histories = if args.histories { " --histories" } else { "" };
     let directory = args.directory.as_ref().map_or(String::new(), |directory| {
-        format!(" {}", words::quoted(&directory.display().to_string()))
+        format!(" {}", format::shell_quote(&directory.display().to_string()))
     });
     named("system", &args.system) + histories + &named("squall", &args.squall) + &directory
 }
@@ -91,7 +98,7 @@ mod tests {
 
     fn asked(answers: &str) -> (Result<InitArgs, CommandError>, String) {
         let mut printed = Vec::new();
-        let args = answered(InitArgs::default(), &mut answers.as_bytes(), &mut printed);
+        let args = prompt(InitArgs::default(), &mut answers.as_bytes(), &mut printed);
         (args, String::from_utf8(printed).expect("UTF-8"))
     }
 
@@ -102,7 +109,7 @@ mod tests {
         assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
         assert!(printed.contains("expected a crate name"), "{printed}");
         let (args, printed) = asked("4\n3\nnowhere\n");
-        assert!(args.is_err_and(|stop| stop.message.contains("nothing was written")));
+        assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
         assert!(printed.contains("from 1 to 3") && printed.contains("not a URL"), "{printed}");
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use squall_scenario::Scenario;
-use squall_subprocess::{Config, Declared, Process};
+use squall_subprocess::{SubprocessConfig, SubprocessNode, SystemDescription};
 
 use crate::Sut;
 
@@ -24,15 +24,17 @@ pub(super) fn program(command: &str) -> Result<&'static Sut, String> {
     let mut words = command.split_whitespace().map(str::to_owned);
     let path = words.next().ok_or("missing path after `exec:`; expected exec:PATH [ARGUMENTS]")?;
     let arguments: Vec<String> = words.collect();
-    let Declared { name, version, contract } = Declared::ask(&path, &arguments)?;
-    let config = move |scenario: &Scenario| Config {
+    let SystemDescription { name, version, contract } =
+        SystemDescription::query(&path, &arguments)?;
+    let config = move |scenario: &Scenario| SubprocessConfig {
         program: PathBuf::from(&path),
         arguments: arguments.clone(),
         contract,
         settings: scenario.node_settings(),
     };
     // The leak is bounded by the number of distinct commands in one invocation.
-    let program: &'static Sut = Box::leak(Box::new(Sut::new::<Process>(&name, &version, config)));
+    let program: &'static Sut =
+        Box::leak(Box::new(Sut::new::<SubprocessNode>(&name, &version, config)));
     known.insert(command.to_owned(), program);
     Ok(program)
 }

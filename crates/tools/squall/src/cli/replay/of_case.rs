@@ -4,10 +4,10 @@ use std::path::Path;
 
 use serde_json::json;
 use squall_scenario::{Case, CaseExpect};
-use squall_testbed::Report;
+use squall_testbed::RunReport;
 use squall_trace::Verdict;
 
-use super::{ReplayArgs, now};
+use super::{ReplayArgs, report_json};
 use crate::cli::case::{self, CaseOutcome};
 use crate::cli::exit;
 use crate::cli::output::{self, Color, CommandError, Format, Style};
@@ -18,41 +18,45 @@ pub(super) fn replay(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8,
     args.announce(&case.scenario.name, case.seed, &case.title, color);
     let (outcome, report) = case::run(&case)?;
     let code = match (outcome, &report.verdict) {
-        (CaseOutcome::Held, Verdict::Fail(_)) => exit::FAIL,
-        _ => outcome.exit(),
+        (CaseOutcome::AsExpected, Verdict::Fail(_)) => exit::FAIL,
+        _ => outcome.exit_code(),
     };
-    output::result(&match args.output.result.format {
-        Format::Human => human(&case, outcome, &report, color.on_stdout()),
+    output::print_result(&match args.output.result.format {
+        Format::Human => render_text(&case, outcome, &report, color.on_stdout()),
         Format::Json => json_line(&case, (code, outcome), &report, path),
     })?;
     Ok(code)
 }
 
-fn human(case: &Case, outcome: CaseOutcome, report: &Report, color: bool) -> String {
-    let (expect, now) = (case::expectation(&case.expect), case::ending(report));
-    let moved = case::moved(case, report);
-    let hash = squall_trace::hash_text(report.hash);
+fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: bool) -> String {
+    let (expect, now) = (case::format_expectation(&case.expect), case::verdict_label(report));
+    let moved = case::hash_change_note(case, report);
+    let hash = squall_trace::format_hash(report.hash);
     let same = match (&case.recorded, moved.is_empty()) {
         (Some(_), true) => format!("same hash {hash}"),
         _ => format!("hash {hash}{moved}"),
     };
     let (word, style, text) = match (outcome, &case.expect) {
-        (CaseOutcome::Held, CaseExpect::Pass { .. }) => {
-            ("PASS", Style::Good, format!("as expected, {same}"))
+        (CaseOutcome::AsExpected, CaseExpect::Pass { .. }) => {
+            ("PASS", Style::Success, format!("as expected, {same}"))
         }
-        (CaseOutcome::Held, CaseExpect::Fail { signature }) => {
-            ("FAIL", Style::Bad, format!("{signature}  as expected, {same}"))
+        (CaseOutcome::AsExpected, CaseExpect::Fail { signature }) => {
+            ("FAIL", Style::Failure, format!("{signature}  as expected, {same}"))
         }
-        (CaseOutcome::Gone, _) => {
+        (CaseOutcome::NotReproduced, _) => {
             let text =
                 format!("does not reproduce: expected {expect}, but the verdict is now {now}");
-            ("GONE", Style::Open, format!("{text}\n          {same}"))
+            ("GONE", Style::Warning, format!("{text}\n          {same}"))
         }
-        (CaseOutcome::Failed, _) => ("FAIL", Style::Bad, format!("{now}  expected pass, {same}")),
-        (CaseOutcome::Unknown, _) => ("UNKNOWN", Style::Open, format!("expected {expect}, {same}")),
-        (CaseOutcome::Differs, _) => {
+        (CaseOutcome::Failed, _) => {
+            ("FAIL", Style::Failure, format!("{now}  expected pass, {same}"))
+        }
+        (CaseOutcome::Unknown, _) => {
+            ("UNKNOWN", Style::Warning, format!("expected {expect}, {same}"))
+        }
+        (CaseOutcome::Nondeterministic, _) => {
             let text = format!("a fresh process produced different events; expected {expect}");
-            ("NONDET", Style::Bad, text)
+            ("NONDET", Style::Failure, text)
         }
     };
     format!("{}  {text}\n", output::label(word, style, color))
@@ -61,7 +65,7 @@ fn human(case: &Case, outcome: CaseOutcome, report: &Report, color: bool) -> Str
 fn json_line(
     case: &Case,
     (code, outcome): (u8, CaseOutcome),
-    report: &Report,
+    report: &RunReport,
     path: &Path,
 ) -> String {
     let recorded = case.recorded.as_ref();
@@ -76,7 +80,7 @@ fn json_line(
         "outcome": outcome.name(),
         "expect": { "verdict": case.expect.name(), "sig": case.expect.signature() },
         "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
-        "now": now(report),
+        "now": report_json(report),
     });
     format!("{line}\n")
 }

@@ -17,7 +17,7 @@ pub(super) const NAME: &str = "squall.toml";
 pub(super) const SCENARIOS: &str = "scenarios";
 
 /// The glob suffix that selects every scenario in a directory.
-const ALL: &str = "/*.toml";
+const GLOB_SUFFIX: &str = "/*.toml";
 
 /// Reads the settings of the selected profile, followed by the defaults. A missing file is only an
 /// error if a profile was requested.
@@ -30,15 +30,17 @@ pub(super) fn read(
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => match profile {
             None => return Ok(Vec::new()),
             Some(profile) => {
-                return Err(bad(format!("file not found, but profile `{profile}` was requested")));
+                return Err(settings_error(format!(
+                    "file not found, but profile `{profile}` was requested"
+                )));
             }
         },
-        Err(error) => return Err(bad(format!("cannot read the file: {error}"))),
+        Err(error) => return Err(settings_error(format!("cannot read the file: {error}"))),
     };
-    settings(&text, profile, names).map_err(bad)
+    settings(&text, profile, names).map_err(settings_error)
 }
 
-fn bad(message: String) -> CommandError {
+fn settings_error(message: String) -> CommandError {
     CommandError::bad_input(format!("{NAME}: {message}"))
 }
 
@@ -57,8 +59,8 @@ fn settings(
     let mut tables = Vec::new();
     let profiles = file.get("profile").map(|all| table(all, "profile")).transpose()?;
     for (name, value) in profiles.unwrap_or_default() {
-        let place = format!("profile.{name}");
-        tables.push((table(&value, &place)?, place, Some(&*name) == profile));
+        let table_name = format!("profile.{name}");
+        tables.push((table(&value, &table_name)?, table_name, Some(&*name) == profile));
     }
     if let Some(name) = profile.filter(|_| !tables.iter().any(|(.., is_chosen)| *is_chosen)) {
         return Err(format!("cannot find [profile.{name}]"));
@@ -69,8 +71,8 @@ fn settings(
     let mut found = Vec::new();
     // Validate unused profiles too, so that a typo is caught before a nightly job needs the
     // profile.
-    for (table, place, is_chosen) in tables {
-        let settings = table.iter().map(|(key, value)| setting(key, value, &place, names));
+    for (table, table_name, is_chosen) in tables {
+        let settings = table.iter().map(|(key, value)| setting(key, value, &table_name, names));
         let settings = settings.collect::<Result<Vec<_>, _>>()?;
         found.extend(settings.into_iter().filter(|_| is_chosen));
     }
@@ -80,14 +82,14 @@ fn settings(
 fn setting(
     key: &str,
     value: &Value,
-    place: &str,
+    table_name: &str,
     names: &BTreeSet<String>,
 ) -> Result<Setting, String> {
     if !names.contains(key) || key == "profile" {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let hint = squall_trace::nearest(key, &names);
+        let hint = squall_trace::closest_match(key, &names);
         let hint = hint.map_or(String::new(), |near| format!("; did you mean `{near}`?"));
-        return Err(format!("unknown flag `{key}` in [{place}]{hint}"));
+        return Err(format!("unknown flag `{key}` in [{table_name}]{hint}"));
     }
     let items = match value {
         Value::Array(items) => &items[..],
@@ -96,27 +98,27 @@ fn setting(
     let mut values = Vec::new();
     for item in items {
         match item {
-            Value::String(text) if key == SCENARIOS => values.extend(expanded(text)),
+            Value::String(text) if key == SCENARIOS => values.extend(expand_glob(text)),
             Value::String(text) => values.push(text.clone()),
             Value::Integer(_) | Value::Boolean(_) | Value::Float(_) => {
                 values.push(item.to_string())
             }
             _ => {
                 return Err(format!(
-                    "`{key}` in [{place}] must be a string, number, boolean or list"
+                    "`{key}` in [{table_name}] must be a string, number, boolean or list"
                 ));
             }
         }
     }
     if values.is_empty() {
-        return Err(format!("`{key}` in [{place}] is empty or matches no files"));
+        return Err(format!("`{key}` in [{table_name}] is empty or matches no files"));
     }
-    Ok(Setting { name: key.to_owned(), values, origin: format!("{NAME} [{place}]") })
+    Ok(Setting { name: key.to_owned(), values, origin: format!("{NAME} [{table_name}]") })
 }
 
 /// Expands a `DIR/*.toml` pattern, as a shell would on the command line.
-fn expanded(text: &str) -> Vec<String> {
-    let Some(directory) = text.strip_suffix(ALL) else { return vec![text.to_owned()] };
+fn expand_glob(text: &str) -> Vec<String> {
+    let Some(directory) = text.strip_suffix(GLOB_SUFFIX) else { return vec![text.to_owned()] };
     let files = lookup::files(Path::new(directory)).into_iter();
     files.map(|path| path.to_string_lossy().into_owned()).collect()
 }
@@ -135,7 +137,7 @@ mod tests {
                         jobs = 4\n[profile.nightly]\nbudget = '2h'\n";
 
     #[test]
-    fn a_profile_goes_before_the_defaults() {
+    fn profile_takes_precedence_over_defaults() {
         let pairs = |pairs: &[(&str, &str)]| {
             Ok(pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect())
         };
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_named_also_in_a_profile_that_is_not_used() {
+    fn errors_are_reported_even_in_unused_profiles() {
         for (text, expected) in [
             ("[profile.x]\njbos = 2", "unknown flag `jbos` in [profile.x]; did you mean `jobs`?"),
             ("[defualt]\njobs = 2", "unknown table `defualt`"),

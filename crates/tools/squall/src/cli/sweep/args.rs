@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, ValueEnum};
-use squall_sweep::{Shard, Verify};
+use squall_sweep::{Shard, VerifyPolicy};
 
-use super::reports::ReportArgs;
-use crate::cli::args::{FormatArgs, OverrideArgs, TimeoutArgs, duration};
+use super::reports::SweepReportArgs;
+use crate::cli::args::{FormatArgs, OverrideArgs, TimeoutArgs, parse_duration};
 use crate::cli::seed::{self, Seed};
 
 /// The arguments that define a sweep plan.
@@ -56,12 +56,12 @@ pub(crate) enum VerifyArg {
     None,
 }
 
-impl From<VerifyArg> for Verify {
+impl From<VerifyArg> for VerifyPolicy {
     fn from(verify: VerifyArg) -> Self {
         match verify {
-            VerifyArg::Sample => Verify::Sample,
-            VerifyArg::All => Verify::All,
-            VerifyArg::None => Verify::None,
+            VerifyArg::Sample => VerifyPolicy::Sample,
+            VerifyArg::All => VerifyPolicy::All,
+            VerifyArg::None => VerifyPolicy::None,
         }
     }
 }
@@ -83,11 +83,11 @@ pub(crate) struct SweepArgs {
     #[arg(short, long, value_name = "N")]
     pub(crate) jobs: Option<usize>,
     /// Stop starting new chunks after this much wall-clock time, such as 3m.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
     /// Kill a seed after this much wall-clock time and report it as sut/hung. This catches a node
     /// that never returns; a livelock is caught by limits.steps-max.
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10m")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10m")]
     pub(crate) wall_limit: Duration,
     /// Stop after this many distinct failure signatures, or 0 for no limit. Defaults to 10, or to
     /// no limit with --plan or --worker.
@@ -124,7 +124,7 @@ pub(crate) struct SweepArgs {
     #[arg(long, value_name = "HOW", default_value = "auto", hide_possible_values = true)]
     pub(crate) progress: ProgressArg,
     #[command(flatten)]
-    pub(crate) reports: ReportArgs,
+    pub(crate) reports: SweepReportArgs,
     #[command(flatten)]
     pub(crate) result: FormatArgs,
     #[command(flatten)]
@@ -166,7 +166,7 @@ pub(crate) struct MergeArgs {
     #[arg(long, value_name = "HOW", default_value = "fail", hide_possible_values = true)]
     pub(crate) no_seeds: NoSeeds,
     #[command(flatten)]
-    pub(crate) reports: ReportArgs,
+    pub(crate) reports: SweepReportArgs,
     #[command(flatten)]
     pub(crate) result: FormatArgs,
 }

@@ -9,37 +9,37 @@ use squall_sweep::{RecordSet, Shard, SweepPlan};
 use super::args::{MergeArgs, StatusArgs};
 use super::{result, store};
 use crate::cli::output::{self, CommandError};
-use crate::cli::{exit, words};
+use crate::cli::{exit, format};
 
 /// Runs `squall sweep merge` and returns its exit code.
 pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     let (plan, path) = plan(args.plan.as_deref(), &args.from)?;
     args.reports.check(&plan)?;
     let set = read(&plan, &args.from)?;
-    for refused in set.refused() {
-        output::note(&format!("warning: {refused}; ignoring it"));
+    for refused in set.rejected() {
+        output::eprint_line(&format!("warning: {refused}; ignoring it"));
     }
-    let order = Shard::WHOLE.order(&plan);
+    let order = Shard::WHOLE.chunks(&plan);
     let all = order.len();
     let counted: Vec<u64> = match args.allow_partial {
         true => order.into_iter().filter(|chunk| set.contains(*chunk)).collect(),
         false => order,
     };
-    let finish = result::finish(&plan, &path, &args.from[0]);
+    let finish = result::resume_command(&plan, &path, &args.from[0]);
     let mut summary = squall_sweep::merge(&set, &counted, &finish);
     if counted.len() < all {
         summary.stopped = Some(format!("{} of {all} chunks (--allow-partial)", counted.len()));
     }
     args.reports.require(&mut summary)?;
-    output::result(&result::text(&summary, args.result.format))?;
+    output::print_result(&result::text(&summary, args.result.format))?;
     args.reports.write(&summary, true);
-    Ok(result::code(&summary, false, args.no_seeds))
+    Ok(result::exit_code(&summary, false, args.no_seeds))
 }
 
 /// Runs `squall sweep status`. The exit code is 75 if any sweep is incomplete.
 pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
     let sweeps: Vec<Vec<PathBuf>> =
-        if args.from.is_empty() { kept() } else { vec![args.from.clone()] };
+        if args.from.is_empty() { saved_sweeps() } else { vec![args.from.clone()] };
     if sweeps.is_empty() {
         return Err(CommandError::bad_input(format!("no sweeps found in {}", store::DIRECTORY)));
     }
@@ -47,30 +47,30 @@ pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
     for from in &sweeps {
         let (plan, path) = plan(args.plan.as_deref(), from)?;
         let set = read(&plan, from)?;
-        let finish = result::finish(&plan, &path, &from[0]);
-        let summary = squall_sweep::merge(&set, &Shard::WHOLE.order(&plan), &finish);
+        let finish = result::resume_command(&plan, &path, &from[0]);
+        let summary = squall_sweep::merge(&set, &Shard::WHOLE.chunks(&plan), &finish);
         let chunks = &summary.chunks;
         let mut text = format!(
             "  status  plan {}  {} of {} chunks, {} of {} runs, {} in {}\n",
             plan.plan,
-            words::grouped(chunks.found),
-            words::grouped(chunks.planned),
-            words::grouped(summary.run),
-            words::grouped(summary.planned),
-            words::count(summary.failures().count() as u64, "signature", "signatures"),
-            words::count(summary.fail, "seed", "seeds"),
+            format::thousands(chunks.found),
+            format::thousands(chunks.planned),
+            format::thousands(summary.run),
+            format::thousands(summary.planned),
+            format::count(summary.failures().count() as u64, "signature", "signatures"),
+            format::count(summary.fail, "seed", "seeds"),
         );
         if let Some(finish) = &chunks.finish {
             text.push_str(&format!("  resume  {finish}\n"));
             code = exit::INCOMPLETE;
         }
-        output::result(&text)?;
+        output::print_result(&text)?;
     }
     Ok(code)
 }
 
 /// Returns the directory of each sweep in `.squall/sweeps`.
-fn kept() -> Vec<Vec<PathBuf>> {
+fn saved_sweeps() -> Vec<Vec<PathBuf>> {
     let entries = std::fs::read_dir(store::DIRECTORY).into_iter().flatten().flatten();
     let mut found: Vec<PathBuf> =
         entries.map(|entry| entry.path()).filter(|path| path.join(store::PLAN).is_file()).collect();
@@ -108,10 +108,10 @@ fn read<'a>(plan: &'a SweepPlan, from: &[PathBuf]) -> Result<RecordSet<'a>, Comm
             store::load(path, &mut set)?;
         }
     }
-    let other = |refused: &&squall_sweep::RefusedRecord| {
-        matches!(refused.why, squall_sweep::set::RecordProblem::OtherPlan(_))
+    let other = |refused: &&squall_sweep::RejectedRecord| {
+        matches!(refused.reason, squall_sweep::record_set::RecordError::OtherPlan(_))
     };
-    match set.refused().iter().find(other) {
+    match set.rejected().iter().find(other) {
         Some(refused) => {
             Err(CommandError::bad_input(format!("{refused} (expected plan {})", plan.plan)))
         }

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::Path;
 
 use squall_scenario::Scenario;
-use squall_sweep::{PlannedScenario, ProgramInfo, Seeds, Shard, SweepPlan, Work};
+use squall_sweep::{BinaryInfo, ChunkWork, PlannedScenario, Seeds, Shard, SweepPlan};
 use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
@@ -14,7 +14,7 @@ use crate::cli::seed::Seed;
 use crate::cli::{exit, find, program, record, runs};
 
 /// The default number of seeds.
-const NUMBER: u64 = 1000;
+const DEFAULT_SEED_COUNT: u64 = 1000;
 
 /// The built-in scenario used as the canary. It has a known bug that every sweep must detect.
 const CANARY: &str = "raftexample";
@@ -40,15 +40,15 @@ pub(crate) struct NewPlan {
 /// Runs `squall sweep plan`.
 pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
     let asked = plan(&args.what, color)?;
-    let text = asked.plan.write();
+    let text = asked.plan.to_json();
     match &args.out {
-        None => output::result(&text)?,
+        None => output::print_result(&text)?,
         Some(path) => {
-            runs::write_whole(path, |out| out.write_all(text.as_bytes()))?;
-            let (name, chunks) = (&asked.plan.plan, asked.plan.chunks());
-            output::note(&format!(
+            runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
+            let (name, chunks) = (&asked.plan.plan, asked.plan.chunk_count());
+            output::eprint_line(&format!(
                 "    plan  {name}  {}  {chunks} chunks of {} seeds  {}",
-                asked.words(),
+                asked.describe(),
                 asked.plan.chunk,
                 path.display()
             ));
@@ -59,9 +59,9 @@ pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
 
 impl NewPlan {
     /// Describes the plan, such as `2 scenarios x 1000 seeds starting at 17 (random)`.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let scenarios =
-            crate::cli::words::count(self.plan.scenarios.len() as u64, "scenario", "scenarios");
+            crate::cli::format::count(self.plan.scenarios.len() as u64, "scenario", "scenarios");
         format!("{scenarios} x {}", self.seeds)
     }
 }
@@ -71,7 +71,7 @@ pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, Comm
     if what.scenarios.is_empty() {
         return Err(CommandError::bad_input("no scenario specified; see `squall list scenarios`"));
     }
-    let set = what.overrides.all();
+    let set = what.overrides.to_pairs();
     let mut version = None;
     let planned = what.scenarios.iter().map(|argument| {
         let scenario = find::scenario(argument, &set, color)?;
@@ -80,15 +80,15 @@ pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, Comm
         Ok(PlannedScenario::new(argument, &scenario).with_options(options))
     });
     let planned = planned.collect::<Result<Vec<PlannedScenario>, CommandError>>()?;
-    let (seeds, words) = seeds(what)?;
+    let (seeds, description) = seeds(what)?;
     let canary = canary(what, color)?;
-    WorkerFault::read(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
+    WorkerFault::parse(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
     let version = version.expect("there is at least one scenario");
-    let program = ProgramInfo { command: program::command(), version, build: build()? };
+    let program = BinaryInfo { command: program::command(), version, build: build_id()? };
     let verify = what.verify.into();
     let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
     let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
-    Ok(NewPlan { plan, seeds: words })
+    Ok(NewPlan { plan, seeds: description })
 }
 
 fn canary(what: &PlanContentArgs, color: Color) -> Result<PlannedScenario, CommandError> {
@@ -108,15 +108,15 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     let number: Option<u64> = text.parse().ok();
     if text.is_empty() || number.is_some() {
         let base = what.seed.unwrap_or_else(Seed::random);
-        let number = what.number.or(number).unwrap_or(NUMBER);
+        let number = what.number.or(number).unwrap_or(DEFAULT_SEED_COUNT);
         let end = base.value.checked_add(number).ok_or_else(|| {
             CommandError::bad_input(format!(
                 "{number} seeds starting at {} would exceed the largest seed, 2^64 - 1",
                 base.value
             ))
         })?;
-        let words = format!("{number} seeds starting at {base}");
-        return Ok((Seeds::Range { first: base.value, end }, words));
+        let description = format!("{number} seeds starting at {base}");
+        return Ok((Seeds::Range { first: base.value, end }, description));
     }
     if let Some(seed) = what.seed {
         return Err(CommandError::bad_input(format!(
@@ -125,9 +125,9 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
         )));
     }
     if let Some(path) = text.strip_prefix('@') {
-        let list = list(Path::new(path))?;
-        let words = format!("{} seeds from {path}", list.len());
-        return Ok((Seeds::List(list), words));
+        let list = read_seed_file(Path::new(path))?;
+        let description = format!("{} seeds from {path}", list.len());
+        return Ok((Seeds::List(list), description));
     }
     let refusal = || {
         CommandError::bad_input(format!(
@@ -137,18 +137,18 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     let (first, end) = text.split_once("..").ok_or_else(refusal)?;
     let number = |text: &str| text.trim().parse::<u64>().map_err(|_| refusal());
     let (first, end) = (number(first)?, number(end)?);
-    let words = format!("{} seeds starting at {first}", end.saturating_sub(first));
-    Ok((Seeds::Range { first, end }, words))
+    let description = format!("{} seeds starting at {first}", end.saturating_sub(first));
+    Ok((Seeds::Range { first, end }, description))
 }
 
 /// Formats a shard's seeds, one per line. With several scenarios, each group starts with a `# name`
 /// comment.
-pub(super) fn seeds_of(plan: &SweepPlan, shard: Shard) -> String {
+pub(super) fn list_seeds(plan: &SweepPlan, shard: Shard) -> String {
     let mut listed: Vec<Vec<u64>> = vec![Vec::new(); plan.scenarios.len()];
-    for chunk in shard.order(plan) {
+    for chunk in shard.chunks(plan) {
         let work = plan.work(chunk).expect("the chunk is in the plan");
-        if let Work::Seeds { scenario, from, to } = work {
-            listed[scenario].extend((from..to).map(|place| plan.seed(work, place)));
+        if let ChunkWork::Seeds { scenario, from, to } = work {
+            listed[scenario].extend((from..to).map(|index| plan.seed(work, index)));
         }
     }
     let mut lines = Vec::new();
@@ -163,7 +163,7 @@ pub(super) fn seeds_of(plan: &SweepPlan, shard: Shard) -> String {
 }
 
 /// Reads a seed file: one seed per line, with `#` starting a comment.
-fn list(path: &Path) -> Result<Vec<u64>, CommandError> {
+fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
     let at = path.display();
     let text = std::fs::read_to_string(path)
         .map_err(|error| CommandError::bad_input(format!("cannot read seed file {at}: {error}")))?;
@@ -183,7 +183,7 @@ fn list(path: &Path) -> Result<Vec<u64>, CommandError> {
 
 /// Returns the build ID, a hash of the running executable. The version number isn't enough, because
 /// two builds of one version can produce different runs.
-pub(crate) fn build() -> Result<String, CommandError> {
+pub(crate) fn build_id() -> Result<String, CommandError> {
     let hashed = program::path().and_then(|path| {
         let mut file = std::fs::File::open(path)?;
         let (mut digest, mut block) = (Digest::new(), Vec::with_capacity(BUILD_BLOCK));

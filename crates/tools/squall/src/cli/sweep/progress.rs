@@ -9,15 +9,15 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use squall_sweep::workers::Busy;
-use squall_sweep::{ChunkRecord, Expectations, Finding, FindingVerdict};
+use squall_sweep::workers::WorkerActivity;
+use squall_sweep::{ChunkRecord, Expectations, FindingVerdict, SeedFinding};
 
 use super::args::ProgressArg;
+use crate::cli::format;
 use crate::cli::output::{self, Color, Style};
-use crate::cli::words;
 
 /// Minimum time between plain progress lines.
-const LINE_EVERY: Duration = Duration::from_secs(30);
+const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A seed that runs for this long is listed below the progress bar.
 const SLOW: Duration = Duration::from_secs(3);
@@ -26,13 +26,13 @@ const SLOW: Duration = Duration::from_secs(3);
 const SLOW_MAX: usize = 3;
 
 /// The progress display of a running sweep.
-pub(crate) struct Progress {
-    shown: ProgressDisplay,
+pub(crate) struct SweepProgress {
+    display: ProgressDisplay,
     color: bool,
     started: Instant,
     /// The number of runs in this shard. Of these, `found` were completed by an earlier attempt.
     total: u64,
-    found: u64,
+    resumed: u64,
     /// The number of runs in completed chunks.
     done: u64,
     expectations: Expectations,
@@ -46,7 +46,7 @@ enum ProgressDisplay {
     None,
 }
 
-impl Progress {
+impl SweepProgress {
     /// Starts the display for `total` runs, of which `found` are already complete.
     pub(crate) fn begin(
         how: ProgressArg,
@@ -62,12 +62,12 @@ impl Progress {
             ProgressArg::Auto if !terminal => plain,
             ProgressArg::Auto | ProgressArg::Bar => ProgressDisplay::Bar(bar(total)),
         };
-        Progress {
-            shown,
+        SweepProgress {
+            display: shown,
             color: color.on_stderr(),
             started: Instant::now(),
             total,
-            found,
+            resumed: found,
             done: found,
             expectations,
             signatures: BTreeMap::new(),
@@ -87,50 +87,52 @@ impl Progress {
     }
 
     /// Counts the failures in a record from an earlier attempt, without printing them.
-    pub(crate) fn earlier(&mut self, record: &ChunkRecord) {
+    pub(crate) fn count_earlier(&mut self, record: &ChunkRecord) {
         for finding in self.expectations.unexpected(record) {
             self.failing += 1;
             *self.signatures.entry(finding.sig.clone()).or_default() += 1;
         }
     }
 
-    fn finding(&mut self, finding: &Finding) {
+    fn finding(&mut self, finding: &SeedFinding) {
         let (word, style, what) = match finding.verdict {
-            FindingVerdict::Fail if self.expectations.allow(finding) => return,
-            FindingVerdict::Fail => ("FAIL", Style::Bad, finding.sig.as_str()),
-            FindingVerdict::Nondeterministic => ("NONDET", Style::Bad, finding.message.as_str()),
+            FindingVerdict::Fail if self.expectations.is_expected(finding) => return,
+            FindingVerdict::Fail => ("FAIL", Style::Failure, finding.sig.as_str()),
+            FindingVerdict::Nondeterministic => {
+                ("NONDET", Style::Failure, finding.message.as_str())
+            }
             FindingVerdict::Unknown => return,
         };
         let nth = self.signatures.entry(what.to_owned()).or_default();
         *nth += 1;
         let nth = *nth;
         self.failing += 1;
-        if nth > 3 && !is_round(nth) {
+        if nth > 3 && !is_power_of_ten(nth) {
             return;
         }
         let (scenario, seed) = (&finding.scenario, finding.seed);
         let label = output::label(word, style, self.color);
         let at =
             finding.t.map_or(String::new(), |t| format!("  sim {}", squall_trace::text::time(t)));
-        self.say(&format!("{label}  {scenario:<15} seed {seed}  {what}  {}{at}", ordinal(nth)));
+        self.println(&format!("{label}  {scenario:<15} seed {seed}  {what}  {}{at}", ordinal(nth)));
     }
 
     /// Prints a line above the progress bar.
-    pub(crate) fn say(&self, line: &str) {
-        match &self.shown {
-            ProgressDisplay::Bar(bar) => bar.suspend(|| output::note(line)),
-            _ => output::note(line),
+    pub(crate) fn println(&self, line: &str) {
+        match &self.display {
+            ProgressDisplay::Bar(bar) => bar.suspend(|| output::eprint_line(line)),
+            _ => output::eprint_line(line),
         }
     }
 
     /// Refreshes the display. Called several times per second.
-    pub(crate) fn tick(&mut self, busy: &[Busy]) {
-        let begun: u64 = busy.iter().map(|worker| worker.begun.saturating_sub(1)).sum();
+    pub(crate) fn tick(&mut self, busy: &[WorkerActivity]) {
+        let begun: u64 = busy.iter().map(|worker| worker.seeds_started.saturating_sub(1)).sum();
         let now = self.total.min(self.done + begun);
         let elapsed = self.started.elapsed();
-        let rate = (now - self.found) as f64 / elapsed.as_secs_f64().max(0.001);
-        let failing = self.failing_words();
-        match &mut self.shown {
+        let rate = (now - self.resumed) as f64 / elapsed.as_secs_f64().max(0.001);
+        let failing = self.describe_failures();
+        match &mut self.display {
             ProgressDisplay::None => {}
             ProgressDisplay::Bar(bar) => {
                 bar.set_position(now);
@@ -142,26 +144,27 @@ impl Progress {
             }
             ProgressDisplay::Plain { at, share } => {
                 let tenth = (now * 10).checked_div(self.total).unwrap_or(10);
-                if at.elapsed() < LINE_EVERY || (tenth <= *share && at.elapsed() < LINE_EVERY * 10)
+                if at.elapsed() < PLAIN_LINE_INTERVAL
+                    || (tenth <= *share && at.elapsed() < PLAIN_LINE_INTERVAL * 10)
                 {
                     return;
                 }
                 (*at, *share) = (Instant::now(), tenth);
                 let (total, elapsed) = (self.total, clock(elapsed));
-                output::note(&format!(
+                output::eprint_line(&format!(
                     "progress: {now}/{total} seeds, {rate:.0}/s, {failing}, elapsed {elapsed}"
                 ));
             }
         }
     }
 
-    fn failing_words(&self) -> String {
+    fn describe_failures(&self) -> String {
         match self.signatures.len() as u64 {
             0 => "0 failing".to_owned(),
             kinds => format!(
                 "{} in {}",
-                words::count(kinds, "signature", "signatures"),
-                words::count(self.failing, "seed", "seeds")
+                format::count(kinds, "signature", "signatures"),
+                format::count(self.failing, "seed", "seeds")
             ),
         }
     }
@@ -169,10 +172,10 @@ impl Progress {
     /// Removes the bar, and returns the number of runs completed in this attempt and the elapsed
     /// time.
     pub(crate) fn end(self) -> (u64, Duration) {
-        if let ProgressDisplay::Bar(bar) = &self.shown {
+        if let ProgressDisplay::Bar(bar) = &self.display {
             bar.finish_and_clear();
         }
-        (self.done - self.found, self.started.elapsed())
+        (self.done - self.resumed, self.started.elapsed())
     }
 }
 
@@ -186,10 +189,10 @@ fn bar(total: u64) -> ProgressBar {
 
 /// Formats the line below the bar that lists slow seeds, or returns an empty string if there are
 /// none.
-fn slow(busy: &[Busy]) -> String {
+fn slow(busy: &[WorkerActivity]) -> String {
     let slow: Vec<String> = busy
         .iter()
-        .filter_map(|worker| worker.at.as_ref())
+        .filter_map(|worker| worker.current_run.as_ref())
         .filter(|(_, _, since)| since.elapsed() >= SLOW)
         .take(SLOW_MAX)
         .map(|(scenario, seed, since)| {
@@ -200,7 +203,7 @@ fn slow(busy: &[Busy]) -> String {
 }
 
 /// Returns whether `number` is a power of ten.
-fn is_round(mut number: u64) -> bool {
+fn is_power_of_ten(mut number: u64) -> bool {
     while number >= 10 && number.is_multiple_of(10) {
         number /= 10;
     }
@@ -232,11 +235,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_times_read_well() {
+    fn formats_ordinals_and_clock_times() {
         let ordinals: Vec<String> = [1, 2, 3, 4, 11, 12, 21, 112].map(ordinal).to_vec();
         assert_eq!(ordinals, ["1st", "2nd", "3rd", "4th", "11th", "12th", "21st", "112th"]);
         assert_eq!(clock(Duration::from_secs(8)), "0:08");
         assert_eq!(clock(Duration::from_secs(3723)), "1:02:03");
-        assert!(is_round(100) && !is_round(20) && !is_round(101) && is_round(10));
+        assert!(
+            is_power_of_ten(100)
+                && !is_power_of_ten(20)
+                && !is_power_of_ten(101)
+                && is_power_of_ten(10)
+        );
     }
 }

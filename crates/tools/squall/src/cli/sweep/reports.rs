@@ -8,8 +8,8 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueEnum};
-use squall_sweep::{Summary, SweepPlan};
-use squall_trace::Situation;
+use squall_sweep::{SweepPlan, SweepSummary};
+use squall_trace::CoveragePoint;
 
 use crate::cli::output::{self, CommandError};
 use crate::cli::runs;
@@ -17,7 +17,7 @@ use crate::lookup;
 
 /// Flags for reports, baselines and required coverage.
 #[derive(Debug, ClapArgs)]
-pub(crate) struct ReportArgs {
+pub(crate) struct SweepReportArgs {
     /// Write a JUnit XML report, with one test case per check and per required coverage point.
     #[arg(long, value_name = "FILE")]
     pub(crate) junit: Option<PathBuf>,
@@ -36,8 +36,8 @@ pub(crate) struct ReportArgs {
     pub(crate) baseline: Option<PathBuf>,
     /// Require that some seed reaches this coverage point, in addition to the scenarios' own
     /// requirements. Can be repeated.
-    #[arg(long, value_name = "SITUATION", value_parser = situation)]
-    pub(crate) require: Vec<Situation>,
+    #[arg(long, value_name = "SITUATION", value_parser = parse_coverage_point)]
+    pub(crate) require: Vec<CoveragePoint>,
     /// Ignore the scenarios' coverage requirements.
     #[arg(long, conflicts_with = "require")]
     pub(crate) no_require: bool,
@@ -54,32 +54,32 @@ pub(crate) enum GitHub {
     Off,
 }
 
-fn situation(name: &str) -> Result<Situation, String> {
-    Situation::named(name).ok_or_else(|| {
-        let names: Vec<&str> = Situation::ALL.iter().map(|known| known.name()).collect();
-        match squall_trace::nearest(name, &names) {
+fn parse_coverage_point(name: &str) -> Result<CoveragePoint, String> {
+    CoveragePoint::from_name(name).ok_or_else(|| {
+        let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
+        match squall_trace::closest_match(name, &names) {
             Some(near) => format!("did you mean `{near}`?"),
             None => "unknown coverage point; see `squall list coverage`".to_owned(),
         }
     })
 }
 
-impl ReportArgs {
+impl SweepReportArgs {
     /// Validates the flags before any seed runs: the baseline must be readable, and each required
     /// coverage point must be reachable in at least one scenario.
     pub(crate) fn check(&self, plan: &SweepPlan) -> Result<(), CommandError> {
-        self.earlier()?;
-        for situation in &self.require {
+        self.read_baseline()?;
+        for point in &self.require {
             let scenarios = plan.scenarios.iter().map(|planned| planned.parse());
             let mut needs = Vec::new();
             for scenario in scenarios {
-                needs.push(scenario.map_err(CommandError::bad_input)?.lacks(*situation));
+                needs.push(scenario.map_err(CommandError::bad_input)?.unmet_requirement(*point));
             }
             if let (Some(Some(need)), true) = (needs.first(), needs.iter().all(Option::is_some)) {
                 return Err(CommandError::bad_input(format!(
                     "no scenario in this sweep can reach the coverage point `{}`: it needs \
                          {need}",
-                    situation.name()
+                    point.name()
                 )));
             }
         }
@@ -87,10 +87,11 @@ impl ReportArgs {
     }
 
     /// Reads the `--baseline` summary, which is the last line of that file.
-    fn earlier(&self) -> Result<Option<Summary>, CommandError> {
+    fn read_baseline(&self) -> Result<Option<SweepSummary>, CommandError> {
         let Some(path) = &self.baseline else { return Ok(None) };
-        let bad =
-            |why: String| CommandError::bad_input(format!("--baseline {}: {why}", path.display()));
+        let bad = |reason: String| {
+            CommandError::bad_input(format!("--baseline {}: {reason}", path.display()))
+        };
         let text = std::fs::read_to_string(path).map_err(|error| bad(error.to_string()))?;
         let line = text.lines().next_back().unwrap_or_default();
         let summary = serde_json::from_str(line);
@@ -100,31 +101,31 @@ impl ReportArgs {
     }
 
     /// Applies the baseline and the coverage flags to a summary, updating its conclusion.
-    pub(crate) fn require(&self, summary: &mut Summary) -> Result<(), CommandError> {
-        if let Some(earlier) = self.earlier()? {
-            summary.expect_known(&earlier);
+    pub(crate) fn require(&self, summary: &mut SweepSummary) -> Result<(), CommandError> {
+        if let Some(earlier) = self.read_baseline()? {
+            summary.apply_baseline(&earlier);
         }
         if self.no_require {
-            summary.require_nothing();
+            summary.clear_required_coverage();
         }
-        summary.require(&self.require).map_err(CommandError::bad_input)
+        summary.require_coverage(&self.require).map_err(CommandError::bad_input)
     }
 
     /// Writes the requested reports. GitHub output is suppressed unless `github` is true.
-    pub(crate) fn write(&self, summary: &Summary, github: bool) {
+    pub(crate) fn write(&self, summary: &SweepSummary, github: bool) {
         if let Some(path) = &self.junit {
             let checks: Vec<&str> = squall_testbed::checks().map(|(name, _)| name).collect();
-            put(path, &squall_sweep::junit(summary, &checks));
+            write_report(path, &squall_sweep::junit(summary, &checks));
         }
         if let Some(path) = &self.summary_md {
-            put(path, &squall_sweep::markdown(summary));
+            write_report(path, &squall_sweep::markdown(summary));
         }
         if let Some(path) = &self.summary_html {
-            put(path, &squall_sweep::html(summary, &BTreeMap::new()));
+            write_report(path, &squall_sweep::html(summary, &BTreeMap::new()));
         }
         if github && self.is_github() {
             for line in squall_sweep::github::annotations(summary, &file_of) {
-                output::note(&line);
+                output::eprint_line(&line);
             }
             if let Some(path) = std::env::var_os("GITHUB_STEP_SUMMARY") {
                 let path = Path::new(&path);
@@ -148,8 +149,8 @@ fn file_of(argument: &str) -> Option<String> {
 }
 
 /// Writes a report atomically, and prints a warning if that fails.
-pub(super) fn put(path: &Path, text: &str) {
-    warn(path, runs::store(path, |out| out.write_all(text.as_bytes())));
+pub(super) fn write_report(path: &Path, text: &str) {
+    warn(path, runs::try_write_atomically(path, |out| out.write_all(text.as_bytes())));
 }
 
 /// Appends to a file that is shared with other CI steps.
@@ -159,6 +160,6 @@ fn append(path: &Path, text: &str) -> io::Result<()> {
 
 fn warn(path: &Path, written: io::Result<()>) {
     if let Err(error) = written {
-        output::note(&format!("warning: cannot write {}: {error}", path.display()));
+        output::eprint_line(&format!("warning: cannot write {}: {error}", path.display()));
     }
 }

@@ -4,14 +4,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
-use squall_sweep::summary::Conclusion;
-use squall_sweep::workers::Usage;
-use squall_sweep::{ChunkRecord, RecordSet, Shard, StopCondition, Summary, SweepPlan, Work};
+use squall_sweep::summary::SweepVerdict;
+use squall_sweep::workers::WorkerUsage;
+use squall_sweep::{
+    ChunkRecord, ChunkWork, RecordSet, Shard, StopCondition, SweepPlan, SweepSummary,
+};
 
 use super::args::{NoSeeds, SweepArgs};
-use super::{Sink, reports, store, traces};
+use super::{RecordSink, reports, store, traces};
 use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{exit, page, words};
+use crate::cli::{exit, format, report};
 
 /// Returns the first line of JSON output, which describes the sweep.
 pub(crate) fn start(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
@@ -36,31 +38,31 @@ pub(crate) fn findings(
     plan: &SweepPlan,
     record: &ChunkRecord,
 ) -> Result<(), CommandError> {
-    let canary = plan.work(record.footer.chunk) == Some(Work::Canary);
+    let canary = plan.work(record.footer.chunk) == Some(ChunkWork::Canary);
     if args.result.format == Format::Human || canary {
         return Ok(());
     }
     for finding in &record.findings {
         let line = serde_json::to_string(finding).expect("a finding is serializable");
-        output::result(&format!("{line}\n"))?;
+        output::print_result(&format!("{line}\n"))?;
     }
     Ok(())
 }
 
 /// Prints throughput and worker resource usage to stderr.
-pub(crate) fn pace(runs: u64, wall: Duration, used: &[Usage]) {
+pub(crate) fn print_speed(runs: u64, wall: Duration, used: &[WorkerUsage]) {
     if runs == 0 {
         return;
     }
     let seconds = wall.as_secs_f64().max(0.001);
     let rate = runs as f64 / seconds;
-    let (runs, wall) = (words::count(runs, "run", "runs"), words::wall(wall));
+    let (runs, wall) = (format::count(runs, "run", "runs"), format::wall_time(wall));
     let mut text = format!("   speed  {runs} in {wall} ({rate:.0} per second)");
-    let largest = |of: fn(&Usage) -> u64| used.iter().map(of).max();
+    let largest = |of: fn(&WorkerUsage) -> u64| used.iter().map(of).max();
     if let (Some(first), Some(last)) = (largest(|u| u.first_kib), largest(|u| u.last_kib)) {
         let cpu: Duration = used.iter().map(|used| used.cpu).sum();
         let share = 100.0 * cpu.as_secs_f64() / (seconds * used.len() as f64);
-        let workers = words::count(used.len() as u64, "worker", "workers");
+        let workers = format::count(used.len() as u64, "worker", "workers");
         text.push_str(&format!(
             "; {workers} at {share:.0} % CPU, using up to {:.1} MiB after the first chunk \
                  and {:.1} MiB after the last",
@@ -68,92 +70,94 @@ pub(crate) fn pace(runs: u64, wall: Duration, used: &[Usage]) {
             last as f64 / 1024.0,
         ));
     }
-    output::note(&words::folded(&text, 0, 10));
+    output::eprint_line(&format::wrap(&text, 0, 10));
 }
 
 /// Merges the records, saves traces and reports, prints the summary, and returns the exit code.
 pub(crate) fn end(
     args: &SweepArgs,
     color: Color,
-    sink: &Sink,
+    sink: &RecordSink,
     set: &RecordSet<'_>,
     stop: &StopCondition,
 ) -> Result<u8, CommandError> {
-    let budget = args.budget.map(words::wall).unwrap_or_default();
+    let budget = args.budget.map(format::wall_time).unwrap_or_default();
     let (counted, stopped) = stop.counted(set, &budget);
     let finish = match sink {
-        Sink::Store(store) => {
-            finish(set.plan(), &store.directory().join(store::PLAN), store.directory())
+        RecordSink::Store(store) => {
+            resume_command(set.plan(), &store.directory().join(store::PLAN), store.directory())
         }
-        Sink::Stdout => "run the same command again".to_owned(),
+        RecordSink::Stdout => "run the same command again".to_owned(),
     };
     let mut summary = squall_sweep::merge(set, &counted, &finish);
     summary.stopped = stopped;
     args.reports.require(&mut summary)?;
-    if stop.signalled() && !summary.chunks.missing.is_empty() {
-        output::note(" stopped  by a signal; completed chunks have been saved");
+    if stop.was_interrupted() && !summary.chunks.missing.is_empty() {
+        output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
     let text = text(&summary, args.result.format);
     match sink {
-        Sink::Stdout => output::note(text.trim_end()),
-        Sink::Store(store) => {
+        RecordSink::Stdout => output::eprint_line(text.trim_end()),
+        RecordSink::Store(store) => {
             let shrink = args.shrink.then_some(color);
             if !args.worker {
-                let kept = traces::keep(store, set, &summary, shrink)?;
-                if kept.differed > 0 {
-                    summary.conclusion = Conclusion::Nondeterminism;
+                let saved = traces::save(store, set, &summary, shrink)?;
+                if saved.differed > 0 {
+                    summary.conclusion = SweepVerdict::Nondeterminism;
                 }
-                let page = store.directory().join(page::PAGE);
-                reports::put(&page, &squall_sweep::html(&summary, &kept.pages));
-                if summary.conclusion != Conclusion::Pass {
-                    output::note(&format!(
+                let page = store.directory().join(report::PAGE);
+                reports::write_report(&page, &squall_sweep::html(&summary, &saved.pages));
+                if summary.conclusion != SweepVerdict::Pass {
+                    output::eprint_line(&format!(
                         "  report  {}",
-                        words::quoted(&page.display().to_string())
+                        format::shell_quote(&page.display().to_string())
                     ));
                 }
             }
-            output::result(&text)?;
+            output::print_result(&text)?;
         }
     }
     // In a distributed sweep, only the merge step reports to GitHub.
     args.reports.write(&summary, !args.worker);
-    Ok(code(&summary, args.worker, args.no_seeds))
+    Ok(exit_code(&summary, args.worker, args.no_seeds))
 }
 
 /// Returns the command line that runs the missing chunks.
-pub(crate) fn finish(plan: &SweepPlan, file: &Path, out: &Path) -> String {
-    let quoted = |path: &Path| words::quoted(&path.display().to_string());
+pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> String {
+    let quoted = |path: &Path| format::shell_quote(&path.display().to_string());
     format!("{} sweep --plan {} --out {}", plan.program, quoted(file), quoted(out))
 }
 
 /// Formats the summary as text or JSON.
-pub(crate) fn text(summary: &Summary, format: Format) -> String {
+pub(crate) fn text(summary: &SweepSummary, format: Format) -> String {
     match format {
-        Format::Human => squall_sweep::text::human(summary),
+        Format::Human => squall_sweep::text::render(summary),
         Format::Json => format!("{}\n", serde_json::to_string(summary).expect("plain data")),
     }
 }
 
 /// Returns the exit code for a summary. With `--worker`, test failures exit with 0 so that the
 /// scheduler doesn't retry the job; nondeterminism and missing chunks still produce an error code.
-pub(crate) fn code(summary: &Summary, worker: bool, no_seeds: NoSeeds) -> u8 {
+pub(crate) fn exit_code(summary: &SweepSummary, worker: bool, no_seeds: NoSeeds) -> u8 {
     let result = |code| if worker { exit::PASS } else { code };
     match summary.conclusion {
-        Conclusion::Nondeterminism => exit::NONDETERMINISM,
-        Conclusion::Incomplete => exit::INCOMPLETE,
-        Conclusion::Failure if worker && !summary.chunks.missing.is_empty() => exit::INCOMPLETE,
-        Conclusion::Failure => result(exit::FAIL),
-        Conclusion::Unknown => result(exit::UNKNOWN),
-        Conclusion::Blind => result(exit::BLIND),
-        Conclusion::Nothing if worker || no_seeds == NoSeeds::Pass => exit::PASS,
-        Conclusion::Nothing if no_seeds == NoSeeds::Warn => {
-            output::note("warning: there were no seeds to run");
+        SweepVerdict::Nondeterminism => exit::NONDETERMINISM,
+        SweepVerdict::Incomplete => exit::INCOMPLETE,
+        SweepVerdict::Failure if worker && !summary.chunks.missing.is_empty() => exit::INCOMPLETE,
+        SweepVerdict::Failure => result(exit::FAIL),
+        SweepVerdict::Unknown => result(exit::UNKNOWN),
+        SweepVerdict::Blind => result(exit::VACUOUS),
+        SweepVerdict::Nothing if worker || no_seeds == NoSeeds::Pass => exit::PASS,
+        SweepVerdict::Nothing if no_seeds == NoSeeds::Warn => {
+            output::eprint_line("warning: there were no seeds to run");
             exit::PASS
         }
-        Conclusion::Nothing => {
-            output::note("error: there were no seeds to run; pass --no-seeds pass to allow this");
-            exit::NOTHING
+        SweepVerdict::Nothing => {
+            output::eprint_line(
+                "error: there were no seeds to run; pass --no-seeds pass to allow this",
+            );
+            exit::NOTHING_TO_RUN
         }
-        Conclusion::Pass => exit::PASS,
+        SweepVerdict::Pass => exit::PASS,
     }
 }

@@ -14,12 +14,12 @@ use signal_hook::flag;
 const SIGXFSZ: i32 = 25;
 
 /// Shells report a process that was killed by a signal as this value plus the signal number.
-const ENDED_BY: i32 = 128;
+const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Records whether SIGINT or SIGTERM has been received.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Signals {
-    came: Arc<AtomicBool>,
+    received: Arc<AtomicBool>,
     /// The number of the most recent signal.
     number: Arc<AtomicUsize>,
 }
@@ -29,39 +29,44 @@ impl Signals {
     pub(crate) fn listen() -> io::Result<Self> {
         let signals = Signals::default();
         for signal in [SIGINT, SIGTERM] {
-            flag::register_conditional_shutdown(signal, ENDED_BY + signal, signals.came.clone())?;
+            flag::register_conditional_shutdown(
+                signal,
+                SIGNAL_EXIT_BASE + signal,
+                signals.received.clone(),
+            )?;
             flag::register_usize(signal, signals.number.clone(), signal as usize)?;
-            flag::register(signal, signals.came.clone())?;
+            flag::register(signal, signals.received.clone())?;
         }
-        limit_fails_writes()?;
+        ignore_sigxfsz()?;
         Ok(signals)
     }
 
     /// Installs signal handlers that never exit the process, for a command that must stop its child
     /// processes first.
-    pub(crate) fn gently() -> io::Result<Self> {
+    pub(crate) fn listen_without_forced_exit() -> io::Result<Self> {
         let signals = Signals::default();
         for signal in [SIGINT, SIGTERM] {
             flag::register_usize(signal, signals.number.clone(), signal as usize)?;
-            flag::register(signal, signals.came.clone())?;
+            flag::register(signal, signals.received.clone())?;
         }
         Ok(signals)
     }
 
     /// Returns the flag that is set when a signal arrives.
     pub(crate) fn flag(&self) -> &AtomicBool {
-        &self.came
+        &self.received
     }
 
     /// Returns the conventional exit code (130 or 143) if a signal has been received.
-    pub(crate) fn exit(&self) -> Option<u8> {
+    pub(crate) fn exit_code(&self) -> Option<u8> {
         let number = self.number.load(Ordering::Relaxed) as i32;
-        self.came().then(|| u8::try_from(ENDED_BY + number).expect("130 and 143 fit in a u8"))
+        self.received()
+            .then(|| u8::try_from(SIGNAL_EXIT_BASE + number).expect("130 and 143 fit in a u8"))
     }
 
     /// Returns whether a signal has been received.
-    pub(crate) fn came(&self) -> bool {
-        self.came.load(Ordering::Relaxed)
+    pub(crate) fn received(&self) -> bool {
+        self.received.load(Ordering::Relaxed)
     }
 }
 
@@ -71,15 +76,15 @@ pub(crate) fn ignore() -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
         flag::register(signal, Arc::default())?;
     }
-    limit_fails_writes()
+    ignore_sigxfsz()
 }
 
 #[cfg(any(target_os = "linux", target_os = "macos"))]
-fn limit_fails_writes() -> io::Result<()> {
+fn ignore_sigxfsz() -> io::Result<()> {
     flag::register(SIGXFSZ, Arc::default()).map(|_| ())
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
-fn limit_fails_writes() -> io::Result<()> {
+fn ignore_sigxfsz() -> io::Result<()> {
     Ok(())
 }

@@ -30,11 +30,11 @@ const PARTIAL_AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// A directory that holds the chunk records of one plan.
 #[derive(Debug)]
-pub(crate) struct Store {
+pub(crate) struct ResultsDir {
     directory: PathBuf,
 }
 
-impl Store {
+impl ResultsDir {
     /// Returns the directory to use when `--out` isn't given.
     pub(crate) fn default_directory(plan: &SweepPlan) -> PathBuf {
         Path::new(DIRECTORY).join(&plan.plan[..6])
@@ -46,13 +46,13 @@ impl Store {
     ///
     /// Fails if the directory isn't writable or already belongs to a different plan.
     pub(crate) fn open(directory: &Path, plan: &SweepPlan) -> Result<Self, CommandError> {
-        let store = Store { directory: directory.to_owned() };
+        let store = ResultsDir { directory: directory.to_owned() };
         let path = directory.join(PLAN);
-        fs::create_dir_all(directory).map_err(|error| unwritable(&path, &error))?;
+        fs::create_dir_all(directory).map_err(|error| write_error(&path, &error))?;
         match fs::read_to_string(&path) {
-            Ok(text) if text == plan.write() => {}
+            Ok(text) if text == plan.to_json() => {}
             Ok(text) => {
-                let other = SweepPlan::read(&text).map_or("(unreadable)".into(), |p| p.plan);
+                let other = SweepPlan::from_json(&text).map_or("(unreadable)".into(), |p| p.plan);
                 return Err(CommandError::bad_input(format!(
                     "{} contains results for a different plan, {other} (expected {}); \
                          delete it or choose a different --out directory",
@@ -61,17 +61,17 @@ impl Store {
                 )));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                store.write_whole(PLAN, &plan.write())?;
+                store.write_atomically(PLAN, &plan.to_json())?;
             }
-            Err(error) => return Err(unwritable(&path, &error)),
+            Err(error) => return Err(write_error(&path, &error)),
         }
-        store.sweep_out();
+        store.remove_stale_temp_files();
         Ok(store)
     }
 
     /// Deletes stale temporary files left by killed processes. Recent ones may still be in use by
     /// another shard.
-    fn sweep_out(&self) {
+    fn remove_stale_temp_files(&self) {
         for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten() {
             let partial = entry.file_name().to_string_lossy().starts_with(PARTIAL);
             let age = entry.metadata().and_then(|meta| meta.modified()).ok();
@@ -88,11 +88,11 @@ impl Store {
 
     /// Saves a chunk record atomically.
     pub(crate) fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
-        self.write_whole(&name(record.footer.chunk), &record.write())
+        self.write_atomically(&name(record.footer.chunk), &record.to_json_lines())
     }
 
     /// Writes a file in the directory atomically and durably.
-    fn write_whole(&self, name: &str, text: &str) -> Result<(), CommandError> {
+    fn write_atomically(&self, name: &str, text: &str) -> Result<(), CommandError> {
         let nonce = RandomState::new().build_hasher().finish();
         let partial = format!("{PARTIAL}{name}-{}-{nonce:016x}", std::process::id());
         let (partial, path) = (self.directory.join(partial), self.directory.join(name));
@@ -104,7 +104,7 @@ impl Store {
             Err(error) if is_full(&error) => Err(error),
             _ => Ok(()),
         });
-        written.map_err(|error| unwritable(&path, &error))
+        written.map_err(|error| write_error(&path, &error))
     }
 }
 
@@ -115,7 +115,7 @@ fn name(chunk: u64) -> String {
 
 /// Builds the error for a failed write. A full disk gets the "incomplete" exit code, because the
 /// sweep can be resumed once there is space.
-fn unwritable(path: &Path, error: &io::Error) -> CommandError {
+fn write_error(path: &Path, error: &io::Error) -> CommandError {
     let path = path.display();
     if is_full(error) {
         let message = format!(
@@ -173,5 +173,6 @@ pub(crate) fn plan(path: &Path) -> Result<SweepPlan, CommandError> {
     let at = path.display();
     let text = fs::read_to_string(path)
         .map_err(|error| CommandError::bad_input(format!("cannot read plan {at}: {error}")))?;
-    SweepPlan::read(&text).map_err(|problem| CommandError::bad_input(format!("{at}: {problem}")))
+    SweepPlan::from_json(&text)
+        .map_err(|problem| CommandError::bad_input(format!("{at}: {problem}")))
 }

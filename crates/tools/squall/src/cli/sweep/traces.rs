@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use squall_sweep::{RecordSet, Summary, SweepPlan};
+use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
 
-use super::store::Store;
+use super::store::ResultsDir;
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{page, record, words};
+use crate::cli::{format, record, report};
 
 /// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";
@@ -20,7 +20,7 @@ const TRACES_MAX: usize = 10;
 
 /// The result of saving the failure traces.
 #[derive(Default)]
-pub(crate) struct Kept {
+pub(crate) struct SavedTraces {
     /// The number of reruns whose hash differed from the worker's.
     pub(crate) differed: u64,
     /// The HTML report for each signature, relative to the results directory.
@@ -29,13 +29,13 @@ pub(crate) struct Kept {
 
 /// Writes any missing traces and reports. If `shrink` is set, also writes a shrunk case next to
 /// each trace.
-pub(crate) fn keep(
-    store: &Store,
+pub(crate) fn save(
+    store: &ResultsDir,
     set: &RecordSet<'_>,
-    summary: &Summary,
+    summary: &SweepSummary,
     shrink: Option<Color>,
-) -> Result<Kept, CommandError> {
-    let mut kept = Kept::default();
+) -> Result<SavedTraces, CommandError> {
+    let mut saved = SavedTraces::default();
     for signature in summary.failures().take(TRACES_MAX) {
         let (name, seed) = (&signature.best.scenario, signature.best.seed);
         let Some(hash) = hash(set, name, seed) else { continue };
@@ -43,36 +43,40 @@ pub(crate) fn keep(
         if !path.is_file() {
             let plan = plan(set.plan(), name, seed);
             let header = record::header(&plan, &set.plan().set);
-            let report = record::traced_to(&path, &plan, &header, &mut |_| {})?;
+            let report = record::run_traced_to_file(&path, &plan, &header, &mut |_| {})?;
             if hash != format!("{:016x}", report.hash) {
                 let _ = std::fs::remove_file(&path);
-                output::note(&format!(
+                output::eprint_line(&format!(
                     "  NONDET  {name} seed {seed} produced a different hash when it was \
                          rerun to record its trace"
                 ));
-                kept.differed += 1;
+                saved.differed += 1;
                 continue;
             }
-            page::keep(&path, &path.with_file_name(page_name(name, seed)), report.events);
+            report::save_for_trace(
+                &path,
+                &path.with_file_name(page_name(name, seed)),
+                report.events,
+            );
         }
         let page = page_name(name, seed);
         if path.with_file_name(&page).is_file() {
-            kept.pages.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
+            saved.pages.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
         }
-        let name = words::quoted(&path.display().to_string());
-        output::note(&format!("   trace  {name}  {}", signature.sig));
+        let name = format::shell_quote(&path.display().to_string());
+        output::eprint_line(&format!("   trace  {name}  {}", signature.sig));
         if let Some(color) = shrink {
             // An error while shrinking doesn't change the sweep's verdict.
-            match crate::cli::shrink::at_once(&path, true, color) {
-                Ok(small) => output::note(small.trim_end()),
-                Err(stop) => output::note(&stop.message.replacen("error", "warning", 1)),
+            match crate::cli::shrink::shrink_saved_trace(&path, true, color) {
+                Ok(small) => output::eprint_line(small.trim_end()),
+                Err(error) => output::eprint_line(&error.message.replacen("error", "warning", 1)),
             }
         }
     }
-    Ok(kept)
+    Ok(saved)
 }
 
-fn path(store: &Store, scenario: &str, seed: u64) -> PathBuf {
+fn path(store: &ResultsDir, scenario: &str, seed: u64) -> PathBuf {
     store.directory().join(TRACES).join(format!("{scenario}-{seed}.jsonl.zst"))
 }
 

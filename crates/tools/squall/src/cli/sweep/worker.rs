@@ -1,6 +1,6 @@
 //! The hidden `squall __worker` command, which runs seeds for a sweep's worker pool.
 //!
-//! The first line on stdin is the plan. Each following line is a request, `CHUNK FROM TO`, where
+//! The first line on stdin is the plan. Each following line is a request, `CHUNK_BYTES FROM TO`, where
 //! `FROM..TO` are indexes into the plan's seeds. The worker prints `seed N` before each run, so
 //! that the parent knows which seed was running if it dies, and then prints the record. The parent
 //! handles all files, messages and timeouts.
@@ -14,15 +14,15 @@ use squall_history::Violation;
 use squall_scenario::Scenario;
 use squall_sweep::record::RunRecord;
 use squall_sweep::{
-    ChunkRecord, Divergence, Finding, FindingVerdict, SituationHits, SweepPlan, Work,
+    ChunkRecord, ChunkWork, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
 };
-use squall_testbed::Report;
+use squall_testbed::RunReport;
 
 use super::signals;
 use super::worker_fault::WorkerFault;
 use crate::cli::output::CommandError;
-use crate::cli::record::Difference;
-use crate::cli::{exit, fresh, program, record, words};
+use crate::cli::record::TraceDifference;
+use crate::cli::{exit, format, fresh, program, record};
 
 /// Maximum number of characters retained from a diverging trace line.
 const LINE_MAX: usize = 300;
@@ -30,22 +30,22 @@ const LINE_MAX: usize = 300;
 /// Serves requests until stdin is closed.
 pub(crate) fn worker() -> Result<u8, CommandError> {
     signals::ignore().map_err(CommandError::environment)?;
-    prefer_as_victim();
-    std::panic::set_hook(Box::new(note_panic));
+    prefer_for_oom_kill();
+    std::panic::set_hook(Box::new(record_panic));
     let mut lines = io::stdin().lock().lines().map_while(Result::ok);
     let text =
         lines.next().ok_or_else(|| CommandError::bad_input("expected a sweep plan on stdin"))?;
-    let plan = SweepPlan::read(&text).map_err(CommandError::bad_input)?;
+    let plan = SweepPlan::from_json(&text).map_err(CommandError::bad_input)?;
     let scenario = |planned: &squall_sweep::PlannedScenario| {
         let scenario = planned.parse().map_err(CommandError::bad_input)?;
         program::check(&scenario)?;
         Ok::<Scenario, CommandError>(scenario)
     };
-    plan.scenarios.iter().try_for_each(super::has_its_options)?;
+    plan.scenarios.iter().try_for_each(super::check_same_options)?;
     let worker = Worker {
         scenarios: plan.scenarios.iter().map(scenario).collect::<Result<_, _>>()?,
         canary: scenario(&plan.canary)?,
-        fault: WorkerFault::read(plan.worker_fault.as_deref()).map_err(CommandError::bad_input)?,
+        fault: WorkerFault::parse(plan.worker_fault.as_deref()).map_err(CommandError::bad_input)?,
         plan: &plan,
     };
     for line in lines {
@@ -55,9 +55,9 @@ pub(crate) fn worker() -> Result<u8, CommandError> {
                 "invalid request `{line}`: expected CHUNK FROM TO"
             )));
         };
-        match worker.answer(chunk, from, to) {
-            Ok(record) => send(&record.write()),
-            Err(stop) => send(&format!("stop {}\n", words::one_line(&stop.message))),
+        match worker.run_chunk(chunk, from, to) {
+            Ok(record) => send(&record.to_json_lines()),
+            Err(error) => send(&format!("stop {}\n", format::one_line(&error.message))),
         }
     }
     Ok(exit::PASS)
@@ -73,7 +73,7 @@ fn send(text: &str) {
 
 /// Asks the Linux OOM killer to prefer this worker over the parent, which owns the results. Has no
 /// effect on other platforms.
-fn prefer_as_victim() {
+fn prefer_for_oom_kill() {
     let _ = std::fs::write("/proc/self/oom_score_adj", "500");
 }
 
@@ -83,12 +83,12 @@ thread_local! {
 
 /// Saves the message and location of a panic in Squall itself. Panics in the system under test are
 /// caught by the testbed.
-fn note_panic(panic: &std::panic::PanicHookInfo<'_>) {
+fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let payload = panic.payload();
     let message = payload.downcast_ref::<&str>().map(ToString::to_string);
     let message = message.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default();
-    let place = panic.location().map(|at| format!("{}:{}", at.file(), at.line()));
-    PANIC.set(format!("{} at {}", words::one_line(&message), place.unwrap_or_default()));
+    let index = panic.location().map(|at| format!("{}:{}", at.file(), at.line()));
+    PANIC.set(format!("{} at {}", format::one_line(&message), index.unwrap_or_default()));
 }
 
 struct Worker<'a> {
@@ -101,22 +101,22 @@ struct Worker<'a> {
 impl Worker<'_> {
     /// Runs the seeds at indexes `from..to` of a chunk. The canary chunk stops at its first
     /// failure.
-    fn answer(&self, chunk: u64, from: u64, to: u64) -> Result<ChunkRecord, CommandError> {
+    fn run_chunk(&self, chunk: u64, from: u64, to: u64) -> Result<ChunkRecord, CommandError> {
         let work = self
             .plan
             .work(chunk)
             .ok_or_else(|| CommandError::bad_input("the chunk is not in the plan"))?;
         let mut record = self.plan.empty_record(chunk, from);
-        for place in from..to {
-            let seed = self.plan.seed(work, place);
+        for index in from..to {
+            let seed = self.plan.seed(work, index);
             send(&format!("seed {seed}\n"));
             record.push(match work {
-                Work::Seeds { scenario, .. } => {
-                    self.run(chunk, &self.scenarios[scenario], place, seed)?
+                ChunkWork::Seeds { scenario, .. } => {
+                    self.run(chunk, &self.scenarios[scenario], index, seed)?
                 }
-                Work::Canary => self.run_canary(chunk, seed),
+                ChunkWork::Canary => self.run_canary(chunk, seed),
             });
-            if work == Work::Canary && record.failure().is_some() {
+            if work == ChunkWork::Canary && record.first_failure().is_some() {
                 break;
             }
         }
@@ -128,18 +128,18 @@ impl Worker<'_> {
         &self,
         chunk: u64,
         scenario: &Scenario,
-        place: u64,
+        index: u64,
         seed: u64,
     ) -> Result<RunRecord, CommandError> {
         let plan = squall_testbed::plan(scenario, seed);
         let mut run = RunRecord::new(seed, squall_sweep::knobs(&plan));
         let done = catch_unwind(AssertUnwindSafe(|| {
-            self.fault.strike(seed);
+            self.fault.trigger(seed);
             program::run(&plan, &mut |_| {})
         }));
         let Ok(report) = done else {
             let mut panicked =
-                Finding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &PANIC.take());
+                SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &PANIC.take());
             "testbed/panicked".clone_into(&mut panicked.sig);
             panicked.knobs.clone_from(&run.knobs);
             run.finding = Some(panicked);
@@ -150,7 +150,7 @@ impl Worker<'_> {
         run.finding = finding(chunk, scenario, seed, &report);
         let mut again = None;
         match &mut run.finding {
-            None if self.plan.verify.wants(place) => again = Some(fresh::hash(&header)?),
+            None if self.plan.verify.should_verify(index) => again = Some(fresh::hash(&header)?),
             Some(found) if found.verdict == FindingVerdict::Fail => {
                 let rerun = fresh::rerun(&header)?;
                 again = Some(rerun.hash);
@@ -159,21 +159,21 @@ impl Worker<'_> {
             }
             _ => {}
         }
-        run.twice = again.is_some();
+        run.repeated = again.is_some();
         if again.is_some_and(|again| again != hash) {
             let message = "a fresh process produced different events";
             let verdict = FindingVerdict::Nondeterministic;
-            run.finding = Some(Finding {
+            run.finding = Some(SeedFinding {
                 verified: Some(false),
                 diverged: fresh::difference(&plan, &header)?.map(divergence),
-                ..Finding::new(chunk, &scenario.name, seed, verdict, message)
+                ..SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
             });
         }
         if let Some(found) = &mut run.finding {
             found.hash = format!("{hash:016x}");
             found.knobs.clone_from(&run.knobs);
         }
-        take_report(&mut run, hash, &report);
+        copy_report(&mut run, hash, &report);
         Ok(run)
     }
 
@@ -182,52 +182,52 @@ impl Worker<'_> {
         let report = program::run(&squall_testbed::plan(&self.canary, seed), &mut |_| {});
         let mut run = RunRecord::new(seed, BTreeSet::new());
         run.finding = finding(chunk, &self.canary, seed, &report);
-        take_report(&mut run, report.hash, &report);
+        copy_report(&mut run, report.hash, &report);
         run
     }
 }
 
 /// Converts a failed or inconclusive run to a finding. Returns `None` for a pass.
-fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &Report) -> Option<Finding> {
-    let new = |verdict, message: &str| Finding {
-        t: Some(report.at),
+fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Option<SeedFinding> {
+    let new = |verdict, message: &str| SeedFinding {
+        t: Some(report.end_time),
         hash: format!("{:016x}", report.hash),
-        ..Finding::new(chunk, &scenario.name, seed, verdict, message)
+        ..SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
     };
     match &report.verdict {
         squall_trace::Verdict::Pass => None,
-        squall_trace::Verdict::Unknown(why) => Some(new(FindingVerdict::Unknown, why)),
+        squall_trace::Verdict::Unknown(reason) => Some(new(FindingVerdict::Unknown, reason)),
         squall_trace::Verdict::Fail(violations) => {
             let sig = violations[0].signature();
             let others = violations.iter().map(Violation::signature).filter(|other| *other != sig);
             let also = others.collect::<BTreeSet<_>>().into_iter().collect();
-            let message = words::one_line(&violations[0].message);
-            Some(Finding { also, sig, ..new(FindingVerdict::Fail, &message) })
+            let message = format::one_line(&violations[0].message);
+            Some(SeedFinding { also, sig, ..new(FindingVerdict::Fail, &message) })
         }
     }
 }
 
 /// Copies a report's hash, coverage and counters into a run record.
-fn take_report(run: &mut RunRecord, hash: u64, report: &Report) {
+fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.hash = Some(hash);
     run.exercised.clone_from(&report.exercised);
-    run.left_out = report.left_out.keys().map(|left| (left.what.clone(), left.why)).collect();
-    run.situations = report
-        .situations
+    run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
+    run.coverage = report
+        .coverage
         .iter()
-        .map(|reached| SituationHits {
-            name: reached.situation.name().to_owned(),
+        .map(|reached| CoverageHits {
+            name: reached.point.name().to_owned(),
             hits: u64::from(reached.hits),
             faults: reached.faults.iter().map(|fault| fault.to_string()).collect(),
         })
         .collect();
-    run.counters = report.counters.each();
+    run.counters = report.counters.entries();
     run.counters.push(("events", report.events));
     run.recoveries = report.recoveries.clone();
 }
 
-fn divergence(difference: Difference) -> Divergence {
-    let cut = |line: Option<String>| line.map(|line| words::cut(&line, LINE_MAX));
+fn divergence(difference: TraceDifference) -> Divergence {
+    let cut = |line: Option<String>| line.map(|line| format::truncate(&line, LINE_MAX));
     Divergence {
         seq: difference.seq,
         t: difference.at,

@@ -7,10 +7,10 @@ use std::process::{Command, abort};
 
 /// An optional worker fault and the seed that triggers it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct WorkerFault(Option<(FaultKind, u64)>);
+pub(crate) struct WorkerFault(Option<(WorkerFaultKind, u64)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum FaultKind {
+enum WorkerFaultKind {
     /// The process aborts.
     Abort,
     /// The process receives SIGKILL, as it would from the OOM killer.
@@ -25,7 +25,7 @@ enum FaultKind {
 
 impl WorkerFault {
     /// Parses the `HOW:SEED` value of `--worker-fault`.
-    pub(crate) fn read(text: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn parse(text: Option<&str>) -> Result<Self, String> {
         let Some(text) = text else { return Ok(WorkerFault(None)) };
         let expected = || {
             format!(
@@ -35,27 +35,29 @@ impl WorkerFault {
         };
         let (how, seed) = text.split_once(':').ok_or_else(expected)?;
         let how = match how {
-            "abort" => FaultKind::Abort,
-            "kill" => FaultKind::Kill,
-            "hang" => FaultKind::Hang,
-            "panic" => FaultKind::Panic,
-            "differ" => FaultKind::Differ,
+            "abort" => WorkerFaultKind::Abort,
+            "kill" => WorkerFaultKind::Kill,
+            "hang" => WorkerFaultKind::Hang,
+            "panic" => WorkerFaultKind::Panic,
+            "differ" => WorkerFaultKind::Differ,
             _ => return Err(expected()),
         };
         Ok(WorkerFault(Some((how, seed.parse().map_err(|_| expected())?))))
     }
 
     /// Aborts, kills, hangs or panics if `seed` is the trigger.
-    pub(crate) fn strike(&self, seed: u64) {
+    pub(crate) fn trigger(&self, seed: u64) {
         match self.0 {
-            Some((FaultKind::Abort, at)) if at == seed => abort(),
-            Some((FaultKind::Kill, at)) if at == seed => {
+            Some((WorkerFaultKind::Abort, at)) if at == seed => abort(),
+            Some((WorkerFaultKind::Kill, at)) if at == seed => {
                 let _ = Command::new("sh").args(["-c", "kill -KILL $PPID"]).status();
             }
-            Some((FaultKind::Hang, at)) if at == seed => loop {
+            Some((WorkerFaultKind::Hang, at)) if at == seed => loop {
                 std::thread::park();
             },
-            Some((FaultKind::Panic, at)) if at == seed => panic!("injected panic at seed {seed}"),
+            Some((WorkerFaultKind::Panic, at)) if at == seed => {
+                panic!("injected panic at seed {seed}")
+            }
             _ => {}
         }
     }
@@ -64,7 +66,7 @@ impl WorkerFault {
     /// fault.
     pub(crate) fn hash(&self, seed: u64, hash: u64) -> u64 {
         match self.0 {
-            Some((FaultKind::Differ, at)) if at == seed => !hash,
+            Some((WorkerFaultKind::Differ, at)) if at == seed => !hash,
             _ => hash,
         }
     }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use squall_torture::{Interface, Options, Templates};
+use squall_torture::{ServerInterface, ServerSpec, TortureOptions};
 
-use crate::cli::args::{OutputArgs, SeedArgs, SetArgs, duration};
-use crate::cli::check::Effort;
+use crate::cli::args::{OutputArgs, SeedArgs, SetArgs, parse_duration};
+use crate::cli::check::CheckLimits;
 use crate::cli::output::CommandError;
 
 /// Arguments of `squall torture`.
@@ -20,7 +20,7 @@ pub(crate) struct TortureArgs {
     #[command(flatten)]
     pub(crate) seed: SeedArgs,
     /// Length of the fault phase. Short for --set limits.duration=DURATION.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) time: Option<Duration>,
     /// Initial number of nodes. Short for --set cluster.nodes=N.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=63))]
@@ -50,7 +50,7 @@ pub(crate) struct TortureArgs {
     #[command(flatten)]
     pub(crate) keys: SetArgs,
     #[command(flatten)]
-    pub(crate) effort: Effort,
+    pub(crate) effort: CheckLimits,
     /// Print the planned faults and operations without running them.
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -69,13 +69,13 @@ pub(crate) enum Compat {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NamedInterface {
     name: String,
-    interface: Interface,
+    interface: ServerInterface,
 }
 
 fn interface(name: &str) -> Result<NamedInterface, String> {
     let templates = match name {
         "raftkv" => None,
-        "raftexample" => Some(Templates::raftexample()),
+        "raftexample" => Some(ServerSpec::raftexample()),
         path => {
             let text = std::fs::read_to_string(path).map_err(|error| {
                 format!("expected raftkv, raftexample or a readable TOML file: {error}")
@@ -83,22 +83,22 @@ fn interface(name: &str) -> Result<NamedInterface, String> {
             Some(text.parse()?)
         }
     };
-    let interface =
-        templates.map_or(Interface::Raftkv, |templates| Interface::Templates(Arc::new(templates)));
+    let interface = templates
+        .map_or(ServerInterface::Raftkv, |templates| ServerInterface::Spec(Arc::new(templates)));
     Ok(NamedInterface { name: name.to_owned(), interface })
 }
 
 impl TortureArgs {
     /// Returns the options for running the processes. Fails if TLS was requested but isn't compiled
     /// in.
-    pub(crate) fn options(&self) -> Result<Options, CommandError> {
+    pub(crate) fn options(&self) -> Result<TortureOptions, CommandError> {
         if self.client_tls && !squall_torture::HAS_TLS {
             return Err(CommandError::bad_input(
                 "--client-tls requires TLS support; rebuild with `--features squall/tls`",
             ));
         }
         let interface = self.interface.interface.clone();
-        Ok(Options { interface, client_tls: self.client_tls, ballast_mib: self.ballast_mib })
+        Ok(TortureOptions { interface, client_tls: self.client_tls, ballast_mib: self.ballast_mib })
     }
 
     /// Returns each flag that affects the run, with the scenario keys that it overrides. `--set`
@@ -123,7 +123,7 @@ impl TortureArgs {
             changes.push((format!("--ballast-mib {}", self.ballast_mib), Vec::new()));
         }
         let name = &self.interface.name[..];
-        let is_described = self.interface.interface != Interface::Raftkv;
+        let is_described = self.interface.interface != ServerInterface::Raftkv;
         let is_raftexample = name == "raftexample" || self.compat == Some(Compat::Raftexample);
         if is_described || is_raftexample {
             // Third-party stores are only assumed to support get and put.
@@ -135,7 +135,7 @@ impl TortureArgs {
             let flag = match &self.program {
                 Some(path) if is_described => {
                     let [path, name] =
-                        [&path.display().to_string(), name].map(crate::cli::words::quoted);
+                        [&path.display().to_string(), name].map(crate::cli::format::shell_quote);
                     format!("--program {path} --interface {name}")
                 }
                 _ => "--compat raftexample".to_owned(),
@@ -143,7 +143,8 @@ impl TortureArgs {
             changes.push((flag, set(&keys)));
         }
         for (key, value) in &self.keys.set {
-            let flag = format!("--set {}", crate::cli::words::quoted(&format!("{key}={value}")));
+            let flag =
+                format!("--set {}", crate::cli::format::shell_quote(&format!("{key}={value}")));
             changes.push((flag, set(&[(key, value)])));
         }
         changes
@@ -156,7 +157,7 @@ impl TortureArgs {
 
     /// Returns the command line that produces the same plan.
     pub(crate) fn command(&self, program: &str, seed: u64) -> String {
-        let scenario = self.scenario.iter().map(|name| crate::cli::words::quoted(name));
+        let scenario = self.scenario.iter().map(|name| crate::cli::format::shell_quote(name));
         let flags = self.changes().into_iter().map(|(flag, _)| flag);
         let words = scenario.chain([format!("--seed {seed}")]).chain(flags);
         format!("{program} torture {}", words.collect::<Vec<_>>().join(" "))

@@ -68,9 +68,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_temporary_directory_goes_and_a_kept_one_stays() {
-        let place = DataDirectory::new(None).expect("made");
-        let path = place.path().to_owned();
+    fn only_temporary_directories_are_deleted() {
+        let data_dir = DataDirectory::new(None).expect("made");
+        let path = data_dir.path().to_owned();
         fs::write(path.join("x"), "x").expect("written");
         let kept = path.join("kept");
         drop(DataDirectory::new(Some(&kept)).expect("made"));
@@ -78,7 +78,7 @@ mod tests {
         let refused =
             DataDirectory::new(Some(&kept)).expect_err("a non-empty directory should be rejected");
         assert!(refused.message.contains("not empty"), "{refused:?}");
-        drop(place);
+        drop(data_dir);
         assert!(!path.exists());
     }
 }

@@ -6,18 +6,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use squall_history::foreign::Foreign;
-use squall_history::linearizability::Explained;
-use squall_history::{Outcome, Violation, Word};
+use squall_history::formats::ImportedHistory;
+use squall_history::linearizability::ExplainedVerdict;
+use squall_history::{CowStr, Outcome, Violation};
 use squall_scenario::Plan;
 use squall_system::Nanos;
-use squall_trace::{Event, Kind, text};
+use squall_trace::{Event, EventKind, text};
 
 use super::TortureArgs;
 use crate::cli::check::CheckResult;
 use crate::cli::output::detail;
 use crate::cli::run::failure_time;
-use crate::cli::{program, words};
+use crate::cli::{format, program};
 
 /// The maximum number of faults listed before a violation.
 const FAULTS_SHOWN: usize = 5;
@@ -27,9 +27,9 @@ pub(super) struct TortureResult<'a> {
     pub(super) args: &'a TortureArgs,
     pub(super) plan: &'a Plan,
     pub(super) overrides: &'a [(String, String)],
-    pub(super) report: &'a squall_torture::Report,
-    pub(super) found: &'a Foreign,
-    pub(super) explained: Explained,
+    pub(super) report: &'a squall_torture::TortureReport,
+    pub(super) input: &'a ImportedHistory,
+    pub(super) explained: ExplainedVerdict,
     pub(super) wall: Duration,
     /// The path of the history, if it was saved.
     pub(super) history: Option<PathBuf>,
@@ -50,34 +50,34 @@ struct Counts {
     /// The numbers of membership changes that succeeded and failed.
     changes: (u64, u64),
     /// The number of injected faults of each kind.
-    faults: BTreeMap<Word, u64>,
+    faults: BTreeMap<CowStr, u64>,
 }
 
 impl TortureResult<'_> {
     /// Returns the exit code. A signal's code is used only if the check was inconclusive.
-    pub(super) fn exit(&self) -> u8 {
-        let is_open = matches!(self.explained, Explained::Unknown(_));
-        self.interrupted.filter(|_| is_open).unwrap_or_else(|| self.checked().exit())
+    pub(super) fn exit_code(&self) -> u8 {
+        let is_open = matches!(self.explained, ExplainedVerdict::Unknown(_));
+        self.interrupted.filter(|_| is_open).unwrap_or_else(|| self.check_result().exit_code())
     }
 
-    fn checked(&self) -> CheckResult<'_> {
+    fn check_result(&self) -> CheckResult<'_> {
         CheckResult {
             path: self.history.as_deref().unwrap_or(Path::new("-")),
-            found: self.found,
+            input: self.input,
             explained: self.explained.clone(),
-            others: self.report.findings.clone(),
+            other_violations: self.report.findings.clone(),
             wall: self.wall,
         }
     }
 
     /// Formats the result as human-readable text.
-    pub(super) fn human(&self, color: bool) -> String {
-        let mut text = self.checked().human(color);
+    pub(super) fn to_text(&self, color: bool) -> String {
+        let mut text = self.check_result().to_text(color);
         let counts = counts(self.report);
         let faults: u64 = counts.faults.values().sum();
         let kinds = counts.faults.iter().map(|(kind, count)| format!("{count} {kind}"));
         let kinds = kinds.collect::<Vec<_>>().join(", ");
-        let faults = words::count(faults, "fault", "faults");
+        let faults = format::count(faults, "fault", "faults");
         let kinds = if kinds.is_empty() { String::new() } else { format!(" ({kinds})") };
         text += &format!("          {faults}{kinds}\n");
         let (made, not_made) = counts.changes;
@@ -85,27 +85,27 @@ impl TortureResult<'_> {
         text += &format!(
             "          {} ok, {} failed, {} unknown; {}, {}, {made} of {} completed; {} of \
                  {} broken\n",
-            words::grouped(counts.ok),
-            words::grouped(counts.failed),
-            words::grouped(counts.unknown),
-            words::count(counts.kills, "kill", "kills"),
-            words::count(counts.starts, "start", "starts"),
-            words::count(made + not_made, "membership change", "membership changes"),
-            words::grouped(broken),
-            words::count(connections + broken, "connection", "connections"),
+            format::thousands(counts.ok),
+            format::thousands(counts.failed),
+            format::thousands(counts.unknown),
+            format::count(counts.kills, "kill", "kills"),
+            format::count(counts.starts, "start", "starts"),
+            format::count(made + not_made, "membership change", "membership changes"),
+            format::thousands(broken),
+            format::count(connections + broken, "connection", "connections"),
         );
         if let Some(violation) = self.violation() {
             let time = failure_time(violation, Nanos::MAX);
             let events = self.report.events.iter().take_while(|event| event.at <= time);
             let faults: Vec<&Event> =
-                events.filter(|event| matches!(event.kind, Kind::FaultStart { .. })).collect();
+                events.filter(|event| matches!(event.kind, EventKind::FaultStart { .. })).collect();
             for fault in &faults[faults.len().saturating_sub(FAULTS_SHOWN)..] {
-                let (at, what) = (text::time(fault.at), text::what(&fault.kind));
+                let (at, what) = (text::time(fault.at), text::describe(&fault.kind));
                 text += &detail("fault", &format!("{at}  {what}"));
             }
         }
         if let Some(path) = &self.history {
-            let path = words::quoted(&path.display().to_string());
+            let path = format::shell_quote(&path.display().to_string());
             text += &detail("history", &path);
             text += &detail("check", &format!("{} check {path}", program::command()));
         }
@@ -114,16 +114,16 @@ impl TortureResult<'_> {
 
     fn violation(&self) -> Option<&Violation> {
         match &self.explained {
-            Explained::No(proof) => Some(&proof.violation),
+            ExplainedVerdict::No(proof) => Some(&proof.violation),
             _ => self.report.findings.first(),
         }
     }
 
     /// Returns the result as one JSON object.
-    pub(super) fn json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         let counts = counts(self.report);
-        let check: Value =
-            serde_json::from_str(&self.checked().json()).expect("the check result is valid JSON");
+        let check: Value = serde_json::from_str(&self.check_result().to_json())
+            .expect("the check result is valid JSON");
         let overrides: Vec<String> =
             self.overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
         json!({
@@ -133,7 +133,7 @@ impl TortureResult<'_> {
             "scenario": self.plan.scenario.name,
             "seed": self.plan.seed,
             "set": overrides,
-            "exit": self.exit(),
+            "exit": self.exit_code(),
             "sig": self.violation().map(Violation::signature),
             "check": check,
             "ok": counts.ok,
@@ -148,7 +148,7 @@ impl TortureResult<'_> {
             "connections": self.report.connections.0,
             "connections_broken": self.report.connections.1,
             "peer_bytes": self.report.bytes,
-            "differences": squall_torture::differences(self.plan),
+            "differences": squall_torture::limitations(self.plan),
             "history": self.history.as_ref().map(|path| path.display().to_string()),
             "same_plan": self.args.command(&program::command(), self.plan.seed),
             "wall_ms": u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX),
@@ -156,7 +156,7 @@ impl TortureResult<'_> {
     }
 }
 
-fn counts(report: &squall_torture::Report) -> Counts {
+fn counts(report: &squall_torture::TortureReport) -> Counts {
     let mut counts = Counts::default();
     for operation in &report.history.operations {
         match operation.outcome {
@@ -167,12 +167,14 @@ fn counts(report: &squall_torture::Report) -> Counts {
     }
     for event in &report.events {
         match &event.kind {
-            Kind::Crash { .. } => counts.kills += 1,
-            Kind::Start { .. } => counts.starts += 1,
-            Kind::Halt { reason: squall_system::HaltReason::Removed, .. } => counts.left += 1,
-            Kind::FaultStart { name, .. } => *counts.faults.entry(name.clone()).or_default() += 1,
-            Kind::AdminDone { .. } => counts.changes.0 += 1,
-            Kind::AdminFailed { .. } => counts.changes.1 += 1,
+            EventKind::Crash { .. } => counts.kills += 1,
+            EventKind::Start { .. } => counts.starts += 1,
+            EventKind::Halt { reason: squall_system::HaltReason::Removed, .. } => counts.left += 1,
+            EventKind::FaultStart { name, .. } => {
+                *counts.faults.entry(name.clone()).or_default() += 1
+            }
+            EventKind::AdminDone { .. } => counts.changes.0 += 1,
+            EventKind::AdminFailed { .. } => counts.changes.1 += 1,
             _ => {}
         }
     }

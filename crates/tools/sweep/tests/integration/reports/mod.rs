@@ -9,15 +9,15 @@ use std::path::Path;
 
 use quick_junit::TestCaseStatus;
 use serde_json::Value;
-use squall_sweep::summary::Conclusion;
-use squall_sweep::{Summary, html, junit, markdown, summary_schema, view};
-use summaries::{blind, failing, passing};
+use squall_sweep::summary::SweepVerdict;
+use squall_sweep::{SweepSummary, html, junit, markdown, summary_schema, view};
+use summaries::{failing, passing, vacuous};
 
 const CHECKS: [&str; 5] = ["linearizable", "election-safety", "lease", "sut", "determinism"];
 
 /// Compares `text` with the golden file `name`.
 fn golden(name: &str, text: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/reports").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/integration/reports").join(name);
     if std::env::var_os("SQUALL_RECORD").is_some() {
         fs::write(&path, text).unwrap();
     }
@@ -25,19 +25,19 @@ fn golden(name: &str, text: &str) {
     assert_eq!(text, recorded, "{name} is outdated; set SQUALL_RECORD=1 to update it");
 }
 
-fn annotations(summary: &Summary) -> Vec<String> {
+fn annotations(summary: &SweepSummary) -> Vec<String> {
     let file_of = |argument: &str| Some(format!("scenarios/{argument}.toml"));
     squall_sweep::github::annotations(summary, &file_of)
 }
 
 #[test]
-fn people_read_the_summary() {
-    golden("failing.txt", &squall_sweep::text::human(&failing()));
-    golden("blind.txt", &squall_sweep::text::human(&blind()));
+fn text_report_matches_golden_file() {
+    golden("failing.txt", &squall_sweep::text::render(&failing()));
+    golden("blind.txt", &squall_sweep::text::render(&vacuous()));
 }
 
 #[test]
-fn markdown_is_the_summary_of_a_job() {
+fn markdown_report_matches_golden_file() {
     let text = markdown(&failing());
     golden("failing.md", &text);
     // Untrusted values must not end a table cell or code block, or be interpreted as HTML.
@@ -45,11 +45,11 @@ fn markdown_is_the_summary_of_a_job() {
     assert!(rows.clone().all(|row| !row.contains("<img")), "{text}");
     assert!(rows.clone().any(|row| row.contains("&lt;img src=x> \\| was spent")), "{text}");
     assert_eq!(text.matches("```").count() % 2, 0, "{text}");
-    golden("blind.md", &markdown(&blind()));
+    golden("blind.md", &markdown(&vacuous()));
 }
 
 #[test]
-fn the_page_links_its_failures_and_runs_nothing() {
+fn html_report_links_failures_and_escapes_scripts() {
     let mut summary = failing();
     summary.system = "<script>alert(1)</script>".to_owned();
     summary.signatures[0].message = "got </code></pre><script>alert(2)</script>".to_owned();
@@ -65,7 +65,7 @@ fn the_page_links_its_failures_and_runs_nothing() {
 }
 
 #[test]
-fn markdown_stays_below_what_github_takes() {
+fn markdown_is_truncated_to_github_limit() {
     let mut summary = failing();
     summary.signatures[0].story = vec!["ü".repeat(100_000); 10];
     let text = markdown(&summary);
@@ -73,7 +73,7 @@ fn markdown_stays_below_what_github_takes() {
 }
 
 #[test]
-fn junit_is_read_back() {
+fn junit_report_parses_with_expected_statuses() {
     let text = junit(&failing(), &CHECKS);
     golden("failing.xml", &text);
     let report = quick_junit::Report::deserialize_from_str(&text).unwrap();
@@ -95,8 +95,8 @@ fn junit_is_read_back() {
 }
 
 #[test]
-fn the_names_of_tests_are_the_same_in_every_sweep() {
-    let names = |summary: &Summary| -> Vec<String> {
+fn junit_test_names_are_stable() {
+    let names = |summary: &SweepSummary| -> Vec<String> {
         let text = junit(summary, &CHECKS);
         let report = quick_junit::Report::deserialize_from_str(&text).unwrap();
         let cases = report.test_suites.iter().flat_map(|suite| {
@@ -107,16 +107,16 @@ fn the_names_of_tests_are_the_same_in_every_sweep() {
         });
         cases.collect()
     };
-    assert_eq!(names(&passing()), names(&blind()));
+    assert_eq!(names(&passing()), names(&vacuous()));
     let failing = names(&failing());
     assert!(failing.iter().all(|name| !name.contains("2417")), "{failing:?}");
     assert!(names(&passing()).iter().all(|name| failing.contains(name)));
 }
 
 #[test]
-fn github_is_told_at_most_ten_things() {
+fn github_annotations_are_limited_to_ten() {
     golden("failing.github", &(annotations(&failing()).join("\n") + "\n"));
-    golden("blind.github", &(annotations(&blind()).join("\n") + "\n"));
+    golden("blind.github", &(annotations(&vacuous()).join("\n") + "\n"));
     assert_eq!(annotations(&passing()), [""; 0]);
     let mut many = failing();
     let one = many.signatures[0].clone();
@@ -127,51 +127,51 @@ fn github_is_told_at_most_ten_things() {
 }
 
 #[test]
-fn a_recovery_that_is_too_slow_is_in_every_report() {
+fn slow_recovery_appears_in_every_report() {
     let mut summary = passing();
-    let (sentence, rerun) = ("p99 of 500 recoveries is 0.9s", "squall run chaos --seed 7");
+    let (message, rerun) = ("p99 of 500 recoveries is 0.9s", "squall run chaos --seed 7");
     summary.scenarios[0].bounded = true;
-    summary.scenarios[0].slow = vec![sentence.to_owned()];
+    summary.scenarios[0].slow = vec![message.to_owned()];
     summary.scenarios[0].rerun = Some(rerun.to_owned());
     summary.scenarios[0].recovery = failing().scenarios[1].recovery.clone();
-    summary.require(&[]).unwrap();
-    assert_eq!(summary.conclusion, Conclusion::Failure);
+    summary.require_coverage(&[]).unwrap();
+    assert_eq!(summary.conclusion, SweepVerdict::Failure);
     let [annotation] = &annotations(&summary)[..] else {
         panic!("expected exactly one annotation")
     };
     assert!(annotation.starts_with("::error title=chaos%3A recovery too slow,"), "{annotation}");
     for text in [annotation, &junit(&summary, &CHECKS), &markdown(&summary)] {
-        assert!(text.contains(sentence) && text.contains(rerun), "{text}");
+        assert!(text.contains(message) && text.contains(rerun), "{text}");
     }
 }
 
 #[test]
-fn a_check_that_one_scenario_exercises_is_exercised() {
+fn one_scenario_suffices_to_exercise_a_check() {
     let mut summary = passing();
-    let idle = |summary: &Summary| view::not_exercised(summary).0.join(" ");
+    let idle = |summary: &SweepSummary| view::not_exercised(summary).0.join(" ");
     assert_eq!(idle(&summary), "election-safety");
     summary.scenarios[1].checks.insert("election-safety".to_owned(), 1);
     assert_eq!(idle(&summary), "");
 }
 
 #[test]
-fn what_must_be_reached_decides() {
-    assert_eq!(passing().conclusion, Conclusion::Pass);
-    assert_eq!(blind().conclusion, Conclusion::Blind);
-    let mut forgiven = blind();
-    forgiven.require_nothing();
-    assert_eq!(forgiven.conclusion, Conclusion::Pass);
-    let mut asked = passing();
-    asked.require(&[squall_trace::Situation::AllDown]).unwrap();
-    assert_eq!(asked.conclusion, Conclusion::Blind);
-    assert!(asked.not_reached().iter().all(|(_, name)| *name == "all-down"));
-    let refused = passing().require(&[squall_trace::Situation::DiskFull]).unwrap_err();
+fn required_coverage_determines_the_verdict() {
+    assert_eq!(passing().conclusion, SweepVerdict::Pass);
+    assert_eq!(vacuous().conclusion, SweepVerdict::Blind);
+    let mut forgiven = vacuous();
+    forgiven.clear_required_coverage();
+    assert_eq!(forgiven.conclusion, SweepVerdict::Pass);
+    let mut requested = passing();
+    requested.require_coverage(&[squall_trace::CoveragePoint::AllDown]).unwrap();
+    assert_eq!(requested.conclusion, SweepVerdict::Blind);
+    assert!(requested.missed_coverage().iter().all(|(_, name)| *name == "all-down"));
+    let refused = passing().require_coverage(&[squall_trace::CoveragePoint::DiskFull]).unwrap_err();
     assert!(refused.contains("needs faults of disks"), "{refused}");
 }
 
 #[test]
-fn failures_are_set_beside_what_was_drawn() {
-    let found = view::associations(&failing());
+fn failures_are_correlated_with_knobs() {
+    let found = view::correlations(&failing());
     let strongest = &found[0];
     assert_eq!(strongest.knob, "partition shape=isolate-leader");
     assert_eq!((strongest.with, strongest.without), ((30, 400), (1, 9_600)));
@@ -180,24 +180,24 @@ fn failures_are_set_beside_what_was_drawn() {
 }
 
 #[test]
-fn the_schema_knows_every_field() {
+fn schema_declares_every_summary_field() {
     let schema = summary_schema();
-    for summary in [failing(), blind(), passing()] {
+    for summary in [failing(), vacuous(), passing()] {
         let value = serde_json::to_value(&summary).unwrap();
-        fits(&schema, &value, "").unwrap();
-        assert_eq!(serde_json::from_value::<Summary>(value).unwrap(), summary);
+        validate(&schema, &value, "").unwrap();
+        assert_eq!(serde_json::from_value::<SweepSummary>(value).unwrap(), summary);
     }
     let mut wrong = serde_json::to_value(passing()).unwrap();
     wrong["run"] = "many".into();
-    assert!(fits(&schema, &wrong, "").is_err());
+    assert!(validate(&schema, &wrong, "").is_err());
 }
 
 /// A minimal JSON Schema validator. Unlike a standard one, it rejects fields that the schema
 /// doesn't declare.
-fn fits(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
+fn validate(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
     let any = schema.get("anyOf").or(schema.get("oneOf"));
     if let Some(any) = any.and_then(Value::as_array) {
-        let all: Vec<_> = any.iter().map(|inner| fits(inner, value, at)).collect();
+        let all: Vec<_> = any.iter().map(|inner| validate(inner, value, at)).collect();
         return all.iter().find(|fit| fit.is_ok()).unwrap_or(&all[all.len() - 1]).clone();
     }
     let named = schema.get("enum").and_then(Value::as_array);
@@ -219,7 +219,7 @@ fn fits(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
         return Err(format!("{at}: {value} does not match {schema}"));
     }
     if let (Value::Array(items), Some(schema)) = (value, schema.get("items")) {
-        return items.iter().try_for_each(|item| fits(schema, item, &format!("{at}[]")));
+        return items.iter().try_for_each(|item| validate(schema, item, &format!("{at}[]")));
     }
     let Value::Object(fields) = value else { return Ok(()) };
     for name in schema.get("required").and_then(Value::as_array).into_iter().flatten() {
@@ -233,6 +233,6 @@ fn fits(schema: &Value, value: &Value, at: &str) -> Result<(), String> {
             schema.get("patternProperties").and_then(|all| all.as_object()?.values().next());
         let others = numbered.or(schema.get("additionalProperties"));
         let schema = own.or(others).ok_or(format!("{at}: unknown field"))?;
-        fits(schema, value, &at)
+        validate(schema, value, &at)
     })
 }

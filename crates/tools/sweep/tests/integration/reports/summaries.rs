@@ -4,19 +4,19 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use squall_sweep::{Recovery, Summary};
+use squall_sweep::{RecoveryStats, SweepSummary};
 
 /// Deserializes a summary, and marks the disk-related coverage points as unreachable in its
 /// scenarios.
-fn summary(value: serde_json::Value) -> Summary {
-    let mut summary: Summary = serde_json::from_value(value).unwrap();
+fn summary(value: serde_json::Value) -> SweepSummary {
+    let mut summary: SweepSummary = serde_json::from_value(value).unwrap();
     let disks = ["halted-by-disk", "damage-found", "disk-full"];
     let needs = |name: &str| (name.to_owned(), "faults of disks".to_owned());
     for scenario in &mut summary.scenarios {
         scenario.impossible = disks.iter().map(|name| needs(name)).collect();
     }
     // Recompute the conclusion.
-    summary.require(&[]).unwrap();
+    summary.require_coverage(&[]).unwrap();
     summary
 }
 
@@ -77,7 +77,7 @@ fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) ->
 
 /// Returns a summary with two failure signatures, one inconclusive run and a missed coverage
 /// requirement.
-pub(crate) fn failing() -> Summary {
+pub(crate) fn failing() -> SweepSummary {
     let mut chaos = scenario("chaos", 10_000, 0, 1);
     chaos["situations"].as_object_mut().unwrap().remove("joint-survives-leader");
     let mut lease = scenario("lease-read", 10_000, 34, 0);
@@ -91,7 +91,7 @@ pub(crate) fn failing() -> Summary {
     });
     let mut outages = squall_trace::Histogram::default();
     (1..=1_234).for_each(|outage| outages.add(outage * 400_000));
-    lease["recovery"] = json!(Recovery::of(&outages));
+    lease["recovery"] = json!(RecoveryStats::from_histogram(&outages));
     let mut value = sweep(&[chaos, lease]);
     let hostile = "c2 read x and got `<img src=x>` | 3 at 1.500s ```";
     value["signatures"] = json!([
@@ -107,13 +107,13 @@ pub(crate) fn failing() -> Summary {
 }
 
 /// Returns a summary without failures, in which one scenario misses a required coverage point.
-pub(crate) fn blind() -> Summary {
+pub(crate) fn vacuous() -> SweepSummary {
     let mut chaos = scenario("chaos", 10_000, 0, 0);
     chaos["situations"].as_object_mut().unwrap().remove("joint-survives-leader");
     summary(sweep(&[chaos, scenario("lease-read", 10_000, 0, 0)]))
 }
 
 /// Returns a summary in which every run passes and all required coverage is reached.
-pub(crate) fn passing() -> Summary {
+pub(crate) fn passing() -> SweepSummary {
     summary(sweep(&[scenario("chaos", 10_000, 0, 0), scenario("lease-read", 10_000, 0, 0)]))
 }

@@ -5,10 +5,10 @@
 //! on the disk, the store, the requests that wait, and the notes for the checks.
 
 use squall::system::{
-    Boot, Contract, Effects, EntryKind, EntryMark, Halt, Input, LinkContract, MessageKind, Nanos,
-    NodeId, Reply, RestartContract, Role, Summary, System, Value, View,
+    Boot, Contract, Effects, EntryFingerprint, EntryKind, Halt, Input, LinkContract, MessageKind,
+    MessageSummary, Nanos, NodeId, NodeStatus, Reply, RestartContract, Role, System, Value,
 };
-use squall_kit::{Entry, RaftState, Replica};
+use squall_kit::{RaftState, Replica, WalEntry};
 
 /// This system, for `squall::main` and `squall::test`.
 pub fn sut() -> squall::Sut {
@@ -35,7 +35,7 @@ impl System for Node {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
             capabilities: Replica::CAPABILITIES,
-            ..Contract::LEAST
+            ..Contract::MINIMAL
         }
     }
 
@@ -57,7 +57,7 @@ impl System for Node {
             Input::Request { id, request } => match self.replica.command(request) {
                 Ok(command) => {
                     // 6. Your library proposes the command, and says at which index.
-                    self.replica.answer_at(self.replica.last_index() + 1, id);
+                    self.replica.track_proposal(self.replica.last_index() + 1, id);
                     self.append(EntryKind::Command, command, effects);
                 }
                 Err(refusal) => effects.reply(id, Reply::Failed(refusal)),
@@ -70,29 +70,29 @@ impl System for Node {
         }
     }
 
-    fn view(&self) -> View {
-        self.replica.view()
+    fn status(&self) -> NodeStatus {
+        self.replica.status()
     }
 
-    fn entry(&self, index: u64) -> Option<EntryMark> {
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
         self.replica.entry(index)
     }
 
     /// 8. A few numbers about a message, for people.
-    fn summary(_: &()) -> Summary {
-        Summary::new(MessageKind::Other, 0)
+    fn summary(_: &()) -> MessageSummary {
+        MessageSummary::new(MessageKind::Other, 0)
     }
 }
 
 impl Node {
     fn append(&mut self, kind: EntryKind, data: Value, effects: &Effects<()>) {
-        let entry = Entry { term: self.term, kind, data };
+        let entry = WalEntry { term: self.term, kind, data };
         self.act(self.replica.last_index(), vec![entry], effects);
     }
 
     /// Does what the library asks for after a call: first what must be durable, then messages, then
     /// what is committed. The log is now its first `kept` entries and then `entries`.
-    fn act(&mut self, kept: u64, entries: Vec<Entry>, effects: &Effects<()>) {
+    fn act(&mut self, kept: u64, entries: Vec<WalEntry>, effects: &Effects<()>) {
         // 9. The role, term, vote and leader of your library's node.
         let Node { id, term, .. } = *self;
         let raft_state = RaftState { role: Role::Leader, term, vote: id, leader: id };

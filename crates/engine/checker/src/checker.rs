@@ -1,0 +1,465 @@
+//! The checker, which dispatches each event to the invariants and produces the verdict.
+//!
+//! The checker maintains one model of each node, built from the node's Raft events and shared by
+//! all invariants. Each Raft event is handled in three steps: run the checks that need the node's
+//! previous state, update the model, and run the checks that need the new state.
+//!
+//! # Pruning
+//!
+//! To check a long run in bounded memory, [`Checker::prune`] discards client operations that are
+//! already known to be linearizable, and records of log indexes that no node holds any more.
+//!
+//! A pruned checker no longer has the evidence to explain a failure, so it can only confirm a pass.
+//! If it finds a violation or needs a discarded record, its verdict is unknown, and the caller
+//! reruns the same seed without pruning.
+
+use std::ops::RangeInclusive;
+
+use squall_history::linearizability::{Decision, ExplainedVerdict, SearchLimits, decide, explain};
+use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
+use squall_system::{DiskFault, EntryFingerprint, NodeId, NodeStatus, RaftEvent};
+use squall_trace::{Event, EventKind, Phase, Verdict};
+
+use crate::committed::Committed;
+use crate::configuration::PendingConfigs;
+use crate::configuration::{Configuration, InitialMembers};
+use crate::index_table::{Prunable, RetainedIndexes};
+use crate::invariants::admin_answers::AdminAnswers;
+use crate::invariants::commit_monotonic::CommitMonotonic;
+use crate::invariants::commit_quorum::CommitQuorum;
+use crate::invariants::config_safety::ConfigSafety;
+use crate::invariants::durability::Durability;
+use crate::invariants::election_safety::ElectionSafety;
+use crate::invariants::event_order::NoteOrder;
+use crate::invariants::leader_completeness::LeaderCompleteness;
+use crate::invariants::log_kept::LogKept;
+use crate::invariants::log_matching::LogMatching;
+use crate::invariants::read_quorum::ReadQuorum;
+use crate::invariants::sut::HaltCheck;
+use crate::invariants::term_monotonic::TermMonotonic;
+use crate::invariants::vote_kept::VoteKept;
+use crate::invariants::{
+    apply_order, convergence, destroys_durable_data, exactly_once, leader_append_only, lease,
+    lost_writes, read_freshness, snapshot_prefix, state_machine_safety, sut,
+};
+use crate::per_node::PerNode;
+use crate::replica::LogEntry;
+use crate::replica::Replica;
+use crate::requests::Requests;
+use crate::states::StateDigests;
+use crate::violation_log::{NodeEvent, ViolationLog};
+
+/// The number of most recent operations that are never pruned. They are used to validate the point
+/// at which the history is split.
+const RECENT_OPERATIONS: usize = 1024;
+
+/// The minimum number of indexes to retain on either side of each node's log.
+const INDEX_MARGIN: u64 = 256;
+
+/// Checks one run against all invariants.
+///
+/// Call [`observe`](Self::observe) for every event in order, and then [`finish`](Self::finish) to
+/// get the verdict. See the [crate documentation](crate) for an example.
+#[derive(Debug, Default)]
+pub struct Checker {
+    findings: ViolationLog,
+    replicas: PerNode<Replica>,
+    configuration: Configuration,
+    pending_configs: PendingConfigs,
+    config_safety: ConfigSafety,
+    admin_answers: AdminAnswers,
+    committed: Committed,
+    commit_quorum: CommitQuorum,
+    states: StateDigests,
+    requests: Requests,
+    read_quorum: ReadQuorum,
+    election_safety: ElectionSafety,
+    leader_completeness: LeaderCompleteness,
+    log_matching: LogMatching,
+    log_kept: LogKept,
+    term_monotonic: TermMonotonic,
+    commit_monotonic: CommitMonotonic,
+    vote_kept: VoteKept,
+    durability: Durability,
+    note_order: NoteOrder,
+    sut: HaltCheck,
+    /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
+    stopped: bool,
+    /// `None` until the first call to `prune`.
+    pruned: Option<PruneState>,
+}
+
+impl Checker {
+    /// Creates a checker for a cluster with the given initial members.
+    #[must_use]
+    pub fn new(members: InitialMembers) -> Checker {
+        let configuration = Configuration::from(members);
+        let config_safety = ConfigSafety::new(configuration);
+        Checker { configuration, config_safety, ..Checker::default() }
+    }
+
+    /// Processes the next event of the run, in amortized constant time.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the event has a node ID greater than 63.
+    #[inline(always)]
+    pub fn observe(&mut self, event: &Event) {
+        let seq = event.seq;
+        match &event.kind {
+            EventKind::Note { node, note } => {
+                self.observe_raft_event(NodeEvent { seq, at: event.at, node: *node, note })
+            }
+            EventKind::Send { message, summary } => {
+                self.vote_kept.send(message.from, seq, summary);
+                self.election_safety.send(message.from, summary);
+            }
+            EventKind::Receive { message, .. } => self.read_quorum.receive(*message, event.cause),
+            EventKind::Request { node, id } => {
+                self.requests.record(seq, *node, *id, self.election_safety.highest());
+            }
+            EventKind::AdminInvoke { id, admin } => {
+                let Checker { admin_answers, configuration, replicas, .. } = self;
+                admin_answers.on_invoke((seq, *id), admin, configuration, replicas);
+            }
+            EventKind::AdminDone { id } => {
+                self.admin_answers.on_complete(seq, *id, true, &mut self.findings);
+            }
+            EventKind::AdminFailed { id, .. } => {
+                self.admin_answers.on_complete(seq, *id, false, &mut self.findings);
+            }
+            EventKind::Start { node, .. } => self.start(seq, *node),
+            EventKind::Crash { node, .. } => self.replicas[*node].stop(),
+            EventKind::Halt { node, reason, detail } => {
+                self.replicas[*node].stop();
+                self.sut.halted(seq, *node, *reason, detail, &mut self.findings);
+            }
+            EventKind::DiskFault { node, what, .. } => {
+                if *what == DiskFault::KeptOut {
+                    self.replicas[*node].stop();
+                }
+                if destroys_durable_data(*what) {
+                    self.sut.damaged(*node);
+                    self.log_kept.damaged(*node);
+                }
+            }
+            EventKind::Panic { node, panic } => {
+                self.replicas[*node].stop();
+                sut::panicked(seq, *node, panic, &mut self.findings);
+            }
+            EventKind::Phase { name: Phase::FinalReads } => {
+                self.durability.settled(seq);
+                let members = self.configuration.members();
+                convergence::compare(seq, members, &self.replicas, &mut self.findings);
+            }
+            EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
+            _ => {}
+        }
+        self.findings.annotate(event);
+    }
+
+    /// Returns the violations found so far, in order of discovery. Each signature appears at most
+    /// once.
+    #[must_use]
+    pub fn violations(&self) -> &[Violation] {
+        self.findings.found()
+    }
+
+    /// Returns the status of `node` as reconstructed from its Raft events.
+    ///
+    /// This should equal the status that the node itself returns whenever it has no effects
+    /// pending. The state digest is 0 if the node has never reported one.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `node` is greater than 63.
+    #[must_use]
+    pub fn status(&self, node: NodeId) -> NodeStatus {
+        self.replicas[node].view()
+    }
+
+    /// Returns the term and digest of the entry at `index` in the node's log, as reconstructed from
+    /// its Raft events.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `node` is greater than 63.
+    #[must_use]
+    pub fn entry(&self, node: NodeId, index: u64) -> Option<EntryFingerprint> {
+        let LogEntry { term, digest, .. } = self.replicas[node].log.entry(index)?;
+        Some(EntryFingerprint { term, digest })
+    }
+
+    /// Marks the run as stopped early. [`finish`](Self::finish) then skips the durability and
+    /// exactly-once checks.
+    pub fn stop(&mut self) {
+        self.stopped = true;
+    }
+
+    /// Runs the end-of-run checks on `history` and returns the verdict. `limits` bounds the
+    /// linearizability search.
+    ///
+    /// The verdict is:
+    ///
+    /// * `Fail` if there are any violations, ordered by when their evidence was complete.
+    /// * `Unknown` if the search exceeded `limits`, or if no client operation succeeded, because
+    ///   such a run proves nothing.
+    /// * `Pass` otherwise.
+    ///
+    /// After [`prune`](Self::prune), a run that would have failed is `Unknown` instead.
+    #[must_use]
+    pub fn finish(mut self, history: &History, limits: SearchLimits) -> Verdict {
+        if !self.stopped {
+            self.durability.finish(
+                history,
+                &self.configuration,
+                &self.committed,
+                &self.states,
+                &mut self.findings,
+            );
+            lost_writes::find(history, &mut self.findings);
+            exactly_once::find(history, &mut self.findings);
+        }
+        if self.is_pruned() {
+            return self.pruned_verdict(history, limits);
+        }
+        let clients_saw = explain(history, limits, &mut |_, _| true);
+        if let ExplainedVerdict::No(evidence) = &clients_saw {
+            self.findings.add(evidence.violation.clone());
+        }
+        let found = self.findings.into_sorted();
+        if !found.is_empty() {
+            return Verdict::Fail(found);
+        }
+        if let ExplainedVerdict::Unknown(reason) = clients_saw {
+            return Verdict::Unknown(reason);
+        }
+        if !has_success(history) {
+            return Verdict::Unknown(
+                "no client operation succeeded, so there was nothing to check".into(),
+            );
+        }
+        Verdict::Pass
+    }
+
+    fn start(&mut self, seq: u64, node: NodeId) {
+        self.replicas[node].start(seq);
+        let never = self.election_safety.start(node, self.term_monotonic.durable(node));
+        self.leader_completeness.start(node, never);
+        self.term_monotonic.start(node);
+        self.commit_monotonic.start(node);
+        self.vote_kept.start(node);
+        self.admin_answers.start(node);
+        self.pending_configs.start(node);
+    }
+
+    fn observe_raft_event(&mut self, event: NodeEvent<'_>) {
+        let known = self.findings.found().len();
+        self.note_order.before(event, &self.replicas[event.node], &mut self.findings);
+        self.before(event);
+        self.replicas[event.node].observe(event);
+        self.after(event);
+        self.note_order.after(event, known, &mut self.findings);
+    }
+
+    /// Runs the checks that need the node's state before `event`.
+    fn before(&mut self, event: NodeEvent<'_>) {
+        let findings = &mut self.findings;
+        let replica = &self.replicas[event.node];
+        if replica.ends_recovery(event.note) {
+            self.log_kept.recovered(event, replica, findings);
+            self.commit_monotonic.recovered(event, replica, findings);
+        }
+        self.log_kept.observe(event, replica, findings);
+        match event.note {
+            RaftEvent::Append { .. } => self.log_matching.observe(event, replica, findings),
+            RaftEvent::Recovered { term, .. } => {
+                self.log_matching.recovered(event, *term, self.log_kept.durable_index(event.node));
+            }
+            RaftEvent::Truncate { .. } => {
+                leader_append_only::observe(event, replica, findings);
+                self.commit_monotonic.observe(event, replica, findings);
+            }
+            RaftEvent::Apply { .. } => apply_order::observe(event, replica, findings),
+            RaftEvent::SnapshotTaken { .. } | RaftEvent::Compact { .. } => {
+                snapshot_prefix::observe(event, replica, findings);
+            }
+            RaftEvent::Read { request, .. } => {
+                if let Some(request) = self.requests.find(event.node, OpId::of(*request)) {
+                    lease::observe(event, request, replica, findings);
+                    read_freshness::observe(event, request, findings);
+                    self.read_quorum.observe(event, request, replica, findings);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Runs the checks that need the node's state after `event`.
+    fn after(&mut self, event: NodeEvent<'_>) {
+        let findings = &mut self.findings;
+        let replica = &self.replicas[event.node];
+        match event.note {
+            RaftEvent::Role { .. } => {
+                self.term_monotonic.observe(event, findings);
+                self.election_safety.observe(event, findings);
+                self.leader_completeness.observe(event, replica, &self.committed, findings);
+                self.admin_answers.observe(event, replica, findings);
+            }
+            RaftEvent::Vote { .. } | RaftEvent::Persisted { .. } => {
+                self.vote_kept.observe(event, findings);
+                self.term_monotonic.observe(event, findings);
+            }
+            RaftEvent::Commit { .. } => {
+                self.requests.observe(event);
+                self.commit_monotonic.observe(event, replica, findings);
+                self.commit_quorum.observe(event, &self.replicas, findings);
+                if let Some(entry) = self.committed.observe(event, replica) {
+                    let logs = &self.log_matching;
+                    self.leader_completeness.committed(replica.term, entry, logs, findings);
+                }
+            }
+            RaftEvent::Append { .. } if replica.is_recovering => {
+                self.commit_quorum.observe(event, &self.replicas, findings);
+            }
+            RaftEvent::Apply { .. } | RaftEvent::SnapshotTaken { .. } => self.check_state(event),
+            RaftEvent::Recovered { .. } | RaftEvent::SnapshotInstalled { .. } => {
+                self.vote_kept.observe(event, findings);
+                self.term_monotonic.observe(event, findings);
+                self.commit_monotonic.observe(event, replica, findings);
+                self.commit_quorum.observe(event, &self.replicas, findings);
+                self.check_state(event);
+            }
+            RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. } => {
+                self.admin_answers.observe(event, replica, findings);
+            }
+            _ => {}
+        }
+        let replica = &self.replicas[event.node];
+        if !matches!(event.note, RaftEvent::Conf { .. }) {
+            self.config_safety.observe(event, replica, &mut self.findings);
+        }
+        for (seq, note) in self.pending_configs.observe(event, replica) {
+            let event = NodeEvent { seq, note: &note, ..event };
+            self.configuration.observe(event);
+            self.admin_answers.observe(event, replica, &mut self.findings);
+            self.config_safety.observe(event, replica, &mut self.findings);
+        }
+    }
+
+    /// Compares a reported state digest with the first one reported for the same index.
+    fn check_state(&mut self, event: NodeEvent<'_>) {
+        let Some(mismatch) = self.states.observe(event) else { return };
+        if mismatch.old.is_snapshot || mismatch.new.is_snapshot {
+            snapshot_prefix::report(&mismatch, &mut self.findings);
+        } else {
+            state_machine_safety::report(&mismatch, &mut self.findings);
+        }
+    }
+
+    /// Discards state that is no longer needed, both in the checker and in `history`. Call this
+    /// only during the fault phase.
+    ///
+    /// Afterwards, [`finish`](Self::finish) returns `Pass` or `Unknown`, but never `Fail`.
+    ///
+    /// `compacted_max` is the number of already compacted entries that a node may still find on its
+    /// disk when it restarts. If it finds more, the verdict may be `Unknown`.
+    pub fn prune(
+        &mut self,
+        history: &mut HistoryBuilder,
+        limits: SearchLimits,
+        compacted_max: u64,
+    ) {
+        let mut pruned = self.pruned.take().unwrap_or_default();
+        // Wait until the history has doubled, so that the cost stays amortized even if nothing can
+        // be pruned.
+        if history.retained() >= 2 * pruned.operations + RECENT_OPERATIONS {
+            history.prune(RECENT_OPERATIONS, limits, &mut |decided| {
+                exactly_once::find(decided, &mut self.findings);
+                self.durability.prune_writes(decided);
+            });
+            pruned.operations = history.retained();
+        }
+        let logs = self.logs(compacted_max);
+        let needed = needed([&logs[..], &pruned.logs].concat(), self.committed.last_index());
+        self.committed.entries.prune(&needed);
+        self.states.reports.prune(&needed);
+        self.log_matching.entries.prune(&needed);
+        self.durability.prune_log(needed.base);
+        self.pruned = Some(PruneState { logs, ..pruned });
+    }
+
+    /// Returns `true` if [`prune`](Self::prune) has been called.
+    #[must_use]
+    pub fn is_pruned(&self) -> bool {
+        self.pruned.is_some()
+    }
+
+    /// Returns `true` if the run can still pass: no violation has been found, and no check has
+    /// needed a pruned record.
+    #[must_use]
+    pub fn may_pass(&self) -> bool {
+        self.violations().is_empty() && !self.tables().iter().any(|table| table.had_miss())
+    }
+
+    /// Returns the number of log indexes for which the checker holds records.
+    #[must_use]
+    pub fn retained(&self) -> usize {
+        self.tables().iter().map(|table| table.retained()).max().unwrap_or(0)
+    }
+
+    /// Returns the verdict of a pruned checker, which is `Pass` or `Unknown`.
+    fn pruned_verdict(&self, history: &History, limits: SearchLimits) -> Verdict {
+        let Checker { durability, configuration, committed, states, .. } = self;
+        let is_durable = self.stopped || durability.holds_pruned(configuration, committed, states);
+        let unknown_reason = match self.violations().first() {
+            Some(violation) => violation.signature(),
+            None if !self.may_pass() => "a node reported a pruned log index".to_owned(),
+            None if !is_durable => "pruned writes may be missing from the disks".to_owned(),
+            None if has_success(history) && decide(history, limits) == Decision::Yes => {
+                return Verdict::Pass;
+            }
+            None => "the remaining history was not shown to be linearizable".to_owned(),
+        };
+        Verdict::Unknown(format!("the run could not be verified after pruning ({unknown_reason})"))
+    }
+
+    fn tables(&self) -> [&dyn Prunable; 3] {
+        [&self.committed.entries, &self.states.reports, &self.log_matching.entries]
+    }
+
+    /// Returns the ranges of log indexes that the nodes may still report, including nodes that are
+    /// down.
+    fn logs(&self, compacted_max: u64) -> Vec<RangeInclusive<u64>> {
+        let logs = self.replicas.iter().flat_map(|(_, node)| [&node.log, &node.previous_log]);
+        let ranges = logs.map(|log| {
+            log.base_index().saturating_sub(compacted_max.max(INDEX_MARGIN))
+                ..=log.last_index() + INDEX_MARGIN
+        });
+        let mut ranges: Vec<_> = ranges.collect();
+        ranges.dedup();
+        ranges
+    }
+}
+
+fn has_success(history: &History) -> bool {
+    history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
+}
+
+/// The state after the most recent pruning.
+#[derive(Debug, Default)]
+struct PruneState {
+    /// The number of operations that remained in the history.
+    operations: usize,
+    /// The index ranges of the nodes' logs. They are retained for one more round, because a crash
+    /// can undo a snapshot that was installed since.
+    logs: Vec<RangeInclusive<u64>>,
+}
+
+/// Computes the indexes to retain, given the cluster's commit index and the `ranges` that nodes may
+/// still report.
+fn needed(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> RetainedIndexes {
+    let current = ranges.iter().filter(|range| *range.end() >= commit);
+    let first = current.map(|range| *range.start()).fold(commit, u64::min);
+    RetainedIndexes { base: first.saturating_sub(1), ranges }
+}

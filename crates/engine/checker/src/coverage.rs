@@ -1,0 +1,787 @@
+//! Detects and counts the [coverage points](squall_trace::CoveragePoint) that a run reaches.
+//!
+//! Each hit also records which kinds of fault were active at the time. Coverage doesn't affect the
+//! verdict of a run.
+//!
+//! The tracker sees every event of every seed, so it keeps only a few integers per node. It tells
+//! log files from snapshot files by the name prefixes that the system declares.
+
+use squall_history::{CowStr, OpId, Outcome};
+use squall_system::EffectKind::{Append, Remove, Rename, Sync, SyncDir, Write};
+use squall_system::{
+    DiskError, EffectKind, EntryKind, FilePrefixes, HaltReason, MessageKind, NodeId, NodeSet,
+    RaftEvent, ReadPath, RequestId, Role,
+};
+use squall_trace::{CoveragePoint, DropReason, Event, EventKind, Phase, fault};
+
+use crate::configuration::InitialMembers;
+use crate::per_node::PerNode;
+
+/// A promoted learner counts as lagging if its log ends at least this many entries before the
+/// promotion.
+const MIN_LEARNER_LAG: u64 = 10;
+
+/// The mask bit that means that no fault is active.
+const NO_FAULT_BIT: u32 = 1 << 31;
+
+/// The number of bits available for fault kinds, which exceeds the number of kinds that exist.
+const MAX_FAULT_KINDS: usize = 31;
+
+/// The hit count of one coverage point in one run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReachedPoint {
+    /// The coverage point that was reached.
+    pub point: CoveragePoint,
+    /// The number of times that it was reached. Always at least 1.
+    pub hits: u32,
+    /// The kinds of fault that were active during at least one hit, sorted by name. Includes
+    /// [`NO_FAULT`] if some hit occurred while no fault was active. A crash counts as active until
+    /// the node has recovered.
+    pub faults: Vec<CowStr>,
+}
+
+/// The entry in [`ReachedPoint::faults`] that stands for a hit while no fault was active.
+pub const NO_FAULT: &str = "none";
+
+/// Counts the coverage points that one run reaches.
+///
+/// Call [`observe`](Self::observe) for every event in order, and then [`reached`](Self::reached).
+#[derive(Debug)]
+pub struct CoverageTracker {
+    nodes: PerNode<NodeProgress>,
+    cluster: Cluster,
+    counts: HitCounts,
+    /// The latest operation of each client, indexed by client ID. Client 0 is the nemesis.
+    last_ops: Vec<LastOperation>,
+    files: FilePrefixes,
+}
+
+/// The per-node state that is needed to detect coverage points.
+#[derive(Clone, Copy, Debug, Default)]
+struct NodeProgress {
+    role: Role,
+    term: u64,
+    /// The node has started but has not reported a role yet.
+    is_recovering: bool,
+    /// The node has restarted and has not discovered a leader since.
+    is_rejoining: bool,
+    /// The index of the last log entry.
+    last: u64,
+    commit: u64,
+    /// The last index that was recovered from disk and is still in the log.
+    recovered: u64,
+    /// The index of the leader's first entry in its term, or [`NodeProgress::NOT_YET`] until it
+    /// appends one.
+    first_of_term: u64,
+    /// The index of the last entry that the node appended as leader, or 0.
+    own: u64,
+    /// The index of the last configuration entry in the log, or 0.
+    change: u64,
+    /// The node has cast a vote that it has not persisted yet.
+    votes: bool,
+    /// The write-ahead log has unsynced writes.
+    is_unsynced: bool,
+    file: SnapshotFile,
+    /// The number of snapshots installed in this incarnation.
+    installs: u32,
+    /// The nodes to which a snapshot from this node is in flight.
+    sent: NodeSet,
+}
+
+impl NodeProgress {
+    const NOT_YET: u64 = u64::MAX;
+}
+
+/// A node's progress in saving a snapshot file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum SnapshotFile {
+    /// No snapshot is being saved.
+    #[default]
+    None,
+    /// The file is being written.
+    Written,
+    /// The file has been renamed, but the directory has not been synced.
+    Renamed,
+    /// The file is durable, but the write-ahead log doesn't refer to it yet.
+    Unreferenced,
+}
+
+/// The cluster-wide state that is needed to detect coverage points.
+#[derive(Debug, Default)]
+struct Cluster {
+    live: NodeSet,
+    leaders: NodeSet,
+    candidates: NodeSet,
+    /// The highest term that has had a leader.
+    leader_term: u64,
+    /// The highest term that has had a candidate.
+    candidate_term: u64,
+    /// The most recent leader if it has crashed, and otherwise 0.
+    crashed_leader: NodeId,
+    /// The index of the latest configuration. The next three fields are its members.
+    conf_index: u64,
+    voters: NodeSet,
+    outgoing: NodeSet,
+    learners: NodeSet,
+    /// A leader has crashed or stepped down during the current joint configuration.
+    lost_leader_while_joint: bool,
+}
+
+/// A client's latest operation, and the node that most recently received a request for it.
+#[derive(Clone, Copy, Debug, Default)]
+struct LastOperation {
+    number: u64,
+    is_read: bool,
+    node: NodeId,
+    /// The term of that node when it received the request.
+    term: u64,
+}
+
+/// The hit count of each coverage point, and a mask of the fault kinds that were active during its
+/// hits.
+#[derive(Debug)]
+struct HitCounts {
+    total: u64,
+    hits: [u32; CoveragePoint::COUNT],
+    fault_masks: [u32; CoveragePoint::COUNT],
+    faults: ActiveFaults,
+}
+
+impl HitCounts {
+    fn hit(&mut self, point: CoveragePoint) {
+        self.hits[point as usize] += 1;
+        self.total += 1;
+        self.fault_masks[point as usize] |= self.faults.mask();
+    }
+
+    fn hit_if(&mut self, condition: bool, point: CoveragePoint) {
+        if condition {
+            self.hit(point);
+        }
+    }
+}
+
+impl CoverageTracker {
+    /// Creates a tracker for a cluster with the given initial members.
+    #[must_use]
+    pub fn new(members: InitialMembers) -> CoverageTracker {
+        let counts = HitCounts {
+            total: 0,
+            hits: [0; CoveragePoint::COUNT],
+            fault_masks: [0; CoveragePoint::COUNT],
+            faults: ActiveFaults::new(),
+        };
+        let InitialMembers { voters, learners } = members;
+        let cluster = Cluster { voters, learners, ..Cluster::default() };
+        CoverageTracker {
+            nodes: PerNode::default(),
+            cluster,
+            counts,
+            last_ops: Vec::new(),
+            files: FilePrefixes::DEFAULT,
+        }
+    }
+
+    /// Sets the file name prefixes that identify the system's log and snapshot files.
+    #[must_use]
+    pub fn with_files(self, files: FilePrefixes) -> CoverageTracker {
+        CoverageTracker { files, ..self }
+    }
+
+    /// Processes the next event of the run, in amortized constant time.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the event has a node ID greater than 63.
+    #[inline(always)]
+    pub fn observe(&mut self, event: &Event) {
+        match &event.kind {
+            EventKind::Note { node, note } => self.observe_raft_event(*node, note),
+            EventKind::Disk { node, act, path, error, .. } => {
+                self.counts.hit_if(*error == Some(DiskError::Full), CoveragePoint::DiskFull);
+                on_disk_op(&mut self.nodes[*node], *act, path, self.files, &mut self.counts);
+            }
+            EventKind::Send { .. } | EventKind::Timer { .. } | EventKind::Attempt { .. } => {}
+            EventKind::Receive { message, kind } => {
+                if *kind == MessageKind::Snapshot {
+                    self.nodes[message.from].sent.remove(message.to);
+                }
+            }
+            other => self.observe_rare(other),
+        }
+    }
+
+    /// Returns the number of times that the run has reached `point`.
+    #[must_use]
+    pub fn hits(&self, point: CoveragePoint) -> u32 {
+        self.counts.hits[point as usize]
+    }
+
+    /// Returns the total number of hits across all coverage points.
+    #[inline]
+    #[must_use]
+    pub fn total(&self) -> u64 {
+        self.counts.total
+    }
+
+    /// Returns the coverage points that the run has reached, in declaration order.
+    #[must_use]
+    pub fn reached(&self) -> Vec<ReachedPoint> {
+        let counts = &self.counts;
+        let reached = CoveragePoint::ALL.iter().filter(|which| counts.hits[**which as usize] > 0);
+        reached
+            .map(|&point| ReachedPoint {
+                point,
+                hits: counts.hits[point as usize],
+                faults: counts.faults.names(counts.fault_masks[point as usize]),
+            })
+            .collect()
+    }
+
+    fn observe_raft_event(&mut self, id: NodeId, note: &RaftEvent) {
+        let CoverageTracker { nodes, cluster, counts, last_ops, .. } = self;
+        let node = &mut nodes[id];
+        match *note {
+            RaftEvent::Apply { .. }
+            | RaftEvent::Compact { .. }
+            | RaftEvent::SnapshotTaken { .. } => {}
+            RaftEvent::Append { index, kind, .. } => on_append(node, index, kind),
+            RaftEvent::Persisted { .. } => node.votes = false,
+            RaftEvent::Commit { index } => on_commit(node, index, counts),
+            RaftEvent::Truncate { from } => on_truncate(node, from, counts),
+            RaftEvent::Proposed { forwarded, .. } => {
+                if !forwarded && cluster.leaders.len() > 1 {
+                    on_proposal(node, cluster, counts);
+                }
+            }
+            RaftEvent::Read { request, path, .. } => {
+                on_read(id, node, request, path, last_ops, counts)
+            }
+            RaftEvent::Role { role, term, leader } => {
+                if std::mem::take(&mut node.is_recovering) {
+                    on_recovered(id, node, term, cluster, counts);
+                }
+                node.is_rejoining &= leader == 0;
+                on_role(id, node, role, term, cluster, counts);
+            }
+            RaftEvent::Vote { .. } => node.votes = true,
+            RaftEvent::Recovered { commit, first_index, snapshot_index, .. } => {
+                (node.commit, node.last) = (commit, first_index.saturating_sub(1));
+                counts.hit_if(snapshot_index > 0, CoveragePoint::RestartFromSnapshot);
+            }
+            RaftEvent::TailCut { .. } => counts.hit(CoveragePoint::TornTailCut),
+            RaftEvent::Conf { index, voters, outgoing, learners } => {
+                let conf = Conf { index, voters, outgoing, learners };
+                on_configuration(id, conf, nodes, cluster, counts);
+            }
+            RaftEvent::SnapshotSent { to, .. } => {
+                node.sent.insert(to);
+                counts.hit(CoveragePoint::SnapshotSent);
+            }
+            RaftEvent::SnapshotInstalled { index, .. } => {
+                on_snapshot_installed(node, index, counts)
+            }
+            RaftEvent::Transfer { .. } => {}
+            RaftEvent::TransferEnded { moved: true, .. } => {
+                counts.hit(CoveragePoint::TransferCompleted)
+            }
+            RaftEvent::TransferEnded { moved: false, .. } => {
+                counts.hit(CoveragePoint::TransferFailed)
+            }
+            RaftEvent::LeaseRefused { .. } => counts.hit(CoveragePoint::LeaseRefused),
+        }
+    }
+
+    /// Handles the less frequent event kinds, which are kept out of the inlined fast path.
+    fn observe_rare(&mut self, kind: &EventKind) {
+        let CoverageTracker { nodes, cluster, counts, last_ops, .. } = self;
+        match kind {
+            EventKind::Invoke { id, op } => on_invoke(*id, op.is_read(), last_ops),
+            EventKind::Request { node, id } => {
+                on_request(*node, &nodes[*node], *id, last_ops, counts)
+            }
+            EventKind::Return { outcome, .. } => {
+                let remembered = matches!(**outcome, Outcome::Ok { path: ReadPath::Session, .. });
+                counts.hit_if(remembered, CoveragePoint::RetryRemembered);
+            }
+            EventKind::Drop { message, kind, why, .. } => {
+                counts.hit_if(*why == DropReason::Corrupt, CoveragePoint::CorruptMessageRefused);
+                counts.hit_if(*why == DropReason::Queue, CoveragePoint::MailboxFull);
+                if *kind == MessageKind::Snapshot {
+                    nodes[message.from].sent.remove(message.to);
+                    counts.hit(CoveragePoint::SnapshotLost);
+                }
+            }
+            EventKind::Duplicate { kind, .. } => {
+                counts.hit_if(*kind == MessageKind::Snapshot, CoveragePoint::SnapshotDoubled);
+                counts.hit_if(*kind == MessageKind::Propose, CoveragePoint::ForwardDoubled);
+            }
+            EventKind::Start { node, incarnation } => {
+                on_start(*node, *incarnation, &mut nodes[*node], cluster);
+            }
+            EventKind::Crash { node, during, lost_bytes, torn_writes, .. } => {
+                let loss = Loss { during: *during, bytes: *lost_bytes, torn: *torn_writes };
+                on_crash(*node, loss, nodes, cluster, counts);
+            }
+            EventKind::Halt { node, reason, .. } => {
+                on_halt(*reason, counts);
+                on_stop(*node, &mut nodes[*node], cluster);
+            }
+            EventKind::Panic { node, .. } => on_stop(*node, &mut nodes[*node], cluster),
+            EventKind::FaultStart { name, .. } => counts.faults.begin(name),
+            EventKind::FaultEnd { name, .. } => counts.faults.end(name),
+            EventKind::Phase { name: Phase::Settle } => counts.faults.heal(),
+            _ => {}
+        }
+    }
+}
+
+/// Handles a change of a node's role, term or known leader.
+fn on_role(
+    id: NodeId,
+    node: &mut NodeProgress,
+    role: Role,
+    term: u64,
+    cluster: &mut Cluster,
+    counts: &mut HitCounts,
+) {
+    let (old, old_term) = (node.role, node.term);
+    (node.role, node.term) = (role, term);
+    if old == Role::Leader && role != Role::Leader {
+        on_step_down(id, term > old_term, cluster, counts);
+    }
+    let gave_up = old == Role::PreCandidate && matches!(role, Role::Follower | Role::Learner);
+    counts.hit_if(gave_up && term == old_term, CoveragePoint::PreVoteRefused);
+    let is_new = role != old || term != old_term;
+    cluster.candidates.remove(id);
+    match role {
+        Role::Candidate => {
+            if is_new {
+                on_campaign(term, cluster, counts);
+            }
+            cluster.candidates.insert(id);
+        }
+        Role::Leader if is_new => {
+            (node.first_of_term, node.own) = (NodeProgress::NOT_YET, 0);
+            on_elected(id, term, cluster, counts);
+        }
+        _ => {}
+    }
+}
+
+fn on_step_down(id: NodeId, is_deposed: bool, cluster: &mut Cluster, counts: &mut HitCounts) {
+    cluster.leaders.remove(id);
+    cluster.lost_leader_while_joint |= !cluster.outgoing.is_empty();
+    let is_voter = cluster.voters.union(cluster.outgoing).contains(id);
+    if is_deposed {
+        counts.hit(CoveragePoint::LeaderDeposed);
+    } else {
+        // A leader that was removed from the voters also steps down within its term, so exclude
+        // that case.
+        counts.hit_if(is_voter, CoveragePoint::LeaderLosesQuorum);
+    }
+}
+
+fn on_campaign(term: u64, cluster: &mut Cluster, counts: &mut HitCounts) {
+    let last = cluster.candidate_term;
+    let is_second = term == last && !cluster.candidates.is_empty();
+    counts.hit_if(is_second, CoveragePoint::TwoCandidatesOneTerm);
+    counts.hit_if(term > last && last > cluster.leader_term, CoveragePoint::TermWithoutLeader);
+    cluster.candidate_term = last.max(term);
+}
+
+fn on_elected(id: NodeId, term: u64, cluster: &mut Cluster, counts: &mut HitCounts) {
+    cluster.leaders.remove(id);
+    counts.hit_if(!cluster.leaders.is_empty(), CoveragePoint::TwoLeadersAtOnce);
+    cluster.leaders.insert(id);
+    cluster.leader_term = cluster.leader_term.max(term);
+    let again = std::mem::take(&mut cluster.crashed_leader) == id;
+    counts.hit_if(again, CoveragePoint::CrashedLeaderLeadsAgain);
+    counts.hit_if(counts.faults.is_active(fault::PAUSE), CoveragePoint::ElectedInPause);
+    counts.hit_if(
+        ["drift", "jump", "tick-stall"].iter().any(|kind| counts.faults.is_active(kind)),
+        CoveragePoint::ElectedUnderClockFault,
+    );
+}
+
+/// Handles a proposal that a node accepts while several nodes believe that they are leader.
+fn on_proposal(node: &NodeProgress, cluster: &Cluster, counts: &mut HitCounts) {
+    let is_deposed = node.role == Role::Leader && node.term < cluster.leader_term;
+    counts.hit_if(is_deposed, CoveragePoint::ProposalAtDeposedLeader);
+}
+
+#[inline]
+fn on_append(node: &mut NodeProgress, index: u64, kind: EntryKind) {
+    node.last = index;
+    if node.role == Role::Leader {
+        node.own = index;
+        if node.first_of_term == NodeProgress::NOT_YET {
+            node.first_of_term = index;
+        }
+    }
+    if kind == EntryKind::Conf {
+        node.change = index;
+    }
+}
+
+#[inline]
+fn on_commit(node: &mut NodeProgress, index: u64, counts: &mut HitCounts) {
+    if node.role == Role::Leader {
+        let first = node.first_of_term;
+        let is_first = node.commit < first && index >= first;
+        counts.hit_if(is_first && node.commit + 1 < first, CoveragePoint::EarlierTermCommitted);
+    }
+    node.commit = index;
+}
+
+fn on_truncate(node: &mut NodeProgress, from: u64, counts: &mut HitCounts) {
+    let left = from.saturating_sub(1);
+    counts.hit(CoveragePoint::TailTruncated);
+    counts.hit_if(from <= node.recovered, CoveragePoint::RestartedTailTruncated);
+    counts.hit_if(from <= node.own, CoveragePoint::OwnEntriesTruncated);
+    counts.hit_if(from <= node.change, CoveragePoint::ChangeTruncated);
+    (node.last, node.own) = (left, 0);
+    node.recovered = node.recovered.min(left);
+    if from <= node.change {
+        node.change = 0;
+    }
+}
+
+/// Handles a node installing a snapshot from the leader.
+fn on_snapshot_installed(node: &mut NodeProgress, index: u64, counts: &mut HitCounts) {
+    node.installs += 1;
+    counts.hit(CoveragePoint::SnapshotInstalled);
+    counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::SnapshotInstalledInPartition);
+    counts.hit_if(node.installs > 1, CoveragePoint::SnapshotInstalledTwice);
+    counts.hit_if(node.last > node.commit, CoveragePoint::SnapshotReplacesTail);
+    counts.hit_if(node.last > index, CoveragePoint::SnapshotShortensLog);
+    counts.hit_if(node.last == 0, CoveragePoint::NewcomerInstallsSnapshot);
+    (node.last, node.commit) = (index, index);
+    (node.own, node.recovered, node.change) = (0, 0, 0);
+}
+
+/// The effect that a crash interrupted, and the data that it lost.
+struct Loss {
+    during: Option<EffectKind>,
+    bytes: u64,
+    torn: u32,
+}
+
+fn on_start(id: NodeId, incarnation: u64, node: &mut NodeProgress, cluster: &mut Cluster) {
+    let again = incarnation > 0;
+    *node = NodeProgress { is_recovering: true, is_rejoining: again, ..NodeProgress::default() };
+    cluster.live.insert(id);
+}
+
+/// Handles the first role that a node reports after starting, which marks the end of recovery.
+fn on_recovered(
+    id: NodeId,
+    node: &mut NodeProgress,
+    term: u64,
+    cluster: &Cluster,
+    counts: &mut HitCounts,
+) {
+    node.recovered = node.last;
+    let leaderless = node.is_rejoining && term > cluster.leader_term;
+    counts.hit_if(leaderless, CoveragePoint::RestartInElection);
+    counts.faults.recovered(id);
+}
+
+fn on_crash(
+    id: NodeId,
+    loss: Loss,
+    nodes: &mut PerNode<NodeProgress>,
+    cluster: &mut Cluster,
+    counts: &mut HitCounts,
+) {
+    counts.faults.crash(id);
+    let node = nodes[id];
+    counts.hit_if(loss.torn > 0, CoveragePoint::WriteTorn);
+    counts.hit_if(loss.bytes > 0, CoveragePoint::UnsyncedLost);
+    counts.hit_if(loss.during == Some(EffectKind::Sync), CoveragePoint::CrashInSync);
+    let renames = loss.during == Some(EffectKind::Rename) || node.file == SnapshotFile::Renamed;
+    counts.hit_if(renames, CoveragePoint::CrashInRename);
+    counts.hit_if(node.file == SnapshotFile::Written, CoveragePoint::CrashInSnapshotFile);
+    counts.hit_if(node.file == SnapshotFile::Unreferenced, CoveragePoint::CrashBeforeSnapshotMark);
+    counts.hit_if(node.is_rejoining, CoveragePoint::CrashBeforeRejoining);
+    counts.hit_if(node.role == Role::Candidate, CoveragePoint::CandidateCrashes);
+    counts.hit_if(node.votes, CoveragePoint::CrashBetweenVoteAndSync);
+    if node.role == Role::Leader {
+        on_leader_crash(id, nodes, cluster, counts);
+    }
+    on_stop(id, &mut nodes[id], cluster);
+    let is_voter = cluster.voters.union(cluster.outgoing).contains(id);
+    let [up, voters, outgoing] = [cluster.live, cluster.voters, cluster.outgoing];
+    let has_quorum = voters.has_majority_in(up) && outgoing.has_majority_in(up);
+    counts.hit_if(is_voter && !has_quorum, CoveragePoint::QuorumDown);
+    let somebody = !voters.union(outgoing).intersection(up).is_empty();
+    counts.hit_if(is_voter && !somebody, CoveragePoint::AllDown);
+}
+
+fn on_leader_crash(
+    id: NodeId,
+    nodes: &PerNode<NodeProgress>,
+    cluster: &mut Cluster,
+    counts: &mut HitCounts,
+) {
+    let node = &nodes[id];
+    counts.hit_if(node.is_unsynced, CoveragePoint::LeaderCrashesBeforeSync);
+    counts.hit_if(node.change > node.commit, CoveragePoint::LeaderCrashesInChange);
+    counts.hit_if(!node.sent.is_empty(), CoveragePoint::SnapshotSenderCrashes);
+    let others = nodes.iter().filter(|(other, _)| *other != id);
+    let known = others.map(|(_, other)| other.commit).max().unwrap_or(0);
+    counts.hit_if(node.commit > known, CoveragePoint::LeaderCrashesWithCommit);
+    if node.term == cluster.leader_term {
+        cluster.crashed_leader = id;
+    }
+}
+
+/// Resets the state of a node that has crashed, halted or panicked.
+fn on_stop(id: NodeId, node: &mut NodeProgress, cluster: &mut Cluster) {
+    if node.role == Role::Leader {
+        cluster.lost_leader_while_joint |= !cluster.outgoing.is_empty();
+    }
+    for set in [&mut cluster.live, &mut cluster.leaders, &mut cluster.candidates] {
+        set.remove(id);
+    }
+    *node = NodeProgress {
+        commit: node.commit,
+        last: node.last,
+        sent: NodeSet::EMPTY,
+        ..NodeProgress::default()
+    };
+}
+
+/// Tracks unsynced log writes and the progress of snapshot files as disk operations complete.
+fn on_disk_op(
+    node: &mut NodeProgress,
+    act: EffectKind,
+    path: &str,
+    files: FilePrefixes,
+    counts: &mut HitCounts,
+) {
+    if path.starts_with(files.log) {
+        match act {
+            Append | Write => node.is_unsynced = true,
+            Sync => {
+                node.is_unsynced = false;
+                if node.file == SnapshotFile::Unreferenced {
+                    node.file = SnapshotFile::None;
+                }
+            }
+            // Files that recovery removes are leftovers, not compacted segments.
+            Remove => counts.hit_if(!node.is_recovering, CoveragePoint::SegmentReleased),
+            _ => {}
+        }
+    } else if path.starts_with(files.snapshot) {
+        node.file = match act {
+            Append | Write => SnapshotFile::Written,
+            Rename => SnapshotFile::Renamed,
+            SyncDir if node.file == SnapshotFile::Renamed => SnapshotFile::Unreferenced,
+            _ => node.file,
+        };
+    }
+}
+
+fn on_halt(reason: HaltReason, counts: &mut HitCounts) {
+    counts.hit_if(reason == HaltReason::DiskFailed, CoveragePoint::HaltedByDisk);
+    counts.hit_if(reason == HaltReason::Corrupt, CoveragePoint::DamageFound);
+}
+
+/// Records a client's new operation.
+fn on_invoke(id: OpId, is_read: bool, last_ops: &mut Vec<LastOperation>) {
+    let client = usize::try_from(id.client).expect("client IDs fit in usize");
+    if client >= last_ops.len() {
+        last_ops.resize(client + 1, LastOperation::default());
+    }
+    last_ops[client] = LastOperation { number: id.number, is_read, node: 0, term: 0 };
+}
+
+/// Handles a node receiving a request.
+fn on_request(
+    id: NodeId,
+    node: &NodeProgress,
+    op: OpId,
+    last_ops: &mut [LastOperation],
+    counts: &mut HitCounts,
+) {
+    let Some(last) = current_op(op, last_ops) else { return };
+    (last.node, last.term) = (id, node.term);
+    let waits = node.role == Role::Leader && node.commit < node.first_of_term;
+    counts.hit_if(last.is_read && waits, CoveragePoint::ReadBeforeFirstCommit);
+}
+
+/// Handles a node serving a read.
+fn on_read(
+    id: NodeId,
+    node: &NodeProgress,
+    request: RequestId,
+    path: ReadPath,
+    last_ops: &mut [LastOperation],
+    counts: &mut HitCounts,
+) {
+    counts.hit_if(path == ReadPath::Lease, CoveragePoint::LeaseRead);
+    counts.hit_if(path == ReadPath::FollowerReadIndex, CoveragePoint::FollowerRead);
+    if !matches!(path, ReadPath::ReadIndex | ReadPath::FollowerReadIndex) {
+        return;
+    }
+    if let Some(last) = current_op(OpId::of(request), last_ops) {
+        let is_later = last.node == id && last.term > 0 && last.term != node.term;
+        counts.hit_if(is_later, CoveragePoint::ReadAcrossLeaders);
+    }
+}
+
+/// Returns the record for `op` if it is still its client's latest operation.
+fn current_op(op: OpId, last_ops: &mut [LastOperation]) -> Option<&mut LastOperation> {
+    let last = last_ops.get_mut(usize::try_from(op.client).ok()?)?;
+    (last.number == op.number).then_some(last)
+}
+
+/// A configuration that a node has reported.
+#[derive(Clone, Copy)]
+struct Conf {
+    index: u64,
+    voters: NodeSet,
+    outgoing: NodeSet,
+    learners: NodeSet,
+}
+
+/// Handles a node adopting a configuration.
+fn on_configuration(
+    id: NodeId,
+    conf: Conf,
+    nodes: &PerNode<NodeProgress>,
+    cluster: &mut Cluster,
+    counts: &mut HitCounts,
+) {
+    if conf.index == 0 {
+        return;
+    }
+    let leads = nodes[id].role == Role::Leader;
+    let is_voter = conf.voters.union(conf.outgoing).contains(id);
+    counts.hit_if(leads && !is_voter, CoveragePoint::LeaderRemoved);
+    if conf.index > cluster.conf_index {
+        on_new_configuration(conf, nodes, cluster, counts);
+    }
+}
+
+/// Handles the first report of a configuration by any node.
+fn on_new_configuration(
+    conf: Conf,
+    nodes: &PerNode<NodeProgress>,
+    cluster: &mut Cluster,
+    counts: &mut HitCounts,
+) {
+    counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::ChangeInPartition);
+    let was_joint = !cluster.outgoing.is_empty();
+    if conf.outgoing.is_empty() {
+        counts.hit_if(was_joint, CoveragePoint::JointLeft);
+        counts.hit_if(
+            was_joint && cluster.lost_leader_while_joint,
+            CoveragePoint::JointSurvivesLeader,
+        );
+        cluster.lost_leader_while_joint = false;
+    } else {
+        counts.hit_if(!was_joint, CoveragePoint::JointEntered);
+    }
+    for promoted in cluster.learners.intersection(conf.voters).iter() {
+        counts.hit(CoveragePoint::LearnerPromoted);
+        let lags = nodes[promoted].last + MIN_LEARNER_LAG <= conf.index;
+        counts.hit_if(lags, CoveragePoint::LaggingLearnerPromoted);
+    }
+    cluster.conf_index = conf.index;
+    (cluster.voters, cluster.outgoing) = (conf.voters, conf.outgoing);
+    cluster.learners = conf.learners;
+}
+
+/// Tracks which kinds of fault are active. Each kind is assigned a bit when it first occurs.
+#[derive(Debug)]
+struct ActiveFaults {
+    /// The name of the kind for each bit. Bit 0 is always [`fault::CRASH`].
+    kinds: Vec<CowStr>,
+    /// The number of active faults of each kind.
+    open: [u32; MAX_FAULT_KINDS],
+    /// A bit mask of the kinds that have at least one active fault.
+    on: u32,
+    /// The nodes that have crashed and not yet recovered. A crash has no end event, so it counts as
+    /// active until recovery.
+    crashed: NodeSet,
+}
+
+impl ActiveFaults {
+    fn new() -> ActiveFaults {
+        ActiveFaults {
+            kinds: vec![fault::CRASH.into()],
+            open: [0; MAX_FAULT_KINDS],
+            on: 0,
+            crashed: NodeSet::EMPTY,
+        }
+    }
+
+    /// Returns the mask of active kinds, or [`NO_FAULT_BIT`] if there are none.
+    fn mask(&self) -> u32 {
+        let mask = self.on | u32::from(!self.crashed.is_empty());
+        if mask == 0 { NO_FAULT_BIT } else { mask }
+    }
+
+    /// Returns `true` if a fault of the kind `name` is active.
+    fn is_active(&self, name: &str) -> bool {
+        let bit = self.kinds.iter().position(|kind| kind == name);
+        bit.is_some_and(|bit| self.on & 1 << bit != 0)
+    }
+
+    /// Returns `true` if a partition, steady or flapping, is active.
+    fn is_partitioned(&self) -> bool {
+        self.is_active(fault::PARTITION) || self.is_active(fault::FLAP)
+    }
+
+    /// Returns the sorted names of the kinds in `mask`.
+    fn names(&self, mask: u32) -> Vec<CowStr> {
+        let kinds = self.kinds.iter().enumerate();
+        let mut names: Vec<CowStr> =
+            kinds.filter(|(bit, _)| mask & 1 << bit != 0).map(|(_, kind)| kind.clone()).collect();
+        if mask & NO_FAULT_BIT != 0 {
+            names.push(NO_FAULT.into());
+        }
+        names.sort_unstable();
+        names
+    }
+
+    /// Marks a fault as active until its end event, or until all faults are healed.
+    fn begin(&mut self, name: &CowStr) {
+        // Crashes and restarts are tracked per node instead, through `crashed`.
+        if name == fault::CRASH || name == fault::RESTART {
+            return;
+        }
+        let known = self.kinds.iter().position(|kind| kind == name);
+        let bit = known.unwrap_or_else(|| {
+            assert!(self.kinds.len() < MAX_FAULT_KINDS, "too many fault kinds for the bit mask");
+            self.kinds.push(name.clone());
+            self.kinds.len() - 1
+        });
+        self.open[bit] += 1;
+        self.on |= 1 << bit;
+    }
+
+    /// Marks one fault of the kind `name` as ended.
+    fn end(&mut self, name: &str) {
+        let Some(bit) = self.kinds.iter().position(|kind| kind == name) else { return };
+        self.open[bit] = self.open[bit].saturating_sub(1);
+        if self.open[bit] == 0 {
+            self.on &= !(1 << bit);
+        }
+    }
+
+    fn crash(&mut self, node: NodeId) {
+        self.crashed.insert(node);
+    }
+
+    fn recovered(&mut self, node: NodeId) {
+        self.crashed.remove(node);
+    }
+
+    /// Marks all faults as ended.
+    fn heal(&mut self) {
+        (self.open, self.on, self.crashed) = ([0; MAX_FAULT_KINDS], 0, NodeSet::EMPTY);
+    }
+}

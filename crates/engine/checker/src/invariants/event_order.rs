@@ -1,0 +1,240 @@
+//! Nodes report their Raft events in the order in which they happened.
+//!
+//! An adapter that derives events by comparing a node's state before and after a step can easily
+//! emit them in the wrong order. For example, it may report a commit before the append that it
+//! covers. The other checks would then see a state that never existed and blame the Raft
+//! implementation.
+//!
+//! This check attributes such violations to the adapter instead. When another check reports a
+//! violation, the event that triggered it becomes a *suspect*. If the same node then reports, at
+//! the same virtual time, an event that should have come first, the violation is replaced by
+//! `adapter/note-order`. Later violations triggered by that node's events are discarded, because
+//! its reports can't be trusted.
+
+use squall_history::violation::ViolationKind;
+use squall_system::{Nanos, NodeId, NodeSet, RaftEvent, Role};
+
+use crate::per_node::PerNode;
+use crate::replica::Replica;
+use crate::violation_log::{NodeEvent, ViolationLog};
+
+invariant! {
+    /// Raft events are reported in causal order (this checks the adapter, not Raft)
+    "adapter" needs Note {
+        /// a node reported Raft events out of order, so other checks can't rely on them
+        NoteOrder = "note-order",
+    }
+}
+
+/// The required order of Raft events, as `(first, second)` pairs of variant names.
+///
+/// If one step of a node produces both events of a pair, it must report them in this order. In
+/// addition, `Recovered` must precede all other events of an incarnation.
+pub const RAFT_EVENT_ORDER: &[(&str, &str)] = &[
+    ("Truncate", "Append"),
+    ("Truncate", "Role"),
+    ("Append", "Role"),
+    ("Append", "Commit"),
+    ("SnapshotInstalled", "Append"),
+    ("SnapshotInstalled", "Commit"),
+    ("SnapshotInstalled", "Apply"),
+    ("Persisted", "Commit"),
+    ("Commit", "Apply"),
+    ("Apply", "SnapshotTaken"),
+    ("SnapshotTaken", "Compact"),
+];
+
+/// Stands for the second event of a pair when `Recovered` is missing or late.
+const ANY_OTHER: &str = "";
+
+/// Returns the pair in [`RAFT_EVENT_ORDER`] that is violated if `late` is reported after `early`.
+fn reversed(late: &RaftEvent, early: &RaftEvent) -> Option<(&'static str, &'static str)> {
+    use RaftEvent::{
+        Append, Apply, Commit, Compact, Persisted, SnapshotInstalled, SnapshotTaken, Truncate,
+    };
+    let pair = match (*late, *early) {
+        (Truncate { .. }, RaftEvent::Role { role: Role::Leader, .. }) => ("Truncate", "Role"),
+        (Truncate { from }, Append { index, .. }) if from <= index => ("Truncate", "Append"),
+        // A new leader appends entries from its own term after the role change, so only older
+        // entries count.
+        (Append { term, .. }, RaftEvent::Role { role: Role::Leader, term: led, .. })
+            if term < led =>
+        {
+            ("Append", "Role")
+        }
+        (Append { index, .. }, Commit { index: known }) if index <= known => ("Append", "Commit"),
+        (SnapshotInstalled { index, .. }, Append { index: next, .. }) if index < next => {
+            ("SnapshotInstalled", "Append")
+        }
+        (SnapshotInstalled { index, .. }, Commit { index: known }) if index <= known => {
+            ("SnapshotInstalled", "Commit")
+        }
+        (SnapshotInstalled { index, .. }, Apply { index: next, .. }) if index < next => {
+            ("SnapshotInstalled", "Apply")
+        }
+        (Persisted { last_index, .. }, Commit { index }) if last_index >= index => {
+            ("Persisted", "Commit")
+        }
+        (Commit { index }, Apply { index: applied, .. }) if index >= applied => ("Commit", "Apply"),
+        (Apply { index, .. }, SnapshotTaken { index: held, .. }) if index <= held => {
+            ("Apply", "SnapshotTaken")
+        }
+        (SnapshotTaken { index, .. }, Compact { first_index }) if index + 1 >= first_index => {
+            ("SnapshotTaken", "Compact")
+        }
+        _ => return None,
+    };
+    assert!(RAFT_EVENT_ORDER.contains(&pair), "{pair:?} is not a declared ordering rule");
+    Some(pair)
+}
+
+/// An event that triggered a violation, which a later event at the same virtual time may show to be
+/// an ordering error.
+#[derive(Clone, Copy, Debug)]
+struct Suspect {
+    at: Nanos,
+    node: NodeId,
+    seq: u64,
+    note: RaftEvent,
+}
+
+/// Detects misordered events and tracks the nodes that have reported them.
+#[derive(Debug, Default)]
+pub(crate) struct NoteOrder {
+    suspect: Option<Suspect>,
+    /// The time and sequence number of the most recent Raft event from any node.
+    last: (Nanos, u64),
+    /// The time and sequence number at which each node last reported being leader.
+    led: PerNode<Option<(Nanos, u64)>>,
+    disordered: NodeSet,
+}
+
+impl NoteOrder {
+    /// Runs before the other checks see `event`. `replica` doesn't reflect the event yet.
+    #[inline]
+    pub(crate) fn before(
+        &mut self,
+        event: NodeEvent<'_>,
+        replica: &Replica,
+        findings: &mut ViolationLog,
+    ) {
+        if let Some(suspect) = self.suspect {
+            self.explain(suspect, event, findings);
+        }
+        match event.note {
+            RaftEvent::Recovered { .. } if replica.recovered || replica.has_progress() => {
+                self.report(
+                    event,
+                    replica.log.seq_at(u64::MAX),
+                    ("Recovered", ANY_OTHER),
+                    findings,
+                );
+            }
+            RaftEvent::Truncate { from } => {
+                let last = replica.log.last_index();
+                let newest = replica.log.seq_at(last);
+                // The truncation directly follows an append, so it would remove the entry that was
+                // just added.
+                let is_next = self.last == (event.at, newest) && newest + 1 == event.seq;
+                if *from <= last && is_next {
+                    self.report(event, newest, ("Truncate", "Append"), findings);
+                }
+            }
+            note if !replica.recovered && replica.had_progress && modifies_log(note) => {
+                self.report(event, event.seq, ("Recovered", ANY_OTHER), findings);
+            }
+            _ => {}
+        }
+    }
+
+    /// Runs after the other checks have seen `event`. `known` is the number of violations before
+    /// it.
+    #[inline]
+    pub(crate) fn after(
+        &mut self,
+        event: NodeEvent<'_>,
+        known: usize,
+        findings: &mut ViolationLog,
+    ) {
+        let NodeEvent { at, node, seq, note } = event;
+        self.last = (at, seq);
+        if let RaftEvent::Role { role: Role::Leader, .. } = note {
+            self.led[node] = Some((at, seq));
+        }
+        if findings.found().len() == known {
+            return;
+        }
+        if self.disordered.contains(node) {
+            return findings
+                .withdraw(|found| found.check != Kind::CHECK.name && found.core.contains(&seq));
+        }
+        match (note, self.led[node]) {
+            (RaftEvent::Truncate { .. }, Some((led_at, led))) if led_at == at => {
+                findings.withdraw(|found| found.core.contains(&seq));
+                self.report(event, led, ("Truncate", "Role"), findings);
+            }
+            _ => self.suspect = Some(Suspect { at, node, seq, note: *note }),
+        }
+    }
+
+    /// Replaces the suspect's violations with an ordering error if `event` should have preceded it.
+    fn explain(&mut self, suspect: Suspect, event: NodeEvent<'_>, findings: &mut ViolationLog) {
+        if event.at != suspect.at {
+            self.suspect = None;
+        } else if event.node == suspect.node
+            && let Some(pair) = reversed(event.note, &suspect.note)
+        {
+            self.suspect = None;
+            findings.withdraw(|found| found.core.contains(&suspect.seq));
+            self.report(event, suspect.seq, pair, findings);
+        }
+    }
+
+    fn report(
+        &mut self,
+        event: NodeEvent<'_>,
+        early: u64,
+        (first, then): (&str, &str),
+        findings: &mut ViolationLog,
+    ) {
+        let node = event.node;
+        if self.disordered.contains(node) {
+            return;
+        }
+        self.disordered.insert(node);
+        let then = if then == ANY_OTHER { "its other events".into() } else { format!("`{then}`") };
+        let message = format!(
+            "n{node} did not report `{first}` before {then}; this is a bug in the adapter, so \
+             the node's events say nothing about its Raft implementation"
+        );
+        findings.report(Kind::NoteOrder, &[(node, early), (node, event.seq)], message);
+    }
+}
+
+/// Returns `true` if the event modifies the log, in which case a restarted node must first have
+/// reported `Recovered`.
+fn modifies_log(note: &RaftEvent) -> bool {
+    matches!(
+        note,
+        RaftEvent::Append { .. } | RaftEvent::Truncate { .. } | RaftEvent::Compact { .. }
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn declared_order_matches_checked_order() {
+        let samples = crate::exercised::samples();
+        let mut found: Vec<(&str, &str)> = Vec::new();
+        for late in &samples {
+            found.extend(samples.iter().filter_map(|early| reversed(late, early)));
+        }
+        found.sort_unstable();
+        found.dedup();
+        let mut declared = RAFT_EVENT_ORDER.to_vec();
+        declared.sort_unstable();
+        assert_eq!(found, declared);
+    }
+}

@@ -1,0 +1,111 @@
+//! The violations found in a run.
+//!
+//! Only the first violation with each signature is kept. Once a run is broken it tends to stay
+//! broken, and thousands of repeats would bury the original failure.
+
+use std::collections::BTreeSet;
+
+use squall_history::violation::ViolationKind;
+use squall_history::{OpId, Violation};
+use squall_system::{Nanos, NodeId, RaftEvent};
+use squall_trace::Event;
+
+/// A Raft event together with the node that reported it and its position in the run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NodeEvent<'a> {
+    /// The sequence number of the event.
+    pub(crate) seq: u64,
+    /// The virtual time, in nanoseconds.
+    pub(crate) at: Nanos,
+    pub(crate) node: NodeId,
+    pub(crate) note: &'a RaftEvent,
+}
+
+/// The violations of a run, in order of discovery and deduplicated by signature.
+#[derive(Debug, Default)]
+pub(crate) struct ViolationLog {
+    found: Vec<Violation>,
+    /// The number of leading violations whose time and log index have been filled in.
+    annotated: usize,
+    seen: BTreeSet<String>,
+}
+
+impl ViolationLog {
+    /// Adds a violation, unless one with the same signature has already been added.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the violation cites no events as evidence.
+    pub(crate) fn add(&mut self, violation: Violation) {
+        assert!(!violation.core.is_empty(), "violation has no evidence: {}", violation.message);
+        if self.seen.insert(violation.signature()) {
+            self.found.push(violation);
+        }
+    }
+
+    /// Adds a violation whose evidence is the given `(node, sequence number)` pairs.
+    pub(crate) fn report(
+        &mut self,
+        kind: impl ViolationKind,
+        evidence: &[(NodeId, u64)],
+        message: String,
+    ) {
+        self.add(Violation::new(kind, message).with_events(evidence));
+    }
+
+    /// Like [`report`](Self::report), but also records the operation that the violation concerns.
+    pub(crate) fn report_for_op(
+        &mut self,
+        id: OpId,
+        kind: impl ViolationKind,
+        evidence: &[(NodeId, u64)],
+        message: String,
+    ) {
+        let violation = Violation::new(kind, message).with_events(evidence);
+        self.add(Violation { ops: vec![id], ..violation });
+    }
+
+    /// Fills in the time and log index of `event` on all violations added since the previous call.
+    #[inline]
+    pub(crate) fn annotate(&mut self, event: &Event) {
+        if self.annotated < self.found.len() {
+            self.annotate_new(event);
+        }
+    }
+
+    #[cold]
+    fn annotate_new(&mut self, event: &Event) {
+        for violation in &mut self.found[self.annotated..] {
+            violation.at = event.at;
+            violation.indexes.extend(event.kind.subject().index);
+        }
+        self.annotated = self.found.len();
+    }
+
+    /// Removes the violations that match `predicate`, so that their signatures can be reported
+    /// again.
+    pub(crate) fn withdraw(&mut self, predicate: impl Fn(&Violation) -> bool) {
+        let seen = &mut self.seen;
+        self.found.retain(|violation| {
+            let matches = predicate(violation);
+            if matches {
+                seen.remove(&violation.signature());
+            }
+            !matches
+        });
+        self.annotated = self.annotated.min(self.found.len());
+    }
+
+    /// Returns the violations in order of discovery.
+    pub(crate) fn found(&self) -> &[Violation] {
+        &self.found
+    }
+
+    /// Returns the violations ordered by their last piece of evidence. Ties keep their order of
+    /// discovery.
+    pub(crate) fn into_sorted(self) -> Vec<Violation> {
+        let mut found = self.found;
+        found.sort_by_key(|violation| violation.core.last().copied().unwrap_or(u64::MAX));
+        found
+    }
+}

@@ -1,0 +1,261 @@
+//! Reads and writes history files in Squall, Jepsen and Porcupine formats.
+//!
+//! [`read`] parses a file, and uses [`detect`] to identify its format unless the caller specifies
+//! one.
+//!
+//! | Format | Content |
+//! |---|---|
+//! | [`HistoryFormat::Trace`] | A Squall trace (detected here, but parsed by `squall-trace`) |
+//! | [`HistoryFormat::History`] | Only the operation events of a trace, as JSON lines |
+//! | [`HistoryFormat::JepsenEdn`] | Jepsen's `history.edn`: EDN maps, optionally in a vector or list |
+//! | [`HistoryFormat::JepsenText`] | Jepsen's `history.txt`: one event per line |
+//! | [`HistoryFormat::JepsenLog`] | `jepsen.log`, including the old layout in Porcupine's etcd tests |
+//! | [`HistoryFormat::PorcupineKv`] | Porcupine's key-value tests: one EDN map per line |
+//! | [`HistoryFormat::PorcupineJson`] | A JSON array of Porcupine operations |
+//!
+//! If a file has no timestamps, each event's position serves as its time; see
+//! [`UNTIMED`](crate::UNTIMED). In Jepsen's formats, a process may have only one operation open at
+//! a time.
+
+mod edn;
+mod events;
+mod export;
+mod jepsen;
+mod jepsen_log;
+mod jepsen_text;
+mod keys;
+mod lines;
+pub mod lock;
+mod model;
+mod objects;
+mod porcupine;
+#[cfg(test)]
+mod tests;
+mod unsupported;
+
+pub use export::{write_history_lines, write_jepsen_edn, write_porcupine_json};
+pub use model::HistoryModel;
+
+use std::fmt;
+
+use squall_system::named;
+
+use crate::operation::History;
+
+/// The maximum size of a history file that callers should load: 1 GiB.
+pub const HISTORY_BYTES_MAX: u64 = 1 << 30;
+
+named! {
+    /// The format of a file that contains a history.
+    pub enum HistoryFormat {
+        /// A Squall trace.
+        Trace = "trace",
+        /// Squall's history format: the operation events of a trace, as JSON lines.
+        History = "history",
+        /// Jepsen's `history.edn`.
+        JepsenEdn = "jepsen-edn",
+        /// Jepsen's `history.txt`.
+        JepsenText = "jepsen-txt",
+        /// Jepsen's `jepsen.log`.
+        JepsenLog = "jepsen-log",
+        /// The EDN lines of Porcupine's key-value tests.
+        PorcupineKv = "porcupine-kv",
+        /// A JSON array of Porcupine operations.
+        PorcupineJson = "porcupine",
+    }
+}
+
+impl HistoryFormat {
+    /// Returns whether this format allows histories of a single object, whose operations have no
+    /// keys.
+    #[must_use]
+    pub fn may_lack_keys(self) -> bool {
+        matches!(
+            self,
+            HistoryFormat::JepsenEdn | HistoryFormat::JepsenText | HistoryFormat::JepsenLog
+        )
+    }
+}
+
+/// Overrides for the properties that [`read`] otherwise infers from a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FormatHints {
+    /// The file's format.
+    pub format: Option<HistoryFormat>,
+    /// The data model. Operations that it doesn't support are rejected.
+    pub model: Option<HistoryModel>,
+    /// The initial value of every key.
+    pub initial: Option<String>,
+    /// Whether operations have keys, for formats in which keys are optional.
+    pub keyed: Option<bool>,
+}
+
+/// A history that was read from a file, with the properties inferred from that file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportedHistory {
+    /// The parsed history.
+    pub history: History,
+    /// The format of the file.
+    pub format: HistoryFormat,
+    /// The data model that the operations belong to.
+    pub model: HistoryModel,
+    /// Whether the events have timestamps. If not, times are event positions.
+    pub timed: bool,
+    /// Whether the operations have keys. If not, they all apply to a single object.
+    pub keyed: bool,
+}
+
+/// An error in a history file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HistoryFileError {
+    /// The line number, starting at 1, or 0 if the error applies to the whole file.
+    pub line: u64,
+    /// A description of the error.
+    pub message: String,
+}
+
+impl HistoryFileError {
+    /// Creates an error at `line`. Use 0 for an error that applies to the whole file.
+    pub fn new(line: u64, message: impl Into<String>) -> Self {
+        HistoryFileError { line, message: message.into() }
+    }
+}
+
+impl fmt::Display for HistoryFileError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.line {
+            0 => f.write_str(&self.message),
+            line => write!(f, "line {line}: {}", self.message),
+        }
+    }
+}
+
+impl std::error::Error for HistoryFileError {}
+
+/// Detects the format of a history file from its first few kilobytes.
+///
+/// # Errors
+///
+/// Returns an error if the format isn't supported. For common mistakes, such as a gzip file or a
+/// scenario, the message names the file type and suggests what to do.
+pub fn detect(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
+    const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+    let bytes = strip_bom(bytes);
+    if bytes.starts_with(&ZSTD) {
+        return Ok(HistoryFormat::Trace);
+    }
+    if let Some(what) = unsupported::binary(bytes) {
+        return Err(HistoryFileError::new(0, what));
+    }
+    let head = String::from_utf8_lossy(&bytes[..bytes.len().min(4096)]);
+    let first = head.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
+    if first.is_empty() && bytes.trim_ascii().is_empty() {
+        return Err(HistoryFileError::new(0, "the file is empty: expected a history or a trace"));
+    }
+    if let Some(what) = unsupported::text(&head) {
+        return Err(HistoryFileError::new(0, what));
+    }
+    if first.starts_with("{\"squall\":\"trace\"") {
+        return Ok(HistoryFormat::Trace);
+    }
+    if first.starts_with("{\"") {
+        return Ok(HistoryFormat::History);
+    }
+    let compact: String = head.chars().filter(|c| !c.is_whitespace()).take(3).collect();
+    if compact.starts_with("[{\"") || compact == "[]" {
+        return Ok(HistoryFormat::PorcupineJson);
+    }
+    if jepsen_log::is_line(first) || jepsen_text::is_entry(first) {
+        return Ok(HistoryFormat::JepsenLog);
+    }
+    if jepsen_text::is_operation(first) {
+        return Ok(HistoryFormat::JepsenText);
+    }
+    let is_kv = |line: &str| line.starts_with("{:process") && line.contains(", :key \"");
+    if is_kv(first) {
+        return Ok(HistoryFormat::PorcupineKv);
+    }
+    if first.starts_with([';', '{', '[', '(', '#']) {
+        return Ok(HistoryFormat::JepsenEdn);
+    }
+    Err(HistoryFileError::new(
+        1,
+        "unrecognized history format: expected a Squall trace or history, Jepsen's \
+             history.edn, history.txt or jepsen.log, or Porcupine's JSON or key-value format",
+    ))
+}
+
+/// Parses a history file in any format except [`HistoryFormat::Trace`], which `squall-trace` reads.
+///
+/// # Errors
+///
+/// Returns the first error in the file, with its line number, or an error if the file contradicts
+/// `hints`.
+pub fn read(bytes: &[u8], hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
+    let bytes = strip_bom(bytes);
+    let format = match hints.format {
+        Some(format) => format,
+        None => detect(bytes)?,
+    };
+    let found = match format {
+        HistoryFormat::Trace => {
+            return Err(HistoryFileError::new(0, "expected a history file, found a trace"));
+        }
+        HistoryFormat::History => lines::read(text(bytes)?, hints)?,
+        HistoryFormat::JepsenEdn => jepsen::read(text(bytes)?, hints, HistoryFormat::JepsenEdn)?,
+        HistoryFormat::JepsenText => jepsen_text::read(text(bytes)?, hints)?,
+        HistoryFormat::JepsenLog => jepsen_log::read(text(bytes)?, hints)?,
+        HistoryFormat::PorcupineKv => {
+            jepsen::read(text(bytes)?, hints, HistoryFormat::PorcupineKv)?
+        }
+        HistoryFormat::PorcupineJson => porcupine::read(text(bytes)?, hints)?,
+    };
+    found.validate(hints)
+}
+
+impl ImportedHistory {
+    /// Checks that the history is consistent with `hints`, and returns it unchanged.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the model doesn't support one of the operations, or if `hints.keyed`
+    /// contradicts the file.
+    pub fn validate(mut self, hints: &FormatHints) -> Result<Self, HistoryFileError> {
+        if let Some(HistoryModel::Object(model)) = hints.model {
+            self.history.operations.iter_mut().for_each(|operation| operation.op.bind_model(model));
+            self.model = HistoryModel::Object(model);
+        }
+        let model = hints.model.unwrap_or(self.model);
+        if let Some(operation) = self.history.operations.iter().find(|o| !model.supports(&o.op)) {
+            let (id, name) = (operation.id, operation.op.name());
+            let message =
+                format!("model `{}` does not support `{name}` (operation {id})", model.name());
+            return Err(HistoryFileError::new(0, message));
+        }
+        if hints.keyed.is_some_and(|keyed| keyed != self.keyed) {
+            let message = match self.keyed {
+                true => "the operations in this file have keys; remove --plain",
+                false => "the operations in this file have no keys; remove --keyed",
+            };
+            return Err(HistoryFileError::new(0, message));
+        }
+        Ok(self)
+    }
+}
+
+/// Strips a leading UTF-8 byte order mark, if there is one.
+#[must_use]
+pub fn strip_bom(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
+}
+
+fn text(bytes: &[u8]) -> Result<&str, HistoryFileError> {
+    std::str::from_utf8(bytes).map_err(|error| {
+        if let Some(what) = unsupported::binary(bytes) {
+            return HistoryFileError::new(0, what);
+        }
+        let before = &bytes[..error.valid_up_to()];
+        let line = before.iter().filter(|byte| **byte == b'\n').count() as u64 + 1;
+        HistoryFileError::new(line, "invalid UTF-8")
+    })
+}

@@ -1,0 +1,228 @@
+//! Writes histories in Squall's, Jepsen's and Porcupine's formats.
+
+use std::fmt::Write as _;
+use std::io::{self, Write};
+
+use squall_system::{Output, Value};
+
+use super::jepsen::{NIL_IS_ABSENCE, name_of};
+use super::objects;
+use crate::json::{FieldSink as _, ObjectWriter, quote};
+use crate::operation::{History, Operation, Outcome, UNTIMED};
+
+/// The invocation or the completion of an operation.
+#[derive(Clone, Copy)]
+pub(super) struct Endpoint<'a> {
+    pub(super) operation: &'a Operation,
+    pub(super) returns: bool,
+}
+
+/// Returns all invocations and completions in order. An operation with an unknown outcome completes
+/// when its client gave up, and has no completion if the client never did.
+pub(super) fn endpoints(history: &History) -> Vec<Endpoint<'_>> {
+    let mut endpoints: Vec<((u64, u64), Endpoint<'_>)> = Vec::new();
+    for operation in &history.operations {
+        let invoked = (operation.invoked_seq, 0);
+        endpoints.push((invoked, Endpoint { operation, returns: false }));
+        if operation.returned_at == u64::MAX {
+            continue;
+        }
+        let returned = match operation.returned_seq {
+            u64::MAX => timeout_position(history, operation),
+            seq => (seq, 0),
+        };
+        endpoints.push((returned, Endpoint { operation, returns: true }));
+    }
+    endpoints.sort_by_key(|(order, _)| *order);
+    endpoints.into_iter().map(|(_, endpoint)| endpoint).collect()
+}
+
+/// Returns the sort key for the completion of an operation with an unknown outcome, which has no
+/// sequence number. It follows the last invocation up to the time when the client gave up, but
+/// precedes that client's next invocation.
+fn timeout_position(history: &History, operation: &Operation) -> (u64, u64) {
+    let at = operation.returned_at;
+    let end = history.operations.partition_point(|other| other.invoked_at <= at);
+    let is_later_call = |other: &&Operation| {
+        other.id.client == operation.id.client && other.invoked_seq > operation.invoked_seq
+    };
+    let start = history.operations.partition_point(|o| o.invoked_seq <= operation.invoked_seq);
+    let next = history.operations[start..end.max(start)].iter().find(is_later_call);
+    match next {
+        Some(next) => (next.invoked_seq.saturating_sub(1), 1),
+        None => {
+            let last = history.operations[..end].last().map_or(0, |other| other.invoked_seq);
+            (last.max(operation.invoked_seq), 1)
+        }
+    }
+}
+
+/// Writes `history` in Squall's JSON lines format.
+///
+/// # Errors
+///
+/// Returns any I/O error from `out`.
+pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result<()> {
+    let mut line = String::new();
+    let mut object = ObjectWriter::open(&mut line);
+    object.text("squall", "history");
+    object.text("v", "1.0");
+    match &history.initial {
+        Some(initial) => object.bytes("initial", initial),
+        None => object.null("initial"),
+    }
+    object.close();
+    writeln!(out, "{line}")?;
+    for endpoint in endpoints(history) {
+        line.clear();
+        let operation = endpoint.operation;
+        let mut object = ObjectWriter::open(&mut line);
+        let at = if endpoint.returns { operation.returned_at } else { operation.invoked_at };
+        if at & UNTIMED == 0 {
+            object.number("t", at);
+        }
+        let kind = match (&operation.outcome, endpoint.returns) {
+            (_, false) => "op.invoke",
+            (Outcome::Ok { .. }, _) => "op.ok",
+            (Outcome::Failed(_), _) => "op.fail",
+            (Outcome::Unknown(_), _) => "op.info",
+        };
+        object.text("k", kind);
+        crate::line::write_id(&mut object, operation.id);
+        match (&operation.outcome, endpoint.returns) {
+            (_, false) => crate::line::write_op(&mut object, &operation.op),
+            (outcome, true) => crate::line::write_outcome(&mut object, outcome),
+        }
+        object.close();
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
+}
+
+/// Writes `history` as Jepsen EDN, with one map per line and keys in `:key`. A comment on the first
+/// line tells Squall that a read of `nil` means the key was absent.
+///
+/// # Errors
+///
+/// Returns any I/O error from `out`.
+pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "{NIL_IS_ABSENCE}")?;
+    let mut line = String::new();
+    for (index, endpoint) in endpoints(history).into_iter().enumerate() {
+        line.clear();
+        let operation = endpoint.operation;
+        let kind = match (&operation.outcome, endpoint.returns) {
+            (_, false) => "invoke",
+            (Outcome::Ok { output: Output::Swapped(false), .. } | Outcome::Failed(_), _) => "fail",
+            (Outcome::Ok { .. }, _) => "ok",
+            (Outcome::Unknown(_), _) => "info",
+        };
+        let call = operation.op.call();
+        let f = call.map_or_else(|| name_of(operation.op.kind()), |call| call.kind.name);
+        let at = if endpoint.returns { operation.returned_at } else { operation.invoked_at };
+        let process = operation.id.client;
+        write!(line, "{{:index {index} ").expect("writing to a String cannot fail");
+        if at & UNTIMED == 0 {
+            write!(line, ":time {at} ").expect("writing to a String cannot fail");
+        }
+        write!(line, ":type :{kind} :process {process} :f :{f} :key ")
+            .expect("writing to a String cannot fail");
+        edn_text(&mut line, operation.op.key());
+        line.push_str(" :value ");
+        match call {
+            Some(call) => objects::write(&mut line, call, operation, endpoint.returns),
+            None => edn_value(&mut line, operation, endpoint.returns),
+        }
+        line.push('}');
+        writeln!(out, "{line}")?;
+    }
+    Ok(())
+}
+
+fn edn_value(line: &mut String, operation: &Operation, returns: bool) {
+    let value = match &operation.outcome {
+        Outcome::Ok { output: Output::Value(seen), .. } if returns => seen.as_ref(),
+        _ => operation.op.value(),
+    };
+    match operation.op.expected() {
+        None => optional_edn_text(line, value),
+        Some(expect) => {
+            line.push('[');
+            optional_edn_text(line, expect);
+            line.push(' ');
+            optional_edn_text(line, value);
+            line.push(']');
+        }
+    }
+}
+
+fn optional_edn_text(line: &mut String, value: Option<&Value>) {
+    match value {
+        Some(value) => edn_text(line, value),
+        None => line.push_str("nil"),
+    }
+}
+
+/// Appends `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
+pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => quote(line, text),
+        Err(_) => quote(line, &format!("<{}>", bytes.escape_ascii())),
+    }
+}
+
+/// Writes `history` as a JSON array of Porcupine operations, one per line.
+///
+/// Failed operations are omitted. An operation with an unknown outcome gets a null `Output` and
+/// returns after all others.
+///
+/// # Errors
+///
+/// Returns any I/O error from `out`.
+pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Result<()> {
+    let last =
+        |o: &Operation| if o.returned_seq == u64::MAX { o.invoked_seq } else { o.returned_seq };
+    let end = history.operations.iter().map(last).max().unwrap_or(0) + 1;
+    let mut text = String::new();
+    let mut first = true;
+    out.write_all(b"[")?;
+    for operation in &history.operations {
+        if matches!(operation.outcome, Outcome::Failed(_)) {
+            continue;
+        }
+        text.clear();
+        text.push_str(if std::mem::take(&mut first) { "\n" } else { ",\n" });
+        let mut object = ObjectWriter::open(&mut text);
+        object.number("ClientId", operation.id.client);
+        let mut input = ObjectWriter::open(object.key("Input"));
+        input.text("Op", operation.op.name());
+        input.bytes("Key", operation.op.key());
+        if let Some(expect) = operation.op.expected() {
+            input.optional_bytes("Expect", expect);
+        }
+        if let Some(value) = operation.op.value() {
+            input.bytes("Value", value);
+        }
+        input.close();
+        object.number("Call", operation.invoked_seq);
+        match &operation.outcome {
+            Outcome::Ok { output, .. } => {
+                let mut response = ObjectWriter::open(object.key("Output"));
+                match output {
+                    Output::Value(value) => response.optional_bytes("Value", value.as_ref()),
+                    Output::Swapped(swapped) => response.flag("Swapped", *swapped),
+                    Output::Done => {}
+                }
+                response.close();
+                object.number("Return", operation.returned_seq);
+            }
+            _ => {
+                object.null("Output");
+                object.number("Return", end);
+            }
+        }
+        object.close();
+        out.write_all(text.as_bytes())?;
+    }
+    out.write_all(b"\n]\n")
+}

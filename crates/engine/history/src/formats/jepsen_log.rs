@@ -1,0 +1,126 @@
+//! Reads the old Jepsen log layout that Porcupine's etcd tests use: `INFO  jepsen.util - PROCESS
+//! :TYPE :F VALUE`. Other layouts are passed to [`super::jepsen_text`].
+//!
+//! These logs describe a single register that is initially absent. A `:fail` of a `:cas` means that
+//! the comparison returned false. Any other `:fail`, and any timeout, is an unknown outcome.
+
+use bytes::Bytes;
+use squall_system::{Op, Output};
+
+use super::events::{EventKind, Events};
+use super::{
+    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, jepsen_text,
+};
+
+const PREFIX: &str = "jepsen.util - ";
+
+/// Returns whether `line` has the old log layout.
+pub(super) fn is_line(line: &str) -> bool {
+    line.starts_with("INFO ") && line.contains(PREFIX)
+}
+
+pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
+    let first = text.lines().find(|line| !line.trim().is_empty());
+    if !first.is_some_and(|line| is_line(line.trim())) {
+        return jepsen_text::read_log(text, hints);
+    }
+    let mut events = Events::default();
+    for (number, line) in (1..).zip(text.lines()) {
+        if line.trim().is_empty() {
+            continue;
+        }
+        let error_at = |message: String| HistoryFileError::new(number, message);
+        if let Some((process, found)) = event(line, &events).map_err(error_at)? {
+            events.take(number, process, None, found)?;
+        }
+    }
+    let (history, timed) = events.finish(hints.initial.clone().map(Bytes::from));
+    if history.operations.is_empty() {
+        return Err(HistoryFileError::new(0, "the history contains no operations"));
+    }
+    let model = hints.model.unwrap_or(HistoryModel::CasRegister);
+    if !matches!(model, HistoryModel::CasRegister | HistoryModel::Register) {
+        let name = model.name();
+        return Err(HistoryFileError::new(
+            0,
+            format!("this log describes a cas-register and cannot be checked with model `{name}`"),
+        ));
+    }
+    Ok(ImportedHistory { history, format: HistoryFormat::JepsenLog, model, timed, keyed: false })
+}
+
+/// Parses a line into a process number and an event. Returns `None` for the nemesis.
+fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String> {
+    let rest = line.split_once(PREFIX).map(|(_, rest)| rest);
+    let rest = rest.ok_or_else(|| format!("expected `INFO  {PREFIX}...`"))?;
+    let mut words = rest.split_whitespace();
+    let process = words.next().unwrap_or_default();
+    if process.starts_with(':') {
+        return Ok(None);
+    }
+    let process = process.parse().map_err(|_| format!("`{process}` is not a process number"))?;
+    let kind = words.next().unwrap_or_default();
+    let f = words.next().unwrap_or_default();
+    let value = words.collect::<Vec<&str>>().join(" ");
+    let open = events.open(process);
+    let is_same = match open {
+        Some(op) => f == name(op),
+        None => matches!(f, ":read" | ":write" | ":cas"),
+    };
+    if kind != ":invoke" && !is_same {
+        return Err(format!(
+            "found a completion of `{f}`, but the open operation is `{}`",
+            open.map_or("", name)
+        ));
+    }
+    let found = match kind {
+        ":invoke" => EventKind::Invoke(op(f, &value)?),
+        ":info" => EventKind::Info,
+        ":fail" if f == ":cas" && value != ":timed-out" => EventKind::Ok(Output::Swapped(false)),
+        ":fail" => EventKind::Info,
+        ":ok" if f == ":read" => EventKind::Ok(Output::Value(match value.as_str() {
+            "nil" => None,
+            value => Some(integer(value)?),
+        })),
+        ":ok" if f == ":cas" => EventKind::Ok(Output::Swapped(true)),
+        ":ok" => EventKind::Ok(Output::Done),
+        other => return Err(format!("expected :invoke, :ok, :fail or :info, found `{other}`")),
+    };
+    if matches!(kind, ":ok" | ":fail") && !matches!(f, ":read") && value != ":timed-out" {
+        let repeated = op(f, &value)?;
+        if open.is_some_and(|open| *open != repeated) {
+            return Err("the value differs from the invocation".to_owned());
+        }
+    }
+    Ok(Some((process, found)))
+}
+
+fn name(op: &Op) -> &'static str {
+    match op {
+        Op::Get { .. } => ":read",
+        Op::Cas { .. } => ":cas",
+        _ => ":write",
+    }
+}
+
+fn op(f: &str, value: &str) -> Result<Op, String> {
+    let key = Bytes::from_static(b"x");
+    Ok(match f {
+        ":read" => Op::Get { key },
+        ":write" => Op::Put { key, value: integer(value)? },
+        ":cas" => {
+            let pair = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+            let pair = pair.and_then(|pair| pair.split_once(' '));
+            let (from, to) = pair.ok_or_else(|| format!("expected [from to], found `{value}`"))?;
+            Op::Cas { key, expect: Some(integer(from)?), value: integer(to)? }
+        }
+        other => return Err(format!("unknown operation `{other}`")),
+    })
+}
+
+fn integer(text: &str) -> Result<Bytes, String> {
+    match text.trim().parse::<i64>() {
+        Ok(number) => Ok(Bytes::from(number.to_string())),
+        Err(_) => Err(format!("`{text}` is not an integer")),
+    }
+}

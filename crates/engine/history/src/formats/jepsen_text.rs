@@ -1,0 +1,159 @@
+//! Reads Jepsen's line-based formats, `history.txt` and `jepsen.log`.
+//!
+//! ```text
+//! 3   :invoke :cas    [0 [1 2]]
+//! 3   :info   :cas    [0 [1 2]]   :timeout
+//! 2024-05-01 12:00:00,000{GMT} INFO [jepsen worker 3] jepsen.util: 3 :ok :read [0 4]
+//! INFO [2017-07-14 07:00:58,463] jepsen worker 3 - jepsen.util 3 :ok :read [0 4]
+//! ```
+//!
+//! The fields are the process, type, function, value and an optional error. Each line is converted
+//! to an EDN map and interpreted by [`super::jepsen`].
+//!
+//! Nemesis events and unrelated log entries are skipped, along with their continuation lines. An
+//! operation's error may also continue over several lines, up to the next line that starts like an
+//! operation. Any other line that can't be parsed is an error.
+
+use super::edn::{Form, Reader};
+use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, jepsen};
+
+const TYPES: [&str; 4] = [":invoke", ":ok", ":fail", ":info"];
+const LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL"];
+/// The names of the loggers that Jepsen prints operations with.
+const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
+
+/// Returns whether `line` starts with a process and an event type, as in `history.txt`.
+pub(super) fn is_operation(line: &str) -> bool {
+    let mut words = line.split_whitespace();
+    let (process, kind) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    (is_number(process) || process.starts_with(':')) && TYPES.contains(&kind)
+}
+
+/// Returns whether `line` starts a log entry, which begins with a date, a time or a log level.
+pub(super) fn is_entry(line: &str) -> bool {
+    let first = line.split_whitespace().next().unwrap_or_default();
+    let digits = |text: &str| -> String {
+        text.chars().map(|c| if c.is_ascii_digit() { '9' } else { c }).collect()
+    };
+    LEVELS.contains(&first)
+        || digits(first) == "9999-99-99"
+        || digits(first).get(..8) == Some("99:99:99")
+}
+
+fn is_number(word: &str) -> bool {
+    !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// The classification of an input line.
+enum Line<'a> {
+    /// The fields of an operation, possibly malformed.
+    Operation(&'a str),
+    /// A log entry that isn't an operation.
+    Other,
+    /// A continuation of the previous line.
+    Continued,
+}
+
+/// Reads a `history.txt`.
+pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
+    let line = |line| match is_operation(line) || looks_like_operation(line) {
+        true => Line::Operation(line),
+        false => Line::Continued,
+    };
+    jepsen::history(&forms(text, line)?, hints, HistoryFormat::JepsenText, false)
+}
+
+/// Reads a `jepsen.log`.
+pub(super) fn read_log(
+    text: &str,
+    hints: &FormatHints,
+) -> Result<ImportedHistory, HistoryFileError> {
+    let forms = forms(text, |line| match () {
+        () if !is_entry(line) => Line::Continued,
+        () => message(line).map_or(Line::Other, Line::Operation),
+    })?;
+    if forms.is_empty() {
+        let message = "the log contains no operations: expected lines such as `... INFO [jepsen worker 3] \
+             jepsen.util: 3 :ok :read 4`";
+        return Err(HistoryFileError::new(0, message));
+    }
+    jepsen::history(&forms, hints, HistoryFormat::JepsenLog, false)
+}
+
+/// Returns the message of a log entry if it describes an operation.
+fn message(entry: &str) -> Option<&str> {
+    let logger = LOGGERS.iter().find_map(|logger| {
+        let (_, after) = entry.split_once(logger)?;
+        after.strip_prefix(": ").or(after.strip_prefix(" - ")).or(after.strip_prefix(' '))
+    });
+    let message = logger?;
+    let has_type = message.split_whitespace().take(3).any(|word| TYPES.contains(&word));
+    (has_type || looks_like_operation(message)).then_some(message)
+}
+
+/// Returns whether `line` could be a truncated or malformed operation: a process number, followed
+/// by a keyword or by nothing.
+fn looks_like_operation(line: &str) -> bool {
+    let mut words = line.split_whitespace();
+    words.next().is_some_and(is_number) && words.next().is_none_or(|word| word.starts_with(':'))
+}
+
+/// Converts the operations in `text` to EDN maps with line numbers. `line_of` classifies each line.
+fn forms<'a>(
+    text: &'a str,
+    line_of: impl Fn(&'a str) -> Line<'a>,
+) -> Result<Vec<(u64, Form)>, HistoryFileError> {
+    let mut forms = Vec::new();
+    let mut may_continue = false;
+    for (number, line) in (1..).zip(text.lines()) {
+        match line_of(line) {
+            _ if line.trim().is_empty() => {}
+            Line::Operation(fields) => {
+                let error_at = |message: String| HistoryFileError::new(number, message);
+                let (form, may_have_error) = operation(fields).map_err(error_at)?;
+                may_continue = may_have_error;
+                forms.push((number, form));
+            }
+            Line::Other => may_continue = true,
+            Line::Continued if may_continue => {}
+            Line::Continued => {
+                let short = Form::Word(line.trim().to_owned()).short();
+                return Err(HistoryFileError::new(number, expected(&short)));
+            }
+        }
+    }
+    Ok(forms)
+}
+
+fn expected(found: &str) -> String {
+    format!("expected `PROCESS :invoke|:ok|:fail|:info :f VALUE`, found `{found}`")
+}
+
+/// Converts one operation to an EDN map. The flag is set if it has an error text, which may
+/// continue on the next lines.
+fn operation(fields: &str) -> Result<(Form, bool), String> {
+    let mut reader = Reader::new(fields);
+    let mut next = |name: &str| match reader.form() {
+        Ok(Some(form)) => Ok(form),
+        Ok(None) => Err(format!("the `{name}` field is missing: {}", expected(fields.trim()))),
+        Err(error) => Err(error.message),
+    };
+    let (process, kind, f) = (next("process")?, next("type")?, next("f")?);
+    let Form::Keyword(name) = &kind else { return Err(expected(fields.trim())) };
+    let is_unsuccessful = matches!(name.as_str(), "fail" | "info");
+    let is_nemesis = matches!(process, Form::Keyword(_));
+    let value = if is_unsuccessful || is_nemesis { Form::Nil } else { next("value")? };
+    let rest = reader.rest();
+    // A tab separates the value from the error.
+    let may_follow =
+        is_unsuccessful || is_nemesis || rest.trim().is_empty() || rest.starts_with('\t');
+    if !may_follow {
+        let rest = Form::Word(rest.trim().to_owned()).short();
+        return Err(format!("expected the end of the line after the value, found `{rest}`"));
+    }
+    let fields = [("process", process), ("type", kind), ("f", f), ("value", value)];
+    let pairs = fields.into_iter().map(|(name, form)| (Form::Keyword(name.to_owned()), form));
+    // For these events the value wasn't parsed, so `rest` is the value, a tab and the error.
+    let has_error = rest.trim().contains('\t');
+    Ok((Form::Map(pairs.collect()), (is_unsuccessful || is_nemesis) && has_error))
+}

@@ -1,0 +1,82 @@
+//! The data models that a history can be checked against.
+
+use squall_system::{Op, OpKind};
+
+use super::{lock, unsupported};
+use crate::operation::History;
+
+/// The data type that a history's operations act on. It determines which operations are allowed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HistoryModel {
+    /// A register with reads and writes.
+    Register,
+    /// A register with reads, writes and compare-and-swap.
+    CasRegister,
+    /// A key-value store with get, put, append, compare-and-swap and delete.
+    Kv,
+    /// A lock with acquire and release.
+    Mutex,
+    /// Objects with their own sequential specification, such as queues or sets.
+    Object(&'static dyn squall_system::Model),
+}
+
+impl HistoryModel {
+    /// Returns all available models.
+    pub fn all() -> impl Iterator<Item = HistoryModel> {
+        let store = [
+            HistoryModel::Register,
+            HistoryModel::CasRegister,
+            HistoryModel::Kv,
+            HistoryModel::Mutex,
+        ];
+        store.into_iter().chain(squall_system::model::all().map(HistoryModel::Object))
+    }
+
+    /// Returns the model's name, as used on the command line.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            HistoryModel::Register => "register",
+            HistoryModel::CasRegister => "cas-register",
+            HistoryModel::Kv => "kv",
+            HistoryModel::Mutex => "mutex",
+            HistoryModel::Object(model) => model.name(),
+        }
+    }
+
+    /// Returns the model of the first object call in `history`, or the key-value model if there is
+    /// none.
+    #[must_use]
+    pub fn infer(history: &History) -> HistoryModel {
+        let call = history.operations.iter().find_map(|operation| operation.op.call());
+        call.map_or(HistoryModel::Kv, |call| HistoryModel::Object(call.model))
+    }
+
+    /// Returns whether `op` is valid in this model.
+    #[must_use]
+    pub fn supports(self, op: &Op) -> bool {
+        match self {
+            HistoryModel::Mutex => lock::is_acquire(op) || lock::is_release(op),
+            HistoryModel::Object(model) => op.call().is_some_and(|call| call.model == model),
+            _ => self.supports_kind(op.kind()),
+        }
+    }
+
+    /// Returns whether any operation of this kind is valid in this model.
+    pub(crate) fn supports_kind(self, kind: OpKind) -> bool {
+        match self {
+            HistoryModel::Kv => kind != OpKind::Call,
+            HistoryModel::Register => matches!(kind, OpKind::Get | OpKind::Put),
+            HistoryModel::CasRegister => matches!(kind, OpKind::Get | OpKind::Put | OpKind::Cas),
+            HistoryModel::Mutex => kind == OpKind::Cas,
+            HistoryModel::Object(_) => kind == OpKind::Call,
+        }
+    }
+
+    /// Returns a message that recommends another tool, if `name` is a well-known model that Squall
+    /// doesn't support.
+    #[must_use]
+    pub fn unsupported_message(name: &str) -> Option<String> {
+        unsupported::model(name)
+    }
+}

@@ -1,0 +1,234 @@
+//! Traits that keep the parser, serializer and schema of each option together.
+//!
+//! A [`ValueCodec`] handles one value, an [`Entry`] one key of a table, and a [`Section`] a whole table.
+//! Every struct declared with `squall_system::options!` is a section automatically.
+
+use std::marker::PhantomData;
+use std::ops::RangeInclusive;
+
+use serde_json::{Value as Json, json};
+use squall_system::Named;
+use squall_system::options::{
+    INT_MAX, OptionField, OptionKind, OptionType, OptionValue as Plain, Options, Ppm,
+};
+
+use super::delay::{delay, write_delay};
+use super::quantity::{write_duration, write_ppm};
+use super::reader::{Reader, Table};
+use super::source::Node;
+use crate::schema::build::{described, object, one_of, reference, table};
+
+/// The parser, serializer and schema of one type of value. Serialized values must parse back
+/// unchanged and satisfy the schema.
+pub(crate) trait ValueCodec<T> {
+    /// Parses a value. Returns `None` after reporting an error.
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<T>;
+    /// Serializes a value in scenario syntax. Returns `None` if the key should be omitted.
+    fn write(&self, value: &T) -> Option<Json>;
+    /// Returns the JSON schema of the value.
+    fn schema(&self) -> Json;
+}
+
+impl<T: OptionType> ValueCodec<T> for OptionKind {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<T> {
+        let value = match *self {
+            OptionKind::Flag => reader.flag(node).map(Plain::Flag),
+            OptionKind::Int(min, max) => reader.int(node, min..=max).map(Plain::Int),
+            OptionKind::Limit(min, max) => reader.int(node, min..=max).map(Some).map(Plain::Limit),
+            OptionKind::Probability => reader.ppm(node).map(u64::from).map(Plain::Int),
+            OptionKind::Duration(min) => reader.duration_at_least(node, min).map(Plain::Int),
+            OptionKind::Delay => delay(reader, node).map(Plain::Delay),
+        };
+        value.map(T::from_value)
+    }
+
+    fn write(&self, value: &T) -> Option<Json> {
+        match (self, value.into_value()) {
+            (OptionKind::Probability, parts) => Some(write_ppm(Ppm::from_value(parts)).into()),
+            (OptionKind::Duration(_), Plain::Int(nanos)) | (_, Plain::Duration(nanos)) => {
+                Some(write_duration(nanos).into())
+            }
+            (_, Plain::Int(number)) => Some(number.into()),
+            (_, Plain::Flag(flag)) => Some(flag.into()),
+            (_, Plain::Limit(bound)) => bound.map(Json::from),
+            (_, Plain::Delay(delay)) => Some(write_delay(delay)),
+        }
+    }
+
+    fn schema(&self) -> Json {
+        match self {
+            OptionKind::Flag => json!({ "type": "boolean" }),
+            OptionKind::Int(min, max) | OptionKind::Limit(min, max) => {
+                json!({ "type": "integer", "minimum": min, "maximum": max })
+            }
+            OptionKind::Probability => reference("chance"),
+            OptionKind::Duration(_) => reference("duration"),
+            OptionKind::Delay => reference("delay"),
+        }
+    }
+}
+
+/// The codec for an enum whose variants are written by name. The string names the enum in
+/// diagnostics.
+pub(crate) struct Choice<T: 'static>(&'static str, PhantomData<fn() -> T>);
+
+impl<T: Named> Choice<T> {
+    pub(crate) const fn new(noun: &'static str) -> Self {
+        Choice(noun, PhantomData)
+    }
+}
+
+impl<T: Named> ValueCodec<T> for Choice<T> {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<T> {
+        let words: Vec<_> = T::VALUES.iter().map(|value| (value.value_name(), *value)).collect();
+        reader.keyword(node, self.0, &words)
+    }
+
+    fn write(&self, value: &T) -> Option<Json> {
+        Some(value.value_name().into())
+    }
+
+    fn schema(&self) -> Json {
+        one_of(&T::VALUES.iter().map(|value| value.value_name()).collect::<Vec<_>>())
+    }
+}
+
+/// The codec for a node count. The range only goes into the schema, because the parser checks the
+/// total cluster size separately.
+pub(crate) struct Nodes(pub(crate) RangeInclusive<u64>);
+
+impl ValueCodec<u64> for Nodes {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<u64> {
+        reader.int(node, 0..=INT_MAX)
+    }
+
+    fn write(&self, value: &u64) -> Option<Json> {
+        Some((*value).into())
+    }
+
+    fn schema(&self) -> Json {
+        ValueCodec::<u64>::schema(&OptionKind::Int(*self.0.start(), *self.0.end()))
+    }
+}
+
+/// One key of a table that is parsed into an `S`.
+pub(crate) trait Entry<S> {
+    fn key(&self) -> &'static str;
+    /// Parses the value and stores it in the corresponding field of `into`.
+    fn read(&self, reader: &mut Reader, node: &Node, into: &mut S);
+    /// Serializes the field. Returns `None` if the key should be omitted.
+    fn write(&self, of: &S) -> Option<Json>;
+    fn schema(&self) -> Json;
+}
+
+impl<S: Default, T: PartialEq, F: ValueCodec<T>> Entry<S> for OptionField<S, T, F> {
+    fn key(&self) -> &'static str {
+        self.key
+    }
+
+    fn read(&self, reader: &mut Reader, node: &Node, into: &mut S) {
+        if let Some(value) = self.kind.read(reader, node) {
+            (self.set)(into, value);
+        }
+    }
+
+    fn write(&self, of: &S) -> Option<Json> {
+        let value = (self.get)(of);
+        let is_omitted = self.omit_if_default && value == (self.get)(&S::default());
+        if is_omitted { None } else { self.kind.write(&value) }
+    }
+
+    fn schema(&self) -> Json {
+        let mut schema = described(self.kind.schema(), self.description);
+        if let Some(default) = self.kind.write(&(self.get)(&S::default())) {
+            schema["default"] = default;
+        }
+        schema
+    }
+}
+
+/// A scenario table in which every key has a default.
+pub(crate) trait Section: Default + 'static {
+    const ABOUT: &'static str;
+
+    fn entries() -> Vec<&'static dyn Entry<Self>>;
+
+    fn keys() -> Vec<&'static str> {
+        Self::entries().iter().map(|entry| entry.key()).collect()
+    }
+
+    /// Parses the table, using defaults for missing keys.
+    fn read(reader: &mut Reader, table: Table<'_>) -> Self {
+        let mut section = Self::default();
+        for entry in Self::entries() {
+            if let Some(node) = table.get(entry.key()) {
+                entry.read(reader, node, &mut section);
+            }
+        }
+        section
+    }
+
+    /// Serializes the table in scenario syntax.
+    fn document(&self) -> Json {
+        let fields = Self::entries().into_iter();
+        object(fields.filter_map(|entry| Some((entry.key(), entry.write(self)?))).collect())
+    }
+
+    fn schema() -> Json {
+        let fields = Self::entries().into_iter().map(|entry| (entry.key(), entry.schema()));
+        described(table(&[], fields), Self::ABOUT)
+    }
+}
+
+impl<S: Options> Section for S {
+    const ABOUT: &'static str = <S as Options>::DESCRIPTION;
+
+    fn entries() -> Vec<&'static dyn Entry<Self>> {
+        S::FIELDS.iter().map(|field| field as &dyn Entry<Self>).collect()
+    }
+}
+
+/// Declares a struct that implements [`Section`]. Unlike [`squall_system::options!`], it accepts
+/// any [`ValueCodec`] for its fields.
+macro_rules! section {
+    (
+        $(#[doc = $about:literal])+
+        pub struct $name:ident {
+            $(
+                $(#[doc = $doc:literal])+
+                pub $field:ident: $type:ty = $default:expr, $form:expr $(, if $changed:ident)?;
+            )+
+        }
+        $(and {
+            $(
+                $(#[doc = $more_doc:literal])+
+                pub $more:ident: $more_type:ty = $more_default:expr;
+            )+
+        })?
+    ) => {
+        squall_system::with_defaults! {
+            $(#[doc = $about])+
+            #[derive(Clone, Debug, PartialEq, Eq)]
+            pub struct $name {
+                $($(#[doc = $doc])+ pub $field: $type = $default;)+
+                $($($(#[doc = $more_doc])+ pub $more: $more_type = $more_default;)+)?
+            }
+        }
+
+        impl $crate::parse::codec::Section for $name {
+            const ABOUT: &'static str = concat!($($about),+).trim_ascii();
+
+            fn entries() -> Vec<&'static dyn $crate::parse::codec::Entry<Self>> {
+                const { &[$(&squall_system::options::OptionField::<$name, $type, _> {
+                    key: squall_system::key!($field),
+                    description: concat!($($doc),+).trim_ascii(),
+                    kind: $form,
+                    omit_if_default: !stringify!($($changed)?).is_empty(),
+                    get: |options| Clone::clone(&options.$field),
+                    set: |options, value| options.$field = value,
+                } as &dyn $crate::parse::codec::Entry<$name>),+] }.to_vec()
+            }
+        }
+    };
+}
+pub(crate) use section;

@@ -1,0 +1,174 @@
+//! Detection of scripted faults that cannot have an effect with any seed.
+//!
+//! Faults marked `optional = true` are exempt. Faults that have no effect only in a particular run
+//! are reported by that run.
+
+use squall_system::NodeSet;
+
+use super::quantity::write_duration;
+use super::reader::{Reader, Table};
+use super::source::{Node, Span, Value};
+use crate::faults::{
+    Clog, Crash, CrashLoop, CrashMode, CrashPoint, DataLoss, Disk, Drift, Fault, Flap, Jump,
+    LinkShape, Links, Partition, Pause, Restart, ScriptedFault, Target, TickStall,
+};
+use crate::scenario::{Budget, LinkFault};
+
+/// The scenario settings that determine whether a fault can have an effect.
+pub(crate) struct FaultContext<'a> {
+    /// The total number of voters, learners and spares.
+    pub(crate) nodes: u64,
+    pub(crate) fault_phase: u64,
+    pub(crate) budget: &'a Budget,
+}
+
+/// Reports every `[[fault]]` entry that cannot have an effect. All entries must have been parsed
+/// without errors.
+pub(crate) fn check(
+    reader: &mut Reader,
+    top: Table<'_>,
+    faults: &[ScriptedFault],
+    world: &FaultContext<'_>,
+) {
+    let Some(Node { value: Value::List(items), .. }) = top.get("fault") else { return };
+    assert_eq!(items.len(), faults.len(), "every fault entry was parsed");
+    for (fault, item) in faults.iter().zip(items).filter(|(fault, _)| !fault.optional) {
+        let reason = check_alone(fault, world).or_else(|| check_target_down(fault, faults, world));
+        if let Some((key, message, label)) = reason {
+            let span = span_of(item, fault.fault.kind(), key);
+            let diagnostic = reader.error("S032", message, span, label);
+            diagnostic.help =
+                Some("add `optional = true` to allow the fault to have no effect".to_owned());
+        }
+    }
+}
+
+/// An error as `(offending key, message, label)`.
+type FaultError = (&'static str, String, &'static str);
+
+/// Checks whether a fault is ineffective regardless of the other faults.
+fn check_alone(fault: &ScriptedFault, world: &FaultContext<'_>) -> Option<FaultError> {
+    if fault.at >= world.fault_phase {
+        let (at, fault_phase) = (write_duration(fault.at), write_duration(world.fault_phase));
+        let message =
+            format!("this fault starts at {at}, but the fault phase ends at {fault_phase}");
+        return Some(("at", message, "expected a time before `limits.duration`"));
+    }
+    if fault.duration == 0 && fault.fault.is_lasting() {
+        let message = "this fault has a duration of zero".to_owned();
+        return Some(("for", message, "expected a positive duration"));
+    }
+    if let Fault::Disk(Disk { fault, .. }) = &fault.fault
+        && fault.loss() != DataLoss::Nothing
+        && world.budget.data_loss == 0
+    {
+        let message = format!("`{}` can lose data, but `budget.data-loss` is 0", fault.kind.name());
+        return Some(("what", message, "not allowed by the budget"));
+    }
+    if makes_unavailable(&fault.fault) && world.budget.unavailable == Some(0) {
+        let message =
+            "this fault makes a node unavailable, but `budget.unavailable` is 0".to_owned();
+        return Some(("at", message, "not allowed by the budget"));
+    }
+    if let Fault::Links(Links { quality: conditions, .. }) = &fault.fault
+        && *conditions == LinkFault::default()
+    {
+        let message = "this `links` fault changes nothing".to_owned();
+        return Some(("at", message, "expected `delay`, `loss` or another link condition"));
+    }
+    let (Fault::Partition(Partition { shape })
+    | Fault::Clog(Clog { shape })
+    | Fault::Flap(Flap { shape, .. })) = &fault.fault
+    else {
+        return None;
+    };
+    let cuts_nothing = match shape {
+        LinkShape::Groups(groups) => groups[..] == [NodeSet::first_n(world.nodes)],
+        LinkShape::FromTo(from, to) => matches!(from[0], Target::Node(_)) && from[..] == to[..],
+        _ => world.nodes == 1,
+    };
+    let (key, label) = match shape {
+        LinkShape::FromTo(..) => ("to", "a node has no link to itself"),
+        _ => ("groups", "all nodes are in one group"),
+    };
+    cuts_nothing.then(|| (key, "this fault affects no links".to_owned(), label))
+}
+
+/// Checks whether a fault targets a node that another scripted fault keeps down at that time.
+fn check_target_down(
+    fault: &ScriptedFault,
+    faults: &[ScriptedFault],
+    world: &FaultContext<'_>,
+) -> Option<FaultError> {
+    let node = required_node(&fault.fault)?;
+    // The budget might suppress the other fault, and a triggered fault has no known start time.
+    if world.budget.unavailable.is_some() || fault.when.is_some() {
+        return None;
+    }
+    let keeps_down = |other: &&ScriptedFault| {
+        let is_on = other.at < fault.at && fault.at < other.at + other.duration;
+        other.when.is_none() && keeps_node_down(&other.fault, node) && is_on
+    };
+    let other = faults.iter().find(keeps_down)?;
+    let (from, to) = (write_duration(other.at), write_duration(other.at + other.duration));
+    let message = format!(
+        "n{node} is down at this time: fault {} keeps it down from {from} to {to}",
+        other.id
+    );
+    Some(("at", message, "not allowed by the budget"))
+}
+
+/// Returns the node that must be running for the fault to have an effect, if the fault names one.
+fn required_node(fault: &Fault) -> Option<u64> {
+    let target = match fault {
+        Fault::Crash(Crash { target, .. })
+        | Fault::Restart(Restart { target, .. })
+        | Fault::CrashLoop(CrashLoop { target, .. })
+        | Fault::Drift(Drift { target, .. })
+        | Fault::Jump(Jump { target, .. })
+        | Fault::Pause(Pause { target })
+        | Fault::TickStall(TickStall { target }) => target,
+        Fault::Disk(Disk { target, fault }) if fault.kind.is_lasting() => target,
+        _ => return None,
+    };
+    match target {
+        Target::Node(node) => Some(*node),
+        _ => None,
+    }
+}
+
+/// Returns `true` if the fault is guaranteed to keep `node` down for its whole duration.
+fn keeps_node_down(fault: &Fault, node: u64) -> bool {
+    let (target, how) = match fault {
+        Fault::Crash(Crash { target, how, point: CrashPoint::Now }) => (target, how),
+        Fault::Restart(Restart { target, how, .. }) => (target, how),
+        _ => return false,
+    };
+    *target == Target::Node(node) && *how != CrashMode::Stop
+}
+
+/// Returns `true` if the fault's targets count against `budget.unavailable`.
+fn makes_unavailable(fault: &Fault) -> bool {
+    matches!(
+        fault,
+        Fault::Crash(_)
+            | Fault::Restart(_)
+            | Fault::CrashLoop(_)
+            | Fault::Pause(_)
+            | Fault::Disk(_)
+    )
+}
+
+/// Returns the span of the value under `key` in the fault's table, or of the table if the key is
+/// absent.
+fn span_of(item: &Node, kind: &str, key: &str) -> Span {
+    let under = |node: &Node, key: &str| match &node.value {
+        Value::Table(fields) => fields
+            .iter()
+            .find(|field| field.name == key)
+            .map(|field| (field.node.span, field.node.clone())),
+        _ => None,
+    };
+    let Some((span, table)) = under(item, kind) else { return item.span };
+    under(&table, key).map_or(span, |(span, _)| span)
+}

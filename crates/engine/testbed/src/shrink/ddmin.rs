@@ -1,0 +1,77 @@
+//! Shrinking passes that remove faults and scripted operations by delta debugging.
+
+use squall_scenario::Scenario;
+
+use super::candidate::Candidate;
+use super::search::Search;
+
+/// Removes the faults that the failure doesn't need, then tries to renumber the rest.
+pub(super) fn faults(search: &mut Search<'_>) {
+    search.begin_pass("faults");
+    reduce(search, |scenario| &mut scenario.faults);
+    // A fault's id keys its random stream, so renumbering has to be tested like any other change.
+    search.attempt_change(|scenario| {
+        scenario.faults.sort_by_key(|fault| fault.at);
+        for (fault, number) in scenario.faults.iter_mut().zip(1..) {
+            fault.id = format!("f{number}");
+        }
+    });
+}
+
+/// Removes the scripted operations that the failure doesn't need.
+pub(super) fn operations(search: &mut Search<'_>) {
+    search.begin_pass("operations");
+    if search.best().scenario.workload.script.is_empty() {
+        return;
+    }
+    // To remove all operations, remove the clients too. An empty script would enable the random
+    // workload.
+    search.attempt_change(|scenario| {
+        scenario.cluster.clients = 0;
+        scenario.workload.script.clear();
+    });
+    reduce(search, |scenario| &mut scenario.workload.script);
+}
+
+/// Removes chunks of decreasing size from a list, until no single entry can be removed.
+///
+/// This is ddmin (Zeller and Hildebrandt, 2002), restricted to testing complements. For `n` entries
+/// it needs O(log n) runs per essential entry if removals are independent, and O(n²) in the worst
+/// case. Single entries are also tried with other seeds.
+fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
+    let mut chunk = length(search, list);
+    while chunk > 0 {
+        let before = length(search, list);
+        // Work backward. Late entries are the least likely to matter, and removing them doesn't
+        // affect earlier events.
+        let mut end = before;
+        while end > 0 && !search.is_stopped() {
+            let start = end.saturating_sub(chunk);
+            let mut candidate = search.best().clone();
+            list(&mut candidate.scenario).drain(start..end);
+            // Don't empty the script, which would enable the random workload.
+            let is_drawn = |candidate: &Candidate| {
+                let Scenario { workload, cluster, .. } = &candidate.scenario;
+                workload.script.is_empty() && cluster.clients > 0
+            };
+            if !is_drawn(&candidate) || is_drawn(search.best()) {
+                attempt(search, &candidate, chunk == 1);
+            }
+            end = start;
+        }
+        let is_shorter = length(search, list) < before;
+        chunk = if chunk == 1 && is_shorter { 1 } else { chunk / 2 };
+    }
+}
+
+fn attempt(search: &mut Search<'_>, candidate: &Candidate, with_other_seeds: bool) {
+    if with_other_seeds {
+        search.attempt_seeds(candidate);
+    } else {
+        search.attempt(candidate.clone());
+    }
+}
+
+fn length<T>(search: &Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) -> usize {
+    list(&mut search.best().scenario.clone()).len()
+}

@@ -1,0 +1,131 @@
+//! Shrinking passes that search for a different, shorter run with the same failure.
+//!
+//! Removing entries from a long run takes many reruns that are nearly as long. The same time buys
+//! hundreds of short runs, sampled from the same options and a few of the faults, and one of those
+//! often hits the same bug.
+
+use squall_scenario::{Pace, ScriptedFault};
+use squall_sim::{KeyedRng, RngStream, StreamKey};
+use squall_system::Nanos;
+use squall_system::options::MILLI;
+
+use super::candidate::Candidate;
+use super::cluster::without_node;
+use super::search::Search;
+
+/// The number of events below which sampling is not worthwhile.
+const SMALL_ENOUGH: u64 = 1_500;
+
+/// The simulation step budget of one sampling pass, which takes a few seconds.
+const STEP_BUDGET: u64 = 5_000_000;
+
+/// The maximum number of faults in a random subset.
+const MAX_FAULTS: u64 = 3;
+
+/// Samples short runs until the best run is small or the step budget is exhausted.
+pub(super) fn short_runs(search: &mut Search<'_>) {
+    search.begin_pass("short runs");
+    let (long, end) = (search.best().clone(), search.end());
+    let steps_max = search.total_steps() + STEP_BUDGET;
+    // Start at the step count, so that a second call samples different runs.
+    for number in search.total_steps().. {
+        let is_spent = search.total_steps() > steps_max || search.is_stopped();
+        if search.size().events <= SMALL_ENOUGH || is_spent {
+            return;
+        }
+        let mut rng = KeyedRng::new(long.seed).stream(StreamKey::Other(number));
+        let small = sample_short_run(&long, end, number, &mut rng);
+        search.attempt_sooner(with_fewer_nodes(small, &mut rng));
+    }
+}
+
+/// Samples a short run with a lighter workload and some of the faults of `long`, which ended at
+/// `end`.
+fn sample_short_run(long: &Candidate, end: Nanos, number: u64, rng: &mut RngStream) -> Candidate {
+    let mut scenario = long.scenario.clone();
+    scenario.faults = match number % 2 {
+        0 => recent_faults(&long.scenario.faults, end, rng),
+        _ => random_faults(&long.scenario.faults, rng),
+    };
+    let busy = scenario.faults.iter().map(|fault| fault.at + fault.duration).max().unwrap_or(0);
+    scenario.limits.storm = busy + rng.between(300 * MILLI, 1_000 * MILLI);
+    if scenario.workload.script.is_empty() {
+        let clients = 1 + rng.below(3);
+        scenario.cluster.clients = scenario.cluster.clients.min(clients);
+        scenario.workload.keys = scenario.workload.keys.min(2);
+        scenario.workload.pace = Pace::Closed { think: *rng.pick(&[1, 10, 50]) * MILLI };
+    }
+    if scenario.node.snapshot_every > 0 {
+        let every = scenario.node.snapshot_every;
+        scenario.node.snapshot_every = every.min(*rng.pick(&[every, 20, 5]));
+    }
+    Candidate { scenario, seed: rng.next_u64() >> 32 }
+}
+
+/// Removes a random number of the highest-numbered nodes, as long as the scenario stays valid.
+fn with_fewer_nodes(mut small: Candidate, rng: &mut RngStream) -> Candidate {
+    let cluster = &small.scenario.cluster;
+    let nodes = cluster.nodes + cluster.learners + cluster.spares;
+    for gone in (1 + rng.below(nodes)..=nodes).rev() {
+        match without_node(&small, gone) {
+            Some(smaller) => small = smaller,
+            None => return small,
+        }
+    }
+    small
+}
+
+/// Returns the faults that started shortly before `end`, moved to the start of the run with their
+/// spacing intact.
+fn recent_faults(faults: &[ScriptedFault], end: Nanos, rng: &mut RngStream) -> Vec<ScriptedFault> {
+    let start = end.saturating_sub(rng.between(100 * MILLI, 1_500 * MILLI));
+    let first = rng.between(150 * MILLI, 500 * MILLI);
+    let recent = faults.iter().filter(|fault| (start..=end).contains(&fault.at));
+    recent.map(|fault| ScriptedFault { at: fault.at - start + first, ..fault.clone() }).collect()
+}
+
+/// Returns a small random subset of the faults, each with a new random start time.
+fn random_faults(faults: &[ScriptedFault], rng: &mut RngStream) -> Vec<ScriptedFault> {
+    let mut faults = faults.to_vec();
+    let count = rng.below(MAX_FAULTS + 1) as usize;
+    while faults.len() > count {
+        faults.remove(rng.below(faults.len() as u64) as usize);
+    }
+    for fault in &mut faults {
+        fault.at = rng.between(150 * MILLI, 1_500 * MILLI).next_multiple_of(MILLI);
+        fault.duration = fault.duration.min(rng.between(50 * MILLI, 800 * MILLI));
+    }
+    faults
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_runs_use_few_or_recent_faults() {
+        let text = include_str!("../../../../../scenarios/swarm.toml");
+        let scenario = squall_scenario::parse_scenario("swarm", text, &[]).expect("valid scenario");
+        let long = Candidate::from_plan(&crate::plan(&scenario, 1));
+        let end = 3_000 * MILLI;
+        let mut rng = KeyedRng::new(1).stream(StreamKey::Other(1));
+        for _ in 0..20 {
+            assert!(random_faults(&long.scenario.faults, &mut rng).len() <= MAX_FAULTS as usize);
+            for fault in recent_faults(&long.scenario.faults, end, &mut rng) {
+                let same = |long: &&ScriptedFault| long.id == fault.id;
+                let before = long
+                    .scenario
+                    .faults
+                    .iter()
+                    .find(same)
+                    .expect("the fault comes from the long run")
+                    .at;
+                assert!(before <= end && before + 1_500 * MILLI >= end, "{}", fault.id);
+            }
+        }
+        let counts: Vec<usize> = (0..20)
+            .map(|number| sample_short_run(&long, end, number, &mut rng).scenario.faults.len())
+            .collect();
+        assert!(counts.contains(&0) && counts.iter().any(|count| *count > 0), "{counts:?}");
+    }
+}

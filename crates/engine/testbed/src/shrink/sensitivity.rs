@@ -1,0 +1,83 @@
+//! Sensitivity analysis of a shrunk run: measures how far each fault's timing can vary without
+//! losing the failure.
+//!
+//! A narrow range points to a race, while a wide one shows that the exact value is irrelevant.
+
+use squall_scenario::Scenario;
+use squall_system::Nanos;
+use squall_system::options::MILLI;
+use squall_trace::text::exact_time;
+
+use super::candidate::Candidate;
+use super::search::Search;
+
+/// The number of other seeds to try.
+const SEEDS: u64 = 20;
+
+/// The upper end of the search, as a multiple of the original value.
+const MAX_FACTOR: Nanos = 8;
+
+/// Returns sentences that describe the tolerated range of each fault's start and duration, and how
+/// many other seeds fail. Each value is varied on its own. If the search is cancelled, the list is
+/// incomplete.
+pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
+    search.begin_pass("timing ranges");
+    let best = search.best().clone();
+    let mut sentences = Vec::new();
+    for (index, fault) in best.scenario.faults.iter().enumerate() {
+        let name = format!("f{} {}", index + 1, fault.fault.kind());
+        let begins = |scenario: &mut Scenario, at| scenario.faults[index].at = at;
+        let begins = sentence(&name, "start at", range(search, fault.at, begins));
+        let duration =
+            |scenario: &mut Scenario, duration| scenario.faults[index].duration = duration;
+        let duration = (fault.duration > 0)
+            .then(|| sentence(&name, "last", range(search, fault.duration, duration)));
+        if search.is_stopped() {
+            return sentences;
+        }
+        sentences.extend([begins].into_iter().chain(duration));
+    }
+    let seeds = (1..=SEEDS).filter(|&other| {
+        let seed = best.seed.wrapping_add(other);
+        search.still_fails(&Candidate { seed, ..best.clone() })
+    });
+    let seeds = seeds.count();
+    if !search.is_stopped() {
+        sentences.push(format!("{seeds} of {SEEDS} other seeds fail with the same signature"));
+    }
+    sentences
+}
+
+fn sentence(name: &str, verb: &str, (min, max): (Nanos, Nanos)) -> String {
+    match min == max {
+        true => format!("{name} must {verb} {}", exact_time(min)),
+        false => format!("{name} can {verb} {} to {}", exact_time(min), exact_time(max)),
+    }
+}
+
+/// Searches outward from `known`, with steps that halve down to 1 ms, for the smallest and largest
+/// values that still fail. Values in between are not all tested.
+fn range(
+    search: &mut Search<'_>,
+    known: Nanos,
+    set: impl Fn(&mut Scenario, Nanos),
+) -> (Nanos, Nanos) {
+    let best = search.best().clone();
+    let mut fails = |time: Nanos| {
+        let mut candidate = best.clone();
+        set(&mut candidate.scenario, time);
+        search.still_fails(&candidate)
+    };
+    let (mut min, mut max) = (known, known);
+    let mut step = known.div_ceil(MILLI).next_power_of_two() * MILLI;
+    while step >= MILLI {
+        if min >= step && fails(min - step) {
+            min -= step;
+        }
+        if max + step <= known.max(MILLI) * MAX_FACTOR && fails(max + step) {
+            max += step;
+        }
+        step /= 2;
+    }
+    (min, max)
+}

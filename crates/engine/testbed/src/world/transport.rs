@@ -1,0 +1,115 @@
+//! The transport layer: the simulated network plus the connection state of each link.
+
+use squall_scenario::{LinkOptions, Scenario, Target};
+use squall_sim::network::MessageScope;
+use squall_sim::{KeyedRng, Network, RngStream, StreamKey};
+use squall_system::{LinkContract, MessageKind, NodeId, NodeSet};
+use squall_trace::{FaultId, MessageId};
+
+use crate::nemesis::shape;
+
+/// A peer message in flight.
+pub(crate) struct Arrival<M> {
+    pub(crate) message: MessageId,
+    pub(crate) kind: MessageKind,
+    pub(crate) body: M,
+    pub(crate) cause: u64,
+    /// The token for the delivery report, if the sender requested one.
+    pub(crate) report: Option<u64>,
+    /// If the message is corrupted, the random number that selects the flipped bits.
+    pub(crate) corruption: Option<u64>,
+}
+
+/// The network and the connection state of all links.
+pub(crate) struct Transport<M> {
+    network: Network,
+    nodes: NodeId,
+    /// The highest message number received on each directed link.
+    arrived: Vec<u64>,
+    /// For each sender, the peers that it has been told are down.
+    known_down: Vec<NodeSet>,
+    /// The messages held on cut links, for systems that require lossless delivery.
+    held: Vec<Arrival<M>>,
+}
+
+impl<M> Transport<M> {
+    /// Creates the fault-free transport for a scenario.
+    pub(super) fn new(scenario: &Scenario, link: LinkContract, rng: &KeyedRng) -> Self {
+        let cluster = &scenario.cluster;
+        let nodes = cluster.nodes + cluster.learners + cluster.spares;
+        assert!(nodes <= NodeSet::MAX, "{nodes} nodes exceed the maximum of {}", NodeSet::MAX);
+        let network = network(scenario, NodeSet::first_n(nodes), rng);
+        let ends = nodes as usize + 1;
+        Transport {
+            network: if link.loss { network } else { network.with_held_partitions() },
+            nodes,
+            arrived: vec![0; ends * ends],
+            known_down: vec![NodeSet::EMPTY; ends],
+            held: Vec::new(),
+        }
+    }
+
+    /// Returns the number of nodes.
+    pub(super) fn nodes(&self) -> NodeId {
+        self.nodes
+    }
+
+    pub(super) fn network_mut(&mut self) -> &mut Network {
+        &mut self.network
+    }
+
+    /// Returns the fault that is cutting the link, if any.
+    pub(crate) fn cut_by(&self, from: NodeId, to: NodeId) -> Option<FaultId> {
+        self.network.partitioned_by(from, to)
+    }
+
+    /// Records an arrival, and returns `true` if a later message on the same link has already
+    /// arrived.
+    pub(super) fn is_overtaken(&mut self, message: MessageId) -> bool {
+        let last = &mut self.arrived[(message.from * (self.nodes + 1) + message.to) as usize];
+        let overtaken = message.number < *last;
+        *last = message.number.max(*last);
+        overtaken
+    }
+
+    /// Holds a message until its link is healed.
+    pub(crate) fn hold(&mut self, arrival: Arrival<M>) {
+        self.held.push(arrival);
+    }
+
+    /// Removes and returns all held messages, in order.
+    pub(crate) fn take_held(&mut self) -> Vec<Arrival<M>> {
+        std::mem::take(&mut self.held)
+    }
+
+    /// Records whether `from` can reach `to`. Returns `true` if that has changed.
+    pub(crate) fn update_link_state(&mut self, from: u64, to: u64, up: bool) -> bool {
+        let down = &mut self.known_down[from as usize];
+        let has_changed = down.contains(to) == up;
+        if up {
+            down.remove(to);
+        } else {
+            down.insert(to);
+        }
+        has_changed
+    }
+}
+
+/// Builds the network with the scenario's permanent per-link conditions.
+fn network(scenario: &Scenario, all: NodeSet, rng: &KeyedRng) -> Network {
+    let mut network = Network::new(scenario.net, rng);
+    // `[[net.link]]` entries name their nodes, so the random stream doesn't affect the result.
+    let mut unused = rng.stream(StreamKey::Target(0));
+    for LinkOptions { shape, kinds: some, quality: conditions } in &scenario.links {
+        let named = |target, _: &mut RngStream| match target {
+            Target::Node(id) => Some(id),
+            _ => None,
+        };
+        let (links, _) = shape::resolve(shape, all, named, &mut unused);
+        network.set_permanent_conditions(
+            &MessageScope { links: Some(links), kinds: shape::kinds(some) },
+            *conditions,
+        );
+    }
+    network
+}

@@ -1,0 +1,64 @@
+//! Extraction of the client history from a trace, for linearizability checking.
+
+use squall_history::HistoryBuilder;
+use squall_history::formats::{
+    self, FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory,
+};
+use squall_system::Value;
+
+use crate::event::{Event, EventKind};
+use crate::read::{TraceError, reader};
+
+/// Adds `event` to `history` if it is the invocation or completion of a client operation, and
+/// ignores it otherwise.
+pub fn observe(history: &mut HistoryBuilder, event: &Event) {
+    match &event.kind {
+        EventKind::Invoke { id, op } => history.invoke(*id, op, event.seq, event.at),
+        EventKind::Return { id, outcome, .. } => history.end(*id, outcome, event.seq, event.at),
+        _ => {}
+    }
+}
+
+/// Parses a client history from a Squall trace or from any format that `squall_history` can import.
+///
+/// # Errors
+///
+/// Returns the first error in the input, with its line number. A truncated trace is an error.
+pub fn read_history(
+    bytes: &[u8],
+    hints: &FormatHints,
+) -> Result<ImportedHistory, HistoryFileError> {
+    let plain = formats::strip_bom(bytes);
+    match hints.format.map_or_else(|| formats::detect(plain), Ok)? {
+        HistoryFormat::Trace => history_from_trace(plain, hints)?.validate(hints),
+        _ => formats::read(bytes, hints),
+    }
+}
+
+fn history_from_trace(
+    bytes: &[u8],
+    hints: &FormatHints,
+) -> Result<ImportedHistory, HistoryFileError> {
+    let wrong = |error: TraceError| {
+        let column = error.column.map_or(String::new(), |column| format!("column {column}: "));
+        HistoryFileError::new(error.line, format!("{column}{}", error.message))
+    };
+    let mut reader = reader(bytes).map_err(wrong)?;
+    let mut builder = HistoryBuilder::new();
+    let mut lines = 1;
+    for line in &mut reader {
+        let line = line.map_err(wrong)?;
+        lines = line.number;
+        if let Some(event) = line.event {
+            observe(&mut builder, &event);
+        }
+    }
+    if reader.is_truncated() {
+        let missing = "the trace is truncated after this line: the footer is missing";
+        return Err(HistoryFileError::new(lines, missing.to_owned()));
+    }
+    let mut history = builder.finish();
+    history.initial = hints.initial.clone().map(Value::from);
+    let model = HistoryModel::infer(&history);
+    Ok(ImportedHistory { history, format: HistoryFormat::Trace, model, timed: true, keyed: true })
+}

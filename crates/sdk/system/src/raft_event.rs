@@ -1,0 +1,273 @@
+//! Raft events: the internal state changes that a system reports to the invariant checkers.
+//!
+//! # Events are optional
+//!
+//! A system that reports no events is still checked for linearizability, liveness, panics and
+//! durability after a power failure. Each kind of event enables further checks; `squall list notes`
+//! shows which. A check that receives no events is reported as not exercised.
+//!
+//! # Order matters
+//!
+//! Push each event at the point in the effect queue where it becomes true. For example,
+//! [`RaftEvent::Persisted`] goes after the sync that makes the data durable.
+//!
+//! Events within one turn must also follow the order documented on each variant. In summary:
+//! recovery, truncation, appends, becoming leader, persistence, commit, apply, snapshot,
+//! compaction. A violation is reported as `adapter/note-order`, and further events from that node
+//! are ignored.
+
+use crate::id::{NodeId, NodeSet, RequestId};
+
+crate::named! {
+    /// A node's role in the Raft protocol (*Raft §5.1*).
+    #[derive(Default)]
+    pub enum Role {
+        /// Replicates a leader's log, or waits for a leader.
+        #[default]
+        Follower = "follower",
+        /// Checks whether it could win an election before starting one (*thesis §9.6*).
+        PreCandidate = "pre-candidate",
+        /// Requests votes in an election.
+        Candidate = "candidate",
+        /// Accepts proposals and replicates its log to the other nodes.
+        Leader = "leader",
+        /// Replicates a leader's log but doesn't vote (*thesis §4.2.1*).
+        Learner = "learner",
+    }
+}
+
+crate::named! {
+    /// The kind of a log entry.
+    pub enum EntryKind {
+        /// A command for the state machine.
+        Command = "command",
+        /// The no-op entry that a new leader appends (*Raft §8*).
+        Empty = "empty",
+        /// A membership change.
+        Conf = "conf",
+    }
+}
+
+crate::named! {
+    /// The mechanism by which a request was served.
+    pub enum ReadPath {
+        /// The request was committed and applied as a log entry.
+        Log = "log",
+        /// The request was a retry, and the session table had the result of an earlier attempt.
+        Session = "session",
+        /// The leader served the read after confirming its leadership with a round of heartbeats.
+        ReadIndex = "read-index",
+        /// A follower served the read after applying up to a read index that it got from the
+        /// leader.
+        FollowerReadIndex = "follower-read-index",
+        /// The leader served the read while it held a lease.
+        Lease = "lease",
+        /// The node served the read from its local state, which may be stale.
+        Local = "local",
+    }
+}
+
+/// Passes the table of Raft events, with their trace names and field formats, to another macro.
+///
+/// This crate uses the table to define [`RaftEvent`], and the trace crate uses it to generate the
+/// serialization.
+#[macro_export]
+#[rustfmt::skip]
+macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
+    /// A change in a node's Raft state, reported to the checkers. Digests are computed with
+    /// [`crate::Digest`].
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    RaftEvent {
+        /// The node recovered its state from disk.
+        ///
+        /// Follow this with a [`RaftEvent::Append`] for every recovered entry. Entries before
+        /// `first_index` are covered by the snapshot.
+        ///
+        /// This must be the first event of each incarnation, except for [`RaftEvent::TailCut`]. A
+        /// node that reports its log must report this on every start.
+        Recovered "raft.recovered" {
+            /// The recovered term.
+            term: u64 = Term,
+            /// The recovered vote in that term, or 0 for none.
+            vote: NodeId = MaybePeer,
+            /// The recovered commit index.
+            commit: u64 = Number,
+            /// The first index of the recovered log.
+            first_index: u64 = Number("first"),
+            /// The term of the entry before `first_index`.
+            base_term: u64 = Number,
+            /// The last index covered by the snapshot, or 0 if there is no snapshot.
+            snapshot_index: u64 = Number("snap"),
+            /// The digest of the state in the snapshot, or 0 if there is no snapshot.
+            snapshot_digest: u64 = Hex("digest"),
+        },
+        /// Recovery truncated a torn write at the end of the write-ahead log.
+        TailCut "raft.tail-cut" {
+            /// The number of bytes removed.
+            bytes: u64 = Number,
+        },
+        /// The node's role, term or known leader changed.
+        ///
+        /// Report a step-down before any [`RaftEvent::Truncate`], because a leader must never
+        /// truncate its log. Report a new leader after the truncations and appends from earlier
+        /// terms, and before the [`RaftEvent::Append`] of its own first entry.
+        Role "raft.role" {
+            /// The new role.
+            role: Role = Name,
+            /// The current term.
+            term: u64 = Term,
+            /// The known leader, or 0 for none.
+            leader: NodeId = MaybePeer("lead"),
+        },
+        /// The node granted its vote. The vote is not yet durable.
+        Vote "raft.vote" {
+            /// The term of the election.
+            term: u64 = Term,
+            /// The candidate that received the vote.
+            candidate: NodeId = Peer("for"),
+        },
+        /// An entry was appended to the in-memory log.
+        ///
+        /// Report this after [`RaftEvent::Truncate`] and [`RaftEvent::SnapshotInstalled`], and
+        /// before [`RaftEvent::Commit`].
+        Append "raft.append" {
+            /// The entry's index.
+            index: u64 = Index,
+            /// The entry's term.
+            term: u64 = Term,
+            /// The entry's kind.
+            kind: EntryKind = Name("entry"),
+            /// A digest of the entry's kind and payload.
+            digest: u64 = Hex,
+        },
+        /// A conflicting suffix was removed from the in-memory log.
+        ///
+        /// Report this before the [`RaftEvent::Append`] of the replacement entries, and before the
+        /// [`RaftEvent::Role`] of a new leader.
+        Truncate "raft.truncate" {
+            /// The index of the first entry removed.
+            from: u64 = Index,
+        },
+        /// The term, vote, commit index and log became durable.
+        ///
+        /// Push this after the sync, and before a [`RaftEvent::Commit`] whose quorum includes this
+        /// node.
+        Persisted "raft.persisted" {
+            /// The durable term.
+            term: u64 = Term,
+            /// The durable vote in that term, or 0 for none.
+            vote: NodeId = MaybePeer,
+            /// The durable commit index.
+            commit: u64 = Number,
+            /// The index of the last durable entry.
+            last_index: u64 = Number("last"),
+        },
+        /// The commit index advanced.
+        ///
+        /// Report this after [`RaftEvent::Append`], [`RaftEvent::Persisted`] and
+        /// [`RaftEvent::SnapshotInstalled`], and before [`RaftEvent::Apply`].
+        Commit "raft.commit" {
+            /// The new commit index.
+            index: u64 = Index,
+        },
+        /// The state machine applied an entry.
+        ///
+        /// Report this after [`RaftEvent::Commit`] and before [`RaftEvent::SnapshotTaken`].
+        Apply "raft.apply" {
+            /// The entry's index.
+            index: u64 = Index,
+            /// The entry's term.
+            term: u64 = Term,
+            /// The digest of the whole state machine after applying the entry.
+            digest: u64 = Hex,
+        },
+        /// The node switched to a new cluster configuration (*thesis §4*).
+        Conf "raft.conf" {
+            /// The index of the entry that introduced the configuration, or 0 for the initial one.
+            index: u64 = Index,
+            /// The voters.
+            voters: NodeSet = Nodes,
+            /// The previous voters during joint consensus; empty otherwise.
+            outgoing: NodeSet = Nodes,
+            /// The learners.
+            learners: NodeSet = Nodes,
+        },
+        /// A snapshot of the node's own state machine became durable.
+        ///
+        /// Report this after [`RaftEvent::Apply`] and before [`RaftEvent::Compact`].
+        SnapshotTaken "raft.snap-taken" {
+            /// The last index covered by the snapshot.
+            index: u64 = Index,
+            /// The term of the entry at `index`.
+            term: u64 = Term,
+            /// The digest of the state in the snapshot.
+            digest: u64 = Hex,
+        },
+        /// The node sent a snapshot to a peer.
+        SnapshotSent "raft.snap-sent" {
+            /// The recipient.
+            to: NodeId = Peer,
+            /// The last index covered by the snapshot.
+            index: u64 = Index,
+        },
+        /// A snapshot from the leader replaced the state machine and the whole in-memory log.
+        ///
+        /// The log is now empty and continues after the snapshot. Until [`RaftEvent::Persisted`] is
+        /// reported, a crash may restore the old log. Report this before any other event about the
+        /// resulting log or state.
+        ///
+        /// A node whose log already contains the snapshot's last entry should keep its log (*Raft
+        /// figure 13, rule 6*) and report a [`RaftEvent::Commit`] instead. If it installs the
+        /// snapshot anyway, it must report each entry that it keeps with [`RaftEvent::Append`].
+        SnapshotInstalled "raft.snap-installed" {
+            /// The last index covered by the snapshot.
+            index: u64 = Index,
+            /// The term of the entry at `index`.
+            term: u64 = Term,
+            /// The digest of the state in the snapshot.
+            digest: u64 = Hex,
+        },
+        /// The node discarded a log prefix that its snapshot covers.
+        ///
+        /// Report this after [`RaftEvent::SnapshotTaken`].
+        Compact "raft.compact" {
+            /// The first index that remains in the log.
+            first_index: u64 = Number("first"),
+        },
+        /// The node served a read from its state machine.
+        Read "raft.read" {
+            /// The read request.
+            request: RequestId = Request("req"),
+            /// The mechanism used to serve the read.
+            path: ReadPath = Name("serve"),
+            /// The applied index at which the read was served.
+            index: u64 = Index,
+        },
+        /// The node proposed a client request.
+        Proposed "raft.propose" {
+            /// The request that was proposed.
+            request: RequestId = Request("req"),
+            /// Whether the proposal was forwarded to the leader, in which case it may be lost.
+            forwarded: bool = Flag,
+        },
+        /// The leader started a leadership transfer.
+        Transfer "raft.transfer" {
+            /// The intended new leader.
+            to: NodeId = Peer,
+        },
+        /// A leadership transfer succeeded or was abandoned.
+        TransferEnded "raft.transfer-ended" {
+            /// The intended new leader.
+            to: NodeId = Peer,
+            /// Whether that node became leader. False if the transfer timed out.
+            moved: bool = Flag,
+        },
+        /// The leader had no valid lease for a lease read and fell back to a round of heartbeats.
+        LeaseRefused "raft.lease-refused" {
+            /// The read request.
+            request: RequestId = Request("req"),
+        },
+    }
+} } }
+
+raft_events!(crate::kinds);

@@ -1,0 +1,169 @@
+//! Wraps the reference node in a filter that can alter its inputs and effects.
+//!
+//! With a filter that changes nothing, a run has exactly the same events as it does with a plain
+//! [`RaftNode`].
+
+use raft::eraftpb::Message;
+use squall_node::{Config, RaftNode};
+use squall_system::{
+    Boot, ConfigOverrides, Contract, EntryFingerprint, Halt, MemoryUsage, MessageSummary, Nanos,
+    NodeStatus, System,
+};
+
+use crate::InjectionPoint;
+
+/// The effect queue of the reference node.
+pub type Effects = squall_system::Effects<Box<Message>>;
+/// An effect of the reference node, such as sending a message or writing a file.
+pub type Effect = squall_system::Effect<Box<Message>>;
+/// An input to the reference node, such as a message, timer or client request.
+pub type Input = squall_system::Input<Box<Message>>;
+
+/// Intercepts the calls between the simulator and the reference node, in order to inject a bug.
+///
+/// The default methods delegate to the node unchanged. Each incarnation of a node gets a new
+/// filter.
+pub trait Filter {
+    /// Starts the node.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason if the node or the filter refuses to start.
+    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+        RaftNode::boot(config, boot, effects)
+    }
+
+    /// Passes an input to the node.
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
+        node.handle(now, input, effects);
+    }
+
+    /// Flushes the node after a batch of inputs.
+    fn flush(&mut self, node: &mut RaftNode, now: Nanos, effects: &Effects) {
+        node.flush(now, effects);
+    }
+
+    /// Returns the node's memory usage, including any state that the filter adds.
+    fn tables(&self, node: &RaftNode) -> Vec<MemoryUsage> {
+        node.memory_usage()
+    }
+
+    /// Modifies the effects of one step. A step is either the node's startup, or a batch of inputs
+    /// followed by a flush.
+    fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
+        let _ = (node, effects);
+    }
+}
+
+/// A stateless injection acts as its own filter.
+impl Filter for InjectionPoint {
+    fn boot(
+        &mut self,
+        config: &Config,
+        mut boot: Boot,
+        effects: &Effects,
+    ) -> Result<RaftNode, Halt> {
+        let mut config = *config;
+        match self {
+            InjectionPoint::Options(change) => change(&mut config),
+            InjectionPoint::Boot(change) => boot = change(boot),
+            _ => {}
+        }
+        RaftNode::boot(&config, boot, effects)
+    }
+
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
+        if let InjectionPoint::Input(change) = self {
+            change(node, &mut input);
+        }
+        node.handle(now, input, effects);
+    }
+
+    fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
+        if let InjectionPoint::Effects(change) = self {
+            change(node, effects);
+        }
+    }
+}
+
+/// The node's configuration and the bug to inject.
+#[derive(Clone)]
+pub(crate) struct BuggyConfig {
+    pub(crate) node: Config,
+    pub(crate) injection: InjectionPoint,
+}
+
+/// The reference node, wrapped in a filter.
+pub(crate) struct BuggyNode {
+    node: RaftNode,
+    filter: Box<dyn Filter>,
+}
+
+impl System for BuggyNode {
+    type Config = BuggyConfig;
+    type Message = Box<Message>;
+
+    fn contract(config: &BuggyConfig) -> Contract {
+        RaftNode::contract(&config.node)
+    }
+
+    fn apply_overrides(config: &BuggyConfig, setup: &ConfigOverrides) -> BuggyConfig {
+        BuggyConfig {
+            node: RaftNode::apply_overrides(&config.node, setup),
+            injection: config.injection,
+        }
+    }
+
+    fn boot(config: &BuggyConfig, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
+        let mut filter = match config.injection {
+            InjectionPoint::Filter(make) => make(),
+            injection => Box::new(injection),
+        };
+        let node = filter.boot(&config.node, boot, effects)?;
+        let mut wrapped = BuggyNode { node, filter };
+        wrapped.rewrite(effects);
+        Ok(wrapped)
+    }
+
+    fn handle(&mut self, now: Nanos, input: Input, effects: &Effects) {
+        self.filter.handle(&mut self.node, now, input, effects);
+    }
+
+    fn flush(&mut self, now: Nanos, effects: &Effects) {
+        self.filter.flush(&mut self.node, now, effects);
+        self.rewrite(effects);
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.node.status()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        self.node.entry(index)
+    }
+
+    fn memory_usage(&self) -> Vec<MemoryUsage> {
+        self.filter.tables(&self.node)
+    }
+
+    fn summary(message: &Box<Message>) -> MessageSummary {
+        RaftNode::summary(message)
+    }
+
+    fn encode(message: &Box<Message>, out: &mut Vec<u8>) {
+        RaftNode::encode(message, out);
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Box<Message>, String> {
+        RaftNode::decode(bytes)
+    }
+}
+
+impl BuggyNode {
+    fn rewrite(&mut self, effects: &Effects) {
+        effects.rewrite(0, |mut list| {
+            self.filter.rewrite(&self.node, &mut list);
+            list
+        });
+    }
+}

@@ -1,0 +1,68 @@
+//! The probability of a failure over the course of a run, as measured by `squall explore`.
+//!
+//! Exploration replays a failing run up to some time, continues it many times with different random
+//! choices, and counts how many of these branches still fail. A sharp rise in that fraction shows
+//! when the failure became inevitable.
+
+use serde_json::{Value, json};
+use squall_system::Nanos;
+
+/// The failure probability of a run as a function of the time at which it branches.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FailureCurve {
+    /// The measured points, in time order.
+    pub points: Vec<CurvePoint>,
+    /// The intervals in which the probability changes sharply.
+    pub jumps: Vec<ProbabilityJump>,
+    /// The name of each source of randomness, and the percentage of runs that still fail when only
+    /// that source is changed.
+    pub sources: Vec<(&'static str, u64)>,
+}
+
+/// The failure rate among the runs that branch at one point in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CurvePoint {
+    /// The virtual time at which the runs branch, in nanoseconds.
+    pub at: Nanos,
+    /// The percentage of branches that failed.
+    pub percent: u64,
+    /// The 95% confidence interval for `percent`.
+    pub interval: (u64, u64),
+}
+
+/// A sharp change in failure probability between two adjacent points.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProbabilityJump {
+    /// The point before the change.
+    pub from: CurvePoint,
+    /// The point after the change.
+    pub to: CurvePoint,
+    /// The sequence number of the last significant event between the two points, or `None` if there
+    /// were only heartbeats.
+    pub seq: Option<u64>,
+    /// A description of what happened between the two points.
+    pub text: String,
+}
+
+/// Converts a curve to the JSON that the report's script expects.
+pub(crate) fn document(explored: &FailureCurve) -> Value {
+    let moments = explored.points.iter().map(|moment| {
+        let (low, high) = moment.interval;
+        json!({"at": moment.at, "percent": moment.percent, "low": low, "high": high})
+    });
+    let jumps = explored.jumps.iter().map(|ProbabilityJump { from, to, seq, text }| {
+        json!({
+            "from": from.at,
+            "to": to.at,
+            "before": from.percent,
+            "after": to.percent,
+            "seq": seq,
+            "text": text,
+        })
+    });
+    json!({
+        "moments": moments.collect::<Vec<_>>(),
+        "jumps": jumps.collect::<Vec<_>>(),
+        "parts": explored.sources,
+    })
+}

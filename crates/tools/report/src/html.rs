@@ -1,0 +1,149 @@
+//! Writes HTML reports.
+//!
+//! A report is an HTML template with the style sheet, the script and the run's data inlined. The
+//! data is compressed with gzip, which browsers can decompress natively, and encoded as base64, so
+//! that no value from a run can be interpreted as markup.
+
+use std::io::{self, Write};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use squall_system::Digest;
+use squall_trace::format_hash;
+
+use crate::document::Comparison;
+use crate::document::{comparison, document};
+use crate::input::ReportInput;
+
+/// The HTML template, in which `{name}` is a placeholder.
+const TEMPLATE: &str = include_str!("../page/page.html");
+
+const STYLE: &str = include_str!("../page/page.css");
+
+/// The script files, which are concatenated into one module. The top-level code of each file may
+/// use only the files before it.
+const SCRIPT: [&str; 19] = [
+    include_str!("../page/format.js"),
+    include_str!("../page/run.js"),
+    include_str!("../page/axis.js"),
+    include_str!("../page/pen.js"),
+    include_str!("../page/lanes.js"),
+    include_str!("../page/curve.js"),
+    include_str!("../page/messages.js"),
+    include_str!("../page/faults.js"),
+    include_str!("../page/operations.js"),
+    include_str!("../page/violation.js"),
+    include_str!("../page/compare.js"),
+    include_str!("../page/timeline.js"),
+    include_str!("../page/overview.js"),
+    include_str!("../page/query.js"),
+    include_str!("../page/table.js"),
+    include_str!("../page/panel.js"),
+    include_str!("../page/page.js"),
+    include_str!("../page/input.js"),
+    include_str!("../page/main.js"),
+];
+
+/// The base64 alphabet (RFC 4648 §4).
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
+/// Writes the HTML report for a run or a history.
+///
+/// The report is a single self-contained file. Its content security policy blocks all network
+/// access.
+///
+/// # Errors
+///
+/// Returns any I/O error from `out`.
+pub fn write_report(input: &ReportInput, out: &mut dyn Write) -> io::Result<()> {
+    let title = format!("{} {}: {}", input.verdict, input.name, input.reason);
+    write(&title, &document(input), out)
+}
+
+/// Writes an HTML report that shows two runs, one above the other, and marks where they diverge.
+///
+/// # Errors
+///
+/// Returns any I/O error from `out`.
+pub fn write_comparison(a: &ReportInput, b: &ReportInput, out: &mut dyn Write) -> io::Result<()> {
+    let compared = Comparison::of(a, b);
+    let title = format!("{} and {}: {}", a.name, b.name, compared.sentence);
+    write(&title, &comparison(a, b, compared), out)
+}
+
+/// Fills in the template and writes it to `out`.
+fn write(title: &str, document: &str, out: &mut dyn Write) -> io::Result<()> {
+    let data = pack(document);
+    // The content security policy allows only scripts with this nonce. It is a hash of the run's
+    // data, which keeps the output deterministic and means that no value in the run can contain it.
+    let nonce = format_hash(Digest::new().bytes(data.as_bytes()).finish());
+    let mut rest = TEMPLATE;
+    while let Some((before, behind)) = rest.split_once('{') {
+        let (name, after) =
+            behind.split_once('}').expect("every placeholder in the template is closed");
+        out.write_all(before.as_bytes())?;
+        match name {
+            "title" => out.write_all(escape_html(title).as_bytes())?,
+            "nonce" => out.write_all(nonce.as_bytes())?,
+            "style" => out.write_all(STYLE.as_bytes())?,
+            "script" => SCRIPT.iter().try_for_each(|file| out.write_all(file.as_bytes()))?,
+            "data" => out.write_all(data.as_bytes())?,
+            _ => panic!("unknown placeholder `{name}` in the template"),
+        }
+        rest = after;
+    }
+    out.write_all(rest.as_bytes())
+}
+
+/// Escapes `text` for use as HTML text content.
+fn escape_html(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}
+
+/// Compresses `text` with gzip and encodes it as base64. The output is deterministic.
+pub(crate) fn pack(text: &str) -> String {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(text.as_bytes()).expect("writing to a Vec cannot fail");
+    base64(&encoder.finish().expect("writing to a Vec cannot fail"))
+}
+
+fn base64(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
+    for chunk in bytes.chunks(3) {
+        let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
+        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
+        for digit in 0..4 {
+            let index = (bits >> (18 - 6 * digit) & 63) as usize;
+            text.push(if digit <= chunk.len() { char::from(DIGITS[index]) } else { '=' });
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn report_assets_are_small() {
+        let bytes =
+            TEMPLATE.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
+        assert!(bytes < 120_000, "the template, style sheet and script total {bytes} bytes");
+    }
+
+    #[test]
+    fn base64_matches_rfc_test_vectors() {
+        let pairs = [
+            ("", ""),
+            ("f", "Zg=="),
+            ("fo", "Zm8="),
+            ("foo", "Zm9v"),
+            ("foob", "Zm9vYg=="),
+            ("fooba", "Zm9vYmE="),
+            ("foobar", "Zm9vYmFy"),
+        ];
+        for (text, expected) in pairs {
+            assert_eq!(base64(text.as_bytes()), expected);
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! The `squall crash-test` command, which reruns a short workload with a crash at every possible
+//! point.
+//!
+//! The testbed enumerates the crash points. This module prints the result and saves a trace of the
+//! first run of each failure signature, for use with `replay`, `shrink` and `report`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args as ClapArgs;
+use serde_json::{Value, json};
+use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, Plan, Target};
+use squall_testbed::crash_test::{CrashTestOptions, CrashTestReport, ScriptError};
+
+use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
+use crate::cli::find::Subject;
+use crate::cli::output::{self, Color, CommandError, Format, StatusLine, Style, label};
+use crate::cli::seed::Seed;
+use crate::cli::sweep::Signals;
+use crate::cli::{exit, find, format, program, record, runs};
+
+/// Arguments of `squall crash-test`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CrashTestArgs {
+    /// A scenario name or file. The scenario's own faults are injected as well.
+    #[arg(value_name = "SCENARIO")]
+    scenario: String,
+    #[command(flatten)]
+    seed: SeedArgs,
+    #[command(flatten)]
+    overrides: OverrideArgs,
+    /// Limit the workload to the scenario's first N client operations.
+    #[arg(long, value_name = "N", default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    operations: u64,
+    /// Maximum number of disk states to try for each power failure. Each unsynced write can end up
+    /// in 2 or 4 states; if there are more than N combinations, N evenly spaced ones are tested.
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    outcomes: u64,
+    /// Number of additional runs in which two nodes crash at random points.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pairs: u64,
+    /// How long a crashed node stays down, in simulated time.
+    #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration)]
+    down: Duration,
+    /// Test only part I of N of the crash points, such as 2/8, to split the work across machines.
+    #[arg(long, value_name = "I/N", default_value = "1/1", value_parser = parse_part)]
+    part: (u64, u64),
+    /// Also write the result to this file as JSON.
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    print: OutputArgs,
+}
+
+fn parse_part(text: &str) -> Result<(u64, u64), String> {
+    let parts = text.split_once('/').and_then(|(i, n)| Some((i.parse().ok()?, n.parse().ok()?)));
+    let is_one = |(i, n): &(u64, u64)| (1..=*n).contains(i) && *n <= 10_000;
+    parts.filter(is_one).ok_or_else(|| {
+        format!("invalid part `{text}`: expected I/N with 1 <= I <= N <= 10000, such as 1/8")
+    })
+}
+
+/// A failure signature, with the saved trace of the first run that produced it.
+struct SavedFailure {
+    signature: String,
+    count: u64,
+    crash: String,
+    trace: PathBuf,
+}
+
+/// Runs `squall crash-test` and returns its exit code.
+pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, CommandError> {
+    let signals = Signals::listen().map_err(CommandError::environment)?;
+    let overrides = args.overrides.to_pairs();
+    let Subject { scenario, seed: own, .. } = find::subject(&args.scenario, &overrides, color)?;
+    let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
+    let plan = squall_testbed::plan(&scenario, seed.value);
+    let mut run = program::run;
+    let plan = squall_testbed::crash_test::script(&plan, args.operations as usize, &mut run)
+        .map_err(|unfit| unsuitable_scenario(unfit, &args.scenario, seed.value, &overrides))?;
+    if !args.print.quiet {
+        let label = label("certify", Style::Plain, color.on_stderr());
+        output::eprint_line(&format!("{label}  {}", banner(&plan)));
+    }
+    let extent = CrashTestOptions {
+        max_outcomes: args.outcomes,
+        pairs: args.pairs,
+        downtime: u64::try_from(args.down.as_nanos()).unwrap_or(u64::MAX),
+        shard: args.part,
+    };
+    let started = Instant::now();
+    let mut line = StatusLine::new(args.print.quiet);
+    let mut keep_going = |runs: u64| {
+        line.draw(|| format!("{} crash points", format::thousands(runs)));
+        !signals.received()
+    };
+    let found = squall_testbed::crash_test::crash_test(&plan, extent, &mut run, &mut keep_going);
+    line.clear();
+    let kept = found
+        .failures
+        .iter()
+        .map(|(signature, (count, plan))| save_failure(signature, *count, plan));
+    let kept = kept.collect::<Result<Vec<SavedFailure>, CommandError>>()?;
+    let document = to_json(&plan, args, &found, &kept);
+    if let Some(path) = &args.output {
+        runs::write_atomically(path, |out| writeln!(out, "{document:#}"))?;
+    }
+    output::print_result(&match args.print.result.format {
+        Format::Human => render_text(&found, &kept, started.elapsed(), color.on_stdout()),
+        Format::Json => format!("{document}\n"),
+    })?;
+    Ok(signals.exit_code().unwrap_or_else(|| exit_code(&found)))
+}
+
+/// Builds the error for a scenario that can't be crash-tested.
+fn unsuitable_scenario(
+    unfit: ScriptError,
+    scenario: &str,
+    seed: u64,
+    overrides: &[(String, String)],
+) -> CommandError {
+    match unfit {
+        ScriptError::AlreadyFails(signature) => {
+            let command = program::reproduce(scenario, seed, overrides);
+            let message = format!(
+                "error: the scenario fails even without an added crash: {signature}\n  \
+                     {command}"
+            );
+            CommandError { code: exit::FAIL, message }
+        }
+        ScriptError::NoOperations => CommandError::bad_input(format!(
+            "cannot crash-test `{scenario}`: its clients send no requests"
+        )),
+    }
+}
+
+fn exit_code(found: &CrashTestReport) -> u8 {
+    if !found.failures.is_empty() {
+        exit::FAIL
+    } else if found.inconclusive.0 > 0 {
+        exit::UNKNOWN
+    } else if found.runs() == 0 {
+        exit::NOTHING_TO_RUN
+    } else {
+        exit::PASS
+    }
+}
+
+fn banner(plan: &Plan) -> String {
+    let scenario = &plan.scenario;
+    let cluster = &scenario.cluster;
+    let operations = scenario.workload.script.len() as u64;
+    format!(
+        "{}  seed {}  {}, {}",
+        scenario.name,
+        plan.seed,
+        format::count(cluster.nodes + cluster.learners, "node", "nodes"),
+        format::count(operations, "operation", "operations"),
+    )
+}
+
+/// Reruns a failing plan to save its trace.
+fn save_failure(signature: &str, count: u64, plan: &Plan) -> Result<SavedFailure, CommandError> {
+    let header = record::header(plan, &[]);
+    let hash = program::run(plan, &mut |_| {}).hash;
+    let trace = runs::directory(hash).join(format!("{}.zst", runs::TRACE));
+    record::run_traced_to_file(&trace, plan, &header, &mut |_| {})?;
+    runs::remove_old();
+    let crashes = plan.faults.iter().filter(|fault| fault.id.starts_with("crash"));
+    let crashes: Vec<String> = crashes.map(|crash| describe_crash(&crash.fault)).collect();
+    Ok(SavedFailure { signature: signature.to_owned(), count, crash: crashes.join("; "), trace })
+}
+
+/// Describes a crash, such as `n1 loses power inside effect 15, disk state 1`.
+fn describe_crash(fault: &Fault) -> String {
+    let Fault::Crash(Crash { target: Target::Node(node), how, point }) = fault else {
+        return fault.kind().to_owned();
+    };
+    let CrashPoint::Effect { n, stage: place, outcome, .. } = point else {
+        return format!("n{node} crashes");
+    };
+    let ends = if *how == CrashMode::Power { "loses power" } else { "is killed" };
+    let outcome = outcome.map_or(String::new(), |outcome| format!(", disk state {outcome}"));
+    format!("n{node} {ends} {} effect {n}{outcome}", place.name())
+}
+
+fn render_text(
+    found: &CrashTestReport,
+    kept: &[SavedFailure],
+    wall: Duration,
+    color: bool,
+) -> String {
+    let runs = found.runs();
+    let points = format!("{} crash points", format::thousands(runs));
+    let mut text = match kept {
+        [] if found.is_cancelled => {
+            format!("{}  {points} passed so far\n", label("stopped", Style::Warning, color))
+        }
+        [] if found.inconclusive.0 > 0 => {
+            let (count, reason) = &found.inconclusive;
+            let label = label("UNKNOWN", Style::Warning, color);
+            format!(
+                "{label}  {} of {points} were inconclusive: {reason}\n",
+                format::thousands(*count)
+            )
+        }
+        [] => format!("{}  all {points} passed\n", label("PASS", Style::Success, color)),
+        _ => String::new(),
+    };
+    for SavedFailure { signature, count, crash, trace } in kept {
+        let id = trace.parent().and_then(Path::file_name).unwrap_or_default();
+        let [id, program] = [id.to_string_lossy().into_owned(), program::command()];
+        let label = label("FAIL", Style::Failure, color);
+        text.push_str(&format!(
+            "{label}  {signature}  at {} of {points}\n          first: {crash}\n          \
+             {program} report {id}\n          {program} shrink {id}\n",
+            format::thousands(*count),
+        ));
+    }
+    let effects: Vec<String> =
+        found.effects.iter().map(|(node, effects)| format!("n{node}: {effects}")).collect();
+    text.push_str(&output::detail("effects", &effects.join(", ")));
+    let kinds =
+        found.points.iter().map(|(kind, points)| format!("{kind}: {}", format::thousands(*points)));
+    let kinds = kinds.collect::<Vec<_>>().join(", ");
+    text.push_str(&output::detail("points", &format::wrap(&kinds, 13, 13)));
+    if found.pairs > 0 {
+        text.push_str(&output::detail("pairs", &format::thousands(found.pairs)));
+    }
+    let left = format!(
+        "{} disk states; raise --outcomes to test them",
+        format::thousands(found.skipped_outcomes)
+    );
+    if found.skipped_outcomes > 0 {
+        text.push_str(&output::detail("skipped", &left));
+    }
+    text + &output::detail("wall", &format::wall_time(wall))
+}
+
+fn to_json(
+    plan: &Plan,
+    args: &CrashTestArgs,
+    found: &CrashTestReport,
+    kept: &[SavedFailure],
+) -> Value {
+    let failures = kept.iter().map(|kept| {
+        json!({ "sig": kept.signature, "points": kept.count, "first": kept.crash, "trace": kept.trace })
+    });
+    let effects = found.effects.iter().map(|(node, effects)| (format!("n{node}"), *effects));
+    json!({
+        "type": "certificate",
+        "v": "1.0",
+        "squall": crate::VERSION,
+        "scenario": plan.scenario.name,
+        "seed": plan.seed,
+        "overrides": args.overrides.to_pairs().into_iter().collect::<BTreeMap<_, _>>(),
+        "operations": plan.scenario.workload.script.len(),
+        "part": [args.part.0, args.part.1],
+        "complete": !found.is_cancelled,
+        "effects": effects.collect::<BTreeMap<_, _>>(),
+        "points": found.points,
+        "pairs": found.pairs,
+        "runs": found.runs(),
+        "left_out": found.skipped_outcomes,
+        "undecided": found.inconclusive.0,
+        "failures": failures.collect::<Vec<_>>(),
+    })
+}

@@ -1,0 +1,198 @@
+//! Helpers for formatting numbers, values and wrapped text.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde_json::Value;
+use squall_testbed::Unsupported;
+
+pub(crate) use squall_sweep::format::{shell_quote, thousands, width, wrap};
+
+/// Maximum number of characters shown of a key or value.
+const VALUE_SHOWN_MAX: usize = 16;
+
+/// Formats wall-clock time, such as `0.09s`.
+pub(crate) fn wall_time(elapsed: std::time::Duration) -> String {
+    format!("{}.{:02}s", elapsed.as_secs(), elapsed.subsec_millis() / 10)
+}
+
+/// Formats a count with a singular or plural noun, such as `1 crash` or `2 crashes`.
+pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
+    format!("{} {}", thousands(number), if number == 1 { one } else { many })
+}
+
+/// Formats a key or value, eliding the middle of a long one.
+pub(crate) fn bytes(bytes: &[u8]) -> String {
+    let text: Vec<char> = squall_trace::text::bytes(bytes).chars().collect();
+    if text.len() <= VALUE_SHOWN_MAX {
+        return text.into_iter().collect();
+    }
+    let (first, last) = (&text[..VALUE_SHOWN_MAX - 6], &text[text.len() - 4..]);
+    first.iter().chain(&['.', '.']).chain(last).collect()
+}
+
+/// Formats an optional value, with `absent` for `None`.
+pub(crate) fn optional(value: Option<&[u8]>) -> String {
+    value.map_or("absent".to_owned(), bytes)
+}
+
+/// Truncates `text` to `chars_max` characters, and appends `..` if anything was removed.
+pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
+    }
+    text.chars().take(chars_max).chain("..".chars()).collect()
+}
+
+/// Returns the name that this binary was invoked as.
+pub(crate) fn invoked_as() -> Option<String> {
+    let path = std::env::args_os().next().map(PathBuf::from)?;
+    Some(path.file_stem()?.to_string_lossy().into_owned())
+}
+
+/// The assumed terminal width.
+const COLUMNS: usize = 80;
+
+/// The widest label after which wrapped text is still aligned with its first line.
+const NAME_MAX: usize = 40;
+
+/// Wraps each line to the terminal width, with a hanging indent after a label or a `name:` prefix.
+/// Commands are never wrapped, so that they can be copied.
+pub(crate) fn wrap_lines(text: &str) -> String {
+    text.split('\n').map(wrap_line).collect::<Vec<_>>().join("\n")
+}
+
+fn wrap_line(line: &str) -> String {
+    // A label's color escape code precedes its padding.
+    let code = line.find('m').filter(|_| line.starts_with('\x1b')).map_or(0, |end| end + 1);
+    let (head, words) = line.split_at(line.len() - line[code..].trim_start().len());
+    let text = words.split_once("  ").map_or(words, |(_, text)| text.trim_start());
+    let (from, column) = (width(head), width(line) - width(text));
+    let is_named =
+        words.split(' ').next().is_some_and(|word| width(word) > 1 && word.ends_with(':'));
+    let (text, indent) = match column {
+        column if column > NAME_MAX || column == from && is_named => (words, from + 4),
+        column => (text, column),
+    };
+    let is_command = invoked_as().is_some_and(|name| text.starts_with(&format!("{name} ")));
+    match width(line) <= COLUMNS || is_command {
+        true => line.to_owned(),
+        false => format!("{head}{}", wrap(words, from, indent)),
+    }
+}
+
+/// Collapses all whitespace, including newlines, into single spaces.
+pub(crate) fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Formats a scenario's fault or operation on one line, such as `partition at 1s for 600ms groups
+/// {n1}|{n2 n3}`.
+pub(crate) fn entry(entry: &Value) -> String {
+    let Some(fields) = entry.as_object() else { return entry.to_string() };
+    let mut words = Vec::new();
+    for (key, value) in fields.iter().filter(|(key, _)| *key != "optional") {
+        match value {
+            Value::Object(inner) => {
+                words.push(key.clone());
+                words.extend(inner.iter().map(|(key, value)| format!("{key} {}", plain(value))));
+            }
+            value if key == "id" => words.insert(0, plain(value)),
+            value => words.push(format!("{key} {}", plain(value))),
+        }
+    }
+    words.join(" ")
+}
+
+fn plain(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(list) => list.iter().map(plain).collect::<Vec<_>>().join(","),
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(key, value)| format!("{key} {}", plain(value)));
+            format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
+        }
+        other => other.to_string(),
+    }
+}
+
+/// Maximum length of a line of sampled settings, in characters.
+const LINE: usize = 70;
+
+/// Formats the scenario settings that the seed sampled as `key=value` pairs, wrapped into lines.
+pub(crate) fn sampled_settings(plan: &squall_scenario::Plan) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for (word, _) in plan.knobs.iter().filter(|(word, _)| word.contains('=')) {
+        // Drop the quotation marks for readability.
+        let word = word.replace('"', "");
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() + 2 <= LINE => {
+                line.push_str("  ");
+                line.push_str(&word);
+            }
+            _ => lines.push(word),
+        }
+    }
+    lines
+}
+
+/// Formats the faults and operations that the system doesn't support, with one line per reason.
+pub(crate) fn skipped(left_out: &BTreeMap<Unsupported, u64>) -> Vec<String> {
+    let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (Unsupported { item: what, reason }, times) in left_out {
+        let times = if *times > 1 { format!(" ({times})") } else { String::new() };
+        reasons.entry(reason).or_default().push(format!("{what}{times}"));
+    }
+    let line =
+        |(reason, what): (&str, Vec<String>)| format!("skipped: {reason}: {}", what.join(", "));
+    reasons.into_iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::output::{self, Style};
+
+    #[test]
+    fn formats_numbers_and_counts() {
+        assert_eq!(thousands(41_377), "41,377");
+        assert_eq!(thousands(999), "999");
+        assert_eq!(thousands(1_000_000), "1,000,000");
+        assert_eq!(count(1, "crash", "crashes"), "1 crash");
+    }
+
+    #[test]
+    fn long_lines_wrap_with_hanging_indent() {
+        let text = "word ".repeat(16);
+        let gap = " ".repeat(10);
+        let label = output::label("FAIL", Style::Failure, true);
+        let line = wrap_lines(&format!("{label}  {text}end\nshort\n"));
+        assert_eq!(
+            line,
+            format!("{label}  {}word\n{gap}word word end\nshort\n", "word ".repeat(13))
+        );
+        let named = wrap_lines(&format!("  error: {text}"));
+        assert_eq!(named, format!("  error: {}word\n      word word", "word ".repeat(13)));
+        let message = wrap_lines(&format!("{text}end"));
+        assert_eq!(message, format!("{}word\nend", "word ".repeat(15)));
+        let path = "a/".repeat(30);
+        let lines = wrap_lines(&format!("{path}  {text}"));
+        assert!(lines.contains("\n    word word"), "{lines}");
+    }
+
+    #[test]
+    fn quotes_arguments_for_the_shell() {
+        assert_eq!(shell_quote("limits.storm=20s"), "limits.storm=20s");
+        assert_eq!(shell_quote("my scenario.toml"), "'my scenario.toml'");
+        assert_eq!(shell_quote("it's"), r"'it'\''s'");
+        assert_eq!(shell_quote("a=[1]"), "'a=[1]'");
+        assert_eq!(shell_quote(""), "''");
+    }
+
+    #[test]
+    fn printable_values_are_shown_as_text() {
+        assert_eq!(bytes(b"v7"), "v7");
+        assert_eq!(bytes(b"\0\x01"), "0x0001");
+        assert_eq!(optional(None), "absent");
+    }
+}

@@ -1,0 +1,178 @@
+//! The `squall list` and `squall schema` commands.
+
+use std::collections::BTreeMap;
+
+use clap::ValueEnum;
+use squall_trace::{CoveragePoint, EventKind};
+
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{exit, find, format, keys, program, settings, stock};
+use crate::lookup;
+
+/// The topics of `squall list`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum ListTopic {
+    /// Built-in scenarios, and those in ./scenarios and ./scenarios/known.
+    Scenarios,
+    /// Scenario keys, with their defaults and ranges.
+    Keys,
+    /// The checks applied to every run.
+    Checks,
+    /// The faults that a scenario can inject.
+    Faults,
+    /// Coverage points: rare cluster states that a thorough sweep should reach.
+    Situations,
+    /// Known bugs that can be injected with --inject-bug.
+    Flaws,
+    /// Trace event kinds, for filters such as `inspect TRACE 'k:KIND'`.
+    Events,
+    /// The Raft events that an adapter can report, and the checks that use each one.
+    Notes,
+    /// Data types that clients can operate on, for `workload.model` and `check --model`.
+    Models,
+    /// The systems under test that this binary includes.
+    Systems,
+    /// Flags currently set by environment variables or squall.toml.
+    Settings,
+}
+
+/// The file formats that `squall schema` can describe.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum SchemaFormat {
+    /// A scenario file.
+    Scenario,
+    /// A case file.
+    Case,
+    /// One line of a trace.
+    Trace,
+    /// The JSON summary of a sweep.
+    Summary,
+}
+
+/// Runs `squall list`.
+pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
+    let mut text = String::new();
+    match what {
+        ListTopic::Scenarios => text = scenarios(color),
+        ListTopic::Keys => text = keys::list(),
+        ListTopic::Settings => text = settings::list(),
+        ListTopic::Checks => {
+            for (name, about) in squall_testbed::checks() {
+                text.push_str(&format!("{name:<32} {about}\n"));
+            }
+        }
+        ListTopic::Faults => {
+            for word in squall_scenario::FAULTS {
+                let only = if word.supports_swarm { "" } else { " (scripted only)" };
+                text.push_str(&format!("{:<32} {}{only}\n", word.name, word.description));
+                if word.name == "disk" {
+                    for what in squall_scenario::DiskFaultKind::ALL {
+                        text.push_str(&format!("  {:<30} {}\n", what.name(), what.description()));
+                    }
+                }
+            }
+        }
+        ListTopic::Situations => {
+            for point in CoveragePoint::ALL {
+                text.push_str(&format!("{:<32} {}\n", point.name(), point.description()));
+            }
+        }
+        ListTopic::Flaws => {
+            for (bug, sut_flag) in program::injected_bugs() {
+                let expected = bug.expected.join(", ");
+                text.push_str(&format!("{:<32} {}\n", bug.id, bug.about));
+                text.push_str(&format!(
+                    "{:<32} seen in: {}; detected as: {expected}\n",
+                    "", bug.origin
+                ));
+                if !sut_flag.is_empty() {
+                    text.push_str(&format!("{:<32} requires{sut_flag}\n", ""));
+                }
+            }
+        }
+        ListTopic::Notes => text = raft_events(),
+        ListTopic::Events => {
+            for (name, about) in EventKind::all() {
+                text.push_str(&format!("{name:<32} {about}\n"));
+            }
+        }
+        ListTopic::Models => {
+            for model in program::models() {
+                text.push_str(&format!("{:<32} {}\n", model.name(), model.description()));
+            }
+        }
+        ListTopic::Systems => {
+            for (name, version) in program::names() {
+                text.push_str(&format!("{name:<32} {version}\n"));
+            }
+        }
+    }
+    output::print_result(&text)?;
+    Ok(exit::PASS)
+}
+
+/// Lists each Raft event with the checks that use it, then the checks that need no Raft events, and
+/// the order in which a node must report events within one step.
+fn raft_events() -> String {
+    let about: BTreeMap<&str, String> = EventKind::all().collect();
+    let exercised: Vec<(&str, Vec<&str>)> = squall_checker::checks_by_raft_event().collect();
+    let mut text = String::new();
+    for (name, checks) in &exercised {
+        let checks = if checks.is_empty() { "no check".to_owned() } else { checks.join(", ") };
+        text.push_str(&format!("{name:<32} {}\n", about[name]));
+        text.push_str(&format!("{:<32} used by {}\n", "", format::wrap(&checks, 39, 39)));
+    }
+    let is_free = |check: &&str| !exercised.iter().any(|(_, checks)| checks.contains(check));
+    let free: Vec<&str> = squall_testbed::checks().map(|(name, _)| name).filter(is_free).collect();
+    let free = format::wrap(&free.join(", "), 33, 33);
+    text.push_str(&format!("{:<32} {free}\n", "(checks that need no events)"));
+    let order =
+        squall_checker::RAFT_EVENT_ORDER.iter().map(|(first, then)| format!("{first} < {then}"));
+    let order = format::wrap(&order.collect::<Vec<_>>().join(", "), 33, 33);
+    text.push_str(&format!(
+        "{:<32} Recovered < all others, {order}\n",
+        "(required order in one step)"
+    ));
+    text
+}
+
+/// Lists the local scenarios, then the built-in ones. A built-in scenario is omitted if an
+/// identical local file shadows it, as in a checkout of Squall itself.
+fn scenarios(color: Color) -> String {
+    let mut text = String::new();
+    let local = lookup::local();
+    for file in &local {
+        let about = match find::scenario(&file.display().to_string(), &[], color) {
+            Ok(scenario) => format::one_line(&scenario.description),
+            Err(_) => format!("invalid; for details, use `squall run {}`", file.display()),
+        };
+        text.push_str(&format!("{:<32} {about}\n", lookup::stem(file)));
+    }
+    for (name, stock) in stock::ALL {
+        let first = local.iter().find(|file| lookup::stem(file) == *name);
+        let place = match first {
+            Some(file) if lookup::read(file).is_ok_and(|here| here == stock.as_bytes()) => continue,
+            Some(file) => format!("built in, shadowed by {}", file.display()),
+            None => "built in".to_owned(),
+        };
+        let about = match find::stock(name, &[], color) {
+            Ok(scenario) => format::one_line(&scenario.description),
+            Err(_) => "not supported by this binary".to_owned(),
+        };
+        text.push_str(&format!("{name:<32} ({place}) {about}\n"));
+    }
+    text
+}
+
+/// Runs `squall schema`.
+pub(crate) fn schema(what: SchemaFormat) -> Result<u8, CommandError> {
+    let schema = match what {
+        SchemaFormat::Scenario => squall_scenario::scenario_schema(program::declared_options()),
+        SchemaFormat::Case => squall_scenario::case_schema(program::declared_options()),
+        SchemaFormat::Trace => squall_trace::trace_schema(),
+        SchemaFormat::Summary => squall_sweep::summary_schema(),
+    };
+    let text = serde_json::to_string_pretty(&schema).expect("a JSON value is serializable");
+    output::print_result(&format!("{text}\n"))?;
+    Ok(exit::PASS)
+}

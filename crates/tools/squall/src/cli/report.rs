@@ -1,0 +1,165 @@
+//! The `squall report` command, and the HTML reports that other commands save with their results.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use clap::Args as ClapArgs;
+use squall_history::formats::{FormatHints, HistoryFormat, detect};
+use squall_report::{FailureCurve, ReportInput, SuggestedCommands};
+use squall_trace::{Recording, TraceHeader};
+
+use crate::cli::check::{self, CheckLimits};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{case, exit, find, format, program, record, runs};
+use crate::recording::BUFFERED_EVENTS_MAX;
+pub(crate) use crate::recording::REPORT_FILE as PAGE;
+
+/// The file name of the `squall explore` report in a run directory.
+const EXPLORE_REPORT_FILE: &str = "explore.html";
+
+/// Arguments of `squall report`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct ReportArgs {
+    /// A trace, case or history file, a run directory, a run ID prefix, or `latest`.
+    #[arg(value_name = "TARGET")]
+    target: String,
+    /// The output file. Defaults to report.html, next to the trace for a saved run and in the
+    /// current directory otherwise.
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    #[command(flatten)]
+    effort: CheckLimits,
+}
+
+/// Runs `squall report` and prints the path of the report.
+pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError> {
+    let (path, bytes) = check::read(&args.target)?;
+    let name = path.display().to_string();
+    let subject = if squall_scenario::is_case(&name, &bytes) {
+        from_case(&path, &bytes, color)?
+    } else if detect(&bytes) == Ok(HistoryFormat::Trace) {
+        from_trace(&*bytes, &path)?
+    } else {
+        let found = check::parse(&path, &bytes, &FormatHints::default())?;
+        let name = path.file_name().map_or(name, |name| name.to_string_lossy().into_owned());
+        ReportInput::from_history(&name, &found, &check::check_history(&found, args.effort))
+    };
+    let sibling = path.parent().filter(|directory| directory.starts_with(runs::DIRECTORY));
+    let sibling = sibling.map_or(PathBuf::from(PAGE), |directory| directory.join(PAGE));
+    let file = args.output.as_ref().unwrap_or(&sibling);
+    runs::write_atomically(file, |out| squall_report::write_report(&subject, out))?;
+    output::print_result(&format!("{}\n", file.display()))?;
+    Ok(exit::PASS)
+}
+
+/// Writes a report next to a case, such as `shrunk.html` for `shrunk.case.toml`, and returns its
+/// path. A failure only produces a warning.
+pub(crate) fn save_for_case(path: &Path, text: &str, color: Color) -> Option<PathBuf> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let stem = name.strip_suffix(".case.toml").or(name.strip_suffix(".toml")).unwrap_or(&name);
+    let file = path.with_file_name(format!("{stem}.html"));
+    let written = from_case(path, text.as_bytes(), color).and_then(|subject| {
+        runs::write_atomically(&file, |out| squall_report::write_report(&subject, out))
+    });
+    or_warning(written).map(|()| file)
+}
+
+/// Converts an error into a warning on stderr.
+fn or_warning<T>(written: Result<T, CommandError>) -> Option<T> {
+    written
+        .inspect_err(|stop| output::eprint_line(&stop.message.replacen("error", "warning", 1)))
+        .ok()
+}
+
+/// Writes the report for a saved trace and returns its path. Very long runs are skipped, and a
+/// failure only produces a warning.
+pub(crate) fn save_for_trace(trace: &Path, file: &Path, events: u64) -> Option<PathBuf> {
+    if events > BUFFERED_EVENTS_MAX {
+        return None;
+    }
+    let written = open(trace).and_then(|input| {
+        let subject = from_trace(input, trace)?;
+        runs::write_atomically(file, |out| squall_report::write_report(&subject, out))
+    });
+    or_warning(written).map(|()| file.to_owned())
+}
+
+/// Writes a report that includes the results of `squall explore` to `file`, or by default next to
+/// the trace of a saved run. Returns `None` if neither applies.
+pub(crate) fn save_explored(
+    source: &Path,
+    explored: FailureCurve,
+    file: Option<&Path>,
+    color: Color,
+) -> Result<Option<PathBuf>, CommandError> {
+    let sibling =
+        source.starts_with(runs::DIRECTORY).then(|| source.with_file_name(EXPLORE_REPORT_FILE));
+    let Some(file) = file.map(Path::to_owned).or(sibling) else { return Ok(None) };
+    let subject = ReportInput { curve: Some(explored), ..subject(source, color)? };
+    runs::write_atomically(&file, |out| squall_report::write_report(&subject, out))?;
+    Ok(Some(file))
+}
+
+/// Writes a report that shows two runs, one above the other.
+pub(crate) fn save_comparison(
+    sources: [&Path; 2],
+    file: &Path,
+    color: Color,
+) -> Result<(), CommandError> {
+    let [a, b] = [subject(sources[0], color)?, subject(sources[1], color)?];
+    runs::write_atomically(file, |out| squall_report::write_comparison(&a, &b, out))
+}
+
+/// Loads the report data from a trace, or by running a case.
+fn subject(path: &Path, color: Color) -> Result<ReportInput, CommandError> {
+    if squall_scenario::is_case(&path.display().to_string(), &find::head(path)?) {
+        let (_, bytes) = check::read(&path.to_string_lossy())?;
+        return from_case(path, &bytes, color);
+    }
+    from_trace(open(path)?, path)
+}
+
+fn open(path: &Path) -> Result<File, CommandError> {
+    let unreadable =
+        |error| CommandError::environment(format!("cannot read {}: {error}", path.display()));
+    File::open(path).map_err(unreadable)
+}
+
+fn from_trace(input: impl Read, path: &Path) -> Result<ReportInput, CommandError> {
+    let recording = recording(input, path)?;
+    let TraceHeader { name, seed, overrides, .. } = &recording.header;
+    let reproduce = program::reproduce(name, *seed, overrides);
+    Ok(ReportInput::from_trace(
+        recording,
+        SuggestedCommands { reproduce, inspect: command("inspect", path) },
+    ))
+}
+
+/// Runs a case to produce its report data. The commands shown in the report refer to the case file.
+fn from_case(path: &Path, bytes: &[u8], color: Color) -> Result<ReportInput, CommandError> {
+    let trace = run_case(&path.display().to_string(), bytes, color)?;
+    let commands =
+        SuggestedCommands { reproduce: command("run", path), inspect: command("inspect", path) };
+    Ok(ReportInput::from_trace(recording(&*trace, path)?, commands))
+}
+
+fn recording(input: impl Read, path: &Path) -> Result<Recording, CommandError> {
+    let bad = |problem| CommandError::bad_input(format!("{}: {problem}", path.display()));
+    squall_trace::reader(input).map_err(bad)?.read_all().map_err(bad)
+}
+
+fn command(name: &str, path: &Path) -> String {
+    format!("{} {name} {}", program::command(), format::shell_quote(&path.to_string_lossy()))
+}
+
+/// Runs a case and returns its serialized trace.
+fn run_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandError> {
+    let case = case::parse(name, bytes, &[], color)?;
+    let plan = squall_testbed::plan(&case.scenario, case.seed);
+    let header = record::header(&plan, &[]);
+    let traced = record::run_traced(&plan, &header, Vec::new(), &mut |_| {});
+    let (_, trace) = traced
+        .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
+    Ok(trace)
+}

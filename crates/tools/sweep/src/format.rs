@@ -1,0 +1,82 @@
+//! Helpers for shell quoting, number formatting and line wrapping.
+
+use textwrap::core::Word;
+pub use textwrap::core::display_width as width;
+use textwrap::{WordSeparator, WordSplitter};
+
+/// The assumed terminal width. Commands and paths are never broken, so they may exceed it.
+const COLUMNS: usize = 80;
+
+/// Quotes an argument for a POSIX shell, if necessary.
+#[must_use]
+pub fn shell_quote(argument: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c);
+    if !argument.is_empty() && argument.chars().all(plain) {
+        argument.to_owned()
+    } else {
+        format!("'{}'", argument.replace('\'', r"'\''"))
+    }
+}
+
+/// Formats a number with thousands separators, such as `41,377`.
+#[must_use]
+pub fn thousands(number: u64) -> String {
+    let digits = number.to_string();
+    let mut text = String::with_capacity(digits.len() + digits.len() / 3);
+    for (position, digit) in digits.char_indices() {
+        if position > 0 && (digits.len() - position).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// Wraps text to 80 columns. The first line starts in column `from`, after a prefix that the caller
+/// prints, and later lines are indented to column `indent`.
+///
+/// Words, paths and spans in backticks are never split, so a line can be longer than 80 columns.
+#[must_use]
+pub fn wrap(text: &str, from: usize, indent: usize) -> String {
+    let (first, rest) = (" ".repeat(from), " ".repeat(indent));
+    let options = textwrap::Options::new(COLUMNS)
+        .initial_indent(&first)
+        .subsequent_indent(&rest)
+        .break_words(false)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .word_separator(WordSeparator::Custom(split_outside_backticks));
+    let wrapped = textwrap::fill(text, options);
+    wrapped.strip_prefix(&first).unwrap_or(&wrapped).to_owned()
+}
+
+fn split_outside_backticks(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
+    let mut is_quoted = false;
+    let words = line.split_inclusive(move |c| {
+        is_quoted ^= c == '`';
+        c == ' ' && !is_quoted
+    });
+    Box::new(words.map(Word::from))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wraps_between_words_at_terminal_width() {
+        let words = "nine sign ".repeat(8);
+        let text = wrap(words.trim_end(), 2, 4);
+        assert_eq!(text, format!("{}\n    sign", "nine sign ".repeat(7) + "nine"));
+        assert_eq!(wrap("two  and   three spaces", 0, 0), "two  and   three spaces");
+        let text = wrap(&format!("{} `squall check -`", "x".repeat(70)), 0, 2);
+        assert!(text.ends_with("x\n  `squall check -`"), "{text}");
+        // A long word, such as a path, is never broken.
+        let path = "a/".repeat(60);
+        assert_eq!(
+            wrap(&format!("see {path} there"), 10, 10),
+            format!("see\n          {path}\n          there")
+        );
+        assert_eq!(wrap(&path, 10, 10), path);
+        assert_eq!((width("\x1b[1;31mFAIL\x1b[0m  x"), width("\x1b[0m")), (7, 0));
+    }
+}

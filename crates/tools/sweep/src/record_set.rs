@@ -1,0 +1,201 @@
+//! Collects and deduplicates the chunk records of one plan.
+//!
+//! A chunk can be run more than once, for example when a scheduler retries a job that was still
+//! alive. Identical records are merged. Conflicting records for the same chunk are retained as
+//! evidence of nondeterminism.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io::{self, BufRead};
+
+use crate::plan::{ChunkWork, SweepPlan};
+use crate::record::{ChunkRecord, RecordAssembler, RecordLine};
+
+/// The chunk records collected for a plan, along with any conflicting or invalid ones.
+#[derive(Debug)]
+pub struct RecordSet<'a> {
+    plan: &'a SweepPlan,
+    /// Each chunk's serialized record, compressed with zstd because a large sweep has tens of
+    /// thousands of them.
+    records: BTreeMap<u64, Box<[u8]>>,
+    /// All versions of each chunk that has conflicting records.
+    conflicts: BTreeMap<u64, BTreeSet<String>>,
+    rejected: Vec<RejectedRecord>,
+}
+
+/// A record that was read but rejected. Its chunk is treated as missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RejectedRecord {
+    /// The file or stream that contained the record.
+    pub origin: String,
+    /// The reason for the rejection.
+    pub reason: RecordError,
+}
+
+/// The reason why a record was rejected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RecordError {
+    /// The input ended before the record's footer.
+    Truncated,
+    /// The record is corrupt or doesn't match its chunk, for the given reason.
+    Corrupt(String),
+    /// The record belongs to the plan with the given ID.
+    OtherPlan(String),
+}
+
+impl fmt::Display for RejectedRecord {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let origin = &self.origin;
+        match &self.reason {
+            RecordError::Truncated => write!(out, "{origin}: truncated record (no footer)"),
+            RecordError::Corrupt(how) => write!(out, "{origin}: corrupt record: {how}"),
+            RecordError::OtherPlan(plan) => {
+                write!(out, "{origin}: the record belongs to a different plan, {plan}")
+            }
+        }
+    }
+}
+
+impl<'a> RecordSet<'a> {
+    /// Creates an empty set for a plan.
+    #[must_use]
+    pub fn new(plan: &'a SweepPlan) -> Self {
+        RecordSet {
+            plan,
+            records: BTreeMap::new(),
+            conflicts: BTreeMap::new(),
+            rejected: Vec::new(),
+        }
+    }
+
+    /// Reads all records from `input`, skipping unrelated lines. Invalid records are added to the
+    /// rejected list, labeled with `origin`.
+    ///
+    /// # Errors
+    ///
+    /// Returns any I/O error from `input`.
+    pub fn read(&mut self, origin: &str, mut input: impl BufRead) -> io::Result<()> {
+        let mut assembler = RecordAssembler::default();
+        let mut whole = 0_u64;
+        let mut bytes = Vec::new();
+        while input.read_until(b'\n', &mut bytes)? > 0 {
+            let line = String::from_utf8_lossy(&bytes);
+            let complete = line.ends_with('\n');
+            match assembler.push_line(line.trim_end_matches('\n')) {
+                RecordLine::Complete(record) if complete => {
+                    whole += 1;
+                    self.accept(origin, *record);
+                }
+                RecordLine::Corrupt(chunk, how) => {
+                    self.reject(format!("{origin}, chunk {chunk}"), RecordError::Corrupt(how));
+                    whole += 1;
+                }
+                _ => {}
+            }
+            bytes.clear();
+        }
+        if whole == 0 || !assembler.incomplete_chunks().is_empty() {
+            self.reject(origin.to_owned(), RecordError::Truncated);
+        }
+        Ok(())
+    }
+
+    fn accept(&mut self, origin: &str, record: ChunkRecord) {
+        if record.footer.plan != self.plan.plan {
+            return self.reject(origin.to_owned(), RecordError::OtherPlan(record.footer.plan));
+        }
+        match self.validate(&record) {
+            Ok(()) => self.insert(record),
+            Err(how) => self.reject(origin.to_owned(), RecordError::Corrupt(how)),
+        }
+    }
+
+    fn reject(&mut self, origin: String, reason: RecordError) {
+        self.rejected.push(RejectedRecord { origin, reason });
+    }
+
+    /// Checks that a record's scenario and number of runs match its chunk in the plan.
+    fn validate(&self, record: &ChunkRecord) -> Result<(), String> {
+        let chunk = record.footer.chunk;
+        let work = self.plan.work(chunk).ok_or(format!("the plan has no chunk {chunk}"))?;
+        let (planned, seeds) = self.plan.scenario_of(work);
+        let run = record.footer.run;
+        let fits = match work {
+            ChunkWork::Seeds { .. } => run == seeds,
+            ChunkWork::Canary => run <= seeds,
+        };
+        if fits && record.footer.scenario == planned.name {
+            return Ok(());
+        }
+        let found = &record.footer.scenario;
+        Err(format!(
+            "chunk {chunk} should have {seeds} seeds of {}, but the record has {run} of {found}",
+            planned.name
+        ))
+    }
+
+    /// Adds a record without validating it against the plan. If the chunk already has a different
+    /// record, the conflict is retained.
+    pub fn insert(&mut self, record: ChunkRecord) {
+        let chunk = record.footer.chunk;
+        let new = record.to_json_lines();
+        let old = self.get(chunk).map(|known| known.to_json_lines());
+        if old.as_ref() == Some(&new) {
+            return;
+        }
+        // Keep the lexicographically smaller record, so that the result doesn't depend on arrival
+        // order.
+        if old.as_ref().is_none_or(|old| new < *old) {
+            self.records.insert(chunk, compress(&new));
+        }
+        if let Some(old) = old {
+            self.conflicts.entry(chunk).or_default().extend([old, new]);
+        }
+    }
+
+    /// Returns the plan that the records belong to.
+    #[must_use]
+    pub fn plan(&self) -> &'a SweepPlan {
+        self.plan
+    }
+
+    /// Decompresses and returns a chunk's record, if there is one.
+    #[must_use]
+    pub fn get(&self, chunk: u64) -> Option<ChunkRecord> {
+        self.records.get(&chunk).map(|packed| decompress(packed))
+    }
+
+    /// Returns whether the set has a record for a chunk.
+    #[must_use]
+    pub fn contains(&self, chunk: u64) -> bool {
+        self.records.contains_key(&chunk)
+    }
+
+    /// Returns each chunk that has conflicting records, with their serialized forms.
+    pub fn conflicts(&self) -> impl Iterator<Item = (u64, &BTreeSet<String>)> {
+        self.conflicts.iter().map(|(chunk, texts)| (*chunk, texts))
+    }
+
+    /// Returns the records that were rejected.
+    #[must_use]
+    pub fn rejected(&self) -> &[RejectedRecord] {
+        &self.rejected
+    }
+}
+
+fn compress(text: &str) -> Box<[u8]> {
+    let packed =
+        zstd::bulk::compress(text.as_bytes(), 1).expect("in-memory compression cannot fail");
+    packed.into_boxed_slice()
+}
+
+fn decompress(packed: &[u8]) -> ChunkRecord {
+    let text = zstd::decode_all(packed).expect("the record was compressed by this set");
+    let text = String::from_utf8(text).expect("a serialized record is UTF-8");
+    let mut assembler = RecordAssembler::default();
+    let record = text.lines().find_map(|line| match assembler.push_line(line) {
+        RecordLine::Complete(record) => Some(*record),
+        _ => None,
+    });
+    record.expect("a stored record is complete")
+}

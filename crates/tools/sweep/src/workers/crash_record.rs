@@ -1,0 +1,118 @@
+//! A per-shard file that tracks in-flight work, so that a sweep can't crash on the same seed
+//! forever.
+//!
+//! The pool replaces a worker that dies. But if the whole sweep is killed, for example because its
+//! container runs out of memory, the next attempt would reach the same seed and die again. Each
+//! chunk is therefore counted in a file when it starts, and removed when it completes. A chunk that
+//! was in flight during two crashes is rerun one seed at a time. A seed that was running in
+//! isolation during five crashes is skipped and reported as inconclusive.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use crate::Shard;
+
+/// The number of interrupted attempts after which a chunk's seeds are run in isolation.
+const MAX_CHUNK_CRASHES: u64 = 2;
+
+/// The number of interrupted isolated attempts after which a seed is skipped. A lower limit would
+/// blame seeds for slow machines that are preempted often.
+const MAX_SEED_CRASHES: u64 = 5;
+
+/// Counts how often each in-flight chunk or seed has been started, and persists the counts across
+/// crashes.
+#[derive(Debug)]
+pub struct CrashRecord {
+    path: Option<PathBuf>,
+    start_counts: Mutex<BTreeMap<String, u64>>,
+}
+
+impl CrashRecord {
+    /// Opens a shard's crash record in `directory`, loading any counts left by an earlier attempt.
+    pub fn open(directory: &Path, shard: Shard) -> Self {
+        let path = directory.join(format!("inflight-{}-{}", shard.index(), shard.count()));
+        let text = fs::read_to_string(&path).unwrap_or_default();
+        // Treat a corrupt file as empty rather than failing the sweep.
+        let begun = serde_json::from_str(&text).unwrap_or_default();
+        CrashRecord { path: Some(path), start_counts: Mutex::new(begun) }
+    }
+
+    /// Creates a crash record that is kept only in memory.
+    pub fn in_memory() -> Self {
+        CrashRecord { path: None, start_counts: Mutex::default() }
+    }
+
+    /// Records that a chunk is starting, and returns whether its seeds must be run in isolation.
+    pub fn begin(&self, chunk: u64) -> bool {
+        self.increment(chunk.to_string()) > MAX_CHUNK_CRASHES
+    }
+
+    /// Records that an isolated seed is starting, and returns whether it must be skipped.
+    pub fn begin_isolated(&self, chunk: u64, index: u64) -> bool {
+        self.increment(format!("{chunk}/{index}")) > MAX_SEED_CRASHES
+    }
+
+    /// Records that an isolated seed has completed.
+    pub fn end_isolated(&self, chunk: u64, index: u64) {
+        self.update(|begun| begun.remove(&format!("{chunk}/{index}")));
+    }
+
+    /// Records that a chunk has completed or was canceled cleanly.
+    pub fn end(&self, chunk: u64) {
+        let alone = format!("{chunk}/");
+        let of_chunk = |name: &str| name == chunk.to_string() || name.starts_with(&alone);
+        self.update(|begun| begun.retain(|name, _| !of_chunk(name)));
+    }
+
+    /// Increments and returns the start count for `name`.
+    fn increment(&self, name: String) -> u64 {
+        self.update(|begun| {
+            let count = begun.entry(name).or_default();
+            *count += 1;
+            *count
+        })
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut BTreeMap<String, u64>) -> T) -> T {
+        let mut begun = self.start_counts.lock().expect("lock poisoned");
+        let value = change(&mut begun);
+        if let Some(path) = &self.path {
+            // Best effort: failing to update the file must not stop the sweep.
+            let _ = write(path, &begun);
+        }
+        value
+    }
+}
+
+fn write(path: &Path, begun: &BTreeMap<String, u64>) -> std::io::Result<()> {
+    if begun.is_empty() {
+        return fs::remove_file(path);
+    }
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let partial = path.with_file_name(format!(".tmp-{name}-{}", std::process::id()));
+    fs::write(&partial, serde_json::to_string(begun).expect("the counts are serializable"))?;
+    fs::rename(partial, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_crashes_isolate_then_skip_a_seed() {
+        let directory = std::env::temp_dir().join(format!("squall-journal-{}", std::process::id()));
+        fs::create_dir_all(&directory).expect("cannot create directory");
+        let open = || CrashRecord::open(&directory, Shard::WHOLE);
+        let alone: Vec<bool> = (0..4).map(|_| open().begin(7)).collect();
+        assert_eq!(alone, [false, false, true, true]);
+        let never: Vec<bool> = (0..6).map(|_| open().begin_isolated(7, 3)).collect();
+        assert_eq!(never, [false, false, false, false, false, true]);
+        open().end(7);
+        assert!(!open().begin(7), "completing a chunk resets its count");
+        open().end(7);
+        assert_eq!(fs::read_dir(&directory).expect("cannot read directory").count(), 0);
+        fs::remove_dir_all(directory).expect("removed");
+    }
+}

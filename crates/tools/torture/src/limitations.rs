@@ -1,0 +1,210 @@
+//! Reports the parts of a scenario that cannot be applied to real processes.
+
+use crate::binary::RESTART_KEYS;
+use squall_scenario::{
+    Crash, CrashLoop, CrashMode, CrashPoint, DiskFaultKind, DiskOptions, Fault, Heal, LinkFault,
+    Links, MemberChangeKind, Membership, Plan, Reconfigure, Restart,
+};
+use squall_system::Transition;
+
+use crate::links::ConditionsOverride;
+
+/// Returns one message for each part of `plan` that a torture test skips or approximates.
+#[must_use]
+pub fn limitations(plan: &Plan) -> Vec<String> {
+    let scenario = &plan.scenario;
+    let mut found: Vec<String> =
+        unsupported_faults(plan).into_iter().map(skipped_message).collect();
+    let mut note = |condition: bool, message: &str| {
+        if condition {
+            found.push(message.to_owned());
+        }
+    };
+    let faults = || plan.faults.iter().map(|scripted| &scripted.fault);
+    let is_power = |fault: &Fault| match fault {
+        Fault::Crash(Crash { how, .. })
+        | Fault::CrashLoop(CrashLoop { how, .. })
+        | Fault::Restart(Restart { how, .. }) => *how == CrashMode::Power,
+        _ => false,
+    };
+    note(
+        faults().any(is_power),
+        "power failures are replaced by kill -9, so unsynced data survives in the page cache",
+    );
+    let at_effect =
+        |f: &Fault| matches!(f, Fault::Crash(Crash { point: CrashPoint::Effect { .. }, .. }));
+    note(
+        faults().any(at_effect),
+        "crashes happen at their scheduled time, not during a specific I/O operation",
+    );
+    let has_switch = |fault: &Fault| match fault {
+        Fault::Restart(Restart { setup, .. }) => {
+            setup.0.iter().any(|(key, _)| !RESTART_KEYS.contains(&key.as_ref()))
+        }
+        _ => false,
+    };
+    note(
+        faults().any(has_switch),
+        "a restart can change only snapshot-every, catch-up-entries and segment-bytes",
+    );
+    note(
+        faults().any(is_joint),
+        "members are changed one at a time, not jointly, because the HTTP API has no joint \
+             changes",
+    );
+    let has_more = |fault: &Fault| match fault {
+        Fault::Links(Links { quality: links, .. }) => {
+            [links.loss, links.duplicate, links.reorder, links.corrupt].iter().any(Option::is_some)
+        }
+        _ => false,
+    };
+    let net = &scenario.net;
+    let net_has_more = [net.loss, net.duplicate, net.reorder, net.corrupt].iter().any(|p| *p > 0);
+    note(
+        net_has_more || faults().any(has_more),
+        "TCP hides message loss, duplication, reordering and corruption; only delay and \
+             bandwidth are applied",
+    );
+    note(
+        faults().any(|fault| matches!(fault, Fault::Disk(_)) && is_supported(fault)),
+        "a wipe affects one raftkv voter at a time, and only while a spare is available to \
+             replace it",
+    );
+    note(!scenario.links.is_empty(), "[[net.link]] is ignored: all links have the same conditions");
+    note(
+        scenario.disk != DiskOptions::default(),
+        "[disk] is ignored: the nodes use this machine's disk",
+    );
+    note(scenario.cluster.learners > 0, "learners are not members until a fault adds them");
+    note(
+        scenario.limits.heal == Heal::Quorum,
+        "healing restores all nodes and links, not only a quorum",
+    );
+    note(scenario.limits.stop_on_violation, "the history is checked only at the end of the run");
+    note(
+        !scenario.required_coverage.is_empty(),
+        "[require] is ignored: coverage points are not recorded",
+    );
+    found
+}
+
+fn skipped_message((kind, count): (&str, usize)) -> String {
+    let times = if count == 1 { "once".to_owned() } else { format!("{count} times") };
+    format!("`{kind}` (planned {times}) is not supported on real processes and is skipped")
+}
+
+/// Returns whether a fault needs joint consensus or changes several members at once.
+fn is_joint(fault: &Fault) -> bool {
+    use MemberChangeKind::{Grow, Replace, Reshape, Shrink};
+    match fault {
+        Fault::Reconfigure(Reconfigure { changes, transition }) => {
+            changes.len() > 1 || *transition == Transition::Joint
+        }
+        Fault::Membership(Membership { change }) => {
+            change.joint || matches!(change.kind, Grow | Replace | Reshape | Shrink)
+        }
+        _ => false,
+    }
+}
+
+/// Returns each unsupported kind of fault in `plan`, with the number of times that it occurs.
+fn unsupported_faults(plan: &Plan) -> Vec<(&'static str, usize)> {
+    let mut missing: Vec<(&'static str, usize)> = Vec::new();
+    for fault in plan.faults.iter().map(|scripted| &scripted.fault) {
+        if !is_supported(fault) {
+            match missing.iter_mut().find(|(kind, _)| *kind == fault.kind()) {
+                Some((_, count)) => *count += 1,
+                None => missing.push((fault.kind(), 1)),
+            }
+        }
+    }
+    missing
+}
+
+/// Returns whether `fault` can be injected into real processes.
+pub(crate) fn is_supported(fault: &Fault) -> bool {
+    match fault {
+        // Unsupported link conditions, such as loss, are reported once for the whole network.
+        Fault::Links(Links { shape: Some(_), .. }) => false,
+        Fault::Links(Links { quality: conditions, kinds, .. }) if kinds.is_empty() => {
+            conditions.in_order != Some(false) || conditions_override(conditions).is_some()
+        }
+        Fault::Disk(disk) => disk.fault.kind == DiskFaultKind::Wipe,
+        Fault::Partition(_)
+        | Fault::Clog(_)
+        | Fault::Flap(_)
+        | Fault::Crash(_)
+        | Fault::Restart(_)
+        | Fault::CrashLoop(_)
+        | Fault::Pause(_)
+        | Fault::Reconfigure(_)
+        | Fault::Transfer(_)
+        | Fault::Membership(_) => true,
+        _ => false,
+    }
+}
+
+/// Extracts the supported parts of a link fault, delay and bandwidth. Returns `None` if it sets
+/// neither.
+pub(crate) fn conditions_override(fault: &LinkFault) -> Option<ConditionsOverride> {
+    let change = ConditionsOverride { delay: fault.delay, bandwidth: fault.bandwidth };
+    (change != ConditionsOverride::default()).then_some(change)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(scenario: &str, seed: u64) -> Vec<String> {
+        let text = format!("about = \"x\"\n{scenario}");
+        let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
+            .expect("the scenario is valid");
+        limitations(&squall_testbed::plan(&scenario, seed))
+    }
+
+    #[test]
+    fn supported_scenario_has_no_limitations() {
+        let text = r#"
+            [[swarm]]
+            crash = { on = 1, every = "1s", for = "1s", target = "any", how = "kill" }
+            [[swarm]]
+            partition = { on = 1, every = "1s", for = "1s", shape = "halves" }
+            [[swarm]]
+            pause = { on = 1, every = "1s", for = "1s", target = "leader" }
+            [[swarm]]
+            links = { on = 1, every = "1s", for = "1s", delay = "5ms" }
+        "#;
+        assert_eq!(found(text, 1), Vec::<String>::new());
+    }
+
+    #[test]
+    fn unsupported_features_are_reported() {
+        let text = r#"
+            [net]
+            loss = 0.1
+            [disk]
+            io-error = "1ppm"
+            [[fault]]
+            drift = { at = "1s", for = "1s", target = "n1", rate = [0.1, 0.2] }
+            [[fault]]
+            jump = { at = "1s", target = "n1", by = "1s" }
+            [[fault]]
+            jump = { at = "2s", target = "n1", by = "1s" }
+            [[fault]]
+            crash = { at = "1s", for = "1s", target = "n1", how = "power" }
+            [[fault]]
+            reconfigure = { at = "3s", for = "1s", remove = ["n1", "n2"] }
+        "#;
+        let found = found(text, 1).join("\n");
+        for message in [
+            "`drift` (planned once)",
+            "`jump` (planned 2 times)",
+            "kill -9",
+            "TCP",
+            "disk",
+            "jointly",
+        ] {
+            assert!(found.contains(message), "{message}: {found}");
+        }
+    }
+}
