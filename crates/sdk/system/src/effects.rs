@@ -16,24 +16,18 @@
 //! the operation, its memory and all later effects are discarded, exactly as if it had been blocked
 //! in the call.
 
-mod calls;
-mod inner;
-mod pending;
-
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use crate::SharedFiles;
-use crate::effect::{Effect, FileEffect};
-use crate::files::{DiskError, FilePath, copy_range, parent_dir};
+use crate::effect::{Effect, FileEffect, ResolvedEffect};
+use crate::files::{DiskError, DiskOutcome, FilePath, Files, copy_range, parent_dir};
 use crate::halt::Halt;
 use crate::id::{Nanos, NodeId, RequestId};
 use crate::input::Timer;
 use crate::raft_event::RaftEvent;
 use crate::request::Reply;
-pub use calls::DiskHandle;
-use pending::{apply, pending_changes};
 
 /// A handle to a node's effect queue. Clones share the same queue.
 pub struct Effects<M> {
@@ -275,7 +269,396 @@ impl<M> Effects<M> {
         let tail = filter(tail);
         self.shared.pending.borrow_mut().extend(tail);
     }
+
+    /// Returns whether a submission is in flight or queued. The search can stop at the last
+    /// resolved effect, because no submission can precede one.
+    fn is_submitting(&self) -> bool {
+        let pending = self.shared.pending.borrow();
+        let mut since = pending.iter().rev().take_while(|e| !matches!(e, Effect::Resolved(_)));
+        self.shared.is_submitting.get() || since.any(|e| matches!(e, Effect::Submit { .. }))
+    }
+
+    /// Returns whether reads can go straight to the host's files, because the queue is empty or all
+    /// its file effects are resolved. Resolves the remaining ones if any already are.
+    fn can_read_directly(&self) -> bool {
+        if self.shared.has_resolved.get() {
+            self.resolve_pending();
+            return true;
+        }
+        self.is_empty()
+    }
+
+    /// Resolves the file effects queued after the last resolved one. Returns the error if one of
+    /// them fails, in which case the host will discard everything behind it.
+    fn resolve_pending(&self) -> Option<DiskError> {
+        let mut pending = self.shared.pending.borrow_mut();
+        let last = pending.iter().rposition(|effect| matches!(effect, Effect::Resolved(_)));
+        if let Some(Effect::Resolved(called)) = last.map(|at| &pending[at])
+            && !called.is_result_returned
+            && called.error.is_some()
+        {
+            return called.error;
+        }
+        let later = pending.split_off(last.map_or(0, |at| at + 1));
+        resolve_each(&mut pending, later, &*self.shared.files)
+    }
+
+    /// Tells the disk to discard its resolved outcomes, if there are any.
+    #[inline]
+    fn discard_resolved(&self) {
+        if self.shared.has_resolved.take() {
+            self.shared.files.discard_resolved();
+        }
+    }
+
+    /// Creates an empty queue over the same files, for a wrapped system with its own message type.
+    /// This queue must be empty whenever the wrapped system runs.
+    #[must_use]
+    pub fn nested<N>(&self) -> Effects<N> {
+        let inner = Effects::new(Rc::clone(&self.shared.files));
+        self.prepare_nested(&inner);
+        inner
+    }
+
+    /// Copies the submission state to a nested queue. Call this before each turn of the wrapped
+    /// system.
+    pub fn prepare_nested<N>(&self, inner: &Effects<N>) {
+        inner.set_submitting(self.shared.is_submitting.get());
+    }
+
+    /// Moves all effects from a nested queue to this one, converting messages with `message`. Call
+    /// this after each turn of the wrapped system.
+    pub fn drain_nested<N>(&self, inner: &Effects<N>, message: impl Fn(N) -> M) {
+        if inner.shared.has_resolved.take() {
+            self.shared.has_resolved.set(true);
+        }
+        for effect in inner.shared.pending.take() {
+            self.push(match effect {
+                Effect::Send { to, message: sent, report } => {
+                    Effect::Send { to, message: message(sent), report }
+                }
+                Effect::Submit { token, effects } => Effect::Submit { token, effects },
+                Effect::Reply { request, reply } => Effect::Reply { request, reply },
+                Effect::SetTimer { timer, after, periodic } => {
+                    Effect::SetTimer { timer, after, periodic }
+                }
+                Effect::CancelTimer { timer } => Effect::CancelTimer { timer },
+                Effect::RaftEvent(note) => Effect::RaftEvent(note),
+                Effect::Halt(halt) => Effect::Halt(halt),
+                file => file.into_file_effect().into_effect(),
+            });
+        }
+    }
+}
+
+/// A synchronous file API for storage code that expects each operation to return its result. Clones
+/// refer to the same disk.
+///
+/// * An operation returns immediately, and its latency is charged after the current turn. `now`
+///   doesn't advance during the turn, but messages and replies pushed after the operation are
+///   delayed until it completes.
+/// * Errors are returned to the caller and the node keeps running. Only effects pushed directly
+///   cause [`crate::Input::DiskFailed`].
+/// * The node can crash before, during or after any operation.
+/// * Operations that modify the disk panic while an [`Effect::Submit`] is in flight, because its
+///   outcome is not yet known.
+/// * The handle is not `Send`, because a node is single-threaded. If a library requires `Send`,
+///   wrap the handle in `send_wrapper::SendWrapper`.
+#[derive(Clone)]
+pub struct DiskHandle {
+    calls: Rc<dyn DiskOps>,
+}
+
+/// The file operations of [`Effects`], with the message type erased.
+trait DiskOps {
+    fn call(&self, effect: FileEffect) -> Result<(), DiskError>;
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError>;
+    fn read_at(&self, path: &str, at: u64, into: &mut [u8]) -> Result<Option<usize>, DiskError>;
+    fn len(&self, path: &str) -> Result<Option<u64>, DiskError>;
+    fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError>;
+}
+
+/// All methods return a [`DiskError`] if the disk fails the operation.
+#[expect(clippy::missing_errors_doc, reason = "documented on the impl block")]
+impl DiskHandle {
+    /// Appends `data` to a file, creating the file if necessary.
+    pub fn append(&self, path: &str, data: &[u8]) -> Result<(), DiskError> {
+        self.calls.call(Effect::Append { path: path.into(), data: data.to_vec() })
+    }
+
+    /// Writes `data` at `offset`, creating the file if necessary. A gap before `offset` is filled
+    /// with zeros.
+    pub fn write_at(&self, path: &str, offset: u64, data: &[u8]) -> Result<(), DiskError> {
+        self.calls.call(Effect::Write { path: path.into(), offset, data: data.to_vec() })
+    }
+
+    /// Truncates a file to `len` bytes.
+    pub fn truncate(&self, path: &str, len: u64) -> Result<(), DiskError> {
+        self.calls.call(Effect::Truncate { path: path.into(), len })
+    }
+
+    /// Makes a file's contents durable (fsync).
+    pub fn sync(&self, path: &str) -> Result<(), DiskError> {
+        self.calls.call(Effect::Sync { path: path.into() })
+    }
+
+    /// Renames a file within its directory, replacing any existing file at the destination.
+    pub fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
+        self.calls.call(Effect::Rename { from: from.into(), to: to.into() })
+    }
+
+    /// Removes a file. Succeeds if the file doesn't exist.
+    pub fn remove(&self, path: &str) -> Result<(), DiskError> {
+        self.calls.call(Effect::Remove { path: path.into() })
+    }
+
+    /// Makes all file creations, renames and removals in a directory durable.
+    pub fn sync_dir(&self, dir: &str) -> Result<(), DiskError> {
+        self.calls.call(Effect::SyncDir { dir: dir.into() })
+    }
+
+    /// Returns the contents of a file, or `None` if it doesn't exist.
+    pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
+        self.calls.read(path)
+    }
+
+    /// Reads into `buffer`, starting at `offset`. Returns the number of bytes read, or `None` if
+    /// the file doesn't exist. The read is short only at the end of the file.
+    pub fn read_at(
+        &self,
+        path: &str,
+        offset: u64,
+        buffer: &mut [u8],
+    ) -> Result<Option<usize>, DiskError> {
+        self.calls.read_at(path, offset, buffer)
+    }
+
+    /// Returns the length of a file in bytes, or `None` if it doesn't exist.
+    pub fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
+        self.calls.len(path)
+    }
+
+    /// Returns the full paths of the files in a directory, in ascending order.
+    pub fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
+        self.calls.list(dir)
+    }
+}
+
+impl<M: 'static> Effects<M> {
+    /// Returns a synchronous file API for the node's disk.
+    #[must_use]
+    pub fn disk(&self) -> DiskHandle {
+        DiskHandle { calls: Rc::new(self.clone()) }
+    }
+}
+
+impl<M> DiskOps for Effects<M> {
+    /// Resolves any file effects queued earlier, then `effect`. If an earlier one fails, returns
+    /// its error without queuing `effect`.
+    fn call(&self, effect: FileEffect) -> Result<(), DiskError> {
+        assert!(
+            !self.is_submitting(),
+            "synchronous file operation while a submission is in flight; wait for \
+                 `Input::Completed` first"
+        );
+        self.shared.has_resolved.set(true);
+        self.resolve_pending().map_or(Ok(()), Err)?;
+        let DiskOutcome { ticket: number, result } = self.shared.files.resolve(&effect);
+        let called = ResolvedEffect {
+            effect,
+            ticket: number,
+            error: result.err(),
+            is_result_returned: true,
+        };
+        self.push(Effect::Resolved(Box::new(called)));
+        result
+    }
+
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
+        self.read(path)
+    }
+
+    fn read_at(&self, path: &str, at: u64, into: &mut [u8]) -> Result<Option<usize>, DiskError> {
+        self.read_at(path, at, into)
+    }
+
+    fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
+        self.file_len(path)
+    }
+
+    fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
+        self.list(dir)
+    }
+}
+
+/// Appends `effects` to `pending`, resolving the file effects among them until one fails. Returns
+/// that effect's error.
+fn resolve_each<M>(
+    pending: &mut VecDeque<Effect<M>>,
+    effects: VecDeque<Effect<M>>,
+    files: &dyn Files,
+) -> Option<DiskError> {
+    let mut failed = None;
+    for effect in effects {
+        if failed.is_some() || !effect.is_disk() {
+            pending.push_back(effect);
+            continue;
+        }
+        let effect = effect.into_file_effect();
+        let DiskOutcome { ticket: number, result } = files.resolve(&effect);
+        failed = result.err();
+        let called =
+            ResolvedEffect { effect, ticket: number, error: failed, is_result_returned: false };
+        pending.push_back(Effect::Resolved(Box::new(called)));
+    }
+    failed
+}
+
+/// Traces `path` backwards through the queued renames and removals.
+///
+/// Returns the path that the file currently has on disk (`None` if the queue removes it or renames
+/// it away) and the queued effects that modify its contents, oldest first.
+fn pending_changes<'a, M>(
+    pending: &'a VecDeque<Effect<M>>,
+    path: &str,
+) -> (Option<FilePath>, Vec<&'a Effect<M>>) {
+    let mut name: FilePath = path.into();
+    let mut changes = Vec::new();
+    let mut exists_on_disk = true;
+    for effect in pending.iter().rev() {
+        match effect {
+            Effect::Append { path, .. }
+            | Effect::Write { path, .. }
+            | Effect::Truncate { path, .. }
+                if *path == name =>
+            {
+                changes.push(effect);
+            }
+            Effect::Rename { from, to } if *to == name => name = from.clone(),
+            Effect::Rename { from, .. } if *from == name => {
+                exists_on_disk = false;
+                break;
+            }
+            Effect::Remove { path } if *path == name => {
+                exists_on_disk = false;
+                break;
+            }
+            _ => {}
+        }
+    }
+    changes.reverse();
+    (exists_on_disk.then_some(name), changes)
+}
+
+/// Applies a write, append or truncation to an in-memory copy of a file.
+fn apply<M>(effect: &Effect<M>, content: &mut Option<Vec<u8>>) {
+    match effect {
+        Effect::Append { data, .. } => content.get_or_insert_default().extend_from_slice(data),
+        Effect::Write { offset, data, .. } => {
+            let bytes = content.get_or_insert_default();
+            let start = usize::try_from(*offset).expect("offset fits in usize");
+            let end = start + data.len();
+            if bytes.len() < end {
+                bytes.resize(end, 0);
+            }
+            bytes[start..end].copy_from_slice(data);
+        }
+        Effect::Truncate { len, .. } => {
+            if let Some(bytes) = content {
+                bytes.truncate(usize::try_from(*len).unwrap_or(usize::MAX));
+            }
+        }
+        _ => unreachable!("`{}` does not modify file contents", effect.name()),
+    }
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    struct Fixed(BTreeMap<&'static str, &'static str>);
+
+    impl crate::Files for Fixed {
+        fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
+            Ok(self.0.get(path).map(|text| text.as_bytes().to_vec()))
+        }
+        fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
+            Ok(self.0.keys().filter(|k| parent_dir(k) == dir).map(|&k| k.into()).collect())
+        }
+        /// Fails every write.
+        fn resolve(&self, _: &FileEffect) -> crate::DiskOutcome {
+            crate::DiskOutcome { ticket: 1, result: Err(DiskError::Io) }
+        }
+    }
+
+    fn effects() -> Effects<()> {
+        Effects::new(Rc::new(Fixed(BTreeMap::from([("d/a", "hello"), ("d/b", "world")]))))
+    }
+
+    fn text(effects: &Effects<()>, path: &str) -> Option<String> {
+        effects.read(path).unwrap().map(|bytes| String::from_utf8(bytes).unwrap())
+    }
+
+    #[test]
+    fn reads_see_pending_writes() {
+        let effects = effects();
+        let storage = effects.clone();
+        storage.push(Effect::Append { path: "d/a".into(), data: b" you".to_vec() });
+        storage.push(Effect::Write { path: "d/a".into(), offset: 0, data: b"J".to_vec() });
+        assert_eq!(text(&effects, "d/a").unwrap(), "Jello you");
+        storage.push(Effect::Truncate { path: "d/a".into(), len: 2 });
+        assert_eq!(text(&effects, "d/a").unwrap(), "Je");
+        assert_eq!(text(&effects, "d/b").unwrap(), "world");
+    }
+
+    #[test]
+    fn read_at_sees_pending_writes() {
+        let effects = effects();
+        let part = |offset| {
+            let mut buffer = [0; 4];
+            let len = effects.read_at("d/a", offset, &mut buffer).unwrap().unwrap();
+            (String::from_utf8(buffer[..len].to_vec()).unwrap(), effects.file_len("d/a"))
+        };
+        assert_eq!(part(1), ("ello".into(), Ok(Some(5))));
+        effects.push(Effect::Append { path: "d/a".into(), data: b" you".to_vec() });
+        assert_eq!(part(3), ("lo y".into(), Ok(Some(9))));
+        assert_eq!((part(7).0, part(99).0), ("ou".into(), String::new()));
+        assert_eq!(effects.read_at("d/x", 0, &mut [0; 4]), Ok(None));
+    }
+
+    #[test]
+    fn submit_since_preserves_order_of_other_effects() {
+        let effects = effects();
+        effects.send(1, ());
+        let from = effects.len();
+        effects.push(Effect::Append { path: "d/a".into(), data: b"1".to_vec() });
+        effects.send(2, ());
+        effects.push(Effect::Sync { path: "d/a".into() });
+        assert!(effects.submit_since(from, 7));
+        assert!(!effects.submit_since(effects.len(), 8));
+        let submitted = vec![
+            Effect::Append { path: "d/a".into(), data: b"1".to_vec() },
+            Effect::Sync { path: "d/a".into() },
+        ];
+        let send = |to| Effect::Send { to, message: (), report: None };
+        assert_eq!(effects.pop(), Some(send(1)));
+        assert_eq!(effects.pop(), Some(send(2)));
+        assert_eq!(effects.pop(), Some(Effect::Submit { token: 7, effects: submitted }));
+        assert_eq!(effects.pop(), None);
+    }
+
+    #[test]
+    fn reads_see_pending_renames_and_removals() {
+        let effects = effects();
+        effects.push(Effect::Append { path: "d/t".into(), data: b"new".to_vec() });
+        effects.push(Effect::Rename { from: "d/t".into(), to: "d/a".into() });
+        effects.push(Effect::Remove { path: "d/b".into() });
+        assert_eq!(text(&effects, "d/a").unwrap(), "new");
+        assert_eq!(text(&effects, "d/t"), None);
+        assert_eq!(text(&effects, "d/b"), None);
+        effects.push(Effect::Append { path: "d/b".into(), data: b"!".to_vec() });
+        assert_eq!(text(&effects, "d/b").unwrap(), "!");
+        assert_eq!(effects.list("d").unwrap(), ["d/a".into(), "d/b".into()]);
+    }
+}

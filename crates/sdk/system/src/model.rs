@@ -8,11 +8,7 @@
 //! An operation is sent as an [`crate::Op::Call`] whose text has the form
 //! `model.operation argument`, for example `queue.enqueue 7`.
 
-mod counter;
-mod lock;
-mod queue;
-mod registers;
-mod set;
+mod built_in;
 
 use std::fmt;
 use std::panic::RefUnwindSafe;
@@ -76,7 +72,7 @@ impl CallKind {
 pub const READ: CallKind = CallKind::with_result("read");
 
 const BUILT_IN: [&dyn Model; 5] =
-    [&queue::Queue, &set::Set, &counter::Counter, &lock::Lock, &registers::Registers];
+    [&built_in::Queue, &built_in::Set, &built_in::Counter, &built_in::Lock, &built_in::Registers];
 
 /// Returns the built-in models. Custom models belong to the system under test that declares them.
 pub fn all() -> impl Iterator<Item = &'static dyn Model> {
