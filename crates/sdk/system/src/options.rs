@@ -192,7 +192,7 @@ pub enum OptionValue {
     Limit(Option<u64>),
     /// The value of an [`OptionKind::Delay`].
     Delay(Delay),
-    /// The value of a system-specific [`Kind::Duration`] option, in nanoseconds. Such an option is
+    /// The value of a system-specific [`OptionKind::Duration`] option, in nanoseconds. Such an option is
     /// parsed before its kind is known, so its value must carry the unit.
     Duration(u64),
 }

@@ -14,14 +14,14 @@
 //! # Example
 //!
 //! ```
-//! use squall_system::options::{Kind, MILLI, Value};
+//! use squall_system::options::{OptionKind, MILLI, OptionValue};
 //! use squall_system::{NodeSettings, SettingsSupport, Support, SystemOptions, system_options};
 //!
 //! system_options! {
 //!     /// Options of the example system.
 //!     pub struct MyOptions {
 //!         /// Maximum number of entries in one append message.
-//!         pub batch_size: u64 = 64, Kind::Int(1, 1024), per node;
+//!         pub batch_size: u64 = 64, OptionKind::Int(1, 1024), per node;
 //!     }
 //! }
 //!
@@ -34,7 +34,7 @@
 //!
 //! // The settings of a scenario with `[node] batch-size = 8`.
 //! let mut settings = NodeSettings::default();
-//! settings.options.set("batch-size", Value::Int(8));
+//! settings.options.set("batch-size", OptionValue::Int(8));
 //!
 //! assert_eq!(settings.options::<MyOptions>().batch_size, 8);
 //! assert_eq!(SUPPORT.unsupported(&settings), ["node.pre-vote"]);
@@ -149,7 +149,7 @@ pub struct OptionSpec {
     pub key: &'static str,
     /// A description for the schema and the key reference.
     pub about: &'static str,
-    /// The type and range: [`Kind::Flag`], [`Kind::Int`] or [`Kind::Duration`].
+    /// The type and range: [`OptionKind::Flag`], [`OptionKind::Int`] or [`OptionKind::Duration`].
     pub kind: OptionKind,
     /// The value that is used if the scenario does not set the option.
     pub default: OptionValue,
@@ -191,7 +191,7 @@ pub trait SystemOptions: Options {
 /// Declares a struct of system-specific options.
 ///
 /// Each field has a doc comment, a type (`bool`, `u32` or `u64`), a default and a
-/// [`Kind`](crate::options::Kind). Its key in scenarios is the field name with hyphens. Add
+/// [`OptionKind`](crate::options::OptionKind). Its key in scenarios is the field name with hyphens. Add
 /// `per node` if nodes may have different values, so that a `restart` fault can change the option.
 /// Fields in an optional `and { ... }` block have only a default, and scenarios cannot set them.
 ///
@@ -231,7 +231,7 @@ macro_rules! system_options {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support<T> {
     /// The system uses the scenario's value. It also applies changes made by `restart` faults, in
-    /// [`System::apply_overrides`](crate::System::configured).
+    /// [`System::apply_overrides`](crate::System::apply_overrides).
     Honored,
     /// The system uses this value, regardless of the scenario.
     Fixed(T),
@@ -316,7 +316,7 @@ impl SettingsSupport {
 
     /// Returns how the system treats a key of the `[node]` table, portable or not.
     ///
-    /// The fixed value of `election-ticks` and `heartbeat-ticks` is a [`Value::Duration`]. `tick`
+    /// The fixed value of `election-ticks` and `heartbeat-ticks` is a [`OptionValue::Duration`]. `tick`
     /// counts as honored if either of those two is.
     #[must_use]
     pub fn of(&self, key: &str) -> Support<OptionValue> {

@@ -37,7 +37,7 @@ impl ConfigOverrides {
 
     /// Overwrites the fields of `options` that this setup changes.
     ///
-    /// Call this from [`System::apply_overrides`](crate::System::configured), for the
+    /// Call this from [`System::apply_overrides`](crate::System::apply_overrides), for the
     /// [`PortableSettings`](crate::PortableSettings) and for the system's own options.
     pub fn apply<T: Options>(&self, options: &mut T) {
         crate::settings::assign(options, |key| self.get(key));

@@ -39,7 +39,7 @@
 //!
 //! ```
 //! use squall::Simulation;
-//! use squall::trace::Kind;
+//! use squall::trace::EventKind;
 //!
 //! let simulation = Simulation::new(squall::demo::sut(), "steady")
 //!     .set("cluster.clients", 2)
@@ -48,7 +48,7 @@
 //!
 //! assert!(report.passed());
 //! let operations = &report.history().unwrap().operations;
-//! let invocations = report.events().iter().filter(|e| matches!(e.kind, Kind::Invoke { .. }));
+//! let invocations = report.events().iter().filter(|e| matches!(e.kind, EventKind::Invoke { .. }));
 //! assert_eq!(invocations.count(), operations.len());
 //!
 //! // The same seed always produces the same events.
@@ -123,11 +123,11 @@
 //!
 //!     // The contract lists the faults that the system tolerates. Squall skips all others.
 //!     fn contract(_: &()) -> Contract {
-//!         Contract::LEAST
+//!         Contract::MINIMAL
 //!     }
 //!
 //!     fn boot(_: &(), _: Boot, effects: &Effects<()>) -> Result<Self, Halt> {
-//!         effects.note(Note::Role { role: Role::Leader, term: 1, leader: 1 });
+//!         effects.emit(RaftEvent::Role { role: Role::Leader, term: 1, leader: 1 });
 //!         Ok(Store(BTreeMap::new()))
 //!     }
 //!
@@ -141,13 +141,13 @@
 //!         effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Log });
 //!     }
 //!
-//!     fn view(&self) -> View {
+//!     fn status(&self) -> NodeStatus {
 //!         let voters = NodeSet::first(1);
-//!         View { role: Role::Leader, term: 1, leader: 1, voters, ..View::default() }
+//!         NodeStatus { role: Role::Leader, term: 1, leader: 1, voters, ..NodeStatus::default() }
 //!     }
 //!
-//!     fn summary(_: &()) -> Summary {
-//!         Summary::new(MessageKind::Other, 0)
+//!     fn summary(_: &()) -> MessageSummary {
+//!         MessageSummary::new(MessageKind::Other, 0)
 //!     }
 //! }
 //!

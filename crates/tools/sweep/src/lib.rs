@@ -8,8 +8,8 @@
 //!    Its ID is a hash of its contents, including the build of the binary.
 //! 2. A [`Shard`] selects the chunks that one machine runs. The [`workers`] module runs them in
 //!    child processes, so that a seed that crashes or hangs can't take down the sweep.
-//! 3. Each chunk produces a [`ChunkRecord`]: one [`Finding`] for every seed that didn't pass, and a
-//!    checksummed [`Footer`] with totals.
+//! 3. Each chunk produces a [`ChunkRecord`]: one [`SeedFinding`] for every seed that didn't pass, and a
+//!    checksummed [`ChunkFooter`] with totals.
 //! 4. A [`RecordSet`] collects and deduplicates records from any number of shards and attempts, and
 //!    [`merge()`] reduces it to a [`Summary`].
 //! 5. The summary is rendered as [`text`], or with [`markdown()`], [`html()`], [`junit()`] or
