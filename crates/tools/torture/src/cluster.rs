@@ -1,12 +1,9 @@
 //! The server processes of a run: starting and killing them, querying their status, and replacing a
 //! member that lost its disk.
 
-mod view;
-mod wipe;
-
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -17,7 +14,8 @@ use squall_scenario::Scenario;
 use squall_sim::KeyedRng;
 use squall_sim::partition::DirectedLink;
 use squall_system::{
-    AdminRequest, ConfChange, HaltReason, NodeId, NodeSet, Op, Output, ReadMode, Value,
+    AdminRequest, ConfChange, DiskFault, HaltReason, NodeId, NodeSet, Op, Output, ReadMode,
+    Transition, Value,
 };
 use squall_testbed::ClusterMembers;
 use squall_trace::{CrashKind, Event, EventKind, FaultId};
@@ -25,18 +23,22 @@ use squall_trace::{CrashKind, Event, EventKind, FaultId};
 use crate::api::{Api, RequestOutcome};
 use crate::binary::ServerBinary;
 use crate::links::LinkTable;
-use crate::ports::Ports;
 use crate::process::{Process, ProcessState};
 use crate::proxy::{Proxies, ProxyRoute};
 use crate::recorder::Recorder;
-pub(crate) use view::ServerStatus;
-use wipe::Wipe;
 
 /// Timeout for a status request or probe.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The key used for probes, which no workload client uses.
 const PROBE_KEY: &str = "squall-probe";
+
+/// Timeout for one membership change while replacing a wiped member.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+const FIRST: u16 = 10_000;
+
+const END: u16 = 30_000;
 
 /// All server processes of a run, including spares that have not been started.
 #[derive(Debug)]
@@ -294,6 +296,75 @@ impl Cluster {
     pub(crate) fn process(&mut self, id: NodeId) -> &mut Process {
         &mut self.processes[id as usize - 1]
     }
+
+    /// Plans a wipe of `node` if the cluster can tolerate one: `node` is a voter, no other wipe is
+    /// in progress, two other voters know its disk id, and a spare is available.
+    pub(crate) fn plan_wipe(&self, node: NodeId) -> Option<Wipe> {
+        if self.wipe.is_some() || !self.reports_status() {
+            return None;
+        }
+        let voters = self.roster()?.voters;
+        let knows =
+            |id: &NodeId| *id != node && self.status(*id).is_some_and(|view| view.knows_disks);
+        let witnesses = voters.intersection(self.up()).iter().filter(knows).count();
+        let successor =
+            self.processes.iter().find(|process| process.state == ProcessState::NotStarted)?.id;
+        (voters.contains(node) && witnesses >= 2).then_some(Wipe { node, successor })
+    }
+
+    /// Deletes the data directory of a process that is not running.
+    pub(crate) fn wipe(&mut self, wipe: Wipe, fault: FaultId) {
+        let node = wipe.node;
+        assert!(!self.process(node).is_up(), "n{node} must be stopped before its disk is wiped");
+        if let Err(error) = std::fs::remove_dir_all(&self.process(node).directory) {
+            eprintln!("warning: cannot delete the data directory of n{node}: {error}");
+        }
+        self.wipe = Some(wipe);
+        let kind =
+            EventKind::DiskFault { node, what: DiskFault::Wipe, fault, path: "".into(), bytes: 0 };
+        self.recorder.record(Event::NO_CAUSE, kind);
+    }
+
+    /// Describes the remaining step of a wipe in progress, if there is one.
+    pub(crate) fn pending_wipe(&self) -> Option<String> {
+        let Wipe { node, successor } = self.wipe?;
+        Some(match self.processes[node as usize - 1].state {
+            ProcessState::Rejected => {
+                format!("n{successor} has not yet replaced n{node}, which lost its disk")
+            }
+            _ => format!("n{node} lost its disk but was not rejected by its peers"),
+        })
+    }
+
+    /// Performs the next step in replacing a wiped member. A failed step is retried on the next
+    /// call.
+    pub(crate) fn replace_wiped(&mut self) {
+        let Some(Wipe { node, successor }) = self.wipe else { return };
+        if !matches!(self.process(node).state, ProcessState::Rejected | ProcessState::Removed) {
+            return;
+        }
+        self.process(node).state = ProcessState::Rejected;
+        let Some(roster) = self.roster().filter(|roster| roster.leader != 0) else { return };
+        let change = if roster.voters.union(roster.learners).contains(node) {
+            ConfChange::Remove(node)
+        } else if !roster.voters.contains(successor) {
+            if self.process(successor).state == ProcessState::NotStarted
+                && self.start(successor).is_err()
+            {
+                return;
+            }
+            ConfChange::AddVoter(successor)
+        } else {
+            if self.status(successor).is_some_and(|view| view.voters.contains(successor)) {
+                self.wipe = None;
+            }
+            return;
+        };
+        let admin =
+            AdminRequest::Reconfigure { changes: vec![change], transition: Transition::Auto };
+        let leader = self.process(roster.leader).url();
+        self.api.change(&leader, &admin, |id| self.address(id), CHANGE_TIMEOUT);
+    }
 }
 
 /// Creates the violation for an unexpected exit, which was recorded as `event`.
@@ -306,4 +377,96 @@ fn exit_violation(
     let signature = if status.code() == Some(101) { "sut/panic" } else { crate::EXIT };
     let message = format!("n{node} exited unexpectedly ({status}): {words}");
     crate::violation(signature, message).with_events(&[(node, event)])
+}
+
+/// A server's response to `/v1/status`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ServerStatus {
+    pub(crate) id: NodeId,
+    pub(crate) is_leader: bool,
+    pub(crate) term: u64,
+    pub(crate) commit: u64,
+    pub(crate) applied: u64,
+    /// The digest of the state at index `applied`.
+    pub(crate) digest: u64,
+    pub(crate) voters: NodeSet,
+    pub(crate) learners: NodeSet,
+    /// Whether the server knows the disk id of every member.
+    pub(crate) knows_disks: bool,
+}
+
+impl ServerStatus {
+    fn parse(id: NodeId, status: &serde_json::Value) -> Option<ServerStatus> {
+        let members = status["members"].as_array()?;
+        let with_vote = |vote| -> NodeSet {
+            let matching = members.iter().filter(|member| member["voter"].as_bool() == Some(vote));
+            matching.filter_map(|member| member["id"].as_u64()).collect()
+        };
+        Some(ServerStatus {
+            id,
+            is_leader: status["role"].as_str()? == "leader",
+            term: status["term"].as_u64()?,
+            commit: status["commit"].as_u64()?,
+            applied: status["applied"].as_u64()?,
+            digest: u64::from_str_radix(status["digest"].as_str()?, 16).ok()?,
+            voters: with_vote(true),
+            learners: with_vote(false),
+            knows_disks: members.iter().all(|member| member["disk"].is_string()),
+        })
+    }
+}
+
+/// A member that lost its disk and is waiting to be replaced.
+///
+/// The process restarts with its usual command line and an empty directory, and must detect the
+/// loss and exit. Only then is it removed and a spare added, so a cluster that wrongly accepts it
+/// never converges.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wipe {
+    node: NodeId,
+    /// The spare that will replace it.
+    successor: NodeId,
+}
+
+/// Hands out each free port once.
+#[derive(Debug)]
+pub(crate) struct Ports {
+    next: u16,
+    left: u16,
+}
+
+impl Ports {
+    /// Starts at a port derived from the process id, so that concurrent runs rarely collide.
+    pub(crate) fn new() -> Self {
+        let span = u32::from(END - FIRST);
+        let start = std::process::id().wrapping_mul(2_654_435_761) % span;
+        Ports { next: FIRST + start as u16, left: END - FIRST }
+    }
+
+    /// Binds a listener to the next free port.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no port is free, or if binding fails for another reason.
+    pub(crate) fn listener(&mut self) -> io::Result<TcpListener> {
+        loop {
+            let port = self.next;
+            self.next = if port + 1 == END { FIRST } else { port + 1 };
+            match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
+                Err(error) if error.kind() != io::ErrorKind::AddrInUse => return Err(error),
+                Err(error) if self.left == 0 => return Err(error),
+                Err(_) => self.left -= 1,
+                Ok(listener) => return Ok(listener),
+            }
+        }
+    }
+
+    /// Returns a port that is currently free, without keeping it bound.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no port is free, or if binding fails for another reason.
+    pub(crate) fn free(&mut self) -> io::Result<u16> {
+        Ok(self.listener()?.local_addr()?.port())
+    }
 }

@@ -30,7 +30,6 @@ mod credentials;
 mod limitations;
 pub mod links;
 mod nemesis;
-mod ports;
 mod process;
 pub mod proxy;
 mod recorder;

@@ -4,10 +4,6 @@
 //! each fault. Its targets are chosen when it starts, using a random stream keyed by the fault's
 //! id. Faults that would exceed the scenario's availability budget are reduced or skipped.
 
-mod network;
-mod process;
-mod stop;
-
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,14 +11,14 @@ use std::thread::Scope;
 use std::time::{Duration, Instant};
 
 use squall_scenario::{
-    Clog, Crash, CrashLoop, Disk, Fault, Flap, Links as LinksFault, MemberChange, Membership,
-    Partition, Pause, Plan, Reconfigure, Restart, Target, Transfer,
+    Clog, Crash, CrashLoop, CrashMode, Disk, Fault, Flap, LinkFault, LinkShape,
+    Links as LinksFault, MemberChange, Membership, Partition, Pause, Plan, Reconfigure, Restart,
+    Target, Transfer,
 };
 use squall_sim::partition::DirectedLink;
 use squall_sim::{KeyedRng, RngStream, StreamKey};
-use squall_system::{AdminRequest, Nanos, NodeId, NodeSet};
+use squall_system::{AdminRequest, ConfigOverrides, Nanos, NodeId, NodeSet};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId};
-use stop::Stopping;
 
 use crate::admin::Administrator;
 use crate::cluster::Cluster;
@@ -36,6 +32,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How often to replace wiped members and restart processes that exited but are still members.
 const MAINTENANCE_INTERVAL: Nanos = 1_000_000_000;
+
+/// How long a process may take to exit after SIGTERM. The simulator uses the same limit.
+const STOP_TIMEOUT: Nanos = 5_000_000_000;
+
+/// How often to check whether a stopping process has exited.
+const STOP_POLL_INTERVAL: Nanos = 10_000_000;
 
 /// Executes the faults of a plan at their scheduled times.
 pub(crate) struct Nemesis<'a> {
@@ -304,4 +306,314 @@ fn start(cluster: &mut Cluster, id: NodeId) {
         cluster.process(id).state = ProcessState::Down;
         eprintln!("warning: cannot start n{id}: {error}");
     }
+}
+
+impl Nemesis<'_> {
+    fn partition(
+        &mut self,
+        number: FaultId,
+        shape: &LinkShape,
+        duration: Nanos,
+        stream: &mut RngStream,
+    ) {
+        if let Some(pairs) = self.start_link_fault(number, shape, "partition", None, stream) {
+            self.links.cut(number, pairs);
+            self.schedule_end(number, duration);
+        }
+    }
+
+    /// Holds all data on the links selected by `shape` until the fault ends.
+    fn clog(
+        &mut self,
+        number: FaultId,
+        shape: &LinkShape,
+        duration: Nanos,
+        stream: &mut RngStream,
+    ) {
+        if let Some(pairs) = self.start_link_fault(number, shape, "clog", None, stream) {
+            self.links.clog(number, pairs);
+            self.schedule_end(number, duration);
+        }
+    }
+
+    fn start_flapping(
+        &mut self,
+        number: FaultId,
+        shape: &LinkShape,
+        period: Nanos,
+        duration: Nanos,
+        stream: &mut RngStream,
+    ) {
+        if let Some(pairs) = self.start_link_fault(number, shape, "flap", Some(period), stream) {
+            self.flapping.push((number, pairs, false));
+            self.flap(number);
+            self.schedule_end(number, duration);
+        }
+    }
+
+    /// Toggles a flapping partition and schedules the next toggle.
+    fn flap(&mut self, number: FaultId) {
+        let Fault::Flap(Flap { period, .. }) = self.plan.faults[number as usize - 1].fault else {
+            return;
+        };
+        let flapping = self.flapping.iter_mut().find(|(fault, ..)| *fault == number);
+        let Some((_, pairs, on)) = flapping else { return };
+        *on = !*on;
+        if *on {
+            self.links.cut(number, pairs.clone());
+        } else {
+            self.links.end(number);
+        }
+        self.schedule_at(self.recorder.now() + period, NemesisAction::Flap(number));
+    }
+
+    fn change_links(&mut self, number: FaultId, change: &LinkFault, duration: Nanos) {
+        let Some(change) = limitations::conditions_override(change) else { return };
+        self.fault_started(number, "links", FaultDetail::new("all links"));
+        self.links.override_conditions(number, change);
+        self.schedule_end(number, duration);
+    }
+
+    /// Resolves `shape` to links and records the start of the fault. Returns `None` if the fault
+    /// would exceed the availability budget.
+    fn start_link_fault(
+        &mut self,
+        number: FaultId,
+        shape: &LinkShape,
+        name: &'static str,
+        every: Option<Nanos>,
+        stream: &mut RngStream,
+    ) -> Option<Vec<DirectedLink>> {
+        let all: NodeSet = self.cluster().processes.iter().map(|process| process.id).collect();
+        let victim = |target, stream: &mut RngStream| self.targets(target, stream).iter().next();
+        if all.len() < 2 {
+            return None;
+        }
+        let (pairs, detail) = squall_testbed::resolve_shape(shape, all, victim, stream);
+        if !self.within_budget(NodeSet::EMPTY, &pairs) {
+            return None;
+        }
+        let detail = every.into_iter().fold(detail, |detail, every| detail.with("every_ns", every));
+        self.fault_started(number, name, detail);
+        Some(pairs)
+    }
+
+    /// Takes the targeted processes down. Each restarts on its own directory after `down`, with the
+    /// overrides in `setup` if given.
+    fn crash(
+        &mut self,
+        number: FaultId,
+        target: Target,
+        how: CrashMode,
+        setup: Option<&ConfigOverrides>,
+        down: Nanos,
+        stream: &mut RngStream,
+    ) {
+        let victims = self.victims(target, stream);
+        if victims.is_empty() {
+            return;
+        }
+        let name = if setup.is_some() { "restart" } else { "crash" };
+        let way = if how == CrashMode::Stop { "stop" } else { "kill" };
+        self.fault_started(number, name, FaultDetail::for_nodes(way, victims));
+        for id in victims.iter() {
+            if let Some(setup) = setup {
+                self.cluster().process(id).overrides = setup.clone();
+            }
+            self.take_down(id, how, number, down);
+        }
+    }
+
+    /// Kills one process and deletes its data directory. The process restarts after `down`.
+    fn wipe(&mut self, number: FaultId, target: Target, down: Nanos, stream: &mut RngStream) {
+        let is_allowed = self.plan.scenario.budget.data_loss > 0;
+        let victim = self.victims(target, stream).iter().next();
+        let Some(id) = victim.filter(|_| is_allowed) else { return };
+        let Some(wipe) = self.cluster().plan_wipe(id) else { return };
+        self.fault_started(
+            number,
+            "disk",
+            FaultDetail::for_nodes("wipe", [id].into_iter().collect()),
+        );
+        self.kill(id, number, down);
+        self.cluster().wipe(wipe, number);
+    }
+
+    /// Kills or stops a process, and restarts it after `down`.
+    fn take_down(&mut self, id: NodeId, how: CrashMode, fault: FaultId, down: Nanos) {
+        match how {
+            CrashMode::Power | CrashMode::Kill => self.kill(id, fault, down),
+            CrashMode::Stop => self.terminate(id, fault, down),
+        }
+    }
+
+    fn kill(&mut self, id: NodeId, fault: FaultId, down: Nanos) {
+        let mut cluster = self.cluster();
+        cluster.kill(id, fault);
+        let incarnation = cluster.process(id).incarnation;
+        drop(cluster);
+        self.schedule_at(self.recorder.now() + down, NemesisAction::Restart(id, incarnation));
+    }
+
+    fn restart(&mut self, id: NodeId, incarnation: u64) {
+        let mut cluster = self.cluster();
+        let process = cluster.process(id);
+        if process.state != ProcessState::Down || process.incarnation != incarnation {
+            return;
+        }
+        start(&mut cluster, id);
+        drop(cluster);
+        let now = self.recorder.now();
+        let looping =
+            self.looping.iter_mut().find(|(_, node, until, _)| *node == id && now < *until);
+        let Some((fault, _, _, stream)) = looping else { return };
+        let fault = *fault;
+        let up = match self.plan.faults[fault as usize - 1].fault {
+            Fault::CrashLoop(CrashLoop { up, .. }) => stream.between(up.0, up.1),
+            _ => return,
+        };
+        self.schedule_at(now + up, NemesisAction::CrashAgain(id, fault));
+    }
+
+    /// Crashes and restarts the targeted processes repeatedly until the fault ends.
+    fn start_crash_loop(
+        &mut self,
+        number: FaultId,
+        target: Target,
+        how: CrashMode,
+        up: (Nanos, Nanos),
+        duration: Nanos,
+        stream: &mut RngStream,
+    ) {
+        let victims = self.victims(target, stream);
+        if victims.is_empty() {
+            return;
+        }
+        self.fault_started(number, "crash-loop", FaultDetail::for_nodes("", victims));
+        let until = self.recorder.now() + duration;
+        for id in victims.iter() {
+            let mut own = self.rng.stream(StreamKey::Crash { node: id, number: number.into() });
+            let down = own.between(up.0, up.1);
+            self.looping.push((number, id, until, own));
+            self.take_down(id, how, number, down);
+        }
+        self.schedule_end(number, duration);
+    }
+
+    fn crash_again(&mut self, id: NodeId, fault: FaultId) {
+        let Fault::CrashLoop(CrashLoop { how, up, .. }) =
+            self.plan.faults[fault as usize - 1].fault
+        else {
+            return;
+        };
+        let looping = self.looping.iter_mut().find(|(of, node, ..)| (*of, *node) == (fault, id));
+        let Some((.., stream)) = looping else { return };
+        let down = stream.between(up.0, up.1);
+        if self.cluster().process(id).is_up() {
+            self.take_down(id, how, fault, down);
+        }
+    }
+
+    /// Pauses the targeted processes with SIGSTOP until the fault ends.
+    fn pause(&mut self, number: FaultId, target: Target, duration: Nanos, stream: &mut RngStream) {
+        let victims = self.victims(target, stream);
+        if victims.is_empty() {
+            return;
+        }
+        self.fault_started(number, "pause", FaultDetail::for_nodes("", victims));
+        let mut cluster = self.cluster();
+        for id in victims.iter() {
+            cluster.process(id).pause(number);
+        }
+        drop(cluster);
+        self.schedule_end(number, duration);
+    }
+
+    /// Returns as many of the nodes that match `target` as the availability budget allows.
+    fn victims(&self, target: Target, stream: &mut RngStream) -> NodeSet {
+        let mut victims = NodeSet::EMPTY;
+        for id in self.targets(target, stream).iter() {
+            let more = victims.union([id].into_iter().collect());
+            if self.within_budget(more, &[]) {
+                victims = more;
+            }
+        }
+        victims
+    }
+
+    /// Returns whether the availability budget allows taking these nodes and links down in addition
+    /// to the current faults.
+    fn within_budget(&self, taken: NodeSet, cut: &[DirectedLink]) -> bool {
+        let Some(max_unavailable) = self.plan.scenario.budget.unavailable else { return true };
+        let cluster = self.cluster();
+        let is_member = |state| {
+            !matches!(
+                state,
+                ProcessState::NotStarted | ProcessState::Removed | ProcessState::Rejected
+            )
+        };
+        let members = cluster.processes.iter().filter(|process| is_member(process.state));
+        let members: NodeSet = members.map(|process| process.id).collect();
+        let loops: NodeSet = self.looping.iter().map(|(_, node, ..)| *node).collect();
+        let up = cluster.up().intersection(members).difference(taken).difference(loops);
+        let mut cuts = self.links.blocked_links();
+        cuts.extend_from_slice(cut);
+        // A flapping partition counts even while it is momentarily healed.
+        cuts.extend(self.flapping.iter().flat_map(|(_, pairs, _)| pairs.clone()));
+        squall_testbed::unavailable(members, up, |pair| cuts.contains(&pair)).len() as u64
+            <= max_unavailable
+    }
+
+    /// Sends SIGTERM to a process, unless it is already stopping or down.
+    fn terminate(&mut self, node: NodeId, fault: FaultId, down: Nanos) {
+        let mut cluster = self.cluster();
+        let process = cluster.process(node);
+        if process.is_stopping || !process.is_up() {
+            return;
+        }
+        process.terminate();
+        let incarnation = process.incarnation;
+        drop(cluster);
+        let now = self.recorder.now();
+        let until = now + STOP_TIMEOUT;
+        self.schedule_at(
+            now + STOP_POLL_INTERVAL,
+            NemesisAction::PollStop(Stopping { node, incarnation, fault, down, until }),
+        );
+    }
+
+    /// Schedules the restart of a stopping process once it has exited, and kills it if it misses
+    /// its deadline.
+    fn poll_stop(&mut self, stopping: Stopping) {
+        let Stopping { node, incarnation, fault, down, until } = stopping;
+        let mut cluster = self.cluster();
+        cluster.reap();
+        let process = cluster.process(node);
+        let (is_up, is_same) = (process.is_up(), process.incarnation == incarnation);
+        drop(cluster);
+        let now = self.recorder.now();
+        match (is_same, is_up) {
+            // Another fault has already killed and restarted the process.
+            (false, _) => {}
+            (true, false) => {
+                self.schedule_at(now + down, NemesisAction::Restart(node, incarnation))
+            }
+            (true, true) if now >= until => self.kill(node, fault, down),
+            (true, true) => {
+                self.schedule_at(now + STOP_POLL_INTERVAL, NemesisAction::PollStop(stopping))
+            }
+        }
+    }
+}
+
+/// A process that has been sent SIGTERM.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Stopping {
+    node: NodeId,
+    incarnation: u64,
+    fault: FaultId,
+    /// How long the process stays down after it exits.
+    down: Nanos,
+    /// The deadline after which the process is killed.
+    until: Nanos,
 }

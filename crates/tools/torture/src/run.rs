@@ -4,10 +4,6 @@
 //! members to converge. It then kills and restarts every process, and finishes with a read of every
 //! key and a write by every client.
 
-mod ballast;
-mod closing;
-mod settled;
-
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,17 +12,18 @@ use std::time::{Duration, Instant};
 use squall_history::{History, HistoryBuilder, OpId, Violation};
 use squall_scenario::Plan;
 use squall_sim::KeyedRng;
+use squall_system::{Key, NodeSet, Op, Output, ReadMode, Value};
 use squall_trace::{Event, EventKind, Phase};
 
 use crate::admin::Administrator;
-use crate::api::Api;
+use crate::api::{Api, RequestOutcome};
 use crate::binary::{ServerBinary, ServerInterface};
 use crate::client::{Client, ClientContext};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ServerStatus};
 use crate::credentials::Credentials;
 use crate::links::{LinkTable, ProxyConditions};
 use crate::nemesis::Nemesis;
-use crate::process::Process;
+use crate::process::{Process, ProcessState};
 use crate::proxy::Proxies;
 use crate::recorder::Recorder;
 
@@ -38,6 +35,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a process may take to exit after the final SIGTERM.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout for one read or write of filler data.
+const FILLER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Options for a torture run that are not part of the scenario.
 #[derive(Clone, Debug, Default)]
@@ -278,6 +278,156 @@ impl Run<'_> {
     fn cluster(&self) -> MutexGuard<'_, Cluster> {
         self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Waits until there is a leader and all members have the same state. Returns a violation on
+    /// timeout.
+    fn await_convergence(&self, when: &str) -> Result<Vec<Violation>, TortureError> {
+        let timeout = TIMEOUT.max(Duration::from_nanos(self.plan.scenario.limits.settle));
+        let begun = Instant::now();
+        loop {
+            self.start_missing();
+            let disagreement = self.disagreement();
+            if disagreement.is_none() {
+                let took = begun.elapsed().as_millis();
+                (self.log)(&format!("converged {when} in {took} ms"));
+                return Ok(Vec::new());
+            }
+            if let Some(words) = disagreement.filter(|_| begun.elapsed() > timeout) {
+                let message = format!(
+                    "{when}, the members did not converge within {}s: {words}",
+                    timeout.as_secs()
+                );
+                return Ok(vec![self.finding(crate::NOT_SETTLED, message, Vec::new())]);
+            }
+            self.sleep(POLL_INTERVAL)?;
+        }
+    }
+
+    /// Starts the processes that are down, and those that exited as removed but are members again.
+    fn start_missing(&self) {
+        let mut cluster = self.cluster();
+        cluster.reap();
+        cluster.replace_wiped();
+        let removed =
+            cluster.processes.iter().filter(|p| p.state == ProcessState::Removed).map(|p| p.id);
+        let removed: NodeSet = removed.collect();
+        let members = if removed.is_empty() { None } else { cluster.roster() };
+        let members = members.map_or(NodeSet::EMPTY, |r| r.voters.union(r.learners));
+        let down = cluster.processes.iter().filter(|p| p.state == ProcessState::Down).map(|p| p.id);
+        let down: NodeSet = down.collect();
+        for id in down.union(removed.intersection(members)).iter() {
+            if let Err(error) = cluster.start(id) {
+                (self.log)(&format!("cannot start n{id}: {error}"));
+            }
+        }
+    }
+
+    /// Describes why the cluster has not converged, or returns `None` if it has.
+    fn disagreement(&self) -> Option<String> {
+        let cluster = self.cluster();
+        if !cluster.reports_status() {
+            return cluster.probe_replication();
+        }
+        let views: Vec<ServerStatus> =
+            cluster.up().iter().filter_map(|id| cluster.status(id)).collect();
+        let message = || views.iter().map(describe_status).collect::<Vec<_>>().join("; ");
+        cluster.pending_wipe().or_else(|| (!has_converged(&views)).then(message))
+    }
+
+    /// Writes `count` filler values of 1 MiB each.
+    ///
+    /// They are kept out of the in-memory history. Because they never change, reading them back is
+    /// a sufficient check.
+    fn write_filler(&self, count: u64) -> Result<(), TortureError> {
+        for (key, value) in (0..count).map(filler_pair) {
+            if self.execute_on_leader(&Op::Put { key, value })?.is_none() {
+                return Err(TortureError::Environment(
+                    "the cluster did not accept the filler data".into(),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the filler values back, and returns a violation for the first one that is wrong or
+    /// unreadable.
+    fn verify_filler(&self, count: u64) -> Result<Option<Violation>, TortureError> {
+        for (key, value) in (0..count).map(filler_pair) {
+            let message =
+                format!("filler key {} is unreadable or has the wrong value", key.escape_ascii());
+            if self.execute_on_leader(&Op::Get { key })? != Some(Output::Value(Some(value))) {
+                return Ok(Some(self.finding(crate::FINAL_READ, message, Vec::new())));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Retries `op` on the leader until it succeeds. Returns `None` on timeout.
+    fn execute_on_leader(&self, op: &Op) -> Result<Option<Output>, TortureError> {
+        let begun = Instant::now();
+        self.sleep(Duration::ZERO)?;
+        while begun.elapsed() < TIMEOUT {
+            let leader = self.cluster().roster().map_or(0, |roster| roster.leader);
+            if leader != 0 {
+                let server = self.cluster().process(leader).url();
+                let answer =
+                    self.api.execute(&server, op, ReadMode::ReadIndex, None, FILLER_TIMEOUT);
+                if let RequestOutcome::Succeeded(done) = answer {
+                    return Ok(Some(done.output));
+                }
+            }
+            self.sleep(POLL_INTERVAL)?;
+        }
+        Ok(None)
+    }
+
+    /// Reads every key, dividing the keys among the clients.
+    fn final_reads(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, TortureError> {
+        self.phase(Phase::FinalReads);
+        let reads = squall_testbed::final_reads(&self.plan.scenario.workload);
+        let keys = reads.len();
+        let count = clients.len();
+        let missing: Vec<OpId> = std::thread::scope(|scope| {
+            let readers = clients.iter_mut().enumerate().map(|(index, client)| {
+                let share = reads.iter().skip(index).step_by(count).cloned().collect();
+                scope.spawn(move || client.read_all(share, TIMEOUT))
+            });
+            let readers: Vec<_> = readers.collect();
+            readers
+                .into_iter()
+                .flat_map(|reader| reader.join().expect("a client thread panicked"))
+                .collect()
+        });
+        if self.stop.load(Ordering::Relaxed) {
+            return Err(TortureError::Interrupted);
+        }
+        if missing.is_empty() {
+            return Ok(Vec::new());
+        }
+        let message = format!(
+            "{} of {keys} keys could not be read after all faults were healed",
+            missing.len()
+        );
+        Ok(vec![self.finding(crate::FINAL_READ, message, missing)])
+    }
+    /// Has every client complete a write, as the simulator does, because a cluster that only serves
+    /// reads has not recovered.
+    fn final_writes(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, TortureError> {
+        self.phase(Phase::FinalWrites);
+        let missing = write_all(clients, TIMEOUT);
+        if self.stop.load(Ordering::Relaxed) {
+            return Err(TortureError::Interrupted);
+        }
+        if missing.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (count, clients) = (missing.len(), clients.len());
+        let message = format!(
+            "{count} of {clients} clients could not complete a write after all faults were \
+                 healed"
+        );
+        Ok(vec![self.finding(crate::FINAL_WRITE, message, missing)])
+    }
 }
 
 fn report(recorder: &Recorder, proxies: &Proxies, findings: Vec<Violation>) -> TortureReport {
@@ -292,5 +442,149 @@ fn report(recorder: &Recorder, proxies: &Proxies, findings: Vec<Violation>) -> T
         findings,
         connections: (count(&traffic.connections), count(&traffic.broken)),
         bytes: count(&traffic.bytes),
+    }
+}
+
+/// Returns whether there is exactly one leader, and every member has its term, voters and state
+/// digest and has applied up to its commit index.
+fn has_converged(views: &[ServerStatus]) -> bool {
+    let leaders: Vec<&ServerStatus> = views.iter().filter(|view| view.is_leader).collect();
+    let [leader] = leaders[..] else { return false };
+    let members = leader.voters.union(leader.learners);
+    let agrees = |view: &ServerStatus| {
+        (view.voters, view.digest) == (leader.voters, leader.digest)
+            && (view.term, view.applied) == (leader.term, leader.commit)
+    };
+    members.iter().all(|id| views.iter().any(|view| view.id == id && agrees(view)))
+}
+
+/// Formats a server's status for a violation message.
+fn describe_status(view: &ServerStatus) -> String {
+    let leads = if view.is_leader { " (leader)" } else { "" };
+    let ServerStatus { id, term, commit, applied, digest, voters, .. } = view;
+    format!(
+        "n{id}{leads} in term {term}, commit {commit}, applied {applied}, digest \
+             {digest:04x}, voters {voters}"
+    )
+}
+
+fn filler_pair(number: u64) -> (Key, Value) {
+    (format!("squall-ballast-{number}").into(), format!("{number:015} ").repeat(1 << 16).into())
+}
+
+/// Runs the final writes of all clients concurrently. Returns the last attempt of each client that
+/// did not succeed.
+fn write_all(clients: &mut [Client<'_>], within: Duration) -> Vec<OpId> {
+    std::thread::scope(|scope| {
+        let writers = clients.iter_mut().map(|client| scope.spawn(|| client.final_write(within)));
+        let writers: Vec<_> = writers.collect();
+        writers
+            .into_iter()
+            .filter_map(|writer| writer.join().expect("a client thread panicked"))
+            .collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{Api, Protocol};
+    use crate::client::ClientContext;
+    use crate::recorder::Recorder;
+    use squall_sim::KeyedRng;
+    use std::io::{BufRead, BufReader, Read, Write};
+    use std::net::{TcpListener, TcpStream};
+    use std::sync::atomic::AtomicBool;
+
+    fn view(id: u64, leads: bool, applied: u64) -> ServerStatus {
+        let voters = NodeSet::first_n(3);
+        let learners = NodeSet::EMPTY;
+        ServerStatus {
+            id,
+            is_leader: leads,
+            term: 2,
+            commit: 9,
+            applied,
+            digest: 5,
+            voters,
+            learners,
+            knows_disks: true,
+        }
+    }
+
+    #[test]
+    fn convergence_requires_all_members_to_match_the_leader() {
+        let settled = [view(1, false, 9), view(2, true, 9), view(3, false, 9)];
+        assert!(has_converged(&settled));
+        assert!(!has_converged(&settled[..2]), "n3 is missing");
+        assert!(!has_converged(&[view(1, false, 8), view(2, true, 9), view(3, false, 9)]));
+        assert!(!has_converged(&[view(1, false, 9), view(2, false, 9), view(3, false, 9)]));
+        assert!(!has_converged(&[view(1, true, 9), view(2, true, 9), view(3, false, 9)]));
+        let other = ServerStatus { digest: 6, ..view(3, false, 9) };
+        assert!(
+            !has_converged(&[view(1, false, 9), view(2, true, 9), other]),
+            "n3 has a different digest"
+        );
+        assert!(!has_converged(&[]));
+    }
+
+    const ACCEPTED: &str = "204 No Content\r\n";
+
+    const REFUSED: &str = "503 Service Unavailable\r\nRaftkv-Outcome: failed\r\n";
+
+    const TOO_LARGE: &str = "413 Payload Too Large\r\nRaftkv-Outcome: failed\r\n";
+
+    /// Starts a server that sends the same response to every request, and returns its URL.
+    fn serve(answer: &'static str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is available");
+        let server = format!("http://{}", listener.local_addr().expect("bound"));
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let _ = respond(stream, answer);
+            }
+        });
+        server
+    }
+
+    fn respond(mut stream: TcpStream, answer: &str) -> std::io::Result<()> {
+        let mut request = BufReader::new(stream.try_clone()?);
+        let (mut line, mut length) = (String::new(), 0);
+        while request.read_line(&mut line)? > 2 {
+            let header = line.to_ascii_lowercase();
+            let value = header.strip_prefix("content-length:").map(str::trim);
+            length = value.and_then(|text| text.parse().ok()).unwrap_or(length);
+            line.clear();
+        }
+        request.read_exact(&mut vec![0; length])?;
+        write!(stream, "HTTP/1.1 {answer}Connection: close\r\nContent-Length: 0\r\n\r\n")
+    }
+
+    /// Returns how many of two clients fail their final write against a server that always gives
+    /// the same response.
+    fn missing(answer: &'static str, mix: &str) -> usize {
+        let workload = format!("mix = {mix}\nsessions = false\nop-timeout = '50ms'\n");
+        let text = format!("about = 'x'\n[workload]\n{workload}");
+        let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
+            .expect("the scenario is valid");
+        let (never, servers) = (AtomicBool::new(false), [serve(answer)]);
+        let context = ClientContext {
+            workload: &scenario.workload,
+            recorder: &Recorder::new(),
+            servers: &servers,
+            phase_ended: &never,
+            stop: &never,
+        };
+        let api = Api::new(&Protocol::Raftkv, None);
+        let client = |id| Client::new(&context, id, &KeyedRng::new(1), api.clone());
+        write_all(&mut [client(1), client(2)], Duration::from_millis(200)).len()
+    }
+
+    #[test]
+    fn rejected_final_writes_are_reported() {
+        let writes = "{ get = 1, put = 1 }";
+        assert_eq!(missing(ACCEPTED, writes), 0);
+        assert_eq!(missing(REFUSED, writes), 2);
+        assert_eq!(missing(TOO_LARGE, writes), 0, "an oversized write is not a liveness failure");
+        assert_eq!(missing(REFUSED, "{ get = 1 }"), 0, "a read-only workload has no final writes");
     }
 }
