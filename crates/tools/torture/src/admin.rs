@@ -106,12 +106,12 @@ impl Administrator<'_> {
         let addresses: Vec<String> =
             cluster.processes.iter().map(|process| cluster.address(process.id)).collect();
         drop(cluster);
-        let answer =
+        let outcome =
             self.api.change(&server, admin, |id| addresses[id as usize - 1].clone(), within);
-        if answer == RequestOutcome::Succeeded(()) {
+        if outcome == RequestOutcome::Succeeded(()) {
             self.cluster().record_change(admin);
         }
-        answer
+        outcome
     }
 
     fn cluster(&self) -> MutexGuard<'_, Cluster> {

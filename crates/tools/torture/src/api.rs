@@ -57,12 +57,12 @@ pub(crate) enum Protocol {
 #[derive(Clone, Debug)]
 pub(crate) struct Api {
     agent: Agent,
-    dialect: Protocol,
+    protocol: Protocol,
     token: Option<String>,
 }
 
 impl Api {
-    pub(crate) fn new(dialect: &Protocol, credentials: Option<&Credentials>) -> Self {
+    pub(crate) fn new(protocol: &Protocol, credentials: Option<&Credentials>) -> Self {
         let mut config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
@@ -73,7 +73,7 @@ impl Api {
             config = credentials.trust(config);
         }
         let token = credentials.map(|credentials| credentials.token.clone());
-        Api { agent: config.build().new_agent(), dialect: dialect.clone(), token }
+        Api { agent: config.build().new_agent(), protocol: protocol.clone(), token }
     }
 
     /// Sends a key-value operation to `server`.
@@ -85,7 +85,7 @@ impl Api {
         session: Option<SessionSeq>,
         within: Duration,
     ) -> RequestOutcome<OpResult> {
-        if let Protocol::Spec(spec) = &self.dialect {
+        if let Protocol::Spec(spec) = &self.protocol {
             return self.execute_with_spec(spec, server, op, within);
         }
         let uri = format!("{server}/v1/kv/{}{}", escaped(op.key()), query(op, read));
@@ -155,7 +155,7 @@ impl Api {
         within: Duration,
     ) -> RequestOutcome<()> {
         let mut sent = RequestOutcome::Refused { why: "unsupported", leader: None };
-        let requests = match &self.dialect {
+        let requests = match &self.protocol {
             Protocol::Raftkv => Some(raftkv_admin_requests(server, admin, address)),
             Protocol::Spec(spec) => spec_admin_requests(spec, server, admin, address),
         };

@@ -40,7 +40,7 @@ pub struct ServerBinary {
     interface: ServerInterface,
     flags: Vec<String>,
     settings: NodeSettings,
-    dialect: Protocol,
+    protocol: Protocol,
     /// If set, clients use TLS and a token.
     pub(crate) credentials: Option<Credentials>,
 }
@@ -59,12 +59,12 @@ impl ServerBinary {
             // Make the server exit if the harness dies.
             "--stop-with-stdin".to_owned(),
         ];
-        let mut dialect = match &interface {
+        let mut protocol = match &interface {
             ServerInterface::Raftkv => Protocol::Raftkv,
             ServerInterface::Spec(spec) => Protocol::Spec(Arc::clone(spec)),
         };
         if scenario.profile == Profile::Raftexample && interface == ServerInterface::Raftkv {
-            dialect = Protocol::Spec(Arc::new(ServerSpec::raftexample()));
+            protocol = Protocol::Spec(Arc::new(ServerSpec::raftexample()));
             flags.extend(["--compat".to_owned(), "raftexample".to_owned()]);
         }
         ServerBinary {
@@ -72,7 +72,7 @@ impl ServerBinary {
             interface,
             flags,
             settings: scenario.node_settings(),
-            dialect,
+            protocol,
             credentials: None,
         }
     }
@@ -97,7 +97,7 @@ impl ServerBinary {
 
     /// Creates an HTTP client for this server's API.
     pub(crate) fn api(&self) -> Api {
-        Api::new(&self.dialect, self.credentials.as_ref())
+        Api::new(&self.protocol, self.credentials.as_ref())
     }
 
     /// Builds the command that starts `process`. `peers` holds an `ID=URL` proxy address for each
@@ -159,11 +159,11 @@ impl ServerBinary {
         peers: &[String],
         joins: bool,
     ) -> Command {
-        let dialed = |id: u64| {
+        let url_of = |id: u64| {
             let url = peers.iter().find_map(|peer| peer.strip_prefix(&format!("{id}=")));
             url.unwrap_or(&cluster[id as usize - 1])
         };
-        let urls: Vec<&str> = (1..=cluster.len() as u64).map(dialed).collect();
+        let urls: Vec<&str> = (1..=cluster.len() as u64).map(url_of).collect();
         let (id, port) = (process.id.to_string(), process.http.port().to_string());
         let (cluster, data) = (urls.join(","), process.directory.display().to_string());
         let values =

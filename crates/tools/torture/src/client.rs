@@ -92,7 +92,7 @@ impl<'a> Client<'a> {
 
     /// Issues operations until the fault phase ends. Scripted times are relative to `begun`, like
     /// those of faults.
-    pub(crate) fn run_workload(&mut self, begun: Nanos) {
+    pub(crate) fn run_workload(&mut self, started_at: Nanos) {
         let workload = self.context.workload;
         if !workload.script.is_empty() {
             let id = self.id;
@@ -100,7 +100,7 @@ impl<'a> Client<'a> {
                 .script
                 .iter()
                 .filter(|op| op.client == id)
-                .for_each(|op| self.run_scripted(op, begun));
+                .for_each(|op| self.run_scripted(op, started_at));
             return;
         }
         let mut due = Instant::now();
@@ -117,8 +117,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    fn run_scripted(&mut self, scripted: &ScriptedOp, begun: Nanos) {
-        if self.sleep_until(self.context.recorder.instant(begun + scripted.at)) {
+    fn run_scripted(&mut self, scripted: &ScriptedOp, started_at: Nanos) {
+        if self.sleep_until(self.context.recorder.instant(started_at + scripted.at)) {
             self.target = scripted.to.unwrap_or(self.target);
             self.run_operation(scripted.op.clone(), None, self.context.workload.op_timeout);
         }

@@ -36,9 +36,9 @@ const PROBE_KEY: &str = "squall-probe";
 /// Timeout for one membership change while replacing a wiped member.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
-const FIRST: u16 = 10_000;
+const FIRST_PORT: u16 = 10_000;
 
-const END: u16 = 30_000;
+const END_PORT: u16 = 30_000;
 
 /// All server processes of a run, including spares that have not been started.
 #[derive(Debug)]
@@ -85,11 +85,11 @@ impl Cluster {
             processes.push(process);
         }
         let mut routes = Vec::new();
-        let mut dialed = BTreeMap::new();
+        let mut proxy_addresses = BTreeMap::new();
         for from in 1..=count {
             for to in (1..=count).filter(|to| *to != from) {
                 let listener = ports.listener()?;
-                dialed.insert((from, to), listener.local_addr()?);
+                proxy_addresses.insert((from, to), listener.local_addr()?);
                 let target = processes[to as usize - 1].peer;
                 routes.push(ProxyRoute { link: (from, to), listener, target });
             }
@@ -97,7 +97,7 @@ impl Cluster {
         let proxies = Proxies::start(routes, Arc::clone(links), rng)?;
         let cluster = Cluster {
             processes,
-            proxy_addresses: dialed,
+            proxy_addresses,
             wipe: None,
             api: program.api(),
             program,
@@ -168,7 +168,9 @@ impl Cluster {
         for process in &mut self.processes {
             let Some(status) = process.exited() else { continue };
             let node = process.id;
-            if self.wipe.is_some_and(|wipe| wipe.node == node) && status.code() == Some(1) {
+            // A wiped node exits with 1 when it is rejected, and with 2 if it is restarted after that.
+            let is_wiped = self.wipe.is_some_and(|wipe| wipe.node == node);
+            if is_wiped && matches!(status.code(), Some(1 | 2)) {
                 process.state = ProcessState::Rejected;
             }
             let (reason, detail) = match process.state {
@@ -205,9 +207,10 @@ impl Cluster {
                 leader: up.get(turn % up.len().max(1)).copied().unwrap_or(0),
             });
         }
-        let views = self.up().iter().filter_map(|id| self.status(id)).collect::<Vec<_>>();
-        let best =
-            views.into_iter().max_by_key(|view| (view.is_leader, view.term, view.applied))?;
+        let statuses = self.up().iter().filter_map(|id| self.status(id)).collect::<Vec<_>>();
+        let best = statuses
+            .into_iter()
+            .max_by_key(|status| (status.is_leader, status.term, status.applied))?;
         Some(ClusterMembers {
             voters: best.voters,
             learners: best.learners,
@@ -218,10 +221,10 @@ impl Cluster {
 
     /// Returns the processes that have not failed or been rejected.
     fn usable(&self) -> NodeSet {
-        let able = self.processes.iter().filter(|process| {
+        let usable = self.processes.iter().filter(|process| {
             !matches!(process.state, ProcessState::Failed | ProcessState::Rejected)
         });
-        able.map(|process| process.id).collect()
+        usable.map(|process| process.id).collect()
     }
 
     /// Returns whether the cluster has a leader or, for servers that do not report one, replicates
@@ -305,7 +308,7 @@ impl Cluster {
         }
         let voters = self.roster()?.voters;
         let knows =
-            |id: &NodeId| *id != node && self.status(*id).is_some_and(|view| view.knows_disks);
+            |id: &NodeId| *id != node && self.status(*id).is_some_and(|status| status.knows_disks);
         let witnesses = voters.intersection(self.up()).iter().filter(knows).count();
         let successor =
             self.processes.iter().find(|process| process.state == ProcessState::NotStarted)?.id;
@@ -355,7 +358,7 @@ impl Cluster {
             }
             ConfChange::AddVoter(successor)
         } else {
-            if self.status(successor).is_some_and(|view| view.voters.contains(successor)) {
+            if self.status(successor).is_some_and(|status| status.voters.contains(successor)) {
                 self.wipe = None;
             }
             return;
@@ -372,10 +375,10 @@ fn exit_violation(
     node: NodeId,
     event: u64,
     status: std::process::ExitStatus,
-    words: &str,
+    log_tail: &str,
 ) -> Violation {
     let signature = if status.code() == Some(101) { "sut/panic" } else { crate::EXIT };
-    let message = format!("n{node} exited unexpectedly ({status}): {words}");
+    let message = format!("n{node} exited unexpectedly ({status}): {log_tail}");
     crate::violation(signature, message).with_events(&[(node, event)])
 }
 
@@ -432,15 +435,15 @@ pub(crate) struct Wipe {
 #[derive(Debug)]
 pub(crate) struct Ports {
     next: u16,
-    left: u16,
+    attempts_left: u16,
 }
 
 impl Ports {
     /// Starts at a port derived from the process id, so that concurrent runs rarely collide.
     pub(crate) fn new() -> Self {
-        let span = u32::from(END - FIRST);
+        let span = u32::from(END_PORT - FIRST_PORT);
         let start = std::process::id().wrapping_mul(2_654_435_761) % span;
-        Ports { next: FIRST + start as u16, left: END - FIRST }
+        Ports { next: FIRST_PORT + start as u16, attempts_left: END_PORT - FIRST_PORT }
     }
 
     /// Binds a listener to the next free port.
@@ -451,11 +454,11 @@ impl Ports {
     pub(crate) fn listener(&mut self) -> io::Result<TcpListener> {
         loop {
             let port = self.next;
-            self.next = if port + 1 == END { FIRST } else { port + 1 };
+            self.next = if port + 1 == END_PORT { FIRST_PORT } else { port + 1 };
             match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                 Err(error) if error.kind() != io::ErrorKind::AddrInUse => return Err(error),
-                Err(error) if self.left == 0 => return Err(error),
-                Err(_) => self.left -= 1,
+                Err(error) if self.attempts_left == 0 => return Err(error),
+                Err(_) => self.attempts_left -= 1,
                 Ok(listener) => return Ok(listener),
             }
         }

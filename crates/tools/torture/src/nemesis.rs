@@ -79,9 +79,8 @@ impl<'a> Nemesis<'a> {
         links: &'a LinkTable,
         recorder: &'a Arc<Recorder>,
         administrator: &'a Administrator<'a>,
-        over: &'a AtomicBool,
+        phase_ended: &'a AtomicBool,
     ) -> Self {
-        let (due, flapping, looping) = (BTreeMap::new(), Vec::new(), Vec::new());
         Nemesis {
             plan,
             cluster,
@@ -89,46 +88,46 @@ impl<'a> Nemesis<'a> {
             recorder,
             administrator,
             rng: KeyedRng::new(plan.seed),
-            phase_ended: over,
-            schedule: due,
+            phase_ended,
+            schedule: BTreeMap::new(),
             next_seq: 0,
-            flapping,
-            looping,
+            flapping: Vec::new(),
+            looping: Vec::new(),
         }
     }
 
     /// Injects faults until the fault phase ends. Fault times are relative to `begun`.
-    pub(crate) fn run<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, begun: Nanos)
+    pub(crate) fn run<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, started_at: Nanos)
     where
         'a: 'scope,
     {
         for (number, fault) in (1..).zip(&self.plan.faults) {
-            self.schedule_at(begun + fault.at, NemesisAction::Start(number));
+            self.schedule_at(started_at + fault.at, NemesisAction::Start(number));
         }
-        self.schedule_at(begun + MAINTENANCE_INTERVAL, NemesisAction::Maintenance);
+        self.schedule_at(started_at + MAINTENANCE_INTERVAL, NemesisAction::Maintenance);
         while !self.phase_ended.load(Ordering::Relaxed) {
             let now = self.recorder.now();
             while let Some(entry) = self.schedule.first_entry() {
                 if entry.key().0 > now || self.phase_ended.load(Ordering::Relaxed) {
                     break;
                 }
-                let due = entry.remove();
-                self.execute(scope, due);
+                let action = entry.remove();
+                self.execute(scope, action);
             }
             self.cluster().reap();
             let next =
                 self.schedule.first_key_value().map(|((at, _), _)| self.recorder.instant(*at));
-            let removed =
+            let wait =
                 next.map_or(POLL_INTERVAL, |next| next.saturating_duration_since(Instant::now()));
-            std::thread::sleep(removed.min(POLL_INTERVAL));
+            std::thread::sleep(wait.min(POLL_INTERVAL));
         }
     }
 
-    fn execute<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, due: NemesisAction)
+    fn execute<'scope>(&mut self, scope: &'scope Scope<'scope, 'a>, action: NemesisAction)
     where
         'a: 'scope,
     {
-        match due {
+        match action {
             NemesisAction::Start(number) => self.start_fault(scope, number),
             NemesisAction::End(number) => self.end_fault(number),
             NemesisAction::Flap(number) => self.flap(number),
@@ -285,9 +284,9 @@ impl<'a> Nemesis<'a> {
             .record(Event::NO_CAUSE, EventKind::FaultStart { fault, name: name.into(), detail })
     }
 
-    fn schedule_at(&mut self, at: Nanos, due: NemesisAction) {
+    fn schedule_at(&mut self, at: Nanos, action: NemesisAction) {
         self.next_seq += 1;
-        self.schedule.insert((at, self.next_seq), due);
+        self.schedule.insert((at, self.next_seq), action);
     }
 
     fn schedule_end(&mut self, number: FaultId, duration: Nanos) {
@@ -414,8 +413,8 @@ impl Nemesis<'_> {
             return;
         }
         let name = if setup.is_some() { "restart" } else { "crash" };
-        let way = if how == CrashMode::Stop { "stop" } else { "kill" };
-        self.fault_started(number, name, FaultDetail::for_nodes(way, victims));
+        let method = if how == CrashMode::Stop { "stop" } else { "kill" };
+        self.fault_started(number, name, FaultDetail::for_nodes(method, victims));
         for id in victims.iter() {
             if let Some(setup) = setup {
                 self.cluster().process(id).overrides = setup.clone();
@@ -492,9 +491,10 @@ impl Nemesis<'_> {
         self.fault_started(number, "crash-loop", FaultDetail::for_nodes("", victims));
         let until = self.recorder.now() + duration;
         for id in victims.iter() {
-            let mut own = self.rng.stream(StreamKey::Crash { node: id, number: number.into() });
-            let down = own.between(up.0, up.1);
-            self.looping.push((number, id, until, own));
+            let mut node_stream =
+                self.rng.stream(StreamKey::Crash { node: id, number: number.into() });
+            let down = node_stream.between(up.0, up.1);
+            self.looping.push((number, id, until, node_stream));
             self.take_down(id, how, number, down);
         }
         self.schedule_end(number, duration);

@@ -107,13 +107,13 @@ pub fn run(
             |error| TortureError::Environment(format!("cannot start the proxies: {error}")),
         )?;
     let servers = cluster.urls();
-    let over = AtomicBool::new(false);
+    let phase_ended = AtomicBool::new(false);
     let workload = &plan.scenario.workload;
     let context = ClientContext {
         workload,
         recorder: &recorder,
         servers: &servers,
-        phase_ended: &over,
+        phase_ended: &phase_ended,
         stop,
     };
     let clients = 1..=plan.scenario.cluster.clients;
@@ -126,7 +126,7 @@ pub fn run(
         recorder: &recorder,
         api: api.clone(),
         stop,
-        phase_ended: &over,
+        phase_ended: &phase_ended,
         log,
     };
     run.bootstrap()?;
@@ -156,7 +156,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// Starts the initial members and waits for a leader.
     fn bootstrap(&self) -> Result<(), TortureError> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         for id in 1..=self.plan.scenario.cluster.nodes {
             let started = self.cluster().start(id);
             started.map_err(|error| {
@@ -171,7 +171,7 @@ impl Run<'_> {
                 return Err(TortureError::Environment(finding.message.clone()));
             }
             let none_is_left = cluster.processes.iter().all(|process| !process.is_up());
-            if none_is_left || begun.elapsed() > TIMEOUT {
+            if none_is_left || started_at.elapsed() > TIMEOUT {
                 let message = cluster.log_tail();
                 return Err(TortureError::Environment(format!("no leader was elected{message}")));
             }
@@ -182,8 +182,8 @@ impl Run<'_> {
     /// Runs the clients and the nemesis for the duration of the fault phase.
     fn fault_phase(&self, clients: &mut [Client<'_>]) -> Result<(), TortureError> {
         self.phase(Phase::Faults);
-        let begun = self.recorder.now();
-        let end = self.recorder.instant(begun + self.plan.scenario.limits.storm);
+        let started_at = self.recorder.now();
+        let end = self.recorder.instant(started_at + self.plan.scenario.limits.storm);
         let administrator = Administrator {
             cluster: &self.cluster,
             recorder: self.recorder,
@@ -201,16 +201,16 @@ impl Run<'_> {
         );
         std::thread::scope(|scope| {
             for client in clients {
-                scope.spawn(move || client.run_workload(begun));
+                scope.spawn(move || client.run_workload(started_at));
             }
-            let nemesis = scope.spawn(|| nemesis.run(scope, begun));
-            let mut rested = Ok(());
-            while rested.is_ok() && Instant::now() < end && !nemesis.is_finished() {
-                rested =
+            let nemesis = scope.spawn(|| nemesis.run(scope, started_at));
+            let mut result = Ok(());
+            while result.is_ok() && Instant::now() < end && !nemesis.is_finished() {
+                result =
                     self.sleep(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
             }
             self.phase_ended.store(true, Ordering::Relaxed);
-            rested
+            result
         })
     }
 
@@ -251,9 +251,9 @@ impl Run<'_> {
         for process in &mut cluster.processes {
             let is_late = process.is_up() && !process.shut_down(SHUTDOWN_TIMEOUT, self.stop);
             if is_late && !self.stop.load(Ordering::Relaxed) {
-                let words = process.log_tail();
+                let details = process.log_tail();
                 let message =
-                    format!("n{} did not shut down cleanly after SIGTERM: {words}", process.id);
+                    format!("n{} did not shut down cleanly after SIGTERM: {details}", process.id);
                 findings.push(self.finding(crate::SHUT_DOWN, message, Vec::new()));
             }
         }
@@ -283,18 +283,18 @@ impl Run<'_> {
     /// timeout.
     fn await_convergence(&self, when: &str) -> Result<Vec<Violation>, TortureError> {
         let timeout = TIMEOUT.max(Duration::from_nanos(self.plan.scenario.limits.settle));
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             self.start_missing();
             let disagreement = self.disagreement();
             if disagreement.is_none() {
-                let took = begun.elapsed().as_millis();
-                (self.log)(&format!("converged {when} in {took} ms"));
+                let elapsed = started_at.elapsed().as_millis();
+                (self.log)(&format!("converged {when} in {elapsed} ms"));
                 return Ok(Vec::new());
             }
-            if let Some(words) = disagreement.filter(|_| begun.elapsed() > timeout) {
+            if let Some(details) = disagreement.filter(|_| started_at.elapsed() > timeout) {
                 let message = format!(
-                    "{when}, the members did not converge within {}s: {words}",
+                    "{when}, the members did not converge within {}s: {details}",
                     timeout.as_secs()
                 );
                 return Ok(vec![self.finding(crate::NOT_SETTLED, message, Vec::new())]);
@@ -328,10 +328,10 @@ impl Run<'_> {
         if !cluster.reports_status() {
             return cluster.probe_replication();
         }
-        let views: Vec<ServerStatus> =
+        let statuses: Vec<ServerStatus> =
             cluster.up().iter().filter_map(|id| cluster.status(id)).collect();
-        let message = || views.iter().map(describe_status).collect::<Vec<_>>().join("; ");
-        cluster.pending_wipe().or_else(|| (!has_converged(&views)).then(message))
+        let message = || statuses.iter().map(describe_status).collect::<Vec<_>>().join("; ");
+        cluster.pending_wipe().or_else(|| (!has_converged(&statuses)).then(message))
     }
 
     /// Writes `count` filler values of 1 MiB each.
@@ -364,15 +364,15 @@ impl Run<'_> {
 
     /// Retries `op` on the leader until it succeeds. Returns `None` on timeout.
     fn execute_on_leader(&self, op: &Op) -> Result<Option<Output>, TortureError> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         self.sleep(Duration::ZERO)?;
-        while begun.elapsed() < TIMEOUT {
+        while started_at.elapsed() < TIMEOUT {
             let leader = self.cluster().roster().map_or(0, |roster| roster.leader);
             if leader != 0 {
                 let server = self.cluster().process(leader).url();
-                let answer =
+                let response =
                     self.api.execute(&server, op, ReadMode::ReadIndex, None, FILLER_TIMEOUT);
-                if let RequestOutcome::Succeeded(done) = answer {
+                if let RequestOutcome::Succeeded(done) = response {
                     return Ok(Some(done.output));
                 }
             }
@@ -410,6 +410,7 @@ impl Run<'_> {
         );
         Ok(vec![self.finding(crate::FINAL_READ, message, missing)])
     }
+
     /// Has every client complete a write, as the simulator does, because a cluster that only serves
     /// reads has not recovered.
     fn final_writes(&self, clients: &mut [Client<'_>]) -> Result<Vec<Violation>, TortureError> {
@@ -447,29 +448,29 @@ fn report(recorder: &Recorder, proxies: &Proxies, findings: Vec<Violation>) -> T
 
 /// Returns whether there is exactly one leader, and every member has its term, voters and state
 /// digest and has applied up to its commit index.
-fn has_converged(views: &[ServerStatus]) -> bool {
-    let leaders: Vec<&ServerStatus> = views.iter().filter(|view| view.is_leader).collect();
+fn has_converged(statuses: &[ServerStatus]) -> bool {
+    let leaders: Vec<&ServerStatus> = statuses.iter().filter(|server| server.is_leader).collect();
     let [leader] = leaders[..] else { return false };
     let members = leader.voters.union(leader.learners);
-    let agrees = |view: &ServerStatus| {
-        (view.voters, view.digest) == (leader.voters, leader.digest)
-            && (view.term, view.applied) == (leader.term, leader.commit)
+    let agrees = |server: &ServerStatus| {
+        (server.voters, server.digest) == (leader.voters, leader.digest)
+            && (server.term, server.applied) == (leader.term, leader.commit)
     };
-    members.iter().all(|id| views.iter().any(|view| view.id == id && agrees(view)))
+    members.iter().all(|id| statuses.iter().any(|server| server.id == id && agrees(server)))
 }
 
 /// Formats a server's status for a violation message.
-fn describe_status(view: &ServerStatus) -> String {
-    let leads = if view.is_leader { " (leader)" } else { "" };
-    let ServerStatus { id, term, commit, applied, digest, voters, .. } = view;
+fn describe_status(server: &ServerStatus) -> String {
+    let role = if server.is_leader { " (leader)" } else { "" };
+    let ServerStatus { id, term, commit, applied, digest, voters, .. } = server;
     format!(
-        "n{id}{leads} in term {term}, commit {commit}, applied {applied}, digest \
+        "n{id}{role} in term {term}, commit {commit}, applied {applied}, digest \
              {digest:04x}, voters {voters}"
     )
 }
 
 fn filler_pair(number: u64) -> (Key, Value) {
-    (format!("squall-ballast-{number}").into(), format!("{number:015} ").repeat(1 << 16).into())
+    (format!("squall-filler-{number}").into(), format!("{number:015} ").repeat(1 << 16).into())
 }
 
 /// Runs the final writes of all clients concurrently. Returns the last attempt of each client that
@@ -496,12 +497,12 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
     use std::sync::atomic::AtomicBool;
 
-    fn view(id: u64, leads: bool, applied: u64) -> ServerStatus {
+    fn server(id: u64, is_leader: bool, applied: u64) -> ServerStatus {
         let voters = NodeSet::first_n(3);
         let learners = NodeSet::EMPTY;
         ServerStatus {
             id,
-            is_leader: leads,
+            is_leader: is_leader,
             term: 2,
             commit: 9,
             applied,
@@ -514,15 +515,15 @@ mod tests {
 
     #[test]
     fn convergence_requires_all_members_to_match_the_leader() {
-        let settled = [view(1, false, 9), view(2, true, 9), view(3, false, 9)];
+        let settled = [server(1, false, 9), server(2, true, 9), server(3, false, 9)];
         assert!(has_converged(&settled));
         assert!(!has_converged(&settled[..2]), "n3 is missing");
-        assert!(!has_converged(&[view(1, false, 8), view(2, true, 9), view(3, false, 9)]));
-        assert!(!has_converged(&[view(1, false, 9), view(2, false, 9), view(3, false, 9)]));
-        assert!(!has_converged(&[view(1, true, 9), view(2, true, 9), view(3, false, 9)]));
-        let other = ServerStatus { digest: 6, ..view(3, false, 9) };
+        assert!(!has_converged(&[server(1, false, 8), server(2, true, 9), server(3, false, 9)]));
+        assert!(!has_converged(&[server(1, false, 9), server(2, false, 9), server(3, false, 9)]));
+        assert!(!has_converged(&[server(1, true, 9), server(2, true, 9), server(3, false, 9)]));
+        let other = ServerStatus { digest: 6, ..server(3, false, 9) };
         assert!(
-            !has_converged(&[view(1, false, 9), view(2, true, 9), other]),
+            !has_converged(&[server(1, false, 9), server(2, true, 9), other]),
             "n3 has a different digest"
         );
         assert!(!has_converged(&[]));
@@ -535,18 +536,18 @@ mod tests {
     const TOO_LARGE: &str = "413 Payload Too Large\r\nRaftkv-Outcome: failed\r\n";
 
     /// Starts a server that sends the same response to every request, and returns its URL.
-    fn serve(answer: &'static str) -> String {
+    fn serve(response: &'static str) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is available");
         let server = format!("http://{}", listener.local_addr().expect("bound"));
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let _ = respond(stream, answer);
+                let _ = respond(stream, response);
             }
         });
         server
     }
 
-    fn respond(mut stream: TcpStream, answer: &str) -> std::io::Result<()> {
+    fn respond(mut stream: TcpStream, response: &str) -> std::io::Result<()> {
         let mut request = BufReader::new(stream.try_clone()?);
         let (mut line, mut length) = (String::new(), 0);
         while request.read_line(&mut line)? > 2 {
@@ -556,17 +557,17 @@ mod tests {
             line.clear();
         }
         request.read_exact(&mut vec![0; length])?;
-        write!(stream, "HTTP/1.1 {answer}Connection: close\r\nContent-Length: 0\r\n\r\n")
+        write!(stream, "HTTP/1.1 {response}Connection: close\r\nContent-Length: 0\r\n\r\n")
     }
 
     /// Returns how many of two clients fail their final write against a server that always gives
     /// the same response.
-    fn missing(answer: &'static str, mix: &str) -> usize {
+    fn missing(response: &'static str, mix: &str) -> usize {
         let workload = format!("mix = {mix}\nsessions = false\nop-timeout = '50ms'\n");
         let text = format!("about = 'x'\n[workload]\n{workload}");
         let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
             .expect("the scenario is valid");
-        let (never, servers) = (AtomicBool::new(false), [serve(answer)]);
+        let (never, servers) = (AtomicBool::new(false), [serve(response)]);
         let context = ClientContext {
             workload: &scenario.workload,
             recorder: &Recorder::new(),

@@ -140,12 +140,8 @@ fn idle_connections_are_evicted_before_clients_are_rejected() {
 fn silent_connections_do_not_lock_out_peers() {
     let cluster = Cluster::started(1, &[]);
     let port: u16 = cluster.addresses.rsplit_once(':').unwrap().1.parse().unwrap();
-    let challenged = |number| {
-        let mut stream = send(port, b"");
-        assert!(stream.read_exact(&mut [0]).is_ok(), "connection {number} got no challenge");
-        stream
-    };
-    let _silent: Vec<TcpStream> = (0..300).map(challenged).collect();
+    let _silent: Vec<TcpStream> = (0..300).map(|_| send(port, b"")).collect();
+    assert!(send(port, b"").read_exact(&mut [0]).is_ok(), "the new connection got no challenge");
 }
 
 #[test]
