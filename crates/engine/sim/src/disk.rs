@@ -652,8 +652,8 @@ impl Disk {
         if readable && !fault::fires(word, DiskFault::IoError, rates.io_error) {
             return Ok(Some(read(inode.content())));
         }
-        let what = if readable { DiskFault::IoError } else { DiskFault::Unreadable };
-        self.record_fault(what, path.into(), 0);
+        let kind = if readable { DiskFault::IoError } else { DiskFault::Unreadable };
+        self.record_fault(kind, path.into(), 0);
         Err(DiskError::Io)
     }
 
@@ -765,34 +765,34 @@ impl Disk {
         let slowed = time(&worst.spec);
         if slowed > usual && !std::mem::replace(&mut worst.has_slowed, true) {
             let fault = worst.number;
-            let (what, path) = (DiskFault::Slow, path.clone());
-            self.injected.push(InjectedDiskFault { kind: what, fault, path, bytes: 0 });
+            let (kind, path) = (DiskFault::Slow, path.clone());
+            self.injected.push(InjectedDiskFault { kind, fault, path, bytes: 0 });
         }
         slowed
     }
 
     /// Records that a fault fired, and attributes it to the newest active fault that can have
     /// caused it.
-    fn record_fault(&mut self, what: DiskFault, path: FilePath, bytes: u64) {
+    fn record_fault(&mut self, kind: DiskFault, path: FilePath, bytes: u64) {
         let owner = self.faults.iter().rev().find(|fault| {
             let rates = &fault.spec.rates;
-            match what {
+            match kind {
                 DiskFault::Full => fault.limit == Some(self.limit),
                 // On a directory, `sync_drops` also shows up as `SyncKeeps`.
                 DiskFault::SyncKeeps => {
                     rates.sync_keeps.max(rates.sync_drops) > 0 && fault.applies_to(&path)
                 }
-                _ => rates.of(what) > 0 && fault.applies_to(&path),
+                _ => rates.of(kind) > 0 && fault.applies_to(&path),
             }
         });
         let fault = owner.map_or(0, |fault| fault.number);
-        self.injected.push(InjectedDiskFault { kind: what, fault, path, bytes });
+        self.injected.push(InjectedDiskFault { kind, fault, path, bytes });
     }
 
     /// Records that a fault fired, and returns the error that the operation reports.
-    fn fail_with(&mut self, what: DiskFault, path: &FilePath, bytes: u64) -> DiskError {
-        self.record_fault(what, path.clone(), bytes);
-        if what == DiskFault::Full { DiskError::Full } else { DiskError::Io }
+    fn fail_with(&mut self, kind: DiskFault, path: &FilePath, bytes: u64) -> DiskError {
+        self.record_fault(kind, path.clone(), bytes);
+        if kind == DiskFault::Full { DiskError::Full } else { DiskError::Io }
     }
 
     /// Flips `count` random bits in the files that match `files`, or in any file if that is `None`.

@@ -31,7 +31,7 @@ use crate::rng::{KeyedRng, MILLION, StreamKey, hits};
 pub use layers::MessageScope;
 use layers::{Clogs, Layers, LinkSets};
 pub use link::{BACKLOG_MAX, LossCause, MessageOutcome, corrupt_bytes};
-use link::{Link, MessageDraws};
+use link::{Link, MessageRandomness};
 pub use options::{BANDWIDTH_MAX, LinkConditions, NetworkOptions};
 
 /// The highest endpoint number. Nodes use 1 to 63, and client `c` uses `64 + c`.
@@ -134,16 +134,16 @@ impl Network {
         let options = self.layers.effective_options(from, to, load);
         let link = self.link(from, to);
         link.sent += 1;
-        let draws = MessageDraws::draw(&mut link.stream);
+        let randomness = MessageRandomness::draw(&mut link.stream);
         let departure = link.depart(now, load.bytes, options.bandwidth);
         let lost = match cut {
             Some(fault) => Some(LossCause::Partition(fault)),
             None if departure.is_none() => Some(LossCause::Backlog),
-            None if hits(draws.loss, options.loss) => Some(LossCause::Random),
+            None if hits(randomness.loss, options.loss) => Some(LossCause::Random),
             None => None,
         };
         let outcome = match (lost, departure) {
-            (None, Some(departure)) => link.arrive(departure, free_at, &draws, &options),
+            (None, Some(departure)) => link.arrive(departure, free_at, &randomness, &options),
             _ => MessageOutcome { arrival: None, duplicate: None, lost, corruption: None },
         };
         let (arrival, cause) = (outcome.arrival, outcome.lost);

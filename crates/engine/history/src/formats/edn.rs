@@ -9,7 +9,7 @@ const DEPTH_MAX: usize = 64;
 
 /// An EDN value. Tags are discarded, so `#inst "..."` parses as a string.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum EdnValue {
     Nil,
     /// A string.
     Text(String),
@@ -18,17 +18,16 @@ pub(super) enum Form {
     /// A number, boolean, symbol or character, kept as source text.
     Word(String),
     /// A vector, list or set.
-    List(Vec<Form>),
+    List(Vec<EdnValue>),
     /// A map, with its entries in source order.
-    Map(Vec<(Form, Form)>),
+    Map(Vec<(EdnValue, EdnValue)>),
 }
 
-impl Form {
+impl EdnValue {
     /// Looks up the keyword `key`. Returns `None` if it is missing or `self` isn't a map.
-    pub(super) fn get(&self, key: &str) -> Option<&Form> {
-        let Form::Map(pairs) = self else { return None };
-        let has_key =
-            |(name, _): &&(Form, Form)| matches!(name, Form::Keyword(name) if name == key);
+    pub(super) fn get(&self, key: &str) -> Option<&EdnValue> {
+        let EdnValue::Map(pairs) = self else { return None };
+        let has_key = |(name, _): &&(EdnValue, EdnValue)| matches!(name, EdnValue::Keyword(name) if name == key);
         pairs.iter().find(has_key).map(|(_, value)| value)
     }
 
@@ -42,21 +41,21 @@ impl Form {
     }
 }
 
-impl fmt::Display for Form {
+impl fmt::Display for EdnValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Form::Nil => f.write_str("nil"),
-            Form::Text(text) => write!(f, "{text:?}"),
-            Form::Keyword(word) => write!(f, ":{word}"),
-            Form::Word(word) => f.write_str(word),
-            Form::List(items) => {
+            EdnValue::Nil => f.write_str("nil"),
+            EdnValue::Text(text) => write!(f, "{text:?}"),
+            EdnValue::Keyword(word) => write!(f, ":{word}"),
+            EdnValue::Word(word) => f.write_str(word),
+            EdnValue::List(items) => {
                 f.write_str("[")?;
                 for (pos, item) in items.iter().enumerate() {
                     write!(f, "{}{item}", if pos > 0 { " " } else { "" })?;
                 }
                 f.write_str("]")
             }
-            Form::Map(pairs) => {
+            EdnValue::Map(pairs) => {
                 f.write_str("{")?;
                 for (pos, (key, value)) in pairs.iter().enumerate() {
                     write!(f, "{}{key} {value}", if pos > 0 { ", " } else { "" })?;
@@ -69,8 +68,8 @@ impl fmt::Display for Form {
 
 /// Parses a sequence of maps, optionally enclosed in a vector or list. Returns each map with its
 /// line number.
-pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryFileError> {
-    let mut reader = Reader::new(text);
+pub(super) fn forms(text: &str) -> Result<Vec<(u64, EdnValue)>, HistoryFileError> {
+    let mut reader = EdnReader::new(text);
     let end = match reader.peek()? {
         Some('[') => Some(']'),
         Some('(') => Some(')'),
@@ -84,7 +83,7 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryFileError> {
         reader.peek()?;
         let line = reader.line();
         let Some(form) = reader.form()? else { break };
-        if !matches!(form, Form::Map(_)) {
+        if !matches!(form, EdnValue::Map(_)) {
             return Err(HistoryFileError::new(
                 line,
                 format!("expected a map, found {}", form.short()),
@@ -110,15 +109,15 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, Form)>, HistoryFileError> {
 }
 
 /// A cursor that parses one EDN value at a time.
-pub(super) struct Reader<'a> {
+pub(super) struct EdnReader<'a> {
     rest: &'a str,
     line: u64,
     depth: usize,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> EdnReader<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        Reader { rest: text, line: 1, depth: 0 }
+        EdnReader { rest: text, line: 1, depth: 0 }
     }
 
     /// Returns the current line number, starting at 1.
@@ -173,7 +172,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Parses the next value. Returns `None` at a closing bracket or the end of the input.
-    pub(super) fn form(&mut self) -> Result<Option<Form>, HistoryFileError> {
+    pub(super) fn form(&mut self) -> Result<Option<EdnValue>, HistoryFileError> {
         let Some(next) = self.peek()? else { return Ok(None) };
         if matches!(next, ')' | ']' | '}') {
             return Ok(None);
@@ -187,29 +186,29 @@ impl<'a> Reader<'a> {
         form.map(Some)
     }
 
-    fn nested(&mut self, next: char) -> Result<Form, HistoryFileError> {
+    fn nested(&mut self, next: char) -> Result<EdnValue, HistoryFileError> {
         match next {
             '"' => self.text(),
-            '[' => self.items(']').map(Form::List),
-            '(' => self.items(')').map(Form::List),
+            '[' => self.items(']').map(EdnValue::List),
+            '(' => self.items(')').map(EdnValue::List),
             '{' => self.map(),
             '#' => self.tagged(),
             '\\' => {
                 self.next_char();
                 let first = self.next_char().map(String::from).unwrap_or_default();
-                Ok(Form::Word(first + self.word()))
+                Ok(EdnValue::Word(first + self.word()))
             }
             ':' => {
                 self.next_char();
                 match self.word() {
                     "" => self.error("expected a keyword name after `:`"),
-                    word => Ok(Form::Keyword(word.to_owned())),
+                    word => Ok(EdnValue::Keyword(word.to_owned())),
                 }
             }
             _ => match self.word() {
                 "" => self.error(format!("unexpected character `{next}`")),
-                "nil" => Ok(Form::Nil),
-                word => Ok(Form::Word(word.to_owned())),
+                "nil" => Ok(EdnValue::Nil),
+                word => Ok(EdnValue::Word(word.to_owned())),
             },
         }
     }
@@ -222,7 +221,7 @@ impl<'a> Reader<'a> {
         word
     }
 
-    fn items(&mut self, end: char) -> Result<Vec<Form>, HistoryFileError> {
+    fn items(&mut self, end: char) -> Result<Vec<EdnValue>, HistoryFileError> {
         let start_line = self.line;
         self.next_char();
         let mut items = Vec::new();
@@ -236,7 +235,7 @@ impl<'a> Reader<'a> {
         Ok(items)
     }
 
-    fn map(&mut self) -> Result<Form, HistoryFileError> {
+    fn map(&mut self) -> Result<EdnValue, HistoryFileError> {
         let mut items = self.items('}')?;
         if !items.len().is_multiple_of(2) {
             return self.error("the map has a key without a value");
@@ -249,13 +248,13 @@ impl<'a> Reader<'a> {
             }
             pairs.push((key, value));
         }
-        Ok(Form::Map(pairs))
+        Ok(EdnValue::Map(pairs))
     }
 
-    fn tagged(&mut self) -> Result<Form, HistoryFileError> {
+    fn tagged(&mut self) -> Result<EdnValue, HistoryFileError> {
         self.next_char();
         if self.rest.starts_with('{') {
-            return self.items('}').map(Form::List);
+            return self.items('}').map(EdnValue::List);
         }
         if self.word().is_empty() {
             return self.error("expected a tag or a set after `#`");
@@ -266,13 +265,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn text(&mut self) -> Result<Form, HistoryFileError> {
+    fn text(&mut self) -> Result<EdnValue, HistoryFileError> {
         let start_line = self.line;
         self.next_char();
         let mut text = String::new();
         loop {
             match self.next_char() {
-                Some('"') => return Ok(Form::Text(text)),
+                Some('"') => return Ok(EdnValue::Text(text)),
                 Some('\\') => match self.next_char() {
                     Some('n') => text.push('\n'),
                     Some('t') => text.push('\t'),

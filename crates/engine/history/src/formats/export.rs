@@ -12,18 +12,18 @@ use crate::operation::{History, Operation, Outcome, UNTIMED};
 
 /// The invocation or the completion of an operation.
 #[derive(Clone, Copy)]
-pub(super) struct Endpoint<'a> {
+pub(super) struct HistoryEvent<'a> {
     pub(super) operation: &'a Operation,
     pub(super) returns: bool,
 }
 
 /// Returns all invocations and completions in order. An operation with an unknown outcome completes
 /// when its client gave up, and has no completion if the client never did.
-pub(super) fn endpoints(history: &History) -> Vec<Endpoint<'_>> {
-    let mut endpoints: Vec<((u64, u64), Endpoint<'_>)> = Vec::new();
+pub(super) fn events(history: &History) -> Vec<HistoryEvent<'_>> {
+    let mut events: Vec<((u64, u64), HistoryEvent<'_>)> = Vec::new();
     for operation in &history.operations {
         let invoked = (operation.invoked_seq, 0);
-        endpoints.push((invoked, Endpoint { operation, returns: false }));
+        events.push((invoked, HistoryEvent { operation, returns: false }));
         if operation.returned_at == u64::MAX {
             continue;
         }
@@ -31,10 +31,10 @@ pub(super) fn endpoints(history: &History) -> Vec<Endpoint<'_>> {
             u64::MAX => timeout_position(history, operation),
             seq => (seq, 0),
         };
-        endpoints.push((returned, Endpoint { operation, returns: true }));
+        events.push((returned, HistoryEvent { operation, returns: true }));
     }
-    endpoints.sort_by_key(|(order, _)| *order);
-    endpoints.into_iter().map(|(_, endpoint)| endpoint).collect()
+    events.sort_by_key(|(order, _)| *order);
+    events.into_iter().map(|(_, event)| event).collect()
 }
 
 /// Returns the sort key for the completion of an operation with an unknown outcome, which has no
@@ -73,15 +73,15 @@ pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result
     }
     object.close();
     writeln!(out, "{line}")?;
-    for endpoint in endpoints(history) {
+    for event in events(history) {
         line.clear();
-        let operation = endpoint.operation;
+        let operation = event.operation;
         let mut object = ObjectWriter::open(&mut line);
-        let at = if endpoint.returns { operation.returned_at } else { operation.invoked_at };
+        let at = if event.returns { operation.returned_at } else { operation.invoked_at };
         if at & UNTIMED == 0 {
             object.number("t", at);
         }
-        let kind = match (&operation.outcome, endpoint.returns) {
+        let kind = match (&operation.outcome, event.returns) {
             (_, false) => "op.invoke",
             (Outcome::Ok { .. }, _) => "op.ok",
             (Outcome::Failed(_), _) => "op.fail",
@@ -89,7 +89,7 @@ pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result
         };
         object.text("k", kind);
         crate::line::write_id(&mut object, operation.id);
-        match (&operation.outcome, endpoint.returns) {
+        match (&operation.outcome, event.returns) {
             (_, false) => crate::line::write_op(&mut object, &operation.op),
             (outcome, true) => crate::line::write_outcome(&mut object, outcome),
         }
@@ -108,10 +108,10 @@ pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result
 pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{NIL_IS_ABSENCE}")?;
     let mut line = String::new();
-    for (index, endpoint) in endpoints(history).into_iter().enumerate() {
+    for (index, event) in events(history).into_iter().enumerate() {
         line.clear();
-        let operation = endpoint.operation;
-        let kind = match (&operation.outcome, endpoint.returns) {
+        let operation = event.operation;
+        let kind = match (&operation.outcome, event.returns) {
             (_, false) => "invoke",
             (Outcome::Ok { output: Output::Swapped(false), .. } | Outcome::Failed(_), _) => "fail",
             (Outcome::Ok { .. }, _) => "ok",
@@ -119,7 +119,7 @@ pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()
         };
         let call = operation.op.call();
         let f = call.map_or_else(|| name_of(operation.op.kind()), |call| call.kind.name);
-        let at = if endpoint.returns { operation.returned_at } else { operation.invoked_at };
+        let at = if event.returns { operation.returned_at } else { operation.invoked_at };
         let process = operation.id.client;
         write!(line, "{{:index {index} ").expect("writing to a String cannot fail");
         if at & UNTIMED == 0 {
@@ -130,8 +130,8 @@ pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()
         edn_text(&mut line, operation.op.key());
         line.push_str(" :value ");
         match call {
-            Some(call) => objects::write(&mut line, call, operation, endpoint.returns),
-            None => edn_value(&mut line, operation, endpoint.returns),
+            Some(call) => objects::write(&mut line, call, operation, event.returns),
+            None => edn_value(&mut line, operation, event.returns),
         }
         line.push('}');
         writeln!(out, "{line}")?;

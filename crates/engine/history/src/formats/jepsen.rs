@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use squall_system::{Key, Op, OpKind, Output, OutputKind, Value};
 
-use super::edn::{Form, forms};
+use super::edn::{EdnValue, forms};
 use super::events::{EventKind, Events};
 use super::keys::{self, Keys};
 use super::{
@@ -47,7 +47,7 @@ pub(super) fn read(
 
 /// Builds a history from parsed maps and their line numbers.
 pub(super) fn history(
-    forms: &[(u64, Form)],
+    forms: &[(u64, EdnValue)],
     hints: &FormatHints,
     format: HistoryFormat,
     nil_is_absence: bool,
@@ -91,7 +91,7 @@ pub(super) fn history(
 /// Returns a specific error if the maps are a Jepsen results file or belong to an unsupported
 /// workload.
 fn named(
-    forms: &[(u64, Form)],
+    forms: &[(u64, EdnValue)],
     object: Option<&dyn squall_system::Model>,
 ) -> Result<(), HistoryFileError> {
     let is_call = |f: &str| object.is_some_and(|o| o.calls().iter().any(|call| call.name == f));
@@ -101,7 +101,8 @@ fn named(
                  or history.txt in the same directory";
             return Err(HistoryFileError::new(*line, what));
         }
-        let (Some(Form::Keyword(f)), Some(Form::Word(_))) = (form.get("f"), form.get("process"))
+        let (Some(EdnValue::Keyword(f)), Some(EdnValue::Word(_))) =
+            (form.get("f"), form.get("process"))
         else {
             continue;
         };
@@ -114,45 +115,47 @@ fn named(
     Ok(())
 }
 
-fn number(form: &Form, name: &str) -> Result<u64, String> {
+fn number(form: &EdnValue, name: &str) -> Result<u64, String> {
     match form {
-        Form::Word(word) => word.parse().map_err(|_| format!("`{name}` is not a number: {word}")),
+        EdnValue::Word(word) => {
+            word.parse().map_err(|_| format!("`{name}` is not a number: {word}"))
+        }
         other => Err(format!("`{name}` is not a number: {}", other.short())),
     }
 }
 
 /// Returns the process number, or `None` for a named process such as `:nemesis`.
-fn process(form: &Form) -> Result<Option<u64>, String> {
+fn process(form: &EdnValue) -> Result<Option<u64>, String> {
     match form.get("process") {
-        Some(Form::Keyword(_)) => Ok(None),
+        Some(EdnValue::Keyword(_)) => Ok(None),
         Some(process) => number(process, ":process").map(Some),
         None => Err("`:process` is missing".to_owned()),
     }
 }
 
-fn time(form: &Form) -> Result<Option<u64>, String> {
+fn time(form: &EdnValue) -> Result<Option<u64>, String> {
     form.get("time").map(|time| number(time, ":time")).transpose()
 }
 
 /// Converts an EDN value to bytes, or to `None` if it is `nil`.
-fn value(form: &Form) -> Option<Value> {
+fn value(form: &EdnValue) -> Option<Value> {
     match form {
-        Form::Nil => None,
-        Form::Text(text) => Some(Bytes::from(text.clone())),
+        EdnValue::Nil => None,
+        EdnValue::Text(text) => Some(Bytes::from(text.clone())),
         other => Some(Bytes::from(other.to_string())),
     }
 }
 
 /// Returns whether the value in a completion is consistent with the invocation `open`. `nil` always
 /// is.
-fn matches_invocation(open: &Op, inner: &Form) -> bool {
-    if *inner == Form::Nil || lock::is_acquire(open) || lock::is_release(open) {
+fn matches_invocation(open: &Op, inner: &EdnValue) -> bool {
+    if *inner == EdnValue::Nil || lock::is_acquire(open) || lock::is_release(open) {
         return true;
     }
     match (open.expected(), open.value(), inner) {
         (_, None, _) => true,
         (None, kinds, _) => value(inner).as_ref() == kinds,
-        (Some(expect), to, Form::List(items)) => {
+        (Some(expect), to, EdnValue::List(items)) => {
             matches!(items.as_slice(), [from, into]
                 if value(from).as_ref() == expect && value(into).as_ref() == to)
         }
@@ -175,13 +178,13 @@ fn kind_of(f: &str) -> Option<OpKind> {
 }
 
 impl Translator {
-    fn event(&mut self, form: &Form, open: Option<&Op>) -> Result<EventKind, String> {
+    fn event(&mut self, form: &EdnValue, open: Option<&Op>) -> Result<EventKind, String> {
         let kind = match form.get("type") {
-            Some(Form::Keyword(kind)) => kind.as_str(),
+            Some(EdnValue::Keyword(kind)) => kind.as_str(),
             _ => return Err("`:type` is missing or is not a keyword".to_owned()),
         };
         let f = match form.get("f") {
-            Some(Form::Keyword(f)) => f.as_str(),
+            Some(EdnValue::Keyword(f)) => f.as_str(),
             _ => return Err("`:f` is missing or is not a keyword".to_owned()),
         };
         match kind {
@@ -195,8 +198,12 @@ impl Translator {
 
     /// Extracts the key and the value from a map. For a completion, `open` is the key of the
     /// invocation.
-    fn parts<'a>(&self, form: &'a Form, open: Option<&Key>) -> Result<(Key, &'a Form), String> {
-        let value = form.get("value").unwrap_or(&Form::Nil);
+    fn parts<'a>(
+        &self,
+        form: &'a EdnValue,
+        open: Option<&Key>,
+    ) -> Result<(Key, &'a EdnValue), String> {
+        let value = form.get("value").unwrap_or(&EdnValue::Nil);
         match (self.keys, value, open) {
             (Keys::One, _, _) => Ok((Bytes::from_static(lock::ONLY_KEY), value)),
             (Keys::Field, _, _) => match form.get("key").map(self::value) {
@@ -204,8 +211,8 @@ impl Translator {
                 Some(None) => Err("`:key` is nil".to_owned()),
                 None => Err("`:key` is missing, but other operations have one".to_owned()),
             },
-            (Keys::Pair, Form::Nil, Some(open)) => Ok((open.clone(), value)),
-            (Keys::Pair, Form::List(items), _) if items.len() == 2 => {
+            (Keys::Pair, EdnValue::Nil, Some(open)) => Ok((open.clone(), value)),
+            (Keys::Pair, EdnValue::List(items), _) if items.len() == 2 => {
                 let key = self::value(&items[0]).ok_or("the key in `:value` is nil")?;
                 Ok((key, &items[1]))
             }
@@ -215,7 +222,7 @@ impl Translator {
         }
     }
 
-    fn invoke(&mut self, f: &str, form: &Form) -> Result<Op, String> {
+    fn invoke(&mut self, f: &str, form: &EdnValue) -> Result<Op, String> {
         let (key, inner) = self.parts(form, None)?;
         if let Some(model) = self.object {
             return objects::invoke(model, f, key, inner);
@@ -224,7 +231,7 @@ impl Translator {
             ("acquire", _) => lock::acquire(key),
             ("release", _) => lock::release(key),
             (_, Some(kind)) if kind.takes_expected() => {
-                let items = if let Form::List(items) = inner { items.as_slice() } else { &[] };
+                let items = if let EdnValue::List(items) = inner { items.as_slice() } else { &[] };
                 let [from, to] = items else {
                     return Err(format!(
                         "the value of `:{f}` should be [from to], found {}",
@@ -260,7 +267,7 @@ impl Translator {
         Ok(op)
     }
 
-    fn answer(&self, f: &str, form: &Form, open: Option<&Op>) -> Result<EventKind, String> {
+    fn answer(&self, f: &str, form: &EdnValue, open: Option<&Op>) -> Result<EventKind, String> {
         if self.object.is_some() {
             let (_, inner) = self.parts(form, open.map(Op::key))?;
             return objects::answer(f, inner, open);

@@ -14,7 +14,7 @@
 //! operation's error may also continue over several lines, up to the next line that starts like an
 //! operation. Any other line that can't be parsed is an error.
 
-use super::edn::{Form, Reader};
+use super::edn::{EdnReader, EdnValue};
 use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, jepsen};
 
 const TYPES: [&str; 4] = [":invoke", ":ok", ":fail", ":info"];
@@ -45,7 +45,7 @@ fn is_number(word: &str) -> bool {
 }
 
 /// The classification of an input line.
-enum Line<'a> {
+enum LineKind<'a> {
     /// The fields of an operation, possibly malformed.
     Operation(&'a str),
     /// A log entry that isn't an operation.
@@ -57,8 +57,8 @@ enum Line<'a> {
 /// Reads a `history.txt`.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
     let line = |line| match is_operation(line) || looks_like_operation(line) {
-        true => Line::Operation(line),
-        false => Line::Continued,
+        true => LineKind::Operation(line),
+        false => LineKind::Continued,
     };
     jepsen::history(&forms(text, line)?, hints, HistoryFormat::JepsenText, false)
 }
@@ -69,8 +69,8 @@ pub(super) fn read_log(
     hints: &FormatHints,
 ) -> Result<ImportedHistory, HistoryFileError> {
     let forms = forms(text, |line| match () {
-        () if !is_entry(line) => Line::Continued,
-        () => message(line).map_or(Line::Other, Line::Operation),
+        () if !is_entry(line) => LineKind::Continued,
+        () => message(line).map_or(LineKind::Other, LineKind::Operation),
     })?;
     if forms.is_empty() {
         let message = "the log contains no operations: expected lines such as `... INFO [jepsen worker 3] \
@@ -101,23 +101,23 @@ fn looks_like_operation(line: &str) -> bool {
 /// Converts the operations in `text` to EDN maps with line numbers. `line_of` classifies each line.
 fn forms<'a>(
     text: &'a str,
-    line_of: impl Fn(&'a str) -> Line<'a>,
-) -> Result<Vec<(u64, Form)>, HistoryFileError> {
+    line_of: impl Fn(&'a str) -> LineKind<'a>,
+) -> Result<Vec<(u64, EdnValue)>, HistoryFileError> {
     let mut forms = Vec::new();
     let mut may_continue = false;
     for (number, line) in (1..).zip(text.lines()) {
         match line_of(line) {
             _ if line.trim().is_empty() => {}
-            Line::Operation(fields) => {
+            LineKind::Operation(fields) => {
                 let error_at = |message: String| HistoryFileError::new(number, message);
                 let (form, may_have_error) = operation(fields).map_err(error_at)?;
                 may_continue = may_have_error;
                 forms.push((number, form));
             }
-            Line::Other => may_continue = true,
-            Line::Continued if may_continue => {}
-            Line::Continued => {
-                let short = Form::Word(line.trim().to_owned()).short();
+            LineKind::Other => may_continue = true,
+            LineKind::Continued if may_continue => {}
+            LineKind::Continued => {
+                let short = EdnValue::Word(line.trim().to_owned()).short();
                 return Err(HistoryFileError::new(number, expected(&short)));
             }
         }
@@ -131,29 +131,29 @@ fn expected(found: &str) -> String {
 
 /// Converts one operation to an EDN map. The flag is set if it has an error text, which may
 /// continue on the next lines.
-fn operation(fields: &str) -> Result<(Form, bool), String> {
-    let mut reader = Reader::new(fields);
+fn operation(fields: &str) -> Result<(EdnValue, bool), String> {
+    let mut reader = EdnReader::new(fields);
     let mut next = |name: &str| match reader.form() {
         Ok(Some(form)) => Ok(form),
         Ok(None) => Err(format!("the `{name}` field is missing: {}", expected(fields.trim()))),
         Err(error) => Err(error.message),
     };
     let (process, kind, f) = (next("process")?, next("type")?, next("f")?);
-    let Form::Keyword(name) = &kind else { return Err(expected(fields.trim())) };
+    let EdnValue::Keyword(name) = &kind else { return Err(expected(fields.trim())) };
     let is_unsuccessful = matches!(name.as_str(), "fail" | "info");
-    let is_nemesis = matches!(process, Form::Keyword(_));
-    let value = if is_unsuccessful || is_nemesis { Form::Nil } else { next("value")? };
+    let is_nemesis = matches!(process, EdnValue::Keyword(_));
+    let value = if is_unsuccessful || is_nemesis { EdnValue::Nil } else { next("value")? };
     let rest = reader.rest();
     // A tab separates the value from the error.
     let may_follow =
         is_unsuccessful || is_nemesis || rest.trim().is_empty() || rest.starts_with('\t');
     if !may_follow {
-        let rest = Form::Word(rest.trim().to_owned()).short();
+        let rest = EdnValue::Word(rest.trim().to_owned()).short();
         return Err(format!("expected the end of the line after the value, found `{rest}`"));
     }
     let fields = [("process", process), ("type", kind), ("f", f), ("value", value)];
-    let pairs = fields.into_iter().map(|(name, form)| (Form::Keyword(name.to_owned()), form));
+    let pairs = fields.into_iter().map(|(name, form)| (EdnValue::Keyword(name.to_owned()), form));
     // For these events the value wasn't parsed, so `rest` is the value, a tab and the error.
     let has_error = rest.trim().contains('\t');
-    Ok((Form::Map(pairs.collect()), (is_unsuccessful || is_nemesis) && has_error))
+    Ok((EdnValue::Map(pairs.collect()), (is_unsuccessful || is_nemesis) && has_error))
 }

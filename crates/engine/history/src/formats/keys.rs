@@ -16,7 +16,7 @@
 //! linearizable anyway. Contradictory evidence is an error.
 
 use super::HistoryFileError;
-use super::edn::Form;
+use super::edn::EdnValue;
 
 /// The location of the keys in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +38,10 @@ enum KeyEvidence {
 }
 
 /// Determines where the keys are. `known` overrides the inference of whether there are any.
-pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys, HistoryFileError> {
+pub(super) fn decide(
+    forms: &[(u64, EdnValue)],
+    known: Option<bool>,
+) -> Result<Keys, HistoryFileError> {
     let clients = || forms.iter().filter(|(_, form)| !is_nemesis(form));
     if let Some((line, _)) = clients().find(|(_, form)| form.get("key").is_some()) {
         return match known {
@@ -70,8 +73,8 @@ pub(super) fn decide(forms: &[(u64, Form)], known: Option<bool>) -> Result<Keys,
     }
 }
 
-fn contradiction(one: (u64, &Form), pair: (u64, &Form)) -> HistoryFileError {
-    let value = |form: &Form| form.get("value").unwrap_or(&Form::Nil).short();
+fn contradiction(one: (u64, &EdnValue), pair: (u64, &EdnValue)) -> HistoryFileError {
+    let value = |form: &EdnValue| form.get("value").unwrap_or(&EdnValue::Nil).short();
     let message = format!(
         "`:value` {} has no key, but the value on line {} has one: {}; pass --keyed or \
              --plain to specify whether values are [key value] pairs",
@@ -82,32 +85,34 @@ fn contradiction(one: (u64, &Form), pair: (u64, &Form)) -> HistoryFileError {
     HistoryFileError::new(one.0, message)
 }
 
-fn is_nemesis(form: &Form) -> bool {
-    matches!(form.get("process"), Some(Form::Keyword(_)))
+fn is_nemesis(form: &EdnValue) -> bool {
+    matches!(form.get("process"), Some(EdnValue::Keyword(_)))
 }
 
-fn evidence(form: &Form) -> Option<KeyEvidence> {
-    let (Some(Form::Keyword(kind)), Some(Form::Keyword(f))) = (form.get("type"), form.get("f"))
+fn evidence(form: &EdnValue) -> Option<KeyEvidence> {
+    let (Some(EdnValue::Keyword(kind)), Some(EdnValue::Keyword(f))) =
+        (form.get("type"), form.get("f"))
     else {
         return None;
     };
-    let value = form.get("value").unwrap_or(&Form::Nil);
+    let value = form.get("value").unwrap_or(&EdnValue::Nil);
     let is_read = matches!(f.as_str(), "read" | "get");
     match kind.as_str() {
         "invoke" => {}
-        "ok" if is_read && *value != Form::Nil => {}
+        "ok" if is_read && *value != EdnValue::Nil => {}
         _ => return None,
     }
-    let Form::List(items) = value else { return Some(KeyEvidence::One) };
-    let [Form::Word(_) | Form::Text(_) | Form::Keyword(_), inner] = items.as_slice() else {
+    let EdnValue::List(items) = value else { return Some(KeyEvidence::One) };
+    let [EdnValue::Word(_) | EdnValue::Text(_) | EdnValue::Keyword(_), inner] = items.as_slice()
+    else {
         return Some(KeyEvidence::One);
     };
-    let is_pair = matches!(inner, Form::List(items) if items.len() == 2);
+    let is_pair = matches!(inner, EdnValue::List(items) if items.len() == 2);
     Some(match (f.as_str(), inner) {
         ("cas", _) if is_pair => KeyEvidence::Pair,
         ("cas", _) => KeyEvidence::One,
         ("write" | "put" | "append", _) => KeyEvidence::Either,
-        (_, Form::Nil) if kind == "invoke" => KeyEvidence::Pair,
+        (_, EdnValue::Nil) if kind == "invoke" => KeyEvidence::Pair,
         _ => KeyEvidence::Either,
     })
 }

@@ -26,7 +26,7 @@ use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
     let mut initial: Option<Value> = None;
-    let mut state = State::default();
+    let mut state = LineParser::default();
     for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() {
             continue;
@@ -79,14 +79,14 @@ fn header(fields: JsonFields<'_>, line: u64) -> Result<Option<Value>, String> {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LineParser {
     operations: Vec<Operation>,
     open: BTreeMap<OpId, usize>,
     seq: u64,
     timed: bool,
 }
 
-impl State {
+impl LineParser {
     fn take(&mut self, line: JsonFields<'_>) -> Result<(), String> {
         let kind = line.text("k")?;
         let Some(name) = kind.strip_prefix("op.") else {

@@ -12,13 +12,13 @@
 use squall_system::model::{self, READ};
 use squall_system::{Key, Model, ModelCall, Op, Output, Value};
 
-use super::edn::Form;
+use super::edn::EdnValue;
 use super::events::EventKind;
 use super::export::edn_text;
 use crate::operation::{Operation, Outcome};
 
 /// Infers a queue, set or counter model from the operations in a file.
-pub(super) fn guess(forms: &[(u64, Form)]) -> Option<&'static dyn Model> {
+pub(super) fn guess(forms: &[(u64, EdnValue)]) -> Option<&'static dyn Model> {
     let names = || forms.iter().filter_map(|(_, form)| name(form));
     let has = |wanted: &str| names().any(|name| name == wanted);
     if has("enqueue") || has("dequeue") {
@@ -27,17 +27,17 @@ pub(super) fn guess(forms: &[(u64, Form)]) -> Option<&'static dyn Model> {
     if !has("add") {
         return None;
     }
-    let is_answer = |form: &&Form| {
-        name(form) == Some(READ.name) && form.get("type") == Some(&Form::Keyword("ok".into()))
+    let is_response = |form: &&EdnValue| {
+        name(form) == Some(READ.name) && form.get("type") == Some(&EdnValue::Keyword("ok".into()))
     };
-    let mut answers = forms.iter().map(|(_, form)| form).filter(is_answer);
-    let reads_numbers = answers.any(|form| matches!(form.get("value"), Some(Form::Word(_))));
+    let mut answers = forms.iter().map(|(_, form)| form).filter(is_response);
+    let reads_numbers = answers.any(|form| matches!(form.get("value"), Some(EdnValue::Word(_))));
     model::named(if reads_numbers { "counter" } else { "set" })
 }
 
-fn name(form: &Form) -> Option<&str> {
+fn name(form: &EdnValue) -> Option<&str> {
     match (form.get("f"), form.get("process")) {
-        (Some(Form::Keyword(name)), Some(Form::Word(_))) => Some(name),
+        (Some(EdnValue::Keyword(name)), Some(EdnValue::Word(_))) => Some(name),
         _ => None,
     }
 }
@@ -47,7 +47,7 @@ pub(super) fn invoke(
     model: &'static dyn Model,
     f: &str,
     key: Key,
-    value: &Form,
+    value: &EdnValue,
 ) -> Result<Op, String> {
     let argument = if f == "txn" { steps(value, Part::Invoked)? } else { words(value) };
     let op = Op::new_call(key, model, format!("{f} {argument}").trim_end());
@@ -65,7 +65,7 @@ pub(super) fn invoke(
 }
 
 /// Converts an `:ok` completion to the result of the `open` call.
-pub(super) fn answer(f: &str, value: &Form, open: Option<&Op>) -> Result<EventKind, String> {
+pub(super) fn answer(f: &str, value: &EdnValue, open: Option<&Op>) -> Result<EventKind, String> {
     let Some(call) = open.and_then(Op::call) else { return Ok(EventKind::Ok(Output::Done)) };
     if call.kind.name != f {
         return Err(format!(
@@ -81,14 +81,14 @@ pub(super) fn answer(f: &str, value: &Form, open: Option<&Op>) -> Result<EventKi
 }
 
 /// Flattens an EDN value into the space-separated form that models use for arguments and results.
-fn words(value: &Form) -> String {
+fn words(value: &EdnValue) -> String {
     match value {
-        Form::Nil => String::new(),
-        Form::List(items) => items.iter().map(words).collect::<Vec<_>>().join(" "),
-        Form::Keyword(word) | Form::Word(word) => word.clone(),
+        EdnValue::Nil => String::new(),
+        EdnValue::List(items) => items.iter().map(words).collect::<Vec<_>>().join(" "),
+        EdnValue::Keyword(word) | EdnValue::Word(word) => word.clone(),
         // Use no-break spaces, so that a single value isn't split into several.
-        Form::Text(text) => text.replace(' ', "\u{a0}"),
-        Form::Map(_) => value.to_string().replace(' ', "\u{a0}"),
+        EdnValue::Text(text) => text.replace(' ', "\u{a0}"),
+        EdnValue::Map(_) => value.to_string().replace(' ', "\u{a0}"),
     }
 }
 
@@ -153,26 +153,28 @@ enum Part {
 }
 
 /// Converts a transaction such as `[[:r x 1] [:w y 2]]` to the multi-register model's notation.
-fn steps(value: &Form, part: Part) -> Result<String, String> {
+fn steps(value: &EdnValue, part: Part) -> Result<String, String> {
     let wrong = || {
         format!(
             "the value of `:txn` should look like [[:r x nil] [:w y 2]], found {}",
             value.short()
         )
     };
-    let Form::List(steps) = value else { return Err(wrong()) };
-    let mut words_of = Vec::new();
+    let EdnValue::List(steps) = value else { return Err(wrong()) };
+    let mut parts = Vec::new();
     for step in steps {
-        let Form::List(step) = step else { return Err(wrong()) };
-        let [Form::Keyword(kind), register, held] = step.as_slice() else { return Err(wrong()) };
+        let EdnValue::List(step) = step else { return Err(wrong()) };
+        let [EdnValue::Keyword(kind), register, held] = step.as_slice() else {
+            return Err(wrong());
+        };
         let (register, held) = (words(register), words(held));
         match (kind.as_str(), part) {
-            ("r" | "read", Part::Invoked) => words_of.push(register),
-            ("r" | "read", Part::Returned) => words_of.push(format!("{register}={held}")),
-            ("w" | "write", Part::Invoked) => words_of.push(format!("{register}={held}")),
+            ("r" | "read", Part::Invoked) => parts.push(register),
+            ("r" | "read", Part::Returned) => parts.push(format!("{register}={held}")),
+            ("w" | "write", Part::Invoked) => parts.push(format!("{register}={held}")),
             ("w" | "write", Part::Returned) => {}
             _ => return Err(wrong()),
         }
     }
-    Ok(words_of.join(" "))
+    Ok(parts.join(" "))
 }

@@ -1,7 +1,7 @@
 //! Recognizes input that Squall can't check, so that the error can name it and suggest an
 //! alternative.
 
-use super::edn::Form;
+use super::edn::EdnValue;
 
 /// A Jepsen workload that Squall doesn't support.
 struct Workload {
@@ -139,7 +139,7 @@ pub(super) fn json(kind: &str, has: impl Fn(&str) -> bool) -> String {
 }
 
 /// Returns an error message if the operation `f` belongs to an unsupported workload.
-pub(super) fn operation(f: &str, value: Option<&Form>) -> Option<String> {
+pub(super) fn operation(f: &str, value: Option<&EdnValue>) -> Option<String> {
     let named = WORKLOADS.iter().find(|workload| workload.operations.contains(&f));
     let workload = named.or_else(|| is_transaction(value).then_some(&TRANSACTIONS))?;
     let Workload { objects, tool, .. } = workload;
@@ -150,10 +150,10 @@ pub(super) fn operation(f: &str, value: Option<&Form>) -> Option<String> {
 }
 
 /// Returns whether `value` is a list of micro-operations, such as `[[:r 1 nil] [:append 1 2]]`.
-fn is_transaction(value: Option<&Form>) -> bool {
-    let Some(Form::List(items)) = value else { return false };
-    let Some(Form::List(first)) = items.first() else { return false };
-    let Some(Form::Keyword(word)) = first.first() else { return false };
+fn is_transaction(value: Option<&EdnValue>) -> bool {
+    let Some(EdnValue::List(items)) = value else { return false };
+    let Some(EdnValue::List(first)) = items.first() else { return false };
+    let Some(EdnValue::Keyword(word)) = first.first() else { return false };
     matches!(word.as_str(), "r" | "w" | "append")
 }
 
@@ -165,6 +165,6 @@ pub(super) fn model(name: &str) -> Option<String> {
 }
 
 /// Returns whether `form` looks like the content of Jepsen's `results.edn`.
-pub(super) fn is_results(form: &Form) -> bool {
+pub(super) fn is_results(form: &EdnValue) -> bool {
     form.get("valid?").is_some() && form.get("process").is_none()
 }

@@ -99,9 +99,9 @@ fn store_claim(
     let initial = part.initial;
     never_written(last, seen, initial, all).or_else(|| repeated(last, seen, initial, all)).or_else(
         || {
-            let since = write_bound(last, seen, initial, all);
-            both_swapped(last, seen, part, &since)
-                .or_else(|| replaced(last, seen, part, all, &since))
+            let bound = write_bound(last, seen, initial, all);
+            both_swapped(last, seen, part, &bound)
+                .or_else(|| replaced(last, seen, part, all, &bound))
                 .or_else(|| replaced_in_part(last, seen, part, all))
         },
     )
@@ -113,16 +113,16 @@ fn both_swapped(
     last: &Operation,
     seen: Content<'_>,
     part: &Subhistory<'_>,
-    since: &WriteBound<'_>,
+    bound: &WriteBound<'_>,
 ) -> Option<Claim> {
     let swaps = |o: &Operation| swapped_from(o) == Some(seen) && made(o) != Some(seen);
-    let is_late = |o: &Operation| since.is_once || o.invoked_seq > since.until;
+    let is_late = |o: &Operation| bound.is_once || o.invoked_seq > bound.until;
     if !swaps(last) || !is_late(last) {
         return None;
     }
     let is_other = |o: &&&Operation| o.id != last.id && swaps(o) && is_late(o);
     let other = part.operations.iter().find(is_other)?;
-    let since = since.observer.filter(|_| !since.is_once).cloned();
+    let since = bound.observer.filter(|_| !bound.is_once).cloned();
     Some(Claim::BothSwapped { other: (*other).clone(), since })
 }
 
@@ -133,12 +133,12 @@ fn replaced(
     seen: Content<'_>,
     part: &Subhistory<'_>,
     all: &[&Operation],
-    since: &WriteBound<'_>,
+    bound: &WriteBound<'_>,
 ) -> Option<Claim> {
     let contradicts =
-        |o: &&&Operation| precedes(o, last) && o.invoked_seq > since.until && rules_out(o, seen);
+        |o: &&&Operation| precedes(o, last) && o.invoked_seq > bound.until && rules_out(o, seen);
     let claim = |by: &Operation, kind| {
-        Some(Claim::Overwritten { by: by.clone(), since: since.observer.cloned(), kind })
+        Some(Claim::Overwritten { by: by.clone(), since: bound.observer.cloned(), kind })
     };
     let observes = |o: &&&Operation| observed(o).is_some_and(|value| value != seen);
     let latest = |operations: &[&'_ Operation], wanted: &dyn Fn(&&&Operation) -> bool| {
@@ -171,7 +171,7 @@ fn replaced(
     }
     match latest(&part.operations, &observes).or_else(|| latest(all, &|_| true)) {
         Some(witness) => claim(&witness, AnomalyKind::StaleRead),
-        None => conflicting_reads(last, part, all, since),
+        None => conflicting_reads(last, part, all, bound),
     }
 }
 
@@ -183,15 +183,15 @@ fn replaced_in_part(
     part: &Subhistory<'_>,
     all: &[&Operation],
 ) -> Option<Claim> {
-    let since = write_bound(last, seen, part.initial, &part.operations);
+    let bound = write_bound(last, seen, part.initial, &part.operations);
     // A window doesn't show how often the value was written before it starts.
-    let is_once = since.is_once && part.start == 0;
-    if since.observer.is_some() && !is_once {
+    let is_once = bound.is_once && part.start == 0;
+    if bound.observer.is_some() && !is_once {
         return None;
     }
     let took = |o: &Operation| is_once && swapped_from(o) == Some(seen) && made(o) != Some(seen);
     let contradicts = |o: &&&Operation| {
-        precedes(o, last) && (took(o) || o.invoked_seq > since.until && rules_out(o, seen))
+        precedes(o, last) && (took(o) || o.invoked_seq > bound.until && rules_out(o, seen))
     };
     let by = *part.operations.iter().filter(contradicts).max_by_key(|o| o.returned_seq)?;
     let is_update = !by.op.is_read() && rules_out(by, seen) && made(by).is_some();
@@ -201,7 +201,7 @@ fn replaced_in_part(
         (_, true) => AnomalyKind::NonMonotonicReads,
         _ => AnomalyKind::StaleRead,
     };
-    let observer = since.observer.filter(|_| by.invoked_seq > since.until);
+    let observer = bound.observer.filter(|_| by.invoked_seq > bound.until);
     Some(Claim::Overwritten { by: by.clone(), since: observer.cloned(), kind })
 }
 
@@ -211,18 +211,18 @@ fn conflicting_reads(
     last: &Operation,
     part: &Subhistory<'_>,
     all: &[&Operation],
-    since: &WriteBound<'_>,
+    bound: &WriteBound<'_>,
 ) -> Option<Claim> {
     let seen = observed(last)?;
     let conflicts = |o: &&&Operation| {
-        let is_over = o.invoked_seq > since.until && o.returned_seq < last.returned_seq;
-        is_over && o.id != last.id && observed(o).is_some_and(|value| value != seen)
+        let is_in_range = o.invoked_seq > bound.until && o.returned_seq < last.returned_seq;
+        is_in_range && o.id != last.id && observed(o).is_some_and(|value| value != seen)
     };
     part.operations.iter().filter(conflicts).take(SUSPECTS_MAX).find_map(|other| {
         let of_other = write_bound(other, observed(other)?, part.initial, all);
         (of_other.until < last.invoked_seq).then(|| Claim::ConflictingReads {
             other: (*other).clone(),
-            since: since.observer.into_iter().chain(of_other.observer).cloned().collect(),
+            since: bound.observer.into_iter().chain(of_other.observer).cloned().collect(),
         })
     })
 }
@@ -255,11 +255,11 @@ fn came_back(
         return None;
     }
     let writers = all.iter().filter(|o| !failed(o) && made(o) == Some(seen));
-    let made_at = writers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
-    let was_made = |witness: &Operation| made_at < witness.invoked_seq;
+    let written_at = writers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
+    let was_written = |witness: &Operation| written_at < witness.invoked_seq;
     let others = all.iter().filter(contradicts);
     let others = others.filter(|o| observed(o).is_some_and(|value| value != seen));
-    let latest = others.filter(|o| was_there(o) || was_made(o)).max_by_key(|o| o.returned_seq);
+    let latest = others.filter(|o| was_there(o) || was_written(o)).max_by_key(|o| o.returned_seq);
     latest.copied().cloned()
 }
 
@@ -293,8 +293,8 @@ fn shows(write: &Operation, seen: Content<'_>) -> bool {
     match (write.op.change(), seen) {
         (ValueChange::Append(end), seen) => seen.is_some_and(|bytes| contains(bytes, end)),
         _ => match (made(write).flatten(), seen) {
-            (Some(front), Some(bytes)) => bytes.starts_with(front),
-            (front, seen) => front == seen,
+            (Some(prefix), Some(bytes)) => bytes.starts_with(prefix),
+            (prefix, seen) => prefix == seen,
         },
     }
 }
@@ -322,7 +322,7 @@ fn never_written<'a>(
             |one: &'a Operation| can_be_built(bytes, initial, happened.clone().chain([one]));
         let related = |o: &&Operation| match o.op.change() {
             ValueChange::Append(end) => !end.is_empty() && contains(bytes, end),
-            _ => made(o).flatten().is_some_and(|front| bytes.starts_with(front)),
+            _ => made(o).flatten().is_some_and(|prefix| bytes.starts_with(prefix)),
         };
         let suspects = with_failed.clone().filter(|o| failed(o)).filter(related);
         let mut suspects = suspects.take(SUSPECTS_MAX);
@@ -361,7 +361,7 @@ fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> 
 fn first_needed<'a>(
     last: &Operation,
     operations: impl Iterator<Item = &'a Operation>,
-    can_make: &dyn Fn(&[&Operation]) -> bool,
+    can_build: &dyn Fn(&[&Operation]) -> bool,
 ) -> Operation {
     let mut operations: Vec<&Operation> = operations.collect();
     operations.sort_by_key(|o| o.invoked_seq);
@@ -369,7 +369,7 @@ fn first_needed<'a>(
     let mut high = operations.len();
     while low + 1 < high {
         let middle = usize::midpoint(low, high);
-        if can_make(&operations[..middle]) {
+        if can_build(&operations[..middle]) {
             high = middle;
         } else {
             low = middle;
@@ -388,10 +388,10 @@ fn repeated(
     let bytes = seen?;
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
-    let asked = appended(happened.clone());
-    for value in overused_suffixes(bytes, &asked).into_iter().take(SUSPECTS_MAX) {
+    let requested = appended(happened.clone());
+    for value in overused_suffixes(bytes, &requested).into_iter().take(SUSPECTS_MAX) {
         let times = fewest_uses(bytes, initial, happened.clone(), Some(value))?;
-        if times > asked[&value.len()][value] {
+        if times > requested[&value.len()][value] {
             let appends_it =
                 |o: &&Operation| matches!(o.op.change(), ValueChange::Append(end) if end == value);
             let appends = happened.filter(appends_it).cloned().collect();

@@ -225,17 +225,17 @@ fn repeated(
     let Some(first) = appends.first() else { return String::new() };
     let seen = observed(last).flatten().map_or(String::new(), text);
     let context = if last.op.is_read() { "in which".to_owned() } else { format!("but in {seen}") };
-    let asked = vocabulary.describe_request(first);
+    let request = vocabulary.describe_request(first);
     match appends {
-        [one] => format!(", {context} {}'s {asked} appears {times} times", one.id),
+        [one] => format!(", {context} {}'s {request} appears {times} times", one.id),
         many if many.len() <= NAMED_MAX => {
             let who: Vec<String> = many.iter().map(|one| one.id.to_string()).collect();
             let who = who.join(", ");
-            format!(", {context} {asked} appears {times} times, although only {who} requested it")
+            format!(", {context} {request} appears {times} times, although only {who} requested it")
         }
         many => {
             format!(
-                ", {context} {asked} appears {times} times, although it was requested only {} times",
+                ", {context} {request} appears {times} times, although it was requested only {} times",
                 many.len()
             )
         }

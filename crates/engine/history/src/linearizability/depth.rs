@@ -56,7 +56,7 @@ const HEAD: u32 = 0;
 
 /// A candidate for the next operation in the linearization.
 #[derive(Clone, Copy, Debug)]
-enum Choice {
+enum Candidate {
     /// A completed operation, identified by its index in [`KeyModel::steps`].
     Required(u32),
     /// The next unused optional operation in the group with this index.
@@ -104,7 +104,7 @@ pub(super) struct DepthFirstSearch<'a> {
     /// The XOR of the hashes of the operations in `taken`, which doesn't depend on their order.
     fingerprint: u128,
     frames: Vec<Frame>,
-    choices: Vec<Choice>,
+    choices: Vec<Candidate>,
     visited: Visited,
     counts: Vec<u16>,
     /// The work done in the current turn.
@@ -138,7 +138,7 @@ impl<'a> DepthFirstSearch<'a> {
     /// bytes.
     pub(super) fn bytes(&self) -> u64 {
         let frames = self.frames.capacity() * size_of::<Frame>();
-        let rest = self.choices.capacity() * size_of::<Choice>() + self.taken.capacity() * 4;
+        let rest = self.choices.capacity() * size_of::<Candidate>() + self.taken.capacity() * 4;
         let list = self.model.endpoints.len() * 8;
         self.visited.bytes() + (frames + rest + list) as u64
     }
@@ -199,9 +199,9 @@ impl<'a> DepthFirstSearch<'a> {
     }
 
     /// Linearizes the chosen operation, and returns the information needed to undo that.
-    fn choose(&mut self, choice: Choice) -> Undo {
+    fn choose(&mut self, choice: Candidate) -> Undo {
         match choice {
-            Choice::Required(step) => {
+            Candidate::Required(step) => {
                 let before = self.before(None);
                 let action = self.model.steps[step as usize].action;
                 self.take(step);
@@ -209,7 +209,7 @@ impl<'a> DepthFirstSearch<'a> {
                 self.must_observe = false;
                 before
             }
-            Choice::Optional(group) => {
+            Candidate::Optional(group) => {
                 let before = self.before(Some(group));
                 let action = self.optional.groups[group as usize].action;
                 self.optional.take(group);
@@ -327,7 +327,7 @@ impl DepthFirstSearch<'_> {
     /// action, only the one with the earliest deadline is pushed.
     fn push_choices(&mut self) {
         let start = self.choices.len();
-        let mut actions: Vec<(Action, u32, Choice)> = Vec::new();
+        let mut actions: Vec<(Action, u32, Candidate)> = Vec::new();
         let mut last = None;
         while let Some(pos) = self.pending.after(last).filter(|&pos| pos != self.now) {
             last = Some(pos);
@@ -338,7 +338,7 @@ impl DepthFirstSearch<'_> {
                 continue;
             }
             let action = self.canonical_action(action);
-            let choice = Choice::Required(self.model.endpoints[pos as usize].step);
+            let choice = Candidate::Required(self.model.endpoints[pos as usize].step);
             match actions.iter_mut().find(|(same, ..)| *same == action) {
                 Some(known) if known.1 <= deadline => {}
                 Some(known) => *known = (action, deadline, choice),
@@ -353,7 +353,7 @@ impl DepthFirstSearch<'_> {
                 && self.is_useful(group.action)
                 && actions.iter().all(|(same, ..)| *same != action)
             {
-                actions.push((action, u32::MAX, Choice::Optional(number)));
+                actions.push((action, u32::MAX, Candidate::Optional(number)));
             }
         }
         self.cost += actions.len() as u64;

@@ -41,10 +41,10 @@ impl Vocabulary {
             };
         }
         if let Some(call) = op.call() {
-            let asked = format!("{} {}", call.kind.name, call.argument);
+            let request = format!("{} {}", call.kind.name, call.argument);
             return match op.key().as_ref() {
-                lock::ONLY_KEY => asked.trim_end().to_owned(),
-                _ => format!("{} on {key}", asked.trim_end()),
+                lock::ONLY_KEY => request.trim_end().to_owned(),
+                _ => format!("{} on {key}", request.trim_end()),
             };
         }
         let expect = op.expected().map(|expect| expect.map_or("nothing".to_owned(), |e| text(e)));

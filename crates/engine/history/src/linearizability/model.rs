@@ -416,7 +416,7 @@ fn trace_appends(values: &mut Values<'_>) -> Vec<Edge> {
 
 /// The ways in which a state can be reached.
 #[derive(Clone, Debug, Default)]
-struct Origin {
+struct StateSources {
     /// The number of writes and swaps that produce the state, plus one if it is the initial state.
     direct: u32,
     /// Indexes of the append edges that lead to the state.
@@ -433,12 +433,12 @@ fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, s
         return;
     }
     let origins = drop_unreachable(model, edges, states);
-    let mut asked = vec![0u32; suffixes];
+    let mut append_count = vec![0u32; suffixes];
     let mut edge_count = vec![0u32; suffixes];
     let mut edge_of = vec![0u32; suffixes];
     for step in &model.steps {
         if let Action::Append(suffix) = step.action {
-            asked[suffix as usize] += 1;
+            append_count[suffix as usize] += 1;
         }
     }
     for (pos, &(_, suffix, _)) in edges.iter().enumerate() {
@@ -449,7 +449,7 @@ fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, s
     let is_rewritable = |suffix: u32| {
         let to = edges.get(edge_of[suffix as usize] as usize).map_or(UNOBSERVED, |edge| edge.2);
         let origin = &origins[to as usize];
-        asked[suffix as usize] == 1
+        append_count[suffix as usize] == 1
             && edge_count[suffix as usize] == 1
             && origin.direct == 0
             && origin.edges.len() == 1
@@ -469,8 +469,8 @@ fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, s
 }
 
 /// Removes the edges whose source state is unreachable, and returns the origins of every state.
-fn drop_unreachable(model: &KeyModel, edges: &mut Vec<Edge>, states: usize) -> Vec<Origin> {
-    let mut origins = vec![Origin::default(); states];
+fn drop_unreachable(model: &KeyModel, edges: &mut Vec<Edge>, states: usize) -> Vec<StateSources> {
+    let mut origins = vec![StateSources::default(); states];
     origins[model.initial as usize].direct += 1;
     for step in &model.steps {
         if let Action::Write(to) | Action::Swap(_, to) = step.action {
@@ -499,7 +499,7 @@ fn drop_unreachable(model: &KeyModel, edges: &mut Vec<Edge>, states: usize) -> V
 
 /// Marks the states that the key must have held: those that completed operations observed or
 /// swapped, and those on the only path to such a state.
-fn required_states(model: &KeyModel, edges: &[Edge], origins: &[Origin]) -> Vec<bool> {
+fn required_states(model: &KeyModel, edges: &[Edge], origins: &[StateSources]) -> Vec<bool> {
     let mut seen = vec![false; origins.len()];
     let mut work: Vec<State> = Vec::new();
     for step in &model.steps {

@@ -47,7 +47,7 @@ pub(super) fn search(
     progress: &mut Progress<'_>,
 ) -> (SearchResult, LongestOrder) {
     let is_relevant = |pos: &usize| !is_irrelevant(operations[*pos]);
-    let mut search = Search {
+    let mut search = ObjectSearch {
         operations,
         remaining: (0..operations.len()).filter(is_relevant).collect(),
         state: initial.map(Value::copy_from_slice),
@@ -74,7 +74,7 @@ fn is_irrelevant(operation: &Operation) -> bool {
 /// object's state.
 type Tried = (usize, Vec<usize>, Option<Value>);
 
-struct Search<'a> {
+struct ObjectSearch<'a> {
     operations: &'a [&'a Operation],
     /// Indexes of the operations that haven't been linearized.
     remaining: BTreeSet<usize>,
@@ -88,7 +88,7 @@ struct Search<'a> {
 /// A level of the backtracking stack: the untried candidates, and the values to restore when
 /// leaving it.
 #[derive(Default)]
-struct Frame {
+struct SearchFrame {
     choices: Vec<usize>,
     /// The object's state before the operation that led here.
     state: Option<Value>,
@@ -96,10 +96,10 @@ struct Frame {
     last: usize,
 }
 
-impl Search<'_> {
+impl ObjectSearch<'_> {
     fn run(&mut self, budget: &mut Budget, progress: &mut Progress<'_>) -> SearchResult {
         let Some(choices) = self.choices() else { return SearchResult::Yes };
-        let mut frames = vec![Frame { choices, ..Frame::default() }];
+        let mut frames = vec![SearchFrame { choices, ..SearchFrame::default() }];
         let mut last = 0;
         while let Some(frame) = frames.last_mut() {
             let Some(next) = frame.choices.pop() else {
@@ -133,7 +133,7 @@ impl Search<'_> {
             self.order.push(next);
             let state = std::mem::replace(&mut self.state, after);
             let Some(choices) = self.choices() else { return SearchResult::Yes };
-            frames.push(Frame { choices, state, last });
+            frames.push(SearchFrame { choices, state, last });
             last = last.max(next);
         }
         SearchResult::No

@@ -71,10 +71,10 @@ impl<'a> Subhistory<'a> {
         let operations = operations(self);
         let Some(initial_values) = initial_values(&operations) else { return false };
         let operations: Vec<&Operation> = operations.iter().collect();
-        let is_broken_from = |initial: &Option<Value>| {
+        let fails_from = |initial: &Option<Value>| {
             has_violation(initial.as_deref(), &operations, self.horizon, CHECK_BUDGET)
         };
-        initial_values.iter().all(is_broken_from)
+        initial_values.iter().all(fails_from)
     }
 }
 

@@ -72,7 +72,7 @@ pub(super) enum KeyDecision {
 
 /// A write and the operations that observed its value.
 #[derive(Clone, Copy, Debug)]
-struct Cluster {
+struct ValueCluster {
     /// The write's invocation time, or [`NEVER`] if the value has no writer.
     call: u64,
     /// The write's return time, or [`NEVER`] if it is optional.
@@ -87,13 +87,13 @@ struct Cluster {
     /// The cluster's block, or [`NONE`] if it isn't part of a chain.
     block: u32,
     seen: bool,
-    /// Whether the value has further writers, which are listed in [`Clusters::extra_writes`].
+    /// Whether the value has further writers, which are listed in [`ValueClusters::extra_writes`].
     shared: bool,
 }
 
 /// A compare-and-swap that returned false. `cluster` identifies the value that it expected.
 #[derive(Clone, Copy, Debug)]
-struct Mismatch {
+struct FailedCas {
     cluster: u32,
     call: u64,
     returned: u64,
@@ -109,16 +109,16 @@ struct ExtraWrite {
 
 /// The clusters of one or more keys.
 #[derive(Debug, Default)]
-pub(super) struct Clusters {
-    list: Vec<Cluster>,
+pub(super) struct ValueClusters {
+    list: Vec<ValueCluster>,
     extra_writes: Vec<ExtraWrite>,
-    mismatches: Vec<Mismatch>,
+    mismatches: Vec<FailedCas>,
     undecided: Vec<bool>,
 }
 
-impl Clusters {
-    fn with_capacity(operations: usize) -> Clusters {
-        Clusters { list: Vec::with_capacity(operations), ..Clusters::default() }
+impl ValueClusters {
+    fn with_capacity(operations: usize) -> ValueClusters {
+        ValueClusters { list: Vec::with_capacity(operations), ..ValueClusters::default() }
     }
 
     /// Allocates the per-key state for `key`, if necessary.
@@ -132,7 +132,7 @@ impl Clusters {
     #[inline]
     fn cluster(&mut self, cluster: u32, key: u32) {
         while self.list.len() <= cluster as usize {
-            let empty = Cluster {
+            let empty = ValueCluster {
                 call: NEVER,
                 returned: NEVER,
                 first_return: NEVER,
@@ -175,7 +175,7 @@ impl Clusters {
 
     /// Records a compare-and-swap that didn't find the cluster's value.
     fn mismatch(&mut self, cluster: u32, call: u64, returned: u64) {
-        self.mismatches.push(Mismatch { cluster, call, returned });
+        self.mismatches.push(FailedCas { cluster, call, returned });
     }
 
     /// Runs the zone test and returns one decision per key. Also assigns clusters to blocks.
@@ -386,7 +386,7 @@ pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
         u32::MAX => NEVER,
         pos => u64::from(pos) + 1,
     };
-    let mut clusters = Clusters::default();
+    let mut clusters = ValueClusters::default();
     clusters.key(0);
     clusters.cluster(model.relevant_until.len().max(1) as u32 - 1, 0);
     if model.initial != UNOBSERVED {
@@ -442,7 +442,7 @@ fn reject(decisions: &mut [KeyDecision], key: u32, one: u32, other: u32) {
 }
 
 impl Zones {
-    fn add(&mut self, first_return: u64, last_call: u64, cluster: u32, clusters: &Clusters) {
+    fn add(&mut self, first_return: u64, last_call: u64, cluster: u32, clusters: &ValueClusters) {
         let key = clusters.list[cluster as usize].key;
         if first_return < last_call {
             self.forward.push(Zone { left: first_return, right: last_call, cluster, key });
@@ -601,7 +601,7 @@ pub(super) fn conflict<'a>(
 struct ClusterBuilder<'a> {
     keys: Interner<'a>,
     values: Interner<'a>,
-    clusters: Clusters,
+    clusters: ValueClusters,
     /// The cluster of the most recent put or delete on each key. Most reads return that value,
     /// which saves a hash lookup.
     latest: Vec<u32>,
@@ -613,7 +613,7 @@ impl<'a> ClusterBuilder<'a> {
         ClusterBuilder {
             keys: Interner::default(),
             values: Interner::with_capacity(operations),
-            clusters: Clusters::with_capacity(operations),
+            clusters: ValueClusters::with_capacity(operations),
             latest: Vec::new(),
             horizon,
         }

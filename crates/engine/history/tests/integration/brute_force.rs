@@ -109,7 +109,7 @@ fn plausible(mut drawn: Vec<OpParams>, anomalies: u8, unknown: u8) -> History {
     History { initial: None, operations }
 }
 
-fn same_answer(history: &History) -> Result<bool, TestCaseError> {
+fn assert_same_verdict(history: &History) -> Result<bool, TestCaseError> {
     let expected = brute_force(history);
     match linearizable(history, 1_000_000) {
         Linearizable::Yes => {
@@ -139,13 +139,13 @@ proptest! {
     fn matches_brute_force(
         drawn in prop::collection::vec(drawn(7), 1..9), anomalies in 0..3u8, unknown in 0..4u8
     ) {
-        same_answer(&plausible(drawn, anomalies, unknown))?;
+        assert_same_verdict(&plausible(drawn, anomalies, unknown))?;
     }
 
     #[test]
     fn matches_brute_force_with_few_values(
         drawn in prop::collection::vec(drawn(3), 1..9), anomalies in 0..2u8, unknown in 0..3u8
     ) {
-        same_answer(&plausible(drawn, anomalies, unknown))?;
+        assert_same_verdict(&plausible(drawn, anomalies, unknown))?;
     }
 }

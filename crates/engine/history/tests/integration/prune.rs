@@ -12,7 +12,7 @@ fn passes(history: &History) -> bool {
 
 /// Replays `whole`, pruning after every `every` events. Returns the remaining history and the peak
 /// number of retained operations.
-fn folded(whole: &History, every: u64, recent: usize) -> (History, usize) {
+fn pruned(whole: &History, every: u64, recent: usize) -> (History, usize) {
     let ends = whole.operations.iter().flat_map(|o| [(o.invoked_at, o), (o.returned_at, o)]);
     let mut events: Vec<_> = ends.collect();
     events.sort_by_key(|(at, _)| *at);
@@ -39,7 +39,7 @@ fn shape(operations: u64, keys: u64, seed: u64) -> Shape {
 
 #[test]
 fn pruning_bounds_retained_operations() {
-    let (rest, most) = folded(&generate(&shape(20_000, 5, 1)), 400, 200);
+    let (rest, most) = pruned(&generate(&shape(20_000, 5, 1)), 400, 200);
     assert!(passes(&rest));
     assert!(most < 1000, "{most} operations were retained");
 }
@@ -58,7 +58,7 @@ fn pruning_hides_no_violation_even_with_wrong_indexes() {
                 *output = Output::Value(values[draw.below(30) as usize].clone());
             }
         }
-        let (rest, _) = folded(&whole, 1 + seed % 7, 0);
+        let (rest, _) = pruned(&whole, 1 + seed % 7, 0);
         let (is_right, is_confirmed) = (passes(&whole), passes(&rest));
         assert!(is_right || !is_confirmed, "seed {seed}");
         wrong += u64::from(!is_right);

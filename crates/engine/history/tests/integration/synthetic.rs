@@ -114,7 +114,7 @@ pub(crate) fn generate(shape: &Shape) -> History {
         shape.operations > 0 && shape.clients > 0 && shape.keys > 0,
         "operations, clients and keys must be positive"
     );
-    let mut stage = Generator {
+    let mut generator = Generator {
         shape,
         draw: SplitMix64::new(shape.seed),
         keys: (0..shape.keys).map(|key| Bytes::from(format!("k{key}"))).collect(),
@@ -126,25 +126,25 @@ pub(crate) fn generate(shape: &Shape) -> History {
     let mut open: Vec<Open> = Vec::new();
     loop {
         while (open.len() as u64) < shape.clients
-            && (stage.operations.len() as u64) < shape.operations
+            && (generator.operations.len() as u64) < shape.operations
         {
             let client = open.len() as u64;
-            open.push(stage.invoke(client));
+            open.push(generator.invoke(client));
         }
         if open.is_empty() {
             break;
         }
-        let client = stage.draw.below(open.len() as u64) as usize;
-        if stage.step(&mut open[client]) {
-            let more = (stage.operations.len() as u64) < shape.operations;
+        let client = generator.draw.below(open.len() as u64) as usize;
+        if generator.step(&mut open[client]) {
+            let more = (generator.operations.len() as u64) < shape.operations;
             if more {
-                open[client] = stage.invoke(client as u64);
+                open[client] = generator.invoke(client as u64);
             } else {
                 open.swap_remove(client);
             }
         }
     }
-    History { operations: stage.operations, ..History::default() }
+    History { operations: generator.operations, ..History::default() }
 }
 
 impl Generator<'_> {

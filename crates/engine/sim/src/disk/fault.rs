@@ -110,8 +110,8 @@ impl OperationKind {
 impl DiskFaultRates {
     /// Returns the rate of a kind of fault, or 0 if that kind isn't controlled by a rate.
     #[must_use]
-    pub fn of(&self, what: DiskFault) -> u32 {
-        match what {
+    pub fn of(&self, kind: DiskFault) -> u32 {
+        match kind {
             DiskFault::IoError => self.io_error,
             DiskFault::SyncDrops => self.sync_drops,
             DiskFault::SyncKeeps => self.sync_keeps,
@@ -123,9 +123,9 @@ impl DiskFaultRates {
 
     /// Asserts that no rate exceeds one million.
     pub(super) fn assert_valid(&self) {
-        for what in DiskFault::ALL {
-            let rate = self.of(what);
-            assert!(rate <= MILLION, "the {} rate of {rate} ppm exceeds one million", what.name());
+        for kind in DiskFault::ALL {
+            let rate = self.of(kind);
+            assert!(rate <= MILLION, "the {} rate of {rate} ppm exceeds one million", kind.name());
         }
     }
 
@@ -144,7 +144,7 @@ impl DiskFaultRates {
     /// Decides an operation's outcome from its random word. If several faults fire, the first one
     /// checked wins.
     pub(super) fn outcome(&self, word: u64, execute: OperationKind) -> OpOutcome {
-        let fires = |what| fires(word, what, self.of(what));
+        let fires = |kind| fires(word, kind, self.of(kind));
         let is_sync = matches!(execute, OperationKind::Sync | OperationKind::SyncDir);
         if fires(DiskFault::IoError) {
             return OpOutcome::Fails(mix(word));
@@ -167,8 +167,8 @@ impl DiskFaultRates {
 
 /// Returns whether a fault fires at `rate`. Each kind of fault derives an independent value from
 /// `word`.
-pub(super) fn fires(word: u64, what: DiskFault, rate: u32) -> bool {
-    rate > 0 && hits((mix(word ^ (what as u64 + 1) << 32) >> 32) as u32, rate)
+pub(super) fn fires(word: u64, kind: DiskFault, rate: u32) -> bool {
+    rate > 0 && hits((mix(word ^ (kind as u64 + 1) << 32) >> 32) as u32, rate)
 }
 
 /// A pattern that matches the start of a file path, in which `*` matches any sequence of

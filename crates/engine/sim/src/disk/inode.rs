@@ -12,7 +12,7 @@ use crate::rng::mix;
 pub(super) struct Inode {
     data: Vec<u8>,
     /// The undo log, oldest change first.
-    dirty: Vec<Change>,
+    dirty: Vec<ContentChange>,
     /// The number of written bytes that the next successful sync accounts for.
     dirty_bytes: u64,
     /// The numbers of the sectors that fail to read.
@@ -38,7 +38,7 @@ impl Inode {
     /// Asserts that `dirty_bytes` covers all dirty writes. It may be larger, because an interrupted
     /// sync doesn't reduce it.
     pub(super) fn assert_dirty_count(&self) {
-        let dirty = self.dirty.iter().filter(|change| change.state == State::Dirty);
+        let dirty = self.dirty.iter().filter(|change| change.state == Durability::Dirty);
         let (bytes, counted) = (dirty.map(|change| change.kind.bytes()).sum(), self.dirty_bytes);
         assert!(counted >= bytes, "{bytes} bytes are dirty, but the counter says {counted}");
     }
@@ -67,7 +67,7 @@ impl Inode {
             self.data[start..end] == *data,
             "{start}..{end} does not contain the written data"
         );
-        self.push(randomness, ChangeKind::Write { start, end, old_len, bytes });
+        self.push(randomness, ContentChangeKind::Write { start, end, old_len, bytes });
     }
 
     /// Truncates the file to `len` bytes, if it is longer.
@@ -75,18 +75,18 @@ impl Inode {
         if len < self.data.len() as u64 {
             let len = len as usize;
             let tail = self.data.split_off(len);
-            self.push(randomness, ChangeKind::Truncate { len, tail });
+            self.push(randomness, ContentChangeKind::Truncate { len, tail });
         }
     }
 
     /// Makes all dirty changes durable, and returns the number of bytes synced.
     #[inline]
     pub(super) fn sync(&mut self) -> u64 {
-        if self.dirty.iter().any(|change| change.state == State::Dropped) {
+        if self.dirty.iter().any(|change| change.state == Durability::Dropped) {
             // Keep the log: undoing a dropped change requires undoing all later ones first.
             for change in &mut self.dirty {
-                if change.state == State::Dirty {
-                    change.state = State::Durable;
+                if change.state == Durability::Dirty {
+                    change.state = Durability::Durable;
                 }
             }
         } else {
@@ -106,8 +106,10 @@ impl Inode {
     /// the number of bytes dropped. Truncations are journaled metadata, so they stay dirty.
     pub(super) fn drop_dirty(&mut self) -> u64 {
         for change in &mut self.dirty {
-            if change.state == State::Dirty && matches!(change.kind, ChangeKind::Write { .. }) {
-                change.state = State::Dropped;
+            if change.state == Durability::Dirty
+                && matches!(change.kind, ContentChangeKind::Write { .. })
+            {
+                change.state = Durability::Dropped;
             }
         }
         std::mem::take(&mut self.dirty_bytes)
@@ -117,8 +119,8 @@ impl Inode {
     /// writes survive or are lost as in a power failure.
     pub(super) fn evict(&mut self, options: &DiskOptions, loss: &mut PowerLossReport) {
         for change in &mut self.dirty {
-            if matches!(change.kind, ChangeKind::Truncate { .. }) {
-                change.state = State::Durable;
+            if matches!(change.kind, ContentChangeKind::Truncate { .. }) {
+                change.state = Durability::Durable;
             }
         }
         self.power_loss(&mut Survivors::Random(options), options.sector_bytes as usize, loss);
@@ -169,8 +171,8 @@ impl Inode {
     pub(super) fn sync_some(&mut self, bits: u64) -> u64 {
         let mut bytes = 0;
         for change in &mut self.dirty {
-            if change.state == State::Dirty && mix(bits ^ change.randomness.sectors) & 1 == 1 {
-                change.state = State::Durable;
+            if change.state == Durability::Dirty && mix(bits ^ change.randomness.sectors) & 1 == 1 {
+                change.state = Durability::Durable;
                 bytes += change.kind.bytes();
             }
         }
@@ -195,8 +197,8 @@ impl Inode {
         }
         for change in &changes {
             let survival = match change.state {
-                State::Durable => Survival::Whole,
-                State::Dirty | State::Dropped => {
+                Durability::Durable => Survival::Whole,
+                Durability::Dirty | Durability::Dropped => {
                     survivors.decide(change.randomness, change.kind.sectors(sector))
                 }
             };
@@ -211,24 +213,29 @@ impl Inode {
     }
 
     #[inline]
-    fn push(&mut self, randomness: OpRandomness, kind: ChangeKind) {
-        self.dirty.push(Change { randomness, state: State::Dirty, reported_durable: false, kind });
+    fn push(&mut self, randomness: OpRandomness, kind: ContentChangeKind) {
+        self.dirty.push(ContentChange {
+            randomness,
+            state: Durability::Dirty,
+            reported_durable: false,
+            kind,
+        });
     }
 }
 
 /// An unsynced change to a file's content.
 #[derive(Clone, Debug)]
-pub(super) struct Change {
+pub(super) struct ContentChange {
     pub(super) randomness: OpRandomness,
-    pub(super) state: State,
+    pub(super) state: Durability,
     /// Whether a lying sync reported this change as durable.
     pub(super) reported_durable: bool,
-    pub(super) kind: ChangeKind,
+    pub(super) kind: ContentChangeKind,
 }
 
 /// The durability of a change that is still in the undo log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum Durability {
     /// The change is only in the cache. A sync will make it durable.
     Dirty,
     /// The change is durable, but stays in the log because an earlier change may need to be undone.
@@ -241,14 +248,14 @@ pub(super) enum State {
 /// The undo record of a change. It stores only the bytes that the change removed from the cache, so
 /// an append needs no copy of its data.
 #[derive(Clone, Debug)]
-pub(super) enum ChangeKind {
+pub(super) enum ContentChangeKind {
     /// A write to the range `start..end`.
     Write {
         start: usize,
         end: usize,
         /// The file's length before the write.
         old_len: usize,
-        /// The overwritten bytes, which are none for an append. [`ChangeKind::undo`] replaces them
+        /// The overwritten bytes, which are none for an append. [`ContentChangeKind::undo`] replaces them
         /// with the written bytes, so that the write can be reapplied.
         bytes: Vec<u8>,
     },
@@ -260,19 +267,19 @@ pub(super) enum ChangeKind {
     },
 }
 
-impl ChangeKind {
+impl ContentChangeKind {
     /// Returns the number of bytes that the change wrote.
     pub(super) fn bytes(&self) -> u64 {
         match self {
-            ChangeKind::Write { start, end, .. } => (end - start) as u64,
-            ChangeKind::Truncate { .. } => 0,
+            ContentChangeKind::Write { start, end, .. } => (end - start) as u64,
+            ContentChangeKind::Truncate { .. } => 0,
         }
     }
 
     /// Reverts the change in `data`. Changes must be undone from newest to oldest.
     pub(super) fn undo(&mut self, data: &mut Vec<u8>) {
         match self {
-            ChangeKind::Write { start, end, old_len, bytes } => {
+            ContentChangeKind::Write { start, end, old_len, bytes } => {
                 let expected = (*old_len).max(*end);
                 assert_eq!(data.len(), expected, "changes must be undone in reverse order");
                 let written = data[*start..*end].to_vec();
@@ -281,7 +288,7 @@ impl ChangeKind {
                 assert_eq!(data.len(), *old_len, "undoing a write must restore the length");
                 *bytes = written;
             }
-            ChangeKind::Truncate { len, tail } => {
+            ContentChangeKind::Truncate { len, tail } => {
                 assert_eq!(data.len(), *len, "changes must be undone in reverse order");
                 assert!(!tail.is_empty(), "a truncation to {len} bytes removed nothing");
                 data.append(tail);
@@ -292,10 +299,10 @@ impl ChangeKind {
     /// Returns the number of sectors that an undone change touches.
     pub(super) fn sectors(&self, sector: usize) -> usize {
         match self {
-            ChangeKind::Write { start, bytes, .. } => {
+            ContentChangeKind::Write { start, bytes, .. } => {
                 (start + bytes.len()).div_ceil(sector) - start / sector
             }
-            ChangeKind::Truncate { .. } => 1,
+            ContentChangeKind::Truncate { .. } => 1,
         }
     }
 
@@ -309,8 +316,10 @@ impl ChangeKind {
         loss: &mut PowerLossReport,
     ) -> bool {
         match (self, survival) {
-            (ChangeKind::Write { start, bytes, .. }, Survival::Whole) => put(data, *start, bytes),
-            (ChangeKind::Write { start, bytes, .. }, Survival::Torn(tear)) => {
+            (ContentChangeKind::Write { start, bytes, .. }, Survival::Whole) => {
+                put(data, *start, bytes)
+            }
+            (ContentChangeKind::Write { start, bytes, .. }, Survival::Torn(tear)) => {
                 let (all, written) = (self.bytes(), bytes.len() as u64);
                 assert!(
                     all == written,
@@ -321,12 +330,14 @@ impl ChangeKind {
                 loss.torn_writes += u32::from(kept > 0 && kept < bytes.len());
                 return kept == bytes.len();
             }
-            (ChangeKind::Write { .. }, Survival::Lost) => {
+            (ContentChangeKind::Write { .. }, Survival::Lost) => {
                 loss.lost_bytes += self.bytes();
                 return false;
             }
-            (ChangeKind::Truncate { len, .. }, Survival::Whole) => data.truncate(*len),
-            (ChangeKind::Truncate { .. }, Survival::Torn(_) | Survival::Lost) => return false,
+            (ContentChangeKind::Truncate { len, .. }, Survival::Whole) => data.truncate(*len),
+            (ContentChangeKind::Truncate { .. }, Survival::Torn(_) | Survival::Lost) => {
+                return false;
+            }
         }
         true
     }

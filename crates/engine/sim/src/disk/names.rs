@@ -21,22 +21,22 @@ pub(super) type InodeId = u32;
 pub(super) struct Namespace {
     names: BTreeMap<FilePath, InodeId>,
     /// The undo log, oldest change first.
-    dirty: Vec<Change>,
+    dirty: Vec<NameChange>,
 }
 
 #[derive(Clone, Debug)]
-struct Change {
+struct NameChange {
     randomness: OpRandomness,
     /// Whether an interrupted sync made the change durable.
     durable: bool,
     /// Whether a lying sync reported the change as durable.
     reported_durable: bool,
     inode: InodeId,
-    kind: ChangeKind,
+    kind: NameChangeKind,
 }
 
 #[derive(Clone, Debug)]
-enum ChangeKind {
+enum NameChangeKind {
     Create {
         path: FilePath,
     },
@@ -70,7 +70,7 @@ impl Namespace {
         assert!(!self.refers_to(inode), "cannot create {path}: inode {inode} already has a name");
         let before = self.names.insert(path.clone(), inode);
         assert!(before.is_none(), "{path} already exists");
-        self.push(randomness, inode, ChangeKind::Create { path: path.clone() });
+        self.push(randomness, inode, NameChangeKind::Create { path: path.clone() });
     }
 
     /// Adds a name that is already durable.
@@ -89,14 +89,14 @@ impl Namespace {
         self.push(
             randomness,
             inode,
-            ChangeKind::Rename { from: from.clone(), to: to.clone(), replaced },
+            NameChangeKind::Rename { from: from.clone(), to: to.clone(), replaced },
         );
     }
 
     /// Removes a name, if it exists.
     pub(super) fn remove(&mut self, path: &FilePath, randomness: OpRandomness) {
         if let Some(inode) = self.names.remove(path) {
-            self.push(randomness, inode, ChangeKind::Remove { path: path.clone() });
+            self.push(randomness, inode, NameChangeKind::Remove { path: path.clone() });
         }
     }
 
@@ -109,9 +109,9 @@ impl Namespace {
                 return true;
             }
             match change.kind {
-                ChangeKind::Create { .. } => {}
-                ChangeKind::Rename { replaced, .. } => nameless.extend(replaced),
-                ChangeKind::Remove { .. } => nameless.push(change.inode),
+                NameChangeKind::Create { .. } => {}
+                NameChangeKind::Rename { replaced, .. } => nameless.extend(replaced),
+                NameChangeKind::Remove { .. } => nameless.push(change.inode),
             }
             false
         });
@@ -147,8 +147,8 @@ impl Namespace {
     /// Iterates over all inodes that satisfy [`Self::refers_to`], possibly with duplicates.
     pub(super) fn referenced(&self) -> impl Iterator<Item = InodeId> {
         let replaced = self.dirty.iter().filter_map(|change| match change.kind {
-            ChangeKind::Rename { replaced, .. } => replaced,
-            ChangeKind::Create { .. } | ChangeKind::Remove { .. } => None,
+            NameChangeKind::Rename { replaced, .. } => replaced,
+            NameChangeKind::Create { .. } | NameChangeKind::Remove { .. } => None,
         });
         let changed = self.dirty.iter().map(|change| change.inode);
         self.names.values().copied().chain(changed).chain(replaced)
@@ -178,8 +178,8 @@ impl Namespace {
         assert!(inodes.is_sorted_by(|a, b| a < b), "an inode has two names: {:?}", self.names);
     }
 
-    fn push(&mut self, randomness: OpRandomness, inode: InodeId, kind: ChangeKind) {
-        self.dirty.push(Change {
+    fn push(&mut self, randomness: OpRandomness, inode: InodeId, kind: NameChangeKind) {
+        self.dirty.push(NameChange {
             randomness,
             durable: false,
             reported_durable: false,
@@ -188,14 +188,14 @@ impl Namespace {
         });
     }
 
-    fn undo(&mut self, change: &Change) {
+    fn undo(&mut self, change: &NameChange) {
         let inode = change.inode;
         match &change.kind {
-            ChangeKind::Create { path } => {
+            NameChangeKind::Create { path } => {
                 let undone = self.names.remove(path);
                 assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
             }
-            ChangeKind::Rename { from, to, replaced } => {
+            NameChangeKind::Rename { from, to, replaced } => {
                 let undone = self.names.remove(to);
                 assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
                 if let Some(replaced) = *replaced {
@@ -204,26 +204,26 @@ impl Namespace {
                 let before = self.names.insert(from.clone(), inode);
                 assert!(before.is_none(), "changes must be undone in reverse order");
             }
-            ChangeKind::Remove { path } => {
+            NameChangeKind::Remove { path } => {
                 let before = self.names.insert(path.clone(), inode);
                 assert!(before.is_none(), "changes must be undone in reverse order");
             }
         }
     }
 
-    fn redo(&mut self, change: &Change) {
+    fn redo(&mut self, change: &NameChange) {
         let inode = change.inode;
         match &change.kind {
-            ChangeKind::Create { path } => {
+            NameChangeKind::Create { path } => {
                 self.names.insert(path.clone(), inode);
             }
-            ChangeKind::Rename { from, to, .. } => {
+            NameChangeKind::Rename { from, to, .. } => {
                 if self.find(from) == Some(inode) {
                     self.names.remove(from);
                     self.names.insert(to.clone(), inode);
                 }
             }
-            ChangeKind::Remove { path } => {
+            NameChangeKind::Remove { path } => {
                 if self.find(path) == Some(inode) {
                     self.names.remove(path);
                 }
@@ -232,11 +232,11 @@ impl Namespace {
     }
 }
 
-impl ChangeKind {
+impl NameChangeKind {
     fn directory(&self) -> &str {
         match self {
-            ChangeKind::Create { path } | ChangeKind::Remove { path } => parent_dir(path),
-            ChangeKind::Rename { to, .. } => parent_dir(to),
+            NameChangeKind::Create { path } | NameChangeKind::Remove { path } => parent_dir(path),
+            NameChangeKind::Rename { to, .. } => parent_dir(to),
         }
     }
 }

@@ -49,7 +49,7 @@ pub(super) struct Link {
 }
 
 /// The random values for one message, taken from four words of the link's stream.
-pub(super) struct MessageDraws {
+pub(super) struct MessageRandomness {
     pub(super) loss: u32,
     duplicate: u32,
     reorder: u32,
@@ -58,13 +58,13 @@ pub(super) struct MessageDraws {
     copy: u64,
 }
 
-impl MessageDraws {
+impl MessageRandomness {
     #[inline(always)]
     pub(super) fn draw(stream: &mut RngStream) -> Self {
         let halves = |word: u64| [(word >> 32) as u32, word as u32];
         let [loss, duplicate] = halves(stream.next_u64());
         let [reorder, hold] = halves(stream.next_u64());
-        MessageDraws {
+        MessageRandomness {
             loss,
             duplicate,
             reorder,
@@ -103,12 +103,12 @@ impl Link {
         &mut self,
         departure: Nanos,
         free_at: Nanos,
-        draws: &MessageDraws,
+        randomness: &MessageRandomness,
         options: &NetworkOptions,
     ) -> MessageOutcome {
-        let twice = hits(draws.duplicate, options.duplicate);
-        let mut arrival = departure + options.delay.sample(draws.delay);
-        let mut copy = twice.then(|| departure + options.delay.sample(draws.copy));
+        let twice = hits(randomness.duplicate, options.duplicate);
+        let mut arrival = departure + options.delay.sample(randomness.delay);
+        let mut copy = twice.then(|| departure + options.delay.sample(randomness.copy));
         // A clog releases all its messages at once.
         arrival = arrival.max(free_at);
         copy = copy.map(|copy| copy.max(free_at));
@@ -119,8 +119,8 @@ impl Link {
             copy = copy.map(|_| arrival + 1);
             assert!(arrival > self.last_arrival, "{arrival} is not after {}", self.last_arrival);
             self.last_arrival = copy.unwrap_or(arrival);
-        } else if hits(draws.reorder, options.reorder) {
-            arrival += between(u64::from(draws.hold) << 32, 1, options.reorder_hold.max(1));
+        } else if hits(randomness.reorder, options.reorder) {
+            arrival += between(u64::from(randomness.hold) << 32, 1, options.reorder_hold.max(1));
         }
         assert!(arrival >= departure, "a message arrives before it departs");
         let is_after = copy.is_none_or(|copy| copy >= departure.max(free_at));
@@ -129,13 +129,14 @@ impl Link {
             "a duplicate arrives at {copy:?}, before its departure at {departure} or the end of \
              the clog at {free_at}"
         );
-        let damage = (options.corrupt > 0).then(|| self.damaged(options.corrupt)).flatten();
+        let damage =
+            (options.corrupt > 0).then(|| self.sample_corruption(options.corrupt)).flatten();
         MessageOutcome { arrival: Some(arrival), duplicate: copy, lost: None, corruption: damage }
     }
 
     /// Decides whether to corrupt the current message. Seeking to a position derived from the
     /// message number keeps the decision independent of earlier messages.
-    fn damaged(&mut self, corrupt: u32) -> Option<u64> {
+    fn sample_corruption(&mut self, corrupt: u32) -> Option<u64> {
         self.corruption.seek(self.sent * 2);
         self.corruption.chance(corrupt).then(|| self.corruption.next_u64())
     }

@@ -37,9 +37,9 @@ fn random() -> RngStream {
 }
 
 /// Activates a fault that fires on every operation to which it applies.
-fn always(disk: &SharedDisk, what: DiskFault) {
+fn always(disk: &SharedDisk, kind: DiskFault) {
     let all = 1_000_000;
-    let rates = match what {
+    let rates = match kind {
         DiskFault::IoError => DiskFaultRates { io_error: all, ..DiskFaultRates::default() },
         DiskFault::SyncDrops => DiskFaultRates { sync_drops: all, ..DiskFaultRates::default() },
         DiskFault::SyncKeeps => DiskFaultRates { sync_keeps: all, ..DiskFaultRates::default() },
@@ -47,7 +47,7 @@ fn always(disk: &SharedDisk, what: DiskFault) {
         DiskFault::Misdirect => DiskFaultRates { misdirect: all, ..DiskFaultRates::default() },
         _ => DiskFaultRates::default(),
     };
-    let room = (what == DiskFault::Full).then_some(2);
+    let room = (kind == DiskFault::Full).then_some(2);
     disk.borrow_mut()
         .set_fault(7, DiskFaultSpec { rates, free_bytes: room, ..DiskFaultSpec::default() });
 }
@@ -71,7 +71,7 @@ fn with_file(disk: &SharedDisk, effects: &Effects<()>) -> DiskHandle {
 
 #[test]
 fn calls_return_injected_errors_immediately() {
-    for (what, of_write, of_sync) in [
+    for (kind, of_write, of_sync) in [
         (DiskFault::IoError, Err(DiskError::Io), Err(DiskError::Io)),
         (DiskFault::Full, Err(DiskError::Full), Ok(())),
         (DiskFault::SyncDrops, Ok(()), Err(DiskError::Io)),
@@ -81,18 +81,18 @@ fn calls_return_injected_errors_immediately() {
         let disk = disk(0, 1);
         let effects = effects(&disk);
         let handle = with_file(&disk, &effects);
-        always(&disk, what);
+        always(&disk, kind);
         let answers = (handle.append("d/f", b"new."), handle.sync("d/f"));
-        assert_eq!(answers, (of_write, of_sync), "{}", what.name());
+        assert_eq!(answers, (of_write, of_sync), "{}", kind.name());
         // The recorded outcomes must apply even if the fault ends before the calls are performed.
         disk.borrow_mut().clear_fault(7);
         assert!(disk.borrow().no_faults_injected());
         perform_all(&disk, &effects);
         let fired = disk.borrow_mut().take_injected();
-        assert!(fired.iter().all(|fault| (fault.kind, fault.fault) == (what, 7)), "{fired:?}");
-        assert!(!fired.is_empty(), "{}", what.name());
-        let (bytes, full) = (after_power_loss(&disk, "d/f").unwrap(), what == DiskFault::Full);
-        assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", what.name());
+        assert!(fired.iter().all(|fault| (fault.kind, fault.fault) == (kind, 7)), "{fired:?}");
+        assert!(!fired.is_empty(), "{}", kind.name());
+        let (bytes, full) = (after_power_loss(&disk, "d/f").unwrap(), kind == DiskFault::Full);
+        assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", kind.name());
     }
 }
 

@@ -129,12 +129,12 @@ impl Case<'_> {
         until: u64,
         observer: Option<&Operation>,
     ) -> bool {
-        let makers: Vec<&Operation> = self
+        let writers: Vec<&Operation> = self
             .others()
             .filter(|o| can_produce(o, held) && o.invoked_seq < self.last.returned_seq)
             .collect();
         let misses = |o: &&&Operation| o.returned_seq < from || o.invoked_seq > until;
-        if makers.iter().filter(misses).count() == makers.len() {
+        if writers.iter().filter(misses).count() == writers.len() {
             return true;
         }
         // Otherwise the value must have a single writer and have been observed before `from`.
@@ -143,7 +143,7 @@ impl Case<'_> {
                 && observer.returned_seq < from
                 && observer.id != self.last.id
         };
-        makers.len() == 1 && self.initial != *held && observer.is_some_and(is_early)
+        writers.len() == 1 && self.initial != *held && observer.is_some_and(is_early)
     }
 
     fn never_written(&self) {
@@ -199,15 +199,16 @@ impl Case<'_> {
         // Try every way to build the value that uses each append at most once.
         let happened: Vec<&Operation> = self.in_time().filter(|o| !failed(o)).collect();
         let swapped = |o: &Operation| output(o) != Some(&Output::Swapped(false));
-        let mut fronts: Vec<Vec<u8>> = self.initial.iter().cloned().chain([vec![]]).collect();
-        fronts.extend(happened.iter().filter_map(|o| match &o.op {
+        let mut prefixes: Vec<Vec<u8>> = self.initial.iter().cloned().chain([vec![]]).collect();
+        prefixes.extend(happened.iter().filter_map(|o| match &o.op {
             Op::Put { value, .. } => Some(bytes(value)),
             Op::Cas { value, .. } if swapped(o) => Some(bytes(value)),
             _ => None,
         }));
         let is_append = |o: &&&Operation| matches!(o.op, Op::Append { .. });
-        let backs: Vec<Vec<u8>> = happened.iter().filter(is_append).map(|o| value(o)).collect();
-        let is_exact = fronts.into_iter().any(|front| is_made_once(front, &seen, &backs));
+        let suffixes: Vec<Vec<u8>> = happened.iter().filter(is_append).map(|o| value(o)).collect();
+        let is_exact =
+            prefixes.into_iter().any(|front| is_built_without_repeats(front, &seen, &suffixes));
         assert!(!is_exact, "the value needs no repeated append");
     }
 
@@ -222,8 +223,8 @@ impl Case<'_> {
         }
         let from = other.invoked_seq.min(last.invoked_seq);
         let until = other.returned_seq.max(last.returned_seq);
-        let makers = self.in_time().filter(|o| can_produce(o, &seen)).count();
-        let once = makers + usize::from(self.initial == seen) <= 1;
+        let writers = self.in_time().filter(|o| can_produce(o, &seen)).count();
+        let once = writers + usize::from(self.initial == seen) <= 1;
         assert!(
             once || self.cannot_be_written(&seen, from, until, observer),
             "the value may have been written twice"
@@ -243,8 +244,8 @@ impl Case<'_> {
             rules_out(by, &seen) && case.cannot_be_written(&seen, from, until, observer)
         };
         // A swap that replaces the only occurrence of a value removes it permanently.
-        let makers = part.in_time().filter(|o| can_produce(o, &seen)).count();
-        let is_once = makers + usize::from(self.initial == seen) <= 1;
+        let writers = part.in_time().filter(|o| can_produce(o, &seen)).count();
+        let is_once = writers + usize::from(self.initial == seen) <= 1;
         let took = output(by) == Some(&Output::Swapped(true)) && rules_out(by, &seen) && is_once;
         let is_of_part = part.all.iter().any(|o| o.id == by.id);
         let in_part = is_of_part && (holds(&part) || took && saw(by).as_ref() == Some(&seen));
@@ -289,10 +290,10 @@ impl Case<'_> {
         }
     }
 
-    fn beside(&self, other: &Operation, observers: &[Operation]) {
-        let (mine, theirs) =
+    fn conflicting_reads(&self, other: &Operation, observers: &[Operation]) {
+        let (same_key, theirs) =
             (self.seen(), saw(other).expect("the other operation observed a value"));
-        assert!(mine != theirs && other.returned_seq < self.last.returned_seq);
+        assert!(same_key != theirs && other.returned_seq < self.last.returned_seq);
         let not_after = |held: &Held, first: &Operation, second: &Operation| {
             let case = Case { last: second, initial: self.initial.clone(), ..*self };
             let mut observers: Vec<Option<&Operation>> = observers.iter().map(Some).collect();
@@ -303,7 +304,7 @@ impl Case<'_> {
                 .any(|observer| case.cannot_be_written(held, from, until, observer))
         };
         assert!(
-            not_after(&mine, other, self.last),
+            not_after(&same_key, other, self.last),
             "the failing operation could follow the other one"
         );
         assert!(
@@ -397,7 +398,7 @@ impl Case<'_> {
             Claim::RepeatedAppend { appends, times } => self.repeated(appends, *times),
             Claim::BothSwapped { other, since } => self.both_swapped(other, since.as_ref()),
             Claim::Overwritten { by, since, kind } => self.replaced(by, since.as_ref(), *kind),
-            Claim::ConflictingReads { other, since } => self.beside(other, since),
+            Claim::ConflictingReads { other, since } => self.conflicting_reads(other, since),
             Claim::SpuriousMismatch(by) => self.unchanged(by.as_ref()),
             Claim::LockHeld(holder) => self.held(holder),
             Claim::LockNotHeld(other) => self.not_held(other.as_ref()),
@@ -409,16 +410,16 @@ impl Case<'_> {
 }
 
 /// Returns whether `value` consists of `front` followed by some of `backs`, each used at most once.
-fn is_made_once(front: Vec<u8>, value: &[u8], backs: &[Vec<u8>]) -> bool {
+fn is_built_without_repeats(front: Vec<u8>, value: &[u8], suffixes: &[Vec<u8>]) -> bool {
     if front == value {
         return true;
     }
-    (0..backs.len()).any(|pos| {
-        let longer = [front.as_slice(), &backs[pos]].concat();
-        let mut rest = backs.to_vec();
+    (0..suffixes.len()).any(|pos| {
+        let longer = [front.as_slice(), &suffixes[pos]].concat();
+        let mut rest = suffixes.to_vec();
         rest.remove(pos);
         value.starts_with(&longer)
             && longer.len() > front.len()
-            && is_made_once(longer, value, &rest)
+            && is_built_without_repeats(longer, value, &rest)
     })
 }

@@ -104,7 +104,7 @@ pub(crate) fn draw(wanted: &Params<'_>, mut rng: Rng) -> Vec<Record> {
     let states = vec![wanted.initial.clone(); wanted.keys];
     let old = states.iter().map(|state| vec![state.clone()]).collect();
     let (records, pending) = (Vec::new(), Vec::new());
-    let mut stage = Generator {
+    let mut generator = Generator {
         wanted,
         rng,
         states,
@@ -115,25 +115,25 @@ pub(crate) fn draw(wanted: &Params<'_>, mut rng: Rng) -> Vec<Record> {
         lines: 0,
         errors_left,
     };
-    let mut has_burst = stage.rng.once_in(2);
-    while stage.records.len() < wanted.size {
-        let open = stage.pending.iter().filter(|pending| !pending.is_unknown).count();
-        if has_burst && stage.rng.once_in(5) {
+    let mut has_burst = generator.rng.once_in(2);
+    while generator.records.len() < wanted.size {
+        let open = generator.pending.iter().filter(|pending| !pending.is_unknown).count();
+        if has_burst && generator.rng.once_in(5) {
             has_burst = false;
-            stage.burst();
-        } else if open < 3 && stage.rng.once_in(2) {
-            let call = (wanted.calls)(&mut stage.rng);
-            let is_unknown = stage.rng.once_in(6);
-            let key = stage.rng.below(wanted.keys);
-            stage.invoke(key, call, is_unknown);
+            generator.burst();
+        } else if open < 3 && generator.rng.once_in(2) {
+            let call = (wanted.calls)(&mut generator.rng);
+            let is_unknown = generator.rng.once_in(6);
+            let key = generator.rng.below(wanted.keys);
+            generator.invoke(key, call, is_unknown);
         } else {
-            stage.step();
+            generator.step();
         }
     }
-    while stage.pending.iter().any(|pending| !pending.is_unknown) {
-        stage.step();
+    while generator.pending.iter().any(|pending| !pending.is_unknown) {
+        generator.step();
     }
-    stage.records
+    generator.records
 }
 
 impl Generator<'_> {

@@ -222,11 +222,12 @@ fn dirty_read(operations: &mut [Operation]) -> bool {
 fn came_back(operations: &mut Vec<Operation>) -> bool {
     let Some(last) = reads(operations).next() else { return false };
     let key = operations[last].op.key().clone();
-    let mine: Vec<usize> = reads(operations).filter(|&p| operations[p].op.key() == &key).collect();
-    let Some(&newer) = mine.first() else { return false };
-    let older = mine.iter().copied().find(|&pos| {
+    let same_key: Vec<usize> =
+        reads(operations).filter(|&p| operations[p].op.key() == &key).collect();
+    let Some(&newer) = same_key.first() else { return false };
+    let older = same_key.iter().copied().find(|&pos| {
         let (old, new) = (&operations[pos], &operations[newer]);
-        let maker = |o: &Operation| {
+        let writer = |o: &Operation| {
             made(o).is_some_and(|v| seen(old).is_some_and(|s| s.as_ref() == Some(v)))
         };
         let hiding = |o: &Operation| {
@@ -236,11 +237,11 @@ fn came_back(operations: &mut Vec<Operation>) -> bool {
                 && o.invoked_seq > old.returned_seq
                 && o.returned_seq < new.invoked_seq
         };
-        let makers = operations.iter().filter(|o| maker(o) && o.op.key() == &key);
+        let writers = operations.iter().filter(|o| writer(o) && o.op.key() == &key);
         seen(old) != seen(new)
             && old.returned_seq < new.invoked_seq
-            && makers.clone().count() == 1
-            && makers.clone().all(is_known)
+            && writers.clone().count() == 1
+            && writers.clone().all(is_known)
             && operations.iter().any(hiding)
     });
     let Some(older) = older else { return false };
@@ -311,10 +312,10 @@ fn lost_write(operations: &mut [Operation]) -> bool {
         let start = at.saturating_sub(LOOK_BACK);
         let who: Vec<usize> = (start..end).filter(|&pos| saw(&operations[pos])).collect();
         // The checker reports a lost update only if the next two reads both miss the write.
-        let looks = |o: &&Operation| {
+        let observes = |o: &&Operation| {
             o.op.key() == key && o.invoked_seq > write.returned_seq && seen(o).is_some()
         };
-        let mut late = operations[at..end].iter().filter(looks).take(2);
+        let mut late = operations[at..end].iter().filter(observes).take(2);
         let (Some(first), Some(second)) = (late.next(), late.next()) else { continue };
         if !saw(first) || !saw(second) {
             continue;
@@ -336,7 +337,7 @@ fn lost_write(operations: &mut [Operation]) -> bool {
         let between = operations[start..end].iter().any(|o| {
             let made_old = operations[start..at].iter().rev().find(|o| made(o) == Some(&old));
             let last = who.last().map_or(0, |&pos| operations[pos].invoked_seq);
-            made_old.is_none_or(|maker| o.invoked_seq > maker.invoked_seq)
+            made_old.is_none_or(|writer| o.invoked_seq > writer.invoked_seq)
                 && o.returned_seq < last
                 && seen(o)
                     .is_some_and(|saw| saw.as_ref() != Some(&old) && saw.as_ref() != Some(&value))
@@ -362,8 +363,8 @@ fn before(
 ) -> Option<Bytes> {
     let write = &operations[at];
     let (value, _) = overwritten(operations, read, uncertain_writes)?;
-    let maker = operations[..at].iter().rev().take(LOOK_BACK).find(|o| made(o) == Some(&value))?;
-    (maker.op.key() == write.op.key() && maker.returned_seq < write.invoked_seq).then_some(value)
+    let writer = operations[..at].iter().rev().take(LOOK_BACK).find(|o| made(o) == Some(&value))?;
+    (writer.op.key() == write.op.key() && writer.returned_seq < write.invoked_seq).then_some(value)
 }
 
 fn applied_twice(operations: &mut [Operation]) -> bool {
@@ -389,8 +390,8 @@ fn swapped_twice(operations: &mut [Operation]) -> bool {
     let found = (0..operations.len()).rev().find_map(|pos| {
         let first = &operations[pos];
         let Op::Cas { expect: Some(expect), .. } = &first.op else { return None };
-        let makers = operations.iter().filter(|o| made(o) == Some(expect)).count();
-        if !swaps(first) || makers != 1 {
+        let writers = operations.iter().filter(|o| made(o) == Some(expect)).count();
+        if !swaps(first) || writers != 1 {
             return None;
         }
         let other = (0..operations.len()).find(|&at| {
