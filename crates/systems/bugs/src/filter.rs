@@ -44,7 +44,7 @@ pub trait Filter {
     }
 
     /// Returns the node's memory usage, including any state that the filter adds.
-    fn tables(&self, node: &RaftNode) -> Vec<MemoryUsage> {
+    fn memory_usage(&self, node: &RaftNode) -> Vec<MemoryUsage> {
         node.memory_usage()
     }
 
@@ -143,7 +143,7 @@ impl System for BuggyNode {
     }
 
     fn memory_usage(&self) -> Vec<MemoryUsage> {
-        self.filter.tables(&self.node)
+        self.filter.memory_usage(&self.node)
     }
 
     fn summary(message: &Box<Message>) -> MessageSummary {

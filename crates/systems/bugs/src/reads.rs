@@ -150,11 +150,11 @@ impl Filter for KeepsRequests {
         node.handle(now, input, effects);
     }
 
-    fn tables(&self, node: &RaftNode) -> Vec<MemoryUsage> {
-        let mut tables = node.memory_usage();
-        tables
+    fn memory_usage(&self, node: &RaftNode) -> Vec<MemoryUsage> {
+        let mut usage = node.memory_usage();
+        usage
             .push(MemoryUsage::per_request("request IDs retained for deduplication", self.0.len()));
-        tables
+        usage
     }
 }
 

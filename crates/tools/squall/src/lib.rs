@@ -48,7 +48,8 @@
 //!
 //! assert!(report.passed());
 //! let operations = &report.history().unwrap().operations;
-//! let invocations = report.events().iter().filter(|e| matches!(e.kind, EventKind::Invoke { .. }));
+//! let events = report.events().iter();
+//! let invocations = events.filter(|event| matches!(event.kind, EventKind::Invoke { .. }));
 //! assert_eq!(invocations.count(), operations.len());
 //!
 //! // The same seed always produces the same events.
@@ -142,8 +143,8 @@
 //!     }
 //!
 //!     fn status(&self) -> NodeStatus {
-//!         let voters = NodeSet::first(1);
-//!         NodeStatus { role: Role::Leader, term: 1, leader: 1, voters, ..NodeStatus::default() }
+//!         let voters = NodeSet::first_n(1);
+//!         NodeStatus { role: Role::Leader, term: 1, leader: 1, voters, ..Default::default() }
 //!     }
 //!
 //!     fn summary(_: &()) -> MessageSummary {

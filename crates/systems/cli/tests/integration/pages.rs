@@ -1,157 +1,302 @@
-//! Checks that the shell examples in the documentation match the real output.
+//! Checks the examples and links in the README and the book.
 //!
-//! Each code block that starts with a `$` command is run, in one directory per page, and compared
-//! with its output. Wall-clock times and revisions are ignored, `[...]` matches any lines, and
-//! blocks marked `no_run` are skipped. Set `SQUALL_RECORD=1` to update the pages.
+//! The language of a code block determines how it is checked:
+//!
+//! * `console`: each `$ ` line is run in a shell, and its stdout must match the lines that follow.
+//!   The blocks of a page share a directory. A `[...]` line matches any number of lines, and values
+//!   that depend on the build or the machine are ignored. Set `SQUALL_RECORD=1` to update the pages.
+//! * `toml`: the block must be a valid scenario, case, scenario fragment or list of faults.
+//! * `rust`: the block is a doctest of the `squall-tests` crate.
+//!
+//! Blocks marked `console,no_run` or `toml,ignore` are skipped.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+
+use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// The start of a code block that is run.
-const BLOCK: &str = "```text\n$ ";
-
-/// A command prefix that is treated as `squall`.
-const BY_CARGO: &str = "cargo run --bin squall -- ";
+/// The command prefix with which the README runs `squall` from a checkout.
+const CARGO_RUN: &str = "cargo run --bin squall -- ";
 
 /// A line that matches any number of output lines.
-const ANY: &str = "[...]";
+const WILDCARD: &str = "[...]";
 
-/// Returns the paths of the Markdown pages to check.
-fn pages() -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
-    let mut pages = vec![root.join("README.md")];
-    for directory in fs::read_dir(root.join("crates")).expect("crates").flatten() {
-        let files = fs::read_dir(directory.path()).into_iter().flatten().flatten();
-        pages.extend(
-            files.map(|file| file.path()).filter(|path| path.extension() == Some("md".as_ref())),
-        );
-    }
-    pages.sort();
-    pages
+/// Exit codes that indicate a broken example: an environment error, invalid input, a panic, or a
+/// missing program.
+const ERROR_CODES: [i32; 4] = [1, 2, 101, 127];
+
+/// A parsed Markdown file.
+#[derive(Default)]
+struct Page {
+    /// The path relative to the repository root.
+    path: PathBuf,
+    text: String,
+    /// The language and the byte range of the contents of each fenced code block.
+    blocks: Vec<(String, Range<usize>)>,
+    /// The destinations of all links and images.
+    links: Vec<String>,
+    /// The anchors of all headings.
+    anchors: BTreeSet<String>,
 }
 
-/// Runs the commands in a block and returns the block with their actual output.
-fn run(tmp: &TestDir, block: &str) -> String {
-    let mut text = String::new();
-    for line in block.lines() {
-        let Some(command) = line.strip_prefix("$ ") else { continue };
-        let command = command.replacen(BY_CARGO, "squall ", 1);
-        let shell = tmp.shell(&format!("{{ {command}\n}} 2>&1")).output();
-        let result = CompletedProcess::from_output(shell.expect("cannot start a shell"));
-        text.push_str(&format!("{line}\n{}", result.stdout));
+impl Page {
+    fn read(path: &Path) -> Page {
+        let text = fs::read_to_string(root().join(path)).expect("cannot read the page");
+        let mut page = Page { path: path.to_owned(), ..Page::default() };
+        let mut heading = String::new();
+        for (event, range) in Parser::new_ext(&text, Options::ENABLE_TABLES).into_offset_iter() {
+            match event {
+                Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(language))) => {
+                    let block = text[range.clone()].trim_end();
+                    let (first, last) = (block.find('\n').unwrap(), block.rfind('\n').unwrap());
+                    let contents = range.start + first + 1..range.start + last + 1;
+                    page.blocks.push((language.to_string(), contents));
+                }
+                Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
+                    page.links.push(dest_url.to_string());
+                }
+                Event::Start(Tag::Heading { .. }) => heading.clear(),
+                Event::Text(part) | Event::Code(part) => heading.push_str(&part),
+                Event::End(TagEnd::Heading(_)) => page.add_anchor(&heading),
+                _ => {}
+            }
+        }
+        Page { text, ..page }
     }
-    text
+
+    /// Adds the anchor that mdBook and GitHub generate for a heading.
+    fn add_anchor(&mut self, heading: &str) {
+        let mut base = heading.to_lowercase().replace(' ', "-");
+        base.retain(|c| c.is_alphanumeric() || "-_".contains(c));
+        let (mut anchor, mut duplicates) = (base.clone(), 0);
+        while !self.anchors.insert(anchor) {
+            duplicates += 1;
+            anchor = format!("{base}-{duplicates}");
+        }
+    }
+
+    fn blocks(&self, language: &str) -> impl Iterator<Item = (Range<usize>, &str)> {
+        let blocks = self.blocks.iter().filter(move |(found, _)| found == language);
+        blocks.map(|(_, range)| (range.clone(), &self.text[range.clone()]))
+    }
+
+    /// Formats a byte offset as `path:line`.
+    fn location(&self, offset: usize) -> String {
+        format!("{}:{}", self.path.display(), self.text[..offset].lines().count() + 1)
+    }
 }
 
-/// Masks the wall-clock times and revisions in a line.
-fn normalize(line: &str) -> String {
-    let mut words: Vec<&str> = line.split_whitespace().collect();
-    for tmp in 0..words.len() {
-        if tmp > 0 && words[tmp - 1] == "wall" {
-            words[tmp] = "*";
-        }
-        if words[tmp].starts_with(concat!(env!("CARGO_PKG_VERSION"), "+")) {
-            words[tmp] = "*";
-        }
-    }
-    words.join(" ")
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
-/// Returns whether the expected lines, which may contain `[...]`, match the printed ones.
-fn matches_output(block: &[&str], printed: &[&str]) -> bool {
-    match block.split_first() {
-        None => printed.is_empty(),
-        Some((line, rest)) if line.trim() == ANY => {
-            (0..=printed.len()).any(|skipped| matches_output(rest, &printed[skipped..]))
+/// Returns the README and every chapter of the book.
+fn pages() -> Vec<Page> {
+    let mut paths = vec![PathBuf::from("README.md")];
+    let mut directories = vec![PathBuf::from("crates/book/src")];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(root().join(&directory)).expect("cannot list the book") {
+            let path = directory.join(entry.expect("cannot list the book").file_name());
+            if root().join(&path).is_dir() {
+                directories.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "md") {
+                paths.push(path);
+            }
         }
-        Some((line, rest)) => printed.split_first().is_some_and(|(first, others)| {
-            normalize(line) == normalize(first) && matches_output(rest, others)
+    }
+    paths.sort();
+    paths.iter().map(|path| Page::read(path)).collect()
+}
+
+/// Splits a line into words, and masks the ones that depend on the build or the machine.
+fn normalize(line: &str) -> Vec<&str> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let mask = |(index, &word): (usize, &&'_ str)| {
+        let previous = index.checked_sub(1).map_or("", |index| words[index]);
+        let is_elapsed_time = ["wall", "in"].contains(&previous)
+            && word.starts_with(|c: char| c.is_ascii_digit())
+            && word.trim_end_matches([',', ';', '.']).ends_with('s');
+        let is_version = word.starts_with(concat!(env!("CARGO_PKG_VERSION"), "+"));
+        let is_plan_id = previous == "plan" && word.len() >= 16 || word.contains(".squall/sweeps/");
+        if is_elapsed_time || is_version || is_plan_id { "*" } else { words[index] }
+    };
+    words.iter().enumerate().map(mask).collect()
+}
+
+/// Returns whether the expected lines, which may contain wildcards, match the actual ones.
+fn output_matches(expected: &[&str], actual: &[&str]) -> bool {
+    match expected.split_first() {
+        None => actual.is_empty(),
+        Some((line, rest)) if line.trim() == WILDCARD => {
+            (0..=actual.len()).any(|skipped| output_matches(rest, &actual[skipped..]))
+        }
+        Some((line, rest)) => actual.split_first().is_some_and(|(first, others)| {
+            normalize(line) == normalize(first) && output_matches(rest, others)
         }),
     }
+}
+
+/// Runs the commands of a `console` block, and returns the block with its output brought up to date.
+///
+/// Failures that recording cannot fix are added to `errors`.
+fn run_block(directory: &TestDir, block: &str, errors: &mut Vec<String>) -> String {
+    let lines: Vec<&str> = block.lines().collect();
+    let mut updated = String::new();
+    for example in lines.chunk_by(|_, next| !next.starts_with("$ ")) {
+        let (prompt, expected) = (example[0], &example[1..]);
+        let Some(command) = prompt.strip_prefix("$ ") else {
+            errors.push("a console block must start with `$ `, without indentation".to_owned());
+            return block.to_owned();
+        };
+        let output = directory.shell(&command.replacen(CARGO_RUN, "squall ", 1)).output();
+        let result = CompletedProcess::from_output(output.expect("cannot start a shell"));
+        let actual: Vec<&str> = result.stdout.lines().collect();
+        let mut output = expected;
+        if ERROR_CODES.contains(&result.code) {
+            errors.push(format!("`{command}` exited with {}:\n{}", result.code, result.stderr));
+        } else if !output_matches(expected, &actual) {
+            if expected.iter().any(|line| line.trim() == WILDCARD) {
+                errors
+                    .push(format!("update the output of `{command}` by hand:\n{}", result.stdout));
+            } else {
+                output = &actual;
+            }
+        }
+        updated.extend([prompt].iter().chain(output).map(|line| format!("{line}\n")));
+    }
+    updated
 }
 
 #[test]
 fn documented_output_matches_real_output() {
     let is_recording = std::env::var_os("SQUALL_RECORD").is_some();
-    let (mut blocks, mut wrong) = (0, String::new());
+    let (mut blocks, mut failures) = (0, Vec::new());
     for page in pages() {
-        let text = fs::read_to_string(&page).expect("cannot read the page");
-        let tmp = TestDir::with_scenarios("page");
-        let mut made = String::new();
-        for (number, part) in text.split("```text\n").enumerate() {
-            let command = format!("```text\n{part}");
-            let (block, rest) = part.split_once("```").unwrap_or((part, ""));
-            if number == 0 || !command.starts_with(BLOCK) {
-                made.push_str(if number == 0 { part } else { &command });
-                continue;
-            }
+        let directory = TestDir::empty("page");
+        let (mut text, mut copied) = (String::new(), 0);
+        for (range, block) in page.blocks("console") {
             blocks += 1;
-            let printed = run(&tmp, block);
-            let lines = |text: &'_ str| text.lines().map(str::to_owned).collect::<Vec<_>>();
-            let (old, new) = (lines(block), lines(&printed));
-            let [old, new] =
-                [&old, &new].map(|lines| lines.iter().map(String::as_str).collect::<Vec<_>>());
-            let is_right = matches_output(&old, &new);
-            if !is_right {
-                wrong.push_str(&format!("{}:\n{printed}\n", page.display()));
+            let mut errors = Vec::new();
+            let updated = run_block(&directory, block, &mut errors);
+            if updated != block && !is_recording {
+                errors
+                    .push(format!("outdated; set SQUALL_RECORD=1 to replace it with:\n{updated}"));
             }
-            let keeps = is_right || block.contains(ANY);
-            made.push_str(&format!("```text\n{}```{rest}", if keeps { block } else { &printed }));
+            let location = page.location(range.start);
+            failures.extend(errors.iter().map(|error| format!("{location}: {error}")));
+            text.extend([&page.text[copied..range.start], &updated]);
+            copied = range.end;
         }
-        if is_recording && made != text {
-            fs::write(&page, made).expect("cannot write the page");
+        text.push_str(&page.text[copied..]);
+        if is_recording && text != page.text {
+            fs::write(root().join(&page.path), text).expect("cannot write the page");
         }
     }
-    assert!(blocks > 10, "only {blocks} blocks were found");
-    assert!(
-        is_recording || wrong.is_empty(),
-        "outdated examples; set SQUALL_RECORD=1 to update them. Actual output:\n{wrong}"
-    );
+    assert!(blocks > 10, "found only {blocks} console blocks");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Returns the code blocks of a page that are in the given language.
-fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
-    let fence = format!("```{language}\n");
-    page.split(&*fence).skip(1).filter_map(|part| Some(part.split_once("```")?.0)).collect()
+#[test]
+fn wildcard_and_volatile_values_match() {
+    let actual = ["PASS  wall 0.25s", "a", "b", "done in 3.60s;"];
+    assert!(output_matches(&["PASS wall 1.00s", WILDCARD, "done in 0.10s;"], &actual));
+    assert!(!output_matches(&["FAIL wall 0.25s", WILDCARD], &actual));
+    assert!(!output_matches(&[WILDCARD, "a"], &actual));
 }
 
-/// Each TOML block must be a valid scenario fragment, or a list of faults with one per line.
+/// Returns the complete scenario or case files that a `toml` block stands for.
+fn scenario_files(block: &str) -> Vec<String> {
+    let has_key = |key: &str| block.lines().any(|line| line.starts_with(&format!("{key} = ")));
+    if has_key("about") || has_key("squall-case") {
+        vec![block.to_owned()]
+    } else if block.lines().any(|line| line.starts_with('[')) {
+        vec![format!("about = 'A fragment.'\n{block}")]
+    } else {
+        let header = "about = 'One fault.'\ncluster = { nodes = 3, spares = 1 }\n\
+                      budget = { data-loss = 1, silent-loss = 1 }\n[[fault]]";
+        block.lines().map(|fault| format!("{header}\n{fault}")).collect()
+    }
+}
+
 #[test]
 fn documented_scenarios_are_valid() {
-    let tmp = TestDir::empty("page-scenarios");
-    let mut faults = 0;
+    let directory = TestDir::empty("page-scenarios");
+    let (mut files, mut failures) = (0, Vec::new());
     for page in pages() {
-        let text = fs::read_to_string(&page).expect("cannot read the page");
-        for block in blocks(&text, "toml") {
-            let entries: Vec<String> = match block.starts_with('[') {
-                true => vec![block.to_owned()],
-                false => block.lines().map(|line| format!("[[fault]]\n{line}")).collect(),
-            };
-            for entry in entries {
-                tmp.write("page.toml", format!("about = 'x'\nbudget.data-loss = 1\n{entry}"));
-                let result = tmp.run(&["run", "page.toml", "--dry-run", "--seed", "1"]);
-                assert_eq!(result.code, 0, "{}: {entry}\n{result:?}", page.display());
-                faults += 1;
+        for (range, block) in page.blocks("toml") {
+            for file in scenario_files(block) {
+                files += 1;
+                directory.write("page.toml", file);
+                let result = directory.run(&["run", "page.toml", "--dry-run", "--seed", "1"]);
+                if result.code != 0 {
+                    failures.push(format!("{}: {}", page.location(range.start), result.stderr));
+                }
             }
         }
     }
-    assert!(faults > 7, "only {faults} examples were found");
+    assert!(files > 10, "found only {files} scenarios");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// The README's Rust example must match the template of `squall init --system`.
+#[test]
+fn relative_links_resolve() {
+    let book = root().join("crates/book/src").canonicalize().expect("the book exists");
+    let mut failures = Vec::new();
+    for page in pages() {
+        let source = root().join(&page.path).canonicalize().expect("the page exists");
+        for link in page.links.iter().filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let directory = source.parent().expect("a file is in a directory");
+            let target = if file.is_empty() { source.clone() } else { directory.join(file) };
+            let problem = match target.canonicalize() {
+                Err(_) => "no such file",
+                Ok(target) if source.starts_with(&book) && !target.starts_with(&book) => {
+                    "the target is not part of the published book"
+                }
+                Ok(target) if anchor.is_empty() || Page::read(&target).anchors.contains(anchor) => {
+                    continue;
+                }
+                Ok(_) => "no such heading",
+            };
+            failures.push(format!("{}: {link}: {problem}", page.path.display()));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn every_chapter_is_in_the_summary_and_its_rust_code_is_tested() {
+    let summary = Page::read(Path::new("crates/book/src/SUMMARY.md"));
+    let doctests = include_str!("../../../tests/src/lib.rs");
+    for page in pages() {
+        let Ok(chapter) = page.path.strip_prefix("crates/book/src") else { continue };
+        let chapter = chapter.to_string_lossy().into_owned();
+        let is_listed = page.path == summary.path || summary.links.contains(&chapter);
+        assert!(is_listed, "add {chapter} to SUMMARY.md");
+        if page.blocks.iter().any(|(language, _)| language.starts_with("rust")) {
+            assert!(
+                doctests.contains(&chapter),
+                "add {chapter} to the squall-tests crate's lib.rs"
+            );
+        }
+    }
+}
+
+/// GitHub shows the hidden lines of a doctest, so the README quotes the template of
+/// `squall init --system` instead.
 #[test]
 fn readme_example_matches_init_template() {
-    let readme = fs::read_to_string(&pages()[0]).expect("cannot read the README");
     let template = concat!(
+        include_str!("../../../../tools/squall/src/cli/init/system/lib.rs"),
         include_str!("../../../../tools/squall/src/cli/init/system/main.rs"),
         include_str!("../../../../tools/squall/src/cli/init/system/test.rs")
     );
-    let functions: Vec<&str> =
-        blocks(&readme, "rust").iter().flat_map(|b| b.split("\n\n")).collect();
-    assert!(functions.len() == 2, "{functions:?}");
-    for function in functions {
-        assert!(template.contains(function.trim()), "{function}");
+    let readme = Page::read(Path::new("README.md"));
+    for item in readme.blocks("rust").flat_map(|(_, block)| block.split("\n\n")) {
+        assert!(template.contains(item.trim()), "not in the template:\n{item}");
     }
 }

@@ -1,0 +1,17 @@
+//! Compiles and runs the Rust examples in the book as doctests. The integration tests are in `tests/`.
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../book/src/guide/test-storage.md")]
+mod test_storage {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../book/src/guide/test-your-system.md")]
+mod test_your_system {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../book/src/reference/node-settings.md")]
+mod node_settings {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../book/src/reference/system-interface.md")]
+mod system_interface {}
