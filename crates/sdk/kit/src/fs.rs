@@ -164,10 +164,10 @@ pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()
 /// See [`std::fs::rename`].
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (from, to) = (normalize(from.as_ref())?, normalize(to.as_ref())?);
-    let mounted = current()?;
-    mounted.disk.rename(&from, &to).map_err(to_io_error)?;
-    mounted.update_open_paths(&to, None);
-    mounted.update_open_paths(&from, Some(&to));
+    let mount = current()?;
+    mount.disk.rename(&from, &to).map_err(to_io_error)?;
+    mount.update_open_paths(&to, None);
+    mount.update_open_paths(&from, Some(&to));
     Ok(())
 }
 
@@ -178,12 +178,12 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
 /// See [`std::fs::remove_file`].
 pub fn remove_file(path: impl AsRef<Path>) -> io::Result<()> {
     let path = normalize(path.as_ref())?;
-    let mounted = current()?;
-    if mounted.disk.len(&path).map_err(to_io_error)?.is_none() {
+    let mount = current()?;
+    if mount.disk.len(&path).map_err(to_io_error)?.is_none() {
         return Err(to_io_error(DiskError::NotFound));
     }
-    mounted.disk.remove(&path).map_err(to_io_error)?;
-    mounted.update_open_paths(&path, None);
+    mount.disk.remove(&path).map_err(to_io_error)?;
+    mount.update_open_paths(&path, None);
     Ok(())
 }
 
@@ -206,8 +206,8 @@ pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
 /// See [`std::fs::exists`].
 pub fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
     let path = normalize(path.as_ref())?;
-    let mounted = current()?;
-    Ok(mounted.disk.len(&path).map_err(to_io_error)?.is_some() || mounted.is_dir(&path)?)
+    let mount = current()?;
+    Ok(mount.disk.len(&path).map_err(to_io_error)?.is_some() || mount.is_dir(&path)?)
 }
 
 /// Returns the metadata of a file or directory.
@@ -217,10 +217,10 @@ pub fn exists(path: impl AsRef<Path>) -> io::Result<bool> {
 /// See [`std::fs::metadata`].
 pub fn metadata(path: impl AsRef<Path>) -> io::Result<Metadata> {
     let path = normalize(path.as_ref())?;
-    let mounted = current()?;
-    match mounted.disk.len(&path).map_err(to_io_error)? {
+    let mount = current()?;
+    match mount.disk.len(&path).map_err(to_io_error)? {
         Some(len) => Ok(Metadata { len, is_dir: false }),
-        None if mounted.is_dir(&path)? => Ok(Metadata { len: 0, is_dir: true }),
+        None if mount.is_dir(&path)? => Ok(Metadata { len: 0, is_dir: true }),
         None => Err(to_io_error(DiskError::NotFound)),
     }
 }
@@ -323,23 +323,23 @@ impl OpenOptions {
     /// See [`std::fs::OpenOptions::open`].
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let path = normalize(path.as_ref())?;
-        let mounted = current()?;
-        let len = mounted.disk.len(&path).map_err(to_io_error)?;
-        let is_dir = len.is_none() && mounted.is_dir(&path)?;
+        let mount = current()?;
+        let len = mount.disk.len(&path).map_err(to_io_error)?;
+        let is_dir = len.is_none() && mount.is_dir(&path)?;
         let is_written = self.write || self.append;
         match len {
             Some(_) if self.create_new => {
                 return Err(io::Error::new(io::ErrorKind::AlreadyExists, path));
             }
-            Some(1..) if self.truncate => mounted.disk.truncate(&path, 0).map_err(to_io_error)?,
+            Some(1..) if self.truncate => mount.disk.truncate(&path, 0).map_err(to_io_error)?,
             Some(_) => {}
             None if is_dir && !is_written => {}
             None if is_written && (self.create || self.create_new) => {
-                mounted.disk.append(&path, &[]).map_err(to_io_error)?;
+                mount.disk.append(&path, &[]).map_err(to_io_error)?;
             }
             None => return Err(to_io_error(DiskError::NotFound)),
         }
-        let mut open = mounted.open.borrow_mut();
+        let mut open = mount.open.borrow_mut();
         open.next += 1;
         let id = open.next;
         open.paths.insert(id, Some(path.into()));
@@ -368,9 +368,9 @@ impl File {
 
     /// Makes the file's contents, or the directory's entries, durable.
     pub fn sync_all(&self) -> io::Result<()> {
-        self.with_path(|mounted, path| match self.is_dir {
-            true => mounted.disk.sync_dir(path),
-            false => mounted.disk.sync(path),
+        self.with_path(|mount, path| match self.is_dir {
+            true => mount.disk.sync_dir(path),
+            false => mount.disk.sync(path),
         })
     }
 
@@ -381,18 +381,18 @@ impl File {
 
     /// Truncates the file to `len` bytes, or extends it with zeros.
     pub fn set_len(&self, len: u64) -> io::Result<()> {
-        self.with_path(|mounted, path| match mounted.disk.len(path)? {
-            Some(now) if now < len => mounted.disk.write_at(path, len - 1, &[0]),
+        self.with_path(|mount, path| match mount.disk.len(path)? {
+            Some(now) if now < len => mount.disk.write_at(path, len - 1, &[0]),
             Some(now) if now == len => Ok(()),
-            _ => mounted.disk.truncate(path, len),
+            _ => mount.disk.truncate(path, len),
         })
     }
 
     /// Acquires an exclusive lock on the file, unless another handle holds it. The lock is released
     /// when the handle is dropped or the node exits.
     pub fn try_lock(&self) -> Result<(), TryLockError> {
-        let is_free = self.with_path(|mounted, path| {
-            let open = &mut *mounted.open.borrow_mut();
+        let is_free = self.with_path(|mount, path| {
+            let open = &mut *mount.open.borrow_mut();
             let mut others = open.locked.iter().filter(|id| **id != self.id);
             let is_free = !others.any(|id| open.paths[id].as_deref() == Some(path));
             if is_free {
@@ -405,15 +405,15 @@ impl File {
 
     /// Releases this handle's lock, if it holds one.
     pub fn unlock(&self) -> io::Result<()> {
-        self.with_path(|mounted, _| {
-            mounted.open.borrow_mut().locked.remove(&self.id);
+        self.with_path(|mount, _| {
+            mount.open.borrow_mut().locked.remove(&self.id);
             Ok(())
         })
     }
 
     /// Returns the file's metadata.
     pub fn metadata(&self) -> io::Result<Metadata> {
-        let len = self.with_path(|mounted, path| mounted.disk.len(path))?;
+        let len = self.with_path(|mount, path| mount.disk.len(path))?;
         Ok(Metadata { len: len.unwrap_or(0), is_dir: self.is_dir })
     }
 
@@ -422,10 +422,10 @@ impl File {
         &self,
         run: impl FnOnce(&Rc<Mount>, &str) -> Result<R, DiskError>,
     ) -> io::Result<R> {
-        let mounted = current()?;
-        let path: Option<FilePath> = mounted.open.borrow().paths.get(&self.id).cloned().flatten();
+        let mount = current()?;
+        let path: Option<FilePath> = mount.open.borrow().paths.get(&self.id).cloned().flatten();
         let path = path.ok_or_else(|| to_io_error(DiskError::NotFound))?;
-        run(&mounted, &path).map_err(to_io_error)
+        run(&mount, &path).map_err(to_io_error)
     }
 
     fn read_next(&self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -463,8 +463,8 @@ impl File {
 
 impl Drop for File {
     fn drop(&mut self) {
-        if let Ok(mounted) = current() {
-            let mut open = mounted.open.borrow_mut();
+        if let Ok(mount) = current() {
+            let mut open = mount.open.borrow_mut();
             open.paths.remove(&self.id);
             open.locked.remove(&self.id);
         }
@@ -473,13 +473,13 @@ impl Drop for File {
 
 impl FileExt for File {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let read = self.with_path(|mounted, path| mounted.disk.read_at(path, offset, buffer))?;
+        let read = self.with_path(|mount, path| mount.disk.read_at(path, offset, buffer))?;
         read.ok_or_else(|| to_io_error(DiskError::NotFound))
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<usize> {
         if !data.is_empty() {
-            self.with_path(|mounted, path| mounted.disk.write_at(path, offset, data))?;
+            self.with_path(|mount, path| mount.disk.write_at(path, offset, data))?;
         }
         Ok(data.len())
     }
@@ -596,11 +596,11 @@ impl DirEntry {
 /// See [`std::fs::read_dir`].
 pub fn read_dir(path: impl AsRef<Path>) -> io::Result<ReadDir> {
     let path = path.as_ref();
-    let (mounted, dir) = (current()?, normalize(path)?);
-    if !mounted.is_dir(&dir)? {
+    let (mount, dir) = (current()?, normalize(path)?);
+    if !mount.is_dir(&dir)? {
         return Err(to_io_error(DiskError::NotFound));
     }
-    let files = mounted.disk.list(&dir).map_err(to_io_error)?;
+    let files = mount.disk.list(&dir).map_err(to_io_error)?;
     let names = files.iter().filter_map(|file| Path::new(&**file).file_name());
     let entries: Vec<DirEntry> = names.map(|name| DirEntry(path.join(name))).collect();
     Ok(ReadDir(entries.into_iter()))

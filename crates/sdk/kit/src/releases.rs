@@ -82,14 +82,8 @@ fn common_contract(old: Contract, new: Contract) -> Contract {
         reordering: old.link.reordering && new.link.reordering,
         max_message_bytes: old.link.max_message_bytes.min(new.link.max_message_bytes),
     };
-    let voters_min = old.min_voters.max(new.min_voters);
-    Contract {
-        link,
-        capabilities,
-        min_voters: voters_min,
-        overrides: &[ConfigOverrides::RELEASE],
-        ..new
-    }
+    let min_voters = old.min_voters.max(new.min_voters);
+    Contract { link, capabilities, min_voters, overrides: &[ConfigOverrides::RELEASE], ..new }
 }
 
 /// Evaluates an expression on the wrapped node, whichever release it runs.
@@ -124,11 +118,11 @@ impl<O: System, N: System> System for MixedVersion<O, N> {
         common_contract(O::contract(&config.old), N::contract(&config.new))
     }
 
-    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
+    fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
         ReleaseConfig {
-            old: O::apply_overrides(&config.old, setup),
-            new: N::apply_overrides(&config.new, setup),
-            is_new: setup.release().map_or(config.is_new, |release| release > 1),
+            old: O::apply_overrides(&config.old, overrides),
+            new: N::apply_overrides(&config.new, overrides),
+            is_new: overrides.release().map_or(config.is_new, |release| release > 1),
         }
     }
 

@@ -113,7 +113,7 @@ impl Replica {
         boot: &mut Boot,
         effects: &Effects<M>,
     ) -> Result<(Replica, Option<DurableState>), Halt> {
-        let (journal, recovered) = Wal::open(effects)?;
+        let (wal, recovered) = Wal::open(effects)?;
         if recovered.is_none() && boot.has_prior_state {
             let detail = "the disk is empty, and this node has made promises".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
@@ -129,7 +129,7 @@ impl Replica {
         let replica = Replica {
             id: boot.id,
             proposals: CommandFactory::new(boot.id, boot.random.next_u64()),
-            wal: journal,
+            wal,
             applied: snapshot.index,
             commit: snapshot.index,
             snapshot,

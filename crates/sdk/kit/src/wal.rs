@@ -96,29 +96,29 @@ impl Wal {
     pub fn open<M>(effects: &Effects<M>) -> Result<(Wal, Option<DurableState>), Halt> {
         let bytes = effects.read(LOG).map_err(|error| unreadable(&error))?;
         let recovered = bytes.map(|bytes| replay(&bytes)).transpose()?;
-        let journal = Wal::rewrite(&recovered.clone().unwrap_or_default(), effects);
-        Ok((journal, recovered))
+        let wal = Wal::rewrite(&recovered.clone().unwrap_or_default(), effects);
+        Ok((wal, recovered))
     }
 
     /// Atomically replaces the log file with one that contains the given state, and returns a
     /// writer for it.
     pub fn rewrite<M>(now: &DurableState, effects: &Effects<M>) -> Wal {
-        let mut journal = Wal { offset: 0, synced: 0, chain: 0 };
+        let mut wal = Wal { offset: 0, synced: 0, chain: 0 };
         effects.push(Effect::Remove { path: TEMP.into() });
         let DurableState { term, vote, commit, snapshot, log } = now;
-        journal.write(TEMP, &vote_record(*term, *vote), effects);
+        wal.write(TEMP, &vote_record(*term, *vote), effects);
         if snapshot.index > 0 {
-            journal.write(TEMP, &snapshot_record(snapshot), effects);
+            wal.write(TEMP, &snapshot_record(snapshot), effects);
         }
-        journal.write(TEMP, &entries_record(snapshot.index + 1, log), effects);
+        wal.write(TEMP, &entries_record(snapshot.index + 1, log), effects);
         if *commit > 0 {
-            journal.write(TEMP, &commit_record(*commit), effects);
+            wal.write(TEMP, &commit_record(*commit), effects);
         }
         effects.push(Effect::Sync { path: TEMP.into() });
         effects.push(Effect::Rename { from: TEMP.into(), to: LOG.into() });
         effects.push(Effect::SyncDir { dir: "wal".into() });
-        journal.synced = journal.offset;
-        journal
+        wal.synced = wal.offset;
+        wal
     }
 
     /// Appends a record with the current term and vote.

@@ -204,7 +204,7 @@ impl<M> Effect<M> {
             Effect::RaftEvent(_) => EffectKind::RaftEvent,
             Effect::Halt(_) => EffectKind::Halt,
             Effect::Submit { .. } => EffectKind::Submit,
-            Effect::Resolved(called) => called.effect.kind(),
+            Effect::Resolved(resolved) => resolved.effect.kind(),
         }
     }
 
@@ -226,7 +226,7 @@ impl<M> Effect<M> {
     pub fn is_sync(&self) -> bool {
         match self {
             Effect::Sync { .. } | Effect::SyncDir { .. } => true,
-            Effect::Resolved(called) => called.effect.is_sync(),
+            Effect::Resolved(resolved) => resolved.effect.is_sync(),
             _ => false,
         }
     }
@@ -247,7 +247,7 @@ impl<M> Effect<M> {
             | Effect::Remove { path }
             | Effect::Rename { to: path, .. }
             | Effect::SyncDir { dir: path } => path,
-            Effect::Resolved(called) => called.effect.path(),
+            Effect::Resolved(resolved) => resolved.effect.path(),
             other => panic!("`{}` is not a file effect", other.name()),
         }
     }
@@ -273,7 +273,7 @@ fn convert_file_effect<M, N>(effect: Effect<M>) -> Effect<N> {
         Effect::Rename { from, to } => Effect::Rename { from, to },
         Effect::Remove { path } => Effect::Remove { path },
         Effect::SyncDir { dir } => Effect::SyncDir { dir },
-        Effect::Resolved(called) => Effect::Resolved(called),
+        Effect::Resolved(resolved) => Effect::Resolved(resolved),
         other => panic!("`{}` is not a file effect", other.name()),
     }
 }

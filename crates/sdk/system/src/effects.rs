@@ -73,8 +73,8 @@ impl<M> Effects<M> {
 
     /// Reports a Raft event to the checkers.
     #[inline]
-    pub fn emit(&self, note: RaftEvent) {
-        self.push(Effect::RaftEvent(note));
+    pub fn emit(&self, event: RaftEvent) {
+        self.push(Effect::RaftEvent(event));
     }
 
     /// Sends a message without requesting a delivery report.
@@ -293,11 +293,11 @@ impl<M> Effects<M> {
     fn resolve_pending(&self) -> Option<DiskError> {
         let mut pending = self.shared.pending.borrow_mut();
         let last = pending.iter().rposition(|effect| matches!(effect, Effect::Resolved(_)));
-        if let Some(Effect::Resolved(called)) = last.map(|at| &pending[at])
-            && !called.is_result_returned
-            && called.error.is_some()
+        if let Some(Effect::Resolved(resolved)) = last.map(|at| &pending[at])
+            && !resolved.is_result_returned
+            && resolved.error.is_some()
         {
-            return called.error;
+            return resolved.error;
         }
         let later = pending.split_off(last.map_or(0, |at| at + 1));
         resolve_each(&mut pending, later, &*self.shared.files)
@@ -343,7 +343,7 @@ impl<M> Effects<M> {
                     Effect::SetTimer { timer, after, periodic }
                 }
                 Effect::CancelTimer { timer } => Effect::CancelTimer { timer },
-                Effect::RaftEvent(note) => Effect::RaftEvent(note),
+                Effect::RaftEvent(event) => Effect::RaftEvent(event),
                 Effect::Halt(halt) => Effect::Halt(halt),
                 file => file.into_file_effect().into_effect(),
             });
@@ -464,13 +464,13 @@ impl<M> DiskOps for Effects<M> {
         self.shared.has_resolved.set(true);
         self.resolve_pending().map_or(Ok(()), Err)?;
         let DiskOutcome { ticket: number, result } = self.shared.files.resolve(&effect);
-        let called = ResolvedEffect {
+        let resolved = ResolvedEffect {
             effect,
             ticket: number,
             error: result.err(),
             is_result_returned: true,
         };
-        self.push(Effect::Resolved(Box::new(called)));
+        self.push(Effect::Resolved(Box::new(resolved)));
         result
     }
 
@@ -507,9 +507,9 @@ fn resolve_each<M>(
         let effect = effect.into_file_effect();
         let DiskOutcome { ticket: number, result } = files.resolve(&effect);
         failed = result.err();
-        let called =
+        let resolved =
             ResolvedEffect { effect, ticket: number, error: failed, is_result_returned: false };
-        pending.push_back(Effect::Resolved(Box::new(called)));
+        pending.push_back(Effect::Resolved(Box::new(resolved)));
     }
     failed
 }

@@ -89,10 +89,10 @@ pub mod model;
 pub mod names;
 pub mod op;
 pub mod options;
+pub mod overrides;
 pub mod raft_event;
 pub mod request;
 pub mod settings;
-pub mod setup;
 pub mod status;
 pub mod summary;
 
@@ -110,6 +110,7 @@ pub use memory::{MemoryLimit, MemoryUsage};
 pub use model::{Model, ModelCall};
 pub use names::Named;
 pub use op::{Key, Op, OpKind, Output, OutputKind, Value, ValueChange};
+pub use overrides::ConfigOverrides;
 pub use raft_event::{EntryKind, RaftEvent, ReadPath, Role};
 pub use request::{
     AdminRequest, ConfChange, ReadMode, Refusal, Reply, Request, Response, SessionSeq, Transition,
@@ -118,7 +119,6 @@ pub use settings::{
     NodeSettings, OptionSpec, OptionValues, PortableSettings, SettingsSupport, Support,
     SystemOptions,
 };
-pub use setup::ConfigOverrides;
 pub use status::{EntryFingerprint, NodeStatus};
 pub use summary::{MessageKind, MessageSummary};
 
@@ -149,12 +149,12 @@ pub trait System: Sized {
     /// stays within this contract.
     fn contract(config: &Self::Config) -> Contract;
 
-    /// Returns the configuration for a node that restarts with `setup` applied.
+    /// Returns the configuration for a node that restarts with `overrides` applied.
     ///
     /// The default implementation ignores the overrides.
     #[must_use]
-    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
-        let _ = setup;
+    fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
+        let _ = overrides;
         config.clone()
     }
 

@@ -7,13 +7,11 @@
 
 pub mod delay;
 
+pub use crate::id::Nanos;
 pub use delay::Delay;
 
 /// A probability in parts per million.
 pub type Ppm = u32;
-
-/// A duration in nanoseconds.
-pub type Nanos = u64;
 
 /// One microsecond, in nanoseconds.
 pub const MICRO: Nanos = 1_000;

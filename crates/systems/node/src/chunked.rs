@@ -136,8 +136,8 @@ pub(crate) struct SnapshotSender {
 }
 
 impl SnapshotSender {
-    /// Prepares to send the state produced by `rest`, using the library's `message` as a template.
-    pub(crate) fn new(message: Message, rest: StateWriter, now: u64) -> Self {
+    /// Prepares to send the state produced by `writer`, using the library's `message` as a template.
+    pub(crate) fn new(message: Message, writer: StateWriter, now: u64) -> Self {
         assert!(
             message.get_snapshot().data.is_empty(),
             "a chunked snapshot's message must contain only metadata"
@@ -145,7 +145,7 @@ impl SnapshotSender {
         let window = VecDeque::new();
         SnapshotSender {
             message,
-            writer: rest,
+            writer,
             durable: 0,
             window,
             last_progress_tick: now,
@@ -222,7 +222,7 @@ pub(crate) struct SnapshotReceiver {
     /// Whether the last chunk has been received.
     has_last_chunk: bool,
     /// The writes in flight, each as its submission token and end offset.
-    unsaved: VecDeque<(u64, u64)>,
+    pending_writes: VecDeque<(u64, u64)>,
     /// The number of bytes that are durable.
     durable: u64,
 }
@@ -239,14 +239,14 @@ impl SnapshotReceiver {
     pub(crate) fn new(snapshot: Snapshot, state: StateReader) -> Self {
         assert!(snapshot.data.is_empty(), "the snapshot must contain only metadata");
         let metadata = snapshot.get_metadata();
-        let header = LogPosition { index: metadata.index, term: metadata.term };
+        let position = LogPosition { index: metadata.index, term: metadata.term };
         SnapshotReceiver {
-            file: TempSnapshot::new(header, metadata.get_conf_state(), "part"),
+            file: TempSnapshot::new(position, metadata.get_conf_state(), "part"),
             state,
             snapshot,
             received: 0,
             has_last_chunk: false,
-            unsaved: VecDeque::new(),
+            pending_writes: VecDeque::new(),
             durable: 0,
         }
     }
@@ -279,29 +279,29 @@ impl SnapshotReceiver {
         if header.is_last {
             files.extend(self.file.seal());
         }
-        let last = self.unsaved.back().map(|(last, _)| *last);
+        let last = self.pending_writes.back().map(|(last, _)| *last);
         assert!(last < Some(token), "submission token {token} is not greater than {last:?}");
-        self.unsaved.push_back((token, self.received));
+        self.pending_writes.push_back((token, self.received));
         Ok(files)
     }
 
     /// Handles a completed submission. Returns the number of durable bytes, or `None` if the token
     /// belongs to something else.
     pub(crate) fn on_write_completed(&mut self, token: u64) -> Option<u64> {
-        let (first, durable) = *self.unsaved.front()?;
+        let (first, durable) = *self.pending_writes.front()?;
         if first != token {
             return None;
         }
-        self.unsaved.pop_front();
-        let open = self.durable..=self.received;
-        assert!(open.contains(&durable), "durable offset {durable} is outside {open:?}");
+        self.pending_writes.pop_front();
+        let expected = self.durable..=self.received;
+        assert!(expected.contains(&durable), "durable offset {durable} is outside {expected:?}");
         self.durable = durable;
         Some(durable)
     }
 
     /// Returns whether every chunk has been received and is durable.
     pub(crate) fn is_complete(&self) -> bool {
-        self.has_last_chunk && self.unsaved.is_empty()
+        self.has_last_chunk && self.pending_writes.is_empty()
     }
 
     /// Returns the metadata for the library and the restored state, which is `None` if the data was
@@ -309,13 +309,10 @@ impl SnapshotReceiver {
     pub(crate) fn finish(self) -> (Snapshot, Option<ReceivedSnapshot>) {
         assert!(self.has_last_chunk, "installing a snapshot before its last chunk arrived");
         assert_eq!(self.durable, self.received, "installing a snapshot before it is durable");
-        let SnapshotReceiver { snapshot, file: temp_file, state, .. } = self;
+        let SnapshotReceiver { snapshot, file, state, .. } = self;
         let received = state.finish();
-        let received = received.map(|(conf_index, machine)| ReceivedSnapshot {
-            file: temp_file,
-            conf_index,
-            machine,
-        });
+        let received =
+            received.map(|(conf_index, machine)| ReceivedSnapshot { file, conf_index, machine });
         (snapshot, received)
     }
 

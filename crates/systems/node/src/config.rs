@@ -155,12 +155,12 @@ impl Config {
 
     /// Returns this configuration with restart overrides applied.
     #[must_use]
-    pub fn with(&self, setup: &ConfigOverrides) -> Config {
+    pub fn with(&self, overrides: &ConfigOverrides) -> Config {
         let mut portable = self.portable();
-        setup.apply(&mut portable);
+        overrides.apply(&mut portable);
         let mut config = self.with_portable(portable);
-        setup.apply(&mut config);
-        if let Some(OptionValue::Int(bits)) = setup.get(ConfigOverrides::MEMBERS) {
+        overrides.apply(&mut config);
+        if let Some(OptionValue::Int(bits)) = overrides.get(ConfigOverrides::MEMBERS) {
             config.forced_members = NodeSet::from_bits(bits);
         }
         config

@@ -38,12 +38,12 @@ pub(crate) struct Lease {
 
 impl Lease {
     pub(crate) fn new(config: &Config) -> Self {
-        let sound = config.leases && config.check_quorum;
-        let promise = config.tick * u64::from(config.election_ticks.saturating_sub(1));
-        let span = if sound { promise / 5 * 4 } else { 0 };
+        let is_enabled = config.leases && config.check_quorum;
+        let vote_hold_off = config.tick * u64::from(config.election_ticks.saturating_sub(1));
+        let duration = if is_enabled { vote_hold_off / 5 * 4 } else { 0 };
         let scope = config.semantics.lease;
         Lease {
-            duration: span,
+            duration,
             term: 0,
             start: 0,
             is_held: false,
@@ -82,8 +82,8 @@ impl Lease {
     /// it.
     pub(crate) fn revoke(&mut self, number: u64) {
         if self.scope == LeaseScope::Configuration {
-            let void = self.revoked_through;
-            assert!(number >= void, "attempt number went back to {number} from {void}");
+            let revoked = self.revoked_through;
+            assert!(number >= revoked, "attempt number went back to {number} from {revoked}");
             (self.is_held, self.revoked_through) = (false, number);
         }
     }

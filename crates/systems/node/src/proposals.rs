@@ -89,11 +89,11 @@ impl PendingProposals {
 
     /// Removes the requests that were appended at or before `index` and passes them to the
     /// callback. Call this after applying `index` and replying to its own request.
-    pub(crate) fn take_overwritten(&mut self, index: u64, mut taken: impl FnMut(RequestId)) {
+    pub(crate) fn take_overwritten(&mut self, index: u64, mut on_removed: impl FnMut(RequestId)) {
         while self.first_appended().is_some_and(|first| first <= index) {
             let (_, counter) = self.appended.pop_first().expect("the set is not empty");
             if let Some(waiting) = self.waiting.remove(&counter) {
-                taken(waiting.request);
+                on_removed(waiting.request);
             }
         }
     }
@@ -104,21 +104,21 @@ impl PendingProposals {
     }
 
     /// Removes the requests whose deadline has passed and passes them to the callback.
-    pub(crate) fn take_expired(&mut self, tick: u64, mut taken: impl FnMut(RequestId)) {
+    pub(crate) fn take_expired(&mut self, tick: u64, mut on_removed: impl FnMut(RequestId)) {
         while let Some(first) = self.waiting.first_entry() {
             if first.get().deadline > tick {
                 break;
             }
-            taken(first.remove().request);
+            on_removed(first.remove().request);
         }
     }
 
     /// Removes all requests and passes them to the callback.
-    pub(crate) fn take_all(&mut self, taken: impl FnMut(RequestId)) {
+    pub(crate) fn take_all(&mut self, on_removed: impl FnMut(RequestId)) {
         self.appended.clear();
         std::mem::take(&mut self.waiting)
             .into_values()
             .map(|waiting| waiting.request)
-            .for_each(taken);
+            .for_each(on_removed);
     }
 }

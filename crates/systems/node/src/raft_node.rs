@@ -137,8 +137,8 @@ impl System for RaftNode {
         }
     }
 
-    fn apply_overrides(config: &Config, setup: &ConfigOverrides) -> Config {
-        config.with(setup)
+    fn apply_overrides(config: &Config, overrides: &ConfigOverrides) -> Config {
+        config.with(overrides)
     }
 
     fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Self, Halt> {
@@ -491,8 +491,8 @@ impl RaftNode {
     fn begin_reads(&mut self, now: Nanos) {
         if self.reads.has_new() && self.can_confirm_reads() {
             let retry = self.ticks + self.read_retry_ticks();
-            let name = self.reads.begin(retry, now, self.raw.raft.term, self.is_leader());
-            self.raw.read_index(name);
+            let context = self.reads.begin(retry, now, self.raw.raft.term, self.is_leader());
+            self.raw.read_index(context);
         }
     }
 
@@ -522,9 +522,9 @@ impl RaftNode {
             return;
         }
         let next = self.ticks + self.read_retry_ticks();
-        let place = (now, self.raw.raft.term, self.is_leader());
-        while let Some(name) = self.reads.retry(self.ticks, next, place) {
-            self.raw.read_index(name);
+        let attempt_info = (now, self.raw.raft.term, self.is_leader());
+        while let Some(context) = self.reads.retry(self.ticks, next, attempt_info) {
+            self.raw.read_index(context);
         }
     }
 
@@ -743,7 +743,7 @@ pub(crate) fn boot(
         store.bootstrap(Conf::initial(voters, learners).state);
     }
     let mut machine = ReplicatedState::with_state_machine(custom, config.sessions_max);
-    let kept = config.semantics.restore_last.then(|| recovered.snapshot.clone());
+    let late_snapshot = config.semantics.restore_last.then(|| recovered.snapshot.clone());
     let (conf_index, applied) = restore(&mut machine, &mut recovered.snapshot)?;
     let conf = Conf::new(conf_index, store.conf_state().clone());
     report_recovered(&store, &recovered, &machine, applied, effects)?;
@@ -794,7 +794,7 @@ pub(crate) fn boot(
     effects.set_timer(TICK, config.tick, true);
     node.drain(boot.now, effects);
     node.force_members();
-    if let Some(mut snapshot) = kept {
+    if let Some(mut snapshot) = late_snapshot {
         restore(&mut node.machine, &mut snapshot)?;
     }
     Ok(node)

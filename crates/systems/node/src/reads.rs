@@ -97,9 +97,9 @@ impl PendingReads {
 
     /// Returns the number of pending reads in all stages.
     pub(crate) fn len(&self) -> usize {
-        let asked = self.rounds.iter().map(|round| round.reads.len());
+        let in_flight = self.rounds.iter().map(|round| round.reads.len());
         let confirmed = self.confirmed.iter().map(|confirmed| confirmed.reads.len());
-        self.fresh.len() + asked.chain(confirmed).sum::<usize>()
+        self.fresh.len() + in_flight.chain(confirmed).sum::<usize>()
     }
 
     /// Returns the number of the latest attempt.
@@ -138,10 +138,10 @@ impl PendingReads {
     /// Returns that attempt, or `None` if the context is unknown.
     pub(crate) fn confirm(&mut self, context: &[u8], index: u64) -> Option<ReadAttempt> {
         let (_, number) = parse_context(context).filter(|(start, _)| *start == self.prefix)?;
-        let is_it = |attempt: &ReadAttempt| attempt.number == number;
-        let position = self.rounds.iter().position(|round| round.attempts.iter().any(is_it))?;
+        let is_match = |attempt: &ReadAttempt| attempt.number == number;
+        let position = self.rounds.iter().position(|round| round.attempts.iter().any(is_match))?;
         let round = self.rounds.remove(position)?;
-        let attempt = round.attempts.into_iter().find(is_it)?;
+        let attempt = round.attempts.into_iter().find(is_match)?;
         let path =
             if attempt.as_leader { ReadPath::ReadIndex } else { ReadPath::FollowerReadIndex };
         self.confirmed.push_back(ConfirmedReads { index, path, reads: round.reads });
@@ -166,11 +166,11 @@ impl PendingReads {
 
     /// Removes the reads whose deadline is at or before `tick` and passes them to the callback.
     /// `u64::MAX` removes all of them.
-    pub(crate) fn take_expired(&mut self, tick: u64, mut taken: impl FnMut(RequestId)) {
+    pub(crate) fn take_expired(&mut self, tick: u64, mut on_removed: impl FnMut(RequestId)) {
         let mut keep = |read: &PendingRead| {
             let waits = read.deadline > tick;
             if !waits {
-                taken(read.request);
+                on_removed(read.request);
             }
             waits
         };
@@ -281,14 +281,14 @@ mod tests {
 
     #[test]
     fn duplicate_request_is_dropped_within_a_term() {
-        let (mut asked, mut of_n2, mut of_n3) =
+        let (mut filter, mut of_n2, mut of_n3) =
             (ReadIndexFilter::default(), PendingReads::new(2, 7), PendingReads::new(3, 7));
         let (first, second, other) = (name(&mut of_n2), name(&mut of_n2), name(&mut of_n3));
-        assert!(asked.is_new(1, &first) && asked.is_new(1, &second) && asked.is_new(1, &other));
-        assert!(!asked.is_new(1, &first) && !asked.is_new(1, &second));
-        assert!(asked.is_new(2, &first), "a new term resets the filter");
+        assert!(filter.is_new(1, &first) && filter.is_new(1, &second) && filter.is_new(1, &other));
+        assert!(!filter.is_new(1, &first) && !filter.is_new(1, &second));
+        assert!(filter.is_new(2, &first), "a new term resets the filter");
         assert!(
-            asked.is_new(2, b"7") && asked.is_new(2, b"7"),
+            filter.is_new(2, b"7") && filter.is_new(2, b"7"),
             "contexts in an unknown format are always accepted"
         );
     }

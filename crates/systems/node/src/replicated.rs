@@ -36,8 +36,8 @@ impl<M: StateMachine + Default> System for Replicated<M> {
         contract
     }
 
-    fn apply_overrides(config: &Config, setup: &ConfigOverrides) -> Config {
-        RaftNode::apply_overrides(config, setup)
+    fn apply_overrides(config: &Config, overrides: &ConfigOverrides) -> Config {
+        RaftNode::apply_overrides(config, overrides)
     }
 
     fn boot(config: &Config, boot: Boot, effects: &Effects) -> Result<Self, Halt> {

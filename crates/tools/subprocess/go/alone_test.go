@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/raft/raftpb"
 )
 
-// What a storm found, with the library alone. If this fails, the library has been mended.
+// Reproduces a bug that Squall found, using only the library. If this fails, the bug was fixed upstream.
 func TestJointIsLeftTwice(t *testing.T) {
 	storage := raft.NewMemoryStorage()
 	storage.ApplySnapshot(pb.Snapshot{Metadata: pb.SnapshotMetadata{Index: 1, Term: 1, ConfState: pb.ConfState{Voters: []uint64{1, 2}}}})

@@ -1,4 +1,4 @@
-// What the host writes, and what the node answers. The frequent effects are structs, because maps are slow.
+// The JSON protocol. Frequent effects are structs, because encoding maps is slow.
 
 package main
 
@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/raft/raftpb"
 )
 
-// It comes with etcd, and is faster than encoding/json.
+// This JSON library ships with etcd and is faster than encoding/json.
 var json = jsoniter.ConfigCompatibleWithStandardLibrary
 
 type object = map[string]interface{}
@@ -47,7 +47,7 @@ type request struct {
 	Key    string
 	Value  string
 	Expect *string
-	// Of a change of members.
+	// The arguments of a membership change.
 	Voters, Learners, Remove []uint64 `json:",omitempty"`
 	Joint                    bool     `json:",omitempty"`
 }
@@ -71,7 +71,7 @@ type file struct {
 	Data []byte `json:"data,omitempty"`
 }
 
-// One of its fields is set.
+// Exactly one field is set.
 type frequent struct {
 	Send   *sent `json:"send,omitempty"`
 	Append *file `json:"append,omitempty"`
@@ -97,7 +97,7 @@ func (n *node) effect(kind string, fields object) {
 	n.effects = append(n.effects, object{kind: fields})
 }
 
-// The names that the library's messages have in figure 2 of the Raft paper and in traces.
+// The names of the library's message types in Squall traces.
 var kinds = map[pb.MessageType]string{
 	pb.MsgApp: "Append", pb.MsgAppResp: "AppendResp", pb.MsgVote: "Vote", pb.MsgVoteResp: "VoteResp",
 	pb.MsgPreVote: "PreVote", pb.MsgPreVoteResp: "PreVoteResp", pb.MsgHeartbeat: "Heartbeat",
@@ -108,7 +108,7 @@ var kinds = map[pb.MessageType]string{
 func (n *node) send(m pb.Message) {
 	body, err := m.Marshal()
 	check(err)
-	// The library must hear whether a snapshot has arrived.
+	// The library needs to know whether a snapshot was delivered.
 	var token *uint64
 	if m.Type == pb.MsgSnap {
 		token = new(uint64)
@@ -123,7 +123,7 @@ var roles = map[raft.StateType]string{
 	raft.StateLeader: "leader",
 }
 
-// answer takes the effects, with the view if that has changed.
+// answer drains the queued effects, and includes the node's status if it changed.
 func (n *node) answer() (a answer) {
 	s := n.raft.BasicStatus()
 	last, err := n.storage.LastIndex()

@@ -1,4 +1,4 @@
-// The log is one file. Each line is a checksum and a record; the first record has the snapshot.
+// The write-ahead log: one file with a checksummed record per line. The first record contains the snapshot.
 
 package main
 
@@ -15,16 +15,16 @@ import (
 
 const logFile, nextFile = "log", "log.next"
 
-var noSync = flag.Bool("no-sync", false, "never sync what is appended to the log: a mistake that Squall must find")
+var noSync = flag.Bool("no-sync", false, "inject a bug: never sync log appends")
 
-// A record is what a Ready wants to be durable.
+// A record holds the durable state from one Ready.
 type record struct {
 	Snapshot *pb.Snapshot `json:",omitempty"`
 	State    pb.HardState
 	Entries  []pb.Entry
 }
 
-// What a snapshot holds: the store, and the entry that made its members.
+// content is the data of a snapshot: the store and the index of the last membership change.
 type content struct {
 	State   map[string]string
 	Members uint64
@@ -40,7 +40,7 @@ func line(text []byte) string {
 	return fmt.Sprintf("%08x %s\n", crc32.ChecksumIEEE(text), text)
 }
 
-// recover replays the log, and writes it anew: what can be read need not be durable.
+// recover replays the log and rewrites it, because data that is readable may not be durable.
 func (n *node) recover(log string) {
 	if log == "" && n.HasLived {
 		n.effect("halt", object{"reason": "inconsistent"})
@@ -52,7 +52,7 @@ func (n *node) recover(log string) {
 		next, rest, isWhole := strings.Cut(log, "\n")
 		_, text, _ := strings.Cut(next, " ")
 		if !isWhole || line([]byte(text)) != next+"\n" {
-			// Only the last line that was appended can be torn: it is too short, or has sectors of zeros.
+			// Only the last appended line can be torn. It is then truncated or contains zeroed sectors.
 			if isFirst || rest != "" || isWhole && !strings.Contains(next, "\x00") {
 				n.effect("halt", object{"reason": "corrupt"})
 			}
@@ -66,7 +66,7 @@ func (n *node) recover(log string) {
 	n.rewrite()
 }
 
-// keep takes a record into memory.
+// keep applies a record to the in-memory storage.
 func (n *node) keep(rec record) {
 	if rec.Snapshot != nil && !raft.IsEmptySnap(*rec.Snapshot) {
 		var held content
@@ -94,7 +94,8 @@ func (n *node) save(rd raft.Ready) {
 	}
 }
 
-// compact takes a snapshot if it is time, and after each change: a node ignores a snapshot that does not name it.
+// compact takes a snapshot if one is due, and after every membership change, because a node ignores a
+// snapshot whose configuration does not include it.
 func (n *node) compact() {
 	if first, _ := n.storage.FirstIndex(); (n.SnapshotEvery > 0 && n.applied >= first+n.SnapshotEvery) || n.members.index >= first {
 		_, err := n.storage.CreateSnapshot(n.applied, &n.members.ConfState, encode(content{n.state, n.members.index}))
@@ -104,7 +105,7 @@ func (n *node) compact() {
 	}
 }
 
-// rewrite replaces the file by one record. The only error of these calls is that a log has no entries.
+// rewrite replaces the file with a single record. The ignored errors only indicate an empty log.
 func (n *node) rewrite() {
 	snapshot, _ := n.storage.Snapshot()
 	state, _, _ := n.storage.InitialState()

@@ -1,6 +1,6 @@
-// Command etcdraft is a key-value store on etcd's own Raft library, as a system under test of Squall. It has no clock,
-// network or disk: it reads a line for everything that happens, and answers with a line of effects.
-// ../README.md has the lines.
+// Command etcdraft is a key-value store built on etcd's Raft library, run by Squall as a subprocess. It reads a
+// line of inputs and writes a line of effects, and uses no clock, network or disk of its own. See "The
+// subprocess protocol" in the Squall book.
 package main
 
 import (
@@ -17,19 +17,18 @@ import (
 	pb "go.etcd.io/etcd/raft/raftpb"
 )
 
-// The library draws election timeouts from a source that is seeded by the clock. Here it follows from the seed of
-// the run.
+// The library seeds the RNG for its election timeouts from the clock. Replace it with one that uses the run's seed.
 //
 //go:linkname globalRand go.etcd.io/etcd/raft.globalRand
 var globalRand *lockedRand
 
-// As the library has it.
+// lockedRand must have the same layout as the library's type.
 type lockedRand struct {
 	mu   sync.Mutex
 	rand *rand.Rand
 }
 
-// A proposal names the request that it is for, so that only the node that was asked answers.
+// A proposal identifies its request, so that only the node that received the request replies.
 type proposal struct {
 	Node, Incarnation, Number uint64
 	Request                   request
@@ -45,9 +44,9 @@ type node struct {
 	state   map[string]string
 	applied uint64
 	number  uint64
-	// Requests that wait for their entry, and for their index, by number.
+	// Pending requests by number: writes waiting to be applied, and reads waiting for a read index.
 	writes, asked map[uint64]request
-	// Reads whose index is known and not applied yet.
+	// Reads waiting for their read index to be applied.
 	reads []read
 }
 
@@ -73,7 +72,7 @@ func (n *node) startRaft() {
 	config := &raft.Config{
 		ID: n.ID, ElectionTick: n.ElectionTicks, HeartbeatTick: n.HeartbeatTicks, Storage: n.storage,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, PreVote: n.PreVote, CheckQuorum: n.CheckQuorum, Applied: n.applied,
-		// Without sessions, a request that is forwarded twice would happen twice.
+		// Without sessions, a duplicated forwarded proposal would be applied twice.
 		DisableProposalForwarding: true,
 	}
 	var err error
@@ -93,12 +92,12 @@ func (n *node) take(in input) {
 	case in.Message != nil:
 		var m pb.Message
 		check(m.Unmarshal(in.Message.Body))
-		// The library refuses what it does not want; a lost message is no error here.
+		// A rejected message is equivalent to a lost one.
 		_ = n.raft.Step(m)
 	case in.Request != nil:
 		n.ask(*in.Request)
 	case in.Failure != nil:
-		// Before all else: the library believes that it has saved what the disk may have lost.
+		// Halt before any other effect: the library believes that the failed write is durable.
 		n.effects = []interface{}{object{"halt": object{"reason": "disk-failed"}}}
 	case in.Stop != nil:
 		n.effect("halt", object{"reason": "stopped"})
@@ -130,7 +129,7 @@ func (n *node) ask(r request) {
 	n.writes[n.number] = r
 }
 
-// ready does what the library asks for, in its order: save, send, apply.
+// ready processes the library's output in the required order: save, send, apply.
 func (n *node) ready() {
 	for n.raft.HasReady() {
 		rd := n.raft.Ready()
@@ -178,7 +177,7 @@ func (n *node) apply(e pb.Entry) {
 
 func main() {
 	flag.Parse()
-	// One line at a time: more threads would only spin.
+	// The protocol is sequential, so extra threads would only spin.
 	runtime.GOMAXPROCS(1)
 	lines, out := bufio.NewReader(stdin), json.NewEncoder(stdout)
 	var n *node

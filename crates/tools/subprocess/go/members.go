@@ -1,4 +1,4 @@
-// Changes of members. They are in force when they are applied, and the library leaves a joint configuration itself.
+// Membership changes. They take effect when applied, and the library leaves a joint configuration automatically.
 
 package main
 
@@ -9,17 +9,17 @@ import (
 	pb "go.etcd.io/etcd/raft/raftpb"
 )
 
-// After so many ticks a leader without a vote steps down, and a node that was removed ends. Until then they help
-// others to learn of the change.
+// The number of ticks after which a non-voting leader steps down, and after which a removed node halts. The
+// delay lets the other nodes learn of the change.
 const yieldingTicks, leavingTicks = 30, 400
 
-var plain = flag.Bool("plain", false, "apply every change, as documented: the library leaves a joint configuration twice")
+var plain = flag.Bool("plain", false, "disable the workaround for the library bug that leaves a joint configuration twice")
 
 type members struct {
 	pb.ConfState
-	// The entry that made them; 0 for the founders.
+	// The index of the entry that introduced this configuration, or 0 for the initial one.
 	index uint64
-	// The request that made them, until it is answered.
+	// The request that is waiting for this change to complete.
 	asked   proposal
 	leaving int
 }
@@ -36,7 +36,7 @@ func (m *members) has(id uint64) bool {
 	return m.votes(id) || contains(m.Learners, id)
 }
 
-// reconfigure proposes a change. While another one is under way, the library drops it silently.
+// reconfigure proposes a membership change. The library silently drops it if another one is pending.
 func (n *node) reconfigure(r request, context []byte) {
 	change, voters := pb.ConfChangeV2{Context: context}, len(n.members.Voters)+len(r.Voters)
 	if r.Joint {
@@ -81,14 +81,14 @@ func (n *node) enter(index uint64, s pb.ConfState) {
 	n.effect("members", object{"index": index, "voters": s.Voters, "outgoing": s.VotersOutgoing, "learners": s.Learners})
 }
 
-// leave counts a tick of a node that has no vote.
+// leave advances the step-down and shutdown timers of a non-voter by one tick.
 func (n *node) leave() {
 	if n.applied == 0 || n.members.votes(n.ID) {
 		return
 	}
 	n.members.leaving++
 	if n.members.leaving > yieldingTicks && n.raft.BasicStatus().RaftState == raft.StateLeader {
-		// The library has no call to step down, so it is started again.
+		// The library has no API for stepping down, so restart it.
 		n.ready()
 		n.giveUp()
 		n.startRaft()

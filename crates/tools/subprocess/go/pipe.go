@@ -6,8 +6,8 @@ import (
 	"unsafe"
 )
 
-// A pipe is read and written without telling Go's scheduler, which would wake a thread for each line. os.Stdin and
-// os.Stdout work too, and a run then takes half as long again.
+// A pipe uses raw system calls, bypassing the Go scheduler, which would wake a thread for every line. Using
+// os.Stdin and os.Stdout also works, but makes a run about 50% slower.
 type pipe uintptr
 
 const stdin, stdout = pipe(0), pipe(1)
@@ -23,7 +23,7 @@ func (p pipe) Write(data []byte) (written int, err error) {
 	return written, err
 }
 
-// call needs at least one byte. The signals of Go's runtime do not make it fail, because they restart it.
+// call requires non-empty data. It never sees EINTR, because the Go runtime's signals restart system calls.
 func (p pipe) call(number uintptr, data []byte) (int, error) {
 	count, _, failure := syscall.RawSyscall(number, uintptr(p), uintptr(unsafe.Pointer(&data[0])), uintptr(len(data)))
 	switch {

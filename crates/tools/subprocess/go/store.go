@@ -1,4 +1,4 @@
-// The keys and values, and the clients that wait.
+// The key-value store and pending client requests.
 
 package main
 
@@ -44,7 +44,7 @@ func (n *node) answerReads() {
 	n.reads = waits
 }
 
-// giveUp answers the proposals of a leader that is none any more: they may still be committed.
+// giveUp replies "unknown" to a deposed leader's pending proposals, which may still commit.
 func (n *node) giveUp() {
 	numbers := []uint64{}
 	for number := range n.writes {

@@ -67,7 +67,7 @@ impl Child {
         let stdout = process.stdout.take().expect("stdout is piped");
         let stderr = process.stderr.take().expect("stderr is piped");
         let stdout = BufReader::new(TimedPipe { pipe: stdout, deadline: Instant::now() });
-        let (ended, words) = channel();
+        let (sender, stderr_tail) = channel();
         thread::spawn(move || {
             let mut last = VecDeque::new();
             for line in BufReader::new(stderr).lines().map_while(Result::ok) {
@@ -76,9 +76,9 @@ impl Child {
                     last.pop_front();
                 }
             }
-            ended.send(last)
+            sender.send(last)
         });
-        Ok(Child { process, stdin, stdout, stderr_tail: words })
+        Ok(Child { process, stdin, stdout, stderr_tail })
     }
 
     /// Writes a newline-terminated line and waits for the response. On failure, describes what the
@@ -106,8 +106,8 @@ impl Child {
         // The process may already have exited.
         let _ = self.process.kill();
         // Don't wait forever: a grandchild may keep the pipe open.
-        let words = self.stderr_tail.recv_timeout(Duration::from_secs(1)).unwrap_or_default();
-        exit_reason(&Vec::from(words))
+        let lines = self.stderr_tail.recv_timeout(Duration::from_secs(1)).unwrap_or_default();
+        exit_reason(&Vec::from(lines))
             .map_or(String::new(), |reason| format!("; it said: {reason}"))
     }
 }
@@ -124,12 +124,12 @@ fn exit_reason(lines: &[String]) -> Option<String> {
         None => lines.iter().rev().find(has_text).into_iter().collect(),
     };
     let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
-    let changes = |word: &&str| {
+    let is_volatile = |word: &&str| {
         let inner = word.strip_prefix('(').and_then(|word| word.strip_suffix(')'));
         word.starts_with("0x") || inner.is_some_and(is_number)
     };
     let words = found.into_iter().flat_map(|line| line.split_whitespace());
-    let words: Vec<&str> = words.filter(|word| !changes(word)).collect();
+    let words: Vec<&str> = words.filter(|word| !is_volatile(word)).collect();
     (!words.is_empty()).then(|| words.join(" "))
 }
 

@@ -127,8 +127,12 @@ impl RaftNode {
             self.send(std::mem::take(&mut messages), effects);
         }
         let mut committed = ready.take_committed_entries();
-        let is_apart = committed.is_empty() || ready.snapshot().is_empty();
-        assert!(is_apart, "a Ready has both a snapshot and {} committed entries", committed.len());
+        let is_exclusive = committed.is_empty() || ready.snapshot().is_empty();
+        assert!(
+            is_exclusive,
+            "a Ready has both a snapshot and {} committed entries",
+            committed.len()
+        );
         // A membership change may remove this node from the library's progress table, which the
         // library still needs when entries become durable. Apply such entries after
         // `advance_append`.
@@ -222,9 +226,10 @@ impl RaftNode {
             self.report_commit(effects);
             let store = self.raw.mut_store();
             let is_large = temp_file.is_some();
-            let marked = store.install(ready.snapshot(), temp_file, entries, hard_state.as_ref());
+            let cleanup_from =
+                store.install(ready.snapshot(), temp_file, entries, hard_state.as_ref());
             if is_large {
-                effects.submit_since(marked, self.next_submission());
+                effects.submit_since(cleanup_from, self.next_submission());
             }
         }
         if must_sync {
@@ -330,7 +335,7 @@ impl RaftNode {
         }
         let is_submitted = effects.submit_since(from, number);
         self.assert_saved();
-        let held = PendingReady {
+        let pending = PendingReady {
             number,
             is_submitted,
             messages: ready.take_persisted_messages(),
@@ -339,7 +344,7 @@ impl RaftNode {
         self.raw.advance_append_async(ready);
         self.raw.advance_apply_to(self.applied);
         let is_durable = !is_submitted && self.pending_readies.is_empty();
-        self.pending_readies.push(held);
+        self.pending_readies.push(pending);
         if is_durable {
             self.on_persisted(number, effects);
         }
@@ -349,10 +354,10 @@ impl RaftNode {
     /// messages. Does nothing if a synchronous save has already released them.
     pub(super) fn on_persisted(&mut self, number: u64, effects: &Effects) {
         let mut last = None;
-        while let Some(held) = self.pending_readies.pop_completed(number) {
-            last = Some(held.number);
-            held.event.into_iter().for_each(|event| effects.emit(event));
-            self.send(held.messages, effects);
+        while let Some(pending) = self.pending_readies.pop_completed(number) {
+            last = Some(pending.number);
+            pending.event.into_iter().for_each(|event| effects.emit(event));
+            self.send(pending.messages, effects);
         }
         if let Some(last) = last {
             self.raw.on_persist_ready(last);
@@ -366,10 +371,10 @@ impl RaftNode {
     /// If `is_reported`, a newer `Persisted` event has just been reported, so the held ones are
     /// dropped.
     fn release_held(&mut self, is_reported: bool, effects: &Effects) {
-        while let Some(held) = self.pending_readies.pop_completed(u64::MAX) {
-            let event = held.event.filter(|_| !is_reported);
+        while let Some(pending) = self.pending_readies.pop_completed(u64::MAX) {
+            let event = pending.event.filter(|_| !is_reported);
             event.into_iter().for_each(|event| effects.emit(event));
-            self.send(held.messages, effects);
+            self.send(pending.messages, effects);
         }
     }
 
@@ -435,8 +440,8 @@ impl RaftNode {
             self.applied_bytes += entry_bytes(&entry);
             let (now, term) = (self.raw.raft.term, entry.term);
             assert!(term <= now, "applying entry {index} of term {term} in the earlier term {now}");
-            let passes = self.config.semantics.skip_empty && entry.data.is_empty();
-            let is_command = passes || entry.get_entry_type() == EntryType::EntryNormal;
+            let skip = self.config.semantics.skip_empty && entry.data.is_empty();
+            let is_command = skip || entry.get_entry_type() == EntryType::EntryNormal;
             let command = if is_command { self.command(&entry) } else { None };
             let reply = command.as_ref().map(|command| self.machine.apply(index, command));
             let digest = self.machine.digest();
@@ -704,17 +709,21 @@ impl PendingReadies {
         self.0.is_empty()
     }
 
-    fn push(&mut self, held: PendingReady) {
+    fn push(&mut self, pending: PendingReady) {
         let last = self.0.back().map(|last| last.number);
-        assert!(last < Some(held.number), "Ready {} is not after Ready {last:?}", held.number);
-        self.0.push_back(held);
+        assert!(
+            last < Some(pending.number),
+            "Ready {} is not after Ready {last:?}",
+            pending.number
+        );
+        self.0.push_back(pending);
     }
 
     /// Lowers the held `Persisted` events after the log was truncated at `index`, so that they
     /// don't cover replaced entries.
     fn truncate(&mut self, index: u64) {
-        for held in &mut self.0 {
-            if let Some(RaftEvent::Persisted { last_index, .. }) = &mut held.event {
+        for pending in &mut self.0 {
+            if let Some(RaftEvent::Persisted { last_index, .. }) = &mut pending.event {
                 *last_index = (*last_index).min(index - 1);
             }
         }

@@ -56,10 +56,10 @@ impl RaftNode {
         );
         let (conf_index, temp_file) = match self.chunked.received.take() {
             Some(ReceivedSnapshot { file: temp_file, conf_index, machine }) => {
-                let header = temp_file.position();
+                let position = temp_file.position();
                 assert!(
-                    header == LogPosition { index, term },
-                    "received snapshot {header:?}, but the library is installing {index}"
+                    position == LogPosition { index, term },
+                    "received snapshot {position:?}, but the library is installing {index}"
                 );
                 self.machine = machine;
                 (Some(conf_index), Some(temp_file))
@@ -126,8 +126,8 @@ impl RaftNode {
             return;
         }
         self.applied_bytes = 0;
-        let label = self.config.semantics.snapshot_index;
-        let index = label.select(self.applied, self.raw.raft.raft_log.committed);
+        let mode = self.config.semantics.snapshot_index;
+        let index = mode.select(self.applied, self.raw.raft.raft_log.committed);
         let term = self.raw.raft.raft_log.term(index).expect("the applied entry is in the log");
         let conf_state = self.conf.state.clone();
         if self.is_large() {
@@ -199,8 +199,8 @@ impl RaftNode {
         let followers = self.raw.raft.prs().iter();
         let connected =
             followers.filter(|(id, _)| **id != self.id && !self.unreachable.contains(**id));
-        let held = connected.map(|(_, progress)| progress.matched.max(progress.pending_snapshot));
-        let needed = held.min().map_or(first_index, |held| held + 1).min(first_index);
+        let acked = connected.map(|(_, progress)| progress.matched.max(progress.pending_snapshot));
+        let needed = acked.min().map_or(first_index, |acked| acked + 1).min(first_index);
         let store = self.raw.store();
         let affordable = store.suffix_start(store.last_index(), bytes.max(self.machine.bytes()));
         if needed >= affordable { needed } else { first_index }
@@ -280,14 +280,19 @@ impl RaftNode {
             index <= self.raw.raft.raft_log.committed,
             "snapshot index {index} is not committed"
         );
-        let marked = self.raw.mut_store().publish_snapshot(&temp_file);
-        effects.submit_since(marked, self.next_submission());
+        let cleanup_from = self.raw.mut_store().publish_snapshot(&temp_file);
+        effects.submit_since(cleanup_from, self.next_submission());
         effects.emit(RaftEvent::SnapshotTaken { index, term, digest });
         self.compact(index, effects);
     }
 
     /// Starts sending a snapshot in chunks, in place of the library's `message`.
-    pub(super) fn begin_sending(&mut self, message: Message, rest: StateWriter, effects: &Effects) {
+    pub(super) fn begin_sending(
+        &mut self,
+        message: Message,
+        writer: StateWriter,
+        effects: &Effects,
+    ) {
         let (to, index) = (message.to, message.get_snapshot().get_metadata().index);
         assert!(
             index <= self.applied,
@@ -295,7 +300,7 @@ impl RaftNode {
             self.applied
         );
         effects.emit(RaftEvent::SnapshotSent { to, index });
-        let sender = SnapshotSender::new(message, rest, self.ticks);
+        let sender = SnapshotSender::new(message, writer, self.ticks);
         self.chunked.senders.insert(to, sender);
         self.fill_window(to, effects);
     }
@@ -351,7 +356,7 @@ impl RaftNode {
             return;
         }
         let (now, timeout) = (self.ticks, u64::from(self.config.election_ticks));
-        let patience = timeout * u64::from(self.config.snapshot_patience.max(1));
+        let stall_ticks = timeout * u64::from(self.config.snapshot_patience.max(1));
         let raft = &self.raw.raft;
         let is_leader = self.is_leader();
         self.chunked.senders.retain(|to, sender| {
@@ -360,17 +365,17 @@ impl RaftNode {
                 && progress == Some(ProgressState::Snapshot)
                 && sender.message.term == raft.term
         });
-        let (mut silent, mut again) = (Vec::new(), Vec::new());
+        let (mut stalled, mut resend) = (Vec::new(), Vec::new());
         for (to, sender) in &mut self.chunked.senders {
-            if now >= sender.last_progress_tick + patience {
-                silent.push(*to);
+            if now >= sender.last_progress_tick + stall_ticks {
+                stalled.push(*to);
             } else if now >= sender.last_send_tick + timeout {
                 sender.last_send_tick = now;
-                again.extend(sender.messages(0).into_iter().next());
+                resend.extend(sender.messages(0).into_iter().next());
             }
         }
-        self.send_chunks(again, effects);
-        silent.into_iter().for_each(|to| self.fail_sending(to));
+        self.send_chunks(resend, effects);
+        stalled.into_iter().for_each(|to| self.fail_sending(to));
     }
 
     fn fail_sending(&mut self, to: NodeId) {

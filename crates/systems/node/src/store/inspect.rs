@@ -135,8 +135,8 @@ pub fn describe_conf(conf_state: &ConfState) -> String {
 
 /// Returns the offset of the first valid frame after `bad`, or the length of the segment.
 fn next_frame(bytes: &[u8], sequence: u64, bad: usize) -> usize {
-    let places = (bad + frame::ALIGNMENT..bytes.len()).step_by(frame::ALIGNMENT);
-    let mut whole = places.filter(|&place| frame::read(bytes, sequence, place).is_some());
+    let offsets = (bad + frame::ALIGNMENT..bytes.len()).step_by(frame::ALIGNMENT);
+    let mut whole = offsets.filter(|&place| frame::read(bytes, sequence, place).is_some());
     whole.next().unwrap_or(bytes.len())
 }
 

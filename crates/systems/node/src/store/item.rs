@@ -82,8 +82,8 @@ pub(super) fn put_next(out: &mut Vec<u8>, sequence: u64) {
 pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     let Some(first) = entries.first() else { return };
     let last = first.index + entries.len() as u64 - 1;
-    let is_whole = entries.last().is_some_and(|entry| entry.index == last);
-    assert!(is_whole, "entries are not contiguous from {} to {last}", first.index);
+    let is_contiguous = entries.last().is_some_and(|entry| entry.index == last);
+    assert!(is_contiguous, "entries are not contiguous from {} to {last}", first.index);
     let start = out.len();
     out.push(ENTRIES);
     put_u64(out, entries.len() as u64);

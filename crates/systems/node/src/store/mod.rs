@@ -285,9 +285,9 @@ impl Store {
             "the log starts after index {base}, but the snapshot ends at {snapshot}"
         );
         assert!(commit <= last, "commit index {commit} is past the last index {last}");
-        let forgets = self.config.semantics.commit == CommitPersistence::WithEntries;
+        let may_lag = self.config.semantics.commit == CommitPersistence::WithEntries;
         assert!(
-            forgets || snapshot <= commit,
+            may_lag || snapshot <= commit,
             "snapshot index {snapshot} is past commit index {commit}"
         );
         let is_sorted = self.files.is_sorted_by(|a, b| a.index <= b.index);
@@ -304,9 +304,9 @@ impl Store {
             self.mark
         );
         let terms = self.mark.map(|mark| (mark.term, self.log.term(mark.index)));
-        let is_ours = terms.is_none_or(|(term, own)| own == Some(term));
+        let terms_match = terms.is_none_or(|(term, own)| own == Some(term));
         assert!(
-            is_ours,
+            terms_match,
             "the snapshot and the log disagree on the term ({terms:?}) at index {snapshot}"
         );
     }
@@ -327,7 +327,7 @@ impl Store {
         self.install(snapshot, None, entries, hard_state);
     }
 
-    /// Implements [`Store::install_snapshot`]. If the snapshot arrived in chunks, `draft` is its
+    /// Implements [`Store::install_snapshot`]. If the snapshot arrived in chunks, `temp_file` is its
     /// file.
     ///
     /// Returns the queue position from which the effects only delete obsolete files, and so can run
@@ -372,9 +372,9 @@ impl Store {
         }
         self.hard_state.commit = self.hard_state.commit.max(position.index);
         self.conf_state = conf_state;
-        let marked = self.effects.len();
+        let cleanup_from = self.effects.len();
         self.set_current_snapshot(position);
-        marked
+        cleanup_from
     }
 
     /// Durably writes a local snapshot, records it in the WAL, and removes obsolete snapshots.
@@ -410,9 +410,9 @@ impl Store {
         let mut record = frame::begin(32);
         item::put_mark(&mut record, position);
         self.append_mark(record, write);
-        let marked = self.effects.len();
+        let cleanup_from = self.effects.len();
         self.set_current_snapshot(position);
-        marked
+        cleanup_from
     }
 
     /// Makes a snapshot file durable with `write`, and then syncs the WAL record that refers to it.

@@ -155,14 +155,14 @@ fn choose_snapshot(
     let recorded = replay.mark.unwrap_or_default();
     let mut positions: Vec<LogPosition> =
         names.iter().filter_map(|name| snapshot::parse_path(name)).collect();
-    positions.retain(|place| place.index <= recorded.index);
-    positions.sort_by_key(|place| (place.index, place.term));
+    positions.retain(|position| position.index <= recorded.index);
+    positions.sort_by_key(|position| (position.index, position.term));
 
     let mut chosen = None;
-    while let Some(&place) = positions.last() {
-        if replay.log.term(place.index) == Some(place.term) {
-            let bytes = read_file(effects, &snapshot::path(place))?;
-            chosen = bytes.and_then(|bytes| snapshot::decode(bytes, place));
+    while let Some(&position) = positions.last() {
+        if replay.log.term(position.index) == Some(position.term) {
+            let bytes = read_file(effects, &snapshot::path(position))?;
+            chosen = bytes.and_then(|bytes| snapshot::decode(bytes, position));
             if chosen.is_some() {
                 break;
             }
@@ -171,16 +171,16 @@ fn choose_snapshot(
     }
     let base = replay.log.base().index;
     if chosen.is_none() && base > 0 {
-        let place = snapshot::path(recorded);
+        let position = snapshot::path(recorded);
         return Err(corrupt(
-            &place,
+            &position,
             format!("the log begins behind {base} and no snapshot reaches it"),
         ));
     }
     let (newest, used) = (positions.last().copied(), chosen.as_ref().map(SnapshotFile::position));
     assert!(newest == used, "the newest retained snapshot is {newest:?}, but {used:?} was chosen");
     positions.drain(..positions.len().saturating_sub(SNAPSHOTS_KEPT));
-    let kept: Vec<_> = positions.iter().map(|&place| snapshot::path(place)).collect();
+    let kept: Vec<_> = positions.iter().map(|&position| snapshot::path(position)).collect();
     for path in names.iter().filter(|name| !kept.contains(name)) {
         effects.push(Effect::Remove { path: path.clone() });
     }
@@ -344,10 +344,10 @@ impl WalReplay {
             WalItem::Header { .. } => {}
             WalItem::HardState(state) => self.hard_state = state,
             WalItem::Entries(entries) => self.entries(entries)?,
-            WalItem::SnapshotTaken(place) => self.mark = Some(place),
-            WalItem::SnapshotInstalled(place) => {
-                self.mark = Some(place);
-                self.log = MemLog::new(place);
+            WalItem::SnapshotTaken(position) => self.mark = Some(position),
+            WalItem::SnapshotInstalled(position) => {
+                self.mark = Some(position);
+                self.log = MemLog::new(position);
             }
             WalItem::Bootstrap(conf_state) => self.initial_conf = Some(conf_state),
             WalItem::Next(_) => return Err("the next segment is told of beside something else"),
@@ -409,8 +409,8 @@ fn location(sequence: u64, offset: usize) -> String {
     format!("{} at byte {offset}", wal::path(sequence))
 }
 
-fn corrupt(place: &str, reason: impl std::fmt::Display) -> Halt {
-    Halt { reason: HaltReason::Corrupt, detail: format!("{place}: {reason}") }
+fn corrupt(position: &str, reason: impl std::fmt::Display) -> Halt {
+    Halt { reason: HaltReason::Corrupt, detail: format!("{position}: {reason}") }
 }
 
 fn unreadable(path: &str, error: DiskError) -> Halt {

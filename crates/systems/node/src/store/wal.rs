@@ -171,8 +171,9 @@ impl SegmentedWal {
     fn assert_chained(&self) {
         let sequences = || self.segments.iter().map(|segment| segment.sequence);
         let (first, last) = (sequences().next(), sequences().next_back());
-        let is_whole = sequences().zip(first.unwrap_or(0)..).all(|(found, next)| found == next);
-        assert!(is_whole, "a segment is missing between {first:?} and {last:?}");
+        let is_contiguous =
+            sequences().zip(first.unwrap_or(0)..).all(|(found, next)| found == next);
+        assert!(is_contiguous, "a segment is missing between {first:?} and {last:?}");
         assert!(
             last == sequence_of(&self.path),
             "the last segment is {last:?}, but the active one is {}",

@@ -95,17 +95,17 @@ impl goldenscript::Runner for Runner {
             "status" => self.status()?,
             "conf" => self.conf(&mut args)?,
             "transfer" => {
-                let asked = next_id(&mut args)?;
+                let recipient = next_id(&mut args)?;
                 let admin = AdminRequest::Transfer { to: next_id(&mut args)? };
-                self.world.request(asked, Request::Admin(admin));
+                self.world.request(recipient, Request::Admin(admin));
             }
             "open" => {
                 self.world.request(next_id(&mut args)?, Request::OpenSession);
             }
             name => {
-                let asked = next_id(&mut args)?;
+                let recipient = next_id(&mut args)?;
                 let request = op_request(name, &mut args)?;
-                self.world.request(asked, request);
+                self.world.request(recipient, request);
             }
         }
         args.reject_next()?;
@@ -176,7 +176,7 @@ impl Runner {
     }
 
     fn conf(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<(), Box<dyn Error>> {
-        let asked = next_id(args)?;
+        let recipient = next_id(args)?;
         let joint = args.take_key("joint") == Some("true");
         let transition = if joint { Transition::Joint } else { Transition::Auto };
         let mut changes = Vec::new();
@@ -190,7 +190,7 @@ impl Runner {
             });
         }
         let admin = AdminRequest::Reconfigure { changes, transition };
-        self.world.request(asked, Request::Admin(admin));
+        self.world.request(recipient, Request::Admin(admin));
         Ok(())
     }
 

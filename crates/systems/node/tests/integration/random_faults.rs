@@ -45,8 +45,8 @@ fn run_seed(seed: u64) -> u64 {
         async_persist: seed % 4 == 1,
         ..Config::default()
     };
-    let mut world = TestCluster::new(config);
-    world.rng = Some(KeyedRng::new(seed));
+    let mut cluster = TestCluster::new(config);
+    cluster.rng = Some(KeyedRng::new(seed));
     let voters = NodeSet::first_n(3);
     for id in 1..=NODES {
         let is_initial = voters.contains(id);
@@ -55,73 +55,73 @@ fn run_seed(seed: u64) -> u64 {
         } else {
             StartMode::Join
         };
-        world.add(id, start);
+        cluster.add(id, start);
     }
     let (mut states, mut installed) = (BTreeMap::new(), 0);
     for step in 0..3_000 {
-        act(&mut world, &mut rng);
+        act(&mut cluster, &mut rng);
         // On odd seeds, delay submissions for a third of the time.
-        world.disks_paused = seed % 2 == 1 && step % 600 < 200;
-        if world.disks_paused {
-            world.save(1 + rng.below(NODES));
+        cluster.disks_paused = seed % 2 == 1 && step % 600 < 200;
+        if cluster.disks_paused {
+            cluster.save(1 + rng.below(NODES));
         }
-        check(&world, &mut states, seed);
-        installed += world.transcript.matches("installs snapshot").count() as u64;
-        world.transcript.clear();
+        check(&cluster, &mut states, seed);
+        installed += cluster.transcript.matches("installs snapshot").count() as u64;
+        cluster.transcript.clear();
     }
-    world.partitioned.clear();
-    world.disks_paused = false;
+    cluster.partitioned.clear();
+    cluster.disks_paused = false;
     for id in 1..=NODES {
-        if world.view(id).is_none() {
-            world.boot(id);
+        if cluster.view(id).is_none() {
+            cluster.boot(id);
         }
     }
     for _ in 0..200 {
-        world.tick();
-        world.deliver(u64::MAX);
-        check(&world, &mut states, seed);
+        cluster.tick();
+        cluster.deliver(u64::MAX);
+        check(&cluster, &mut states, seed);
     }
     // Without pre-vote and check-quorum, a node that is unaware of its removal can disrupt the
     // cluster forever (thesis §4.2.3).
     if config.pre_vote && config.check_quorum {
-        converged(&world, seed);
+        converged(&cluster, seed);
     }
     installed
 }
 
-fn act(world: &mut TestCluster, rng: &mut RngStream) {
+fn act(cluster: &mut TestCluster, rng: &mut RngStream) {
     let id = 1 + rng.below(NODES);
     match rng.below(1_000) {
-        0..300 => world.tick(),
+        0..300 => cluster.tick(),
         300..600 => {
-            let links = world.busy_links();
+            let links = cluster.busy_links();
             for _ in 0..links.len() {
                 let link = links[rng.below(links.len() as u64) as usize];
                 match rng.below(20) {
-                    0 => world.drop_one(link),
-                    1 => world.duplicate_one(link),
-                    _ => world.deliver_one(link),
+                    0 => cluster.drop_one(link),
+                    1 => cluster.duplicate_one(link),
+                    _ => cluster.deliver_one(link),
                 }
             }
         }
         600..900 => {
             let request = request(rng);
-            world.request(id, request);
+            cluster.request(id, request);
         }
         900..910 => {
-            world.crash(id, rng.below(2) == 0);
+            cluster.crash(id, rng.below(2) == 0);
         }
         910..950 => {
-            if world.view(id).is_none() {
-                world.boot(id);
+            if cluster.view(id).is_none() {
+                cluster.boot(id);
             }
         }
         950..955 => {
             let other = 1 + rng.below(NODES);
-            world.partitioned.extend([(id, other), (other, id)]);
+            cluster.partitioned.extend([(id, other), (other, id)]);
         }
-        955..970 => world.partitioned.clear(),
-        _ => world.deliver(u64::MAX),
+        955..970 => cluster.partitioned.clear(),
+        _ => cluster.deliver(u64::MAX),
     }
 }
 
@@ -163,9 +163,9 @@ fn request(rng: &mut RngStream) -> Request {
 }
 
 /// Asserts that all nodes have the same state at the same applied index.
-fn check(world: &TestCluster, states: &mut BTreeMap<u64, u64>, seed: u64) {
-    for id in world.ids() {
-        let Some(NodeStatus { applied, digest, .. }) = world.view(id) else { continue };
+fn check(cluster: &TestCluster, states: &mut BTreeMap<u64, u64>, seed: u64) {
+    for id in cluster.ids() {
+        let Some(NodeStatus { applied, digest, .. }) = cluster.view(id) else { continue };
         let first = *states.entry(applied).or_insert(digest);
         assert!(first == digest, "seed {seed}: n{id} differs at {applied}");
     }
@@ -173,8 +173,8 @@ fn check(world: &TestCluster, states: &mut BTreeMap<u64, u64>, seed: u64) {
 
 /// Asserts that there is a leader and that the running voters have caught up, provided that a
 /// quorum is running.
-fn converged(world: &TestCluster, seed: u64) {
-    let views = || world.ids().into_iter().filter_map(|id| Some((id, world.view(id)?)));
+fn converged(cluster: &TestCluster, seed: u64) {
+    let views = || cluster.ids().into_iter().filter_map(|id| Some((id, cluster.view(id)?)));
     let Some((_, latest)) = views().max_by_key(|(_, view)| view.applied) else { return };
     let up: NodeSet = views().map(|(id, _)| id).collect();
     if !latest.voters.has_majority_in(up) {

@@ -35,15 +35,15 @@ use squall_system::Effect;
 #[derive(Default)]
 struct Runner {
     disk: SharedDisk,
-    life: Option<(Store, Effects)>,
+    open_store: Option<(Store, Effects)>,
 }
 
-type Answer = Result<String, Box<dyn Error>>;
+type ScriptResult = Result<String, Box<dyn Error>>;
 
 impl goldenscript::Runner for Runner {
     type Command = Command;
 
-    fn run(&mut self, command: &Command, _: &Context) -> Answer {
+    fn run(&mut self, command: &Command, _: &Context) -> ScriptResult {
         let mut args = command.consume_args();
         let effects_max =
             args.take_key("effects").map(str::parse).transpose()?.unwrap_or(usize::MAX);
@@ -51,7 +51,7 @@ impl goldenscript::Runner for Runner {
         match command.name.as_str() {
             "open" => out += &self.open(&mut args)?,
             "power-loss" => self.power_loss(&mut args)?,
-            "kill" => self.life = None,
+            "kill" => self.open_store = None,
             "rot" => {
                 let path = args.next_pos().ok_or("missing path")?;
                 let byte: usize = args.next_pos().ok_or("missing byte offset")?.parse()?;
@@ -72,7 +72,7 @@ impl goldenscript::Runner for Runner {
             _ => self.change(command, &mut args)?,
         }
         args.reject_next()?;
-        if let Some((_, effects)) = &self.life {
+        if let Some((_, effects)) = &self.open_store {
             out += &perform(&self.disk, effects, effects_max)?;
         }
         Ok(out)
@@ -80,7 +80,7 @@ impl goldenscript::Runner for Runner {
 }
 
 impl Runner {
-    fn open(&mut self, args: &mut ArgumentConsumer<'_>) -> Answer {
+    fn open(&mut self, args: &mut ArgumentConsumer<'_>) -> ScriptResult {
         let mut options = Config { segment_bytes: 1 << 20, ..Config::default() };
         let mut number = |name| args.take_key(name).map(str::parse).transpose();
         options.segment_bytes = number("segment")?.unwrap_or(options.segment_bytes);
@@ -107,7 +107,7 @@ impl Runner {
         if recovered.truncated_bytes > 0 {
             writeln!(out, "cut {} bytes", recovered.truncated_bytes)?;
         }
-        self.life = Some((store, effects));
+        self.open_store = Some((store, effects));
         Ok(out + &self.state())
     }
 
@@ -116,7 +116,7 @@ impl Runner {
         command: &Command,
         args: &mut ArgumentConsumer<'_>,
     ) -> Result<(), Box<dyn Error>> {
-        let (store, _) = self.life.as_mut().ok_or("no store is open")?;
+        let (store, _) = self.open_store.as_mut().ok_or("no store is open")?;
         let hard = args.take_key("hs").map(parse_hard_state).transpose()?;
         match command.name.as_str() {
             "found" => {
@@ -159,12 +159,12 @@ impl Runner {
                 .ok_or(format!("no unsynced change with number {number}"))? = outcome;
         }
         disk.crash(&outcomes);
-        self.life = None;
+        self.open_store = None;
         Ok(())
     }
 
     fn state(&self) -> String {
-        let Some((store, _)) = &self.life else { return "down\n".to_owned() };
+        let Some((store, _)) = &self.open_store else { return "down\n".to_owned() };
         let hard = store.hard_state();
         let base = store.first_index() - 1;
         let mut out = format!(
@@ -186,7 +186,7 @@ impl Runner {
 }
 
 /// Executes and prints at most `max` pending effects, and discards the rest.
-fn perform(disk: &SharedDisk, effects: &Effects, max: usize) -> Answer {
+fn perform(disk: &SharedDisk, effects: &Effects, max: usize) -> ScriptResult {
     let mut out = String::new();
     for _ in 0..max {
         let Some(effect) = effects.pop() else { break };
