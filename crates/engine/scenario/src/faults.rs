@@ -14,18 +14,14 @@
 mod clock;
 mod declare;
 mod disk;
-pub(crate) mod ends;
 mod entry;
 mod field;
 mod links;
 mod load;
 mod members;
-mod place;
 mod process;
-mod reconfigure;
 mod setup;
 mod shape;
-mod target;
 mod when;
 
 use std::convert::Infallible;
@@ -43,17 +39,18 @@ pub use entry::{ScriptedFault, Swarm, fault_document};
 pub(crate) use entry::{fault_schema, scripted, swarm, swarm_document, swarm_schema};
 pub use field::KnobValues;
 use field::{FaultField, part};
+pub use links::LinkOptions;
 pub use links::LinkRange;
 pub use load::{LoadChange, PaceOverride};
 pub use members::{MemberChange, MemberChangeKind, MemberRange, VoterBounds};
-pub use place::LinkOptions;
 pub use process::{
     CRASH_EFFECTS, CrashMode, CrashPoint, CrashPointRange, EffectClass, EffectStage,
 };
 pub use setup::SetupChoices;
 pub use shape::LinkShape;
+pub use shape::Target;
+pub(crate) use shape::endpoint_schemas;
 use squall_system::options::Ppm;
-pub use target::Target;
 pub use when::{Trigger, When};
 
 faults! { $
@@ -78,7 +75,7 @@ faults! { $
         /// The link conditions to override.
         quality: LinkRange => LinkFault,
         /// The affected links. `None` selects all links, including those of clients.
-        shape: Vec<LinkShape> => Option<LinkShape> = place::OptionalShape,
+        shape: Vec<LinkShape> => Option<LinkShape> = links::OptionalShape,
         /// The affected message types. An empty list selects all of them.
         kinds: Vec<MessageKind> => Vec<MessageKind>,
     }
@@ -102,7 +99,7 @@ faults! { $
     /// Transfers leadership to a specific node.
     Transfer = "transfer", Timing::Deadline, {
         /// The node that should become leader.
-        to: Infallible => NodeId = reconfigure::TransferTarget,
+        to: Infallible => NodeId = members::TransferTarget,
     }
 
     /// Requests a random membership change that is valid for the current configuration.

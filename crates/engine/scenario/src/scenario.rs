@@ -2,22 +2,20 @@
 //!
 //! Every option has a value. Times are in nanoseconds and probabilities in parts per million.
 
-mod draw;
-
 use std::collections::BTreeMap;
 
-pub use squall_sim::{DiskOptions, LinkConditions as LinkFault, NetworkOptions};
-use squall_system::options;
-pub use squall_system::options::{Delay, Ppm};
+use serde_json::Value;
 use squall_system::options::{INT_MAX, MILLI, OptionKind, SECOND};
-use squall_system::{Nanos, NodeSet, NodeSettings, OptionValues, PortableSettings};
+use squall_system::{Nanos, NodeSet, NodeSettings, OptionValues, PortableSettings, options};
 use squall_trace::CoveragePoint;
 
 use crate::expect::{Expect, RecoveryBounds};
 use crate::faults::{LinkOptions, ScriptedFault, Swarm};
 use crate::parse::codec::{Choice, Nodes, section};
 use crate::workload::Workload;
-pub use draw::Draw;
+
+pub use squall_sim::{DiskOptions, LinkConditions as LinkFault, NetworkOptions};
+pub use squall_system::options::{Delay, Ppm};
 
 /// A test specification: the cluster, its workload, the faults to inject and the expected result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -202,5 +200,38 @@ impl Scenario {
             0 => kind.to_owned(),
             before => format!("{kind}-{}", before + 1),
         }
+    }
+}
+
+/// A `[[draw]]` entry: scenario options whose values each seed samples before the run is planned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Draw {
+    /// The key paths, in the syntax of `--set`, such as `cluster.nodes`.
+    pub keys: Vec<String>,
+    /// The choices, each with one value per key. The list is never empty and is sampled uniformly,
+    /// so repeating a choice increases its weight.
+    pub choices: Vec<Vec<Value>>,
+}
+
+impl Draw {
+    /// Returns `true` if `key` is one of the entry's key paths, or a parent or child of one.
+    #[must_use]
+    pub fn overlaps(&self, key: &str) -> bool {
+        let within = |inner: &str, outer: &str| {
+            inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        self.keys.iter().any(|own| within(own, key) || within(key, own))
+    }
+
+    /// Formats a choice as one `key=value` string per key, such as `cluster.nodes=3`.
+    #[must_use]
+    pub fn describe(&self, choice: usize) -> Vec<String> {
+        let values = self.keys.iter().zip(&self.choices[choice]);
+        values
+            .map(|(key, value)| match value {
+                Value::String(text) => format!("{key}={text}"),
+                other => format!("{key}={other}"),
+            })
+            .collect()
     }
 }

@@ -4,24 +4,20 @@
 //! for example, they don't check that a node exists or that a range is ordered.
 
 pub(crate) mod build;
-mod case;
-mod definitions;
 
-use build::{described, list, one_of, one_or_more, table, text};
 use serde_json::{Value, json};
-use squall_system::options::OptionValue as Plain;
+use squall_system::options::{INT_MAX, OptionValue as Plain};
 use squall_system::{OptionSpec, PortableSettings};
 use squall_trace::CoveragePoint;
 
 use crate::expect::expect_schema;
-use crate::faults::{LinkOptions, fault_schema, swarm_schema};
+use crate::faults::{LinkOptions, endpoint_schemas, fault_schema, swarm_schema};
 use crate::parse::codec::{Section as _, ValueCodec};
 use crate::parse::draw::DRAW_SECTIONS;
 use crate::parse::settings::write_option;
 use crate::scenario::{Budget, ClusterOptions, DiskOptions, Limits};
 use crate::workload::{Workload, op_schema};
-pub use case::case_schema;
-use definitions::definitions;
+use build::{described, int, list, one_of, one_or_more, reference, table, text};
 
 const PROFILE: &str = "The behavior of the reference node: `correct`, or `raftexample` to imitate etcd's \
      raftexample as of 2018, which loses acknowledged writes.";
@@ -31,6 +27,12 @@ const SUT: &str =
 
 const DRAW: &str = "Options that each seed samples. An entry maps quoted key paths, such as \"cluster.nodes\", \
      to lists of values. With several keys, a seed uses the same index in every list.";
+
+const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. majority-ring: every \
+     node reaches a different majority. bridge: two groups that only one node can reach. pair: \
+     two random nodes cannot reach each other. one-way: one random link fails in one direction. \
+     isolate-<target>, mute-<target>, deaf-<target>: the target cannot communicate, send or \
+     receive, respectively.";
 
 /// Returns the JSON Schema of scenario files for a system with the given system-specific `options`.
 ///
@@ -153,9 +155,151 @@ fn excuse() -> Value {
     })
 }
 
+/// Returns the JSON Schema of case files for a system with the given system-specific `options`.
+#[must_use]
+pub fn case_schema(options: &[OptionSpec]) -> Value {
+    let mut schema = scenario_schema(options);
+    let signature =
+        json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+(#[!-~]*)?|\\*)$" });
+    let expect = table(
+        &["verdict"],
+        [
+            ("verdict", one_of(&["pass", "fail"])),
+            (
+                "sig",
+                described(
+                    signature,
+                    "The expected failure signature (check/kind) or, for a passing case, the former \
+                 one.",
+                ),
+            ),
+        ],
+    );
+    let seed = json!({ "anyOf": [
+        { "type": "integer", "minimum": 0 },
+        { "type": "string", "pattern": "^[0-9]+$" },
+    ]});
+    let hash = json!({ "type": "string", "pattern": "^[0-9a-f]{12}$" });
+    let recorded = table(
+        &["squall", "system", "hash", "events"],
+        [
+            ("squall", described(text(), "The version of Squall that performed the run.")),
+            ("system", described(text(), "The name and version of the system under test.")),
+            ("hash", described(hash, "The trace hash.")),
+            ("events", int(0, INT_MAX, "The number of events in the trace.")),
+        ],
+    );
+    let version = json!({ "type": "string", "pattern": "^1\\.[0-9]+$" });
+    let own = [
+        ("squall-case", described(version, "The version of the case format: \"1.0\".")),
+        (
+            "title",
+            described(text(), "A one-sentence summary of the behavior that the case demonstrates."),
+        ),
+        ("expect", described(expect, "The expected verdict.")),
+        (
+            "scenario",
+            described(
+                text(),
+                "The base scenario that this case overrides. Without it, the case must be a \
+                     complete scenario.",
+            ),
+        ),
+        ("seed", described(seed, "The seed to run the scenario with.")),
+        ("recorded", described(recorded, "Metadata about the run that the case was saved from.")),
+    ];
+    for (key, value) in own {
+        schema["properties"][key] = value;
+    }
+    schema["required"] = json!(["squall-case", "title", "expect", "seed"]);
+    schema["title"] = "Squall case".into();
+    schema
+}
+
+fn definitions() -> Value {
+    json!({
+        "duration": {
+            "type": "string",
+            "pattern": "^[0-9]+(\\.[0-9]+)? ?(ns|us|µs|ms|s|m)$",
+            "description": "A duration, such as \"100ns\", \"5us\", \"10ms\", \"1.5s\" or \"2m\".",
+        },
+        "durations": {
+            "anyOf": [
+                reference("duration"),
+                { "type": "array", "items": reference("duration"), "minItems": 2, "maxItems": 2 },
+            ],
+            "description": "A duration, or a range [min, max] of durations.",
+        },
+        "chance": {
+            "anyOf": [
+                { "type": "number", "minimum": 0, "maximum": 1 },
+                { "type": "string", "pattern": "^[0-9]+(\\.[0-9]+)? ?(%|ppm)$" },
+            ],
+            "description": "A probability: 0.02, \"2%\" or \"20000ppm\".",
+        },
+        "node": { "type": "string", "pattern": "^n[1-9][0-9]*$", "description": "A node name, such as \"n2\"." },
+        "target": {
+            "type": "string",
+            "pattern": "^(leader|follower|any|all|n[1-9][0-9]*)$",
+            "description": "A node name, or one of \"leader\", \"follower\", \"any\" and \"all\".",
+        },
+        "groups": {
+            "type": "array",
+            "minItems": 1,
+            "items": one_or_more(reference("node")),
+            "description": "Groups of nodes. Selects the links between different groups, and all links of \
+                 nodes that are in no group.",
+        },
+        "pairs": {
+            "type": "array",
+            "minItems": 1,
+            "items": { "type": "array", "items": reference("node"), "minItems": 2, "maxItems": 2 },
+            "description": "Pairs of nodes. Selects the links between the two nodes of each pair, in both \
+                 directions.",
+        },
+        "shape": {
+            "anyOf": [
+                one_of(&[
+                    "halves", "majority-ring", "bridge", "pair", "one-way", "isolate-leader", "isolate-any",
+                    "mute-leader", "deaf-leader",
+                ]),
+                {
+                    "type": "string",
+                    "pattern": "^(isolate|mute|deaf)-(leader|follower|any|all|n[1-9][0-9]*)$",
+                },
+                table(&[], endpoint_schemas()),
+            ],
+            "description": SHAPE,
+        },
+        "delay": delay(),
+        "bytes": {
+            "anyOf": [text(), table(&["hex"], [("hex", text())])],
+            "description": "A string, or { hex = \"00ff\" } for binary data.",
+        },
+    })
+}
+
+fn delay() -> Value {
+    let kind = |name: &str, keys: &[&'static str]| {
+        let fields = keys.iter().map(|key| (*key, reference("duration")));
+        let required: Vec<&str> = std::iter::once("dist").chain(keys.iter().copied()).collect();
+        table(&required, fields.chain([("dist", one_of(&[name]))]))
+    };
+    json!({
+        "anyOf": [
+            reference("duration"),
+            kind("fixed", &["value"]),
+            kind("uniform", &["min", "max"]),
+            kind("long-tail", &["min", "median", "max"]),
+        ],
+        "description": "A fixed duration or a distribution of durations.",
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::parse::case::CASE_KEYS;
     use crate::parse::sections::TOP_KEYS;
     use squall_system::OpKind;
 
@@ -175,5 +319,17 @@ mod tests {
             known.sort_unstable();
             assert_eq!(found, known, "{pointer}");
         }
+    }
+
+    #[test]
+    fn case_schema_keys_match_parser() {
+        let schema = case_schema(&[]);
+        let properties = schema["properties"].as_object().expect("`properties` is an object");
+        let mut found: Vec<&str> = properties.keys().map(String::as_str).collect();
+        let mut known = [CASE_KEYS, TOP_KEYS].concat();
+        found.sort_unstable();
+        known.sort_unstable();
+        known.dedup();
+        assert_eq!(found, known);
     }
 }

@@ -1,16 +1,20 @@
 //! The client workload: the `[workload]` section and scripted `[[op]]` entries.
 
-mod forms;
-mod op;
-
-use squall_system::options;
+use serde_json::{Value as Json, json};
 use squall_system::options::{MILLI, OptionKind, Ppm, SECOND};
-use squall_system::{Model, Nanos, OpKind, ReadMode};
+use squall_system::{Model, Nanos, NodeId, Op, OpKind, ReadMode, model, options};
 
-use crate::parse::codec::{Choice, section};
-pub(crate) use forms::PaceCodec;
-pub use op::ScriptedOp;
-pub(crate) use op::{client, op_document, op_schema, scripted_op};
+use crate::parse::codec::{Choice, Section as _, ValueCodec, section};
+use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::reader::Reader;
+use crate::parse::source::{Node, Value};
+use crate::schema::build::{int, one_kind, one_of, reference, table, table as table_of};
+use bytes::Bytes;
+
+/// The value of `model` that selects the plain key-value store.
+const STORE: &str = "kv";
+
+const OP_KINDS: &[&str] = &OpKind::NAMES;
 
 /// The model of a workload's objects.
 ///
@@ -61,18 +65,18 @@ section! {
     pub struct Workload {
         /// When clients start operations: after a think time that follows the previous operation
         /// (`closed`), or at a fixed mean rate (`open`).
-        pub pace: Pace = Pace::Closed { think: 5 * MILLI }, forms::PaceCodec;
+        pub pace: Pace = Pace::Closed { think: 5 * MILLI }, PaceCodec;
         /// The number of distinct keys.
         pub keys: u64 = 5, OptionKind::Int(1, 1_000_000);
         /// How keys are chosen: `uniform`, `zipf`, or `{ hot = 0.9 }` to direct that fraction of
         /// the operations to one key.
-        pub distribution: KeyDistribution = KeyDistribution::Uniform, forms::DistributionCodec;
+        pub distribution: KeyDistribution = KeyDistribution::Uniform, DistributionCodec;
         /// The data type stored under each key: `kv` for plain values, or a model from
         /// `squall list models`. With a model, the weight of `get` in `mix` is used for reads, and
         /// the other weights for the model's own operations.
-        pub model: Option<ModelRef> = None, forms::ModelCodec, if changed;
+        pub model: Option<ModelRef> = None, ModelCodec, if changed;
         /// The relative weights of the operation types. Omitted types have weight 0.
-        pub mix: Mix = Mix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, forms::MixCodec;
+        pub mix: Mix = Mix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, MixCodec;
         /// The number of read-only clients, starting from `c1`. These expose stale reads better,
         /// because a client that writes soon abandons a partitioned leader, while a read-only
         /// client stays as long as it gets responses.
@@ -82,7 +86,7 @@ section! {
         pub value_bytes: u32 = 16, OptionKind::Int(1, 1 << 20);
         /// Occasional large values: the probability that a write uses one, and their length in
         /// bytes.
-        pub large_values: Option<LargeValues> = None, forms::LargeValuesCodec;
+        pub large_values: Option<LargeValues> = None, LargeValuesCodec;
         /// The probability that a written value is empty or one byte long.
         pub small_values: Ppm = 0, OptionKind::Probability, if changed;
         /// The minimum length of a key, in bytes. Keys are padded so that they share a long prefix.
@@ -171,4 +175,267 @@ pub struct LargeValues {
     pub probability: Ppm,
     /// The length of a large value in bytes, from 1 to 1 MiB.
     pub bytes: u32,
+}
+
+/// The codec for `pace`: `{ closed = { think = ... } }` or `{ open = { every = ... } }`.
+pub(crate) struct PaceCodec;
+
+impl ValueCodec<Pace> for PaceCodec {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Pace> {
+        let table = reader.table_of(node, "`pace`", &["closed", "open"], ("S010", "pace"));
+        let kind = reader.exactly_one(table, &["closed", "open"])?;
+        let inner = table.get(kind)?;
+        if kind == "closed" {
+            let table = reader.table(inner, "`closed`", &["think"]);
+            reader.required(table, "think", Reader::duration).map(|think| Pace::Closed { think })
+        } else {
+            let table = reader.table(inner, "`open`", &["every"]);
+            let every = reader.required(table, "every", |r, n| r.duration_at_least(n, 1_000));
+            every.map(|every| Pace::Open { every })
+        }
+    }
+
+    fn write(&self, pace: &Pace) -> Option<Json> {
+        Some(match *pace {
+            Pace::Closed { think } => json!({ "closed": { "think": write_duration(think) } }),
+            Pace::Open { every } => json!({ "open": { "every": write_duration(every) } }),
+        })
+    }
+
+    fn schema(&self) -> Json {
+        let closed = table(&["think"], [("think", reference("duration"))]);
+        let open = table(&["every"], [("every", reference("duration"))]);
+        json!({ "anyOf": [
+            table(&["closed"], [("closed", closed)]),
+            table(&["open"], [("open", open)]),
+        ]})
+    }
+}
+
+/// The codec for `distribution`: `uniform`, `zipf` or `{ hot = ... }`.
+pub(crate) struct DistributionCodec;
+
+impl ValueCodec<KeyDistribution> for DistributionCodec {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<KeyDistribution> {
+        if matches!(node.value, Value::Table(_)) {
+            let table = reader.table(node, "`distribution`", &["hot"]);
+            return reader.required(table, "hot", Reader::ppm).map(KeyDistribution::Hot);
+        }
+        let words = [("uniform", KeyDistribution::Uniform), ("zipf", KeyDistribution::Zipf)];
+        reader.keyword(node, "distribution", &words)
+    }
+
+    fn write(&self, distribution: &KeyDistribution) -> Option<Json> {
+        Some(match *distribution {
+            KeyDistribution::Uniform => json!("uniform"),
+            KeyDistribution::Zipf => json!("zipf"),
+            KeyDistribution::Hot(share) => json!({ "hot": write_ppm(share) }),
+        })
+    }
+
+    fn schema(&self) -> Json {
+        let hot = table(&["hot"], [("hot", reference("chance"))]);
+        json!({ "anyOf": [one_of(&["uniform", "zipf"]), hot] })
+    }
+}
+
+/// The codec for `large-values`: `{ chance = ..., bytes = ... }`.
+pub(crate) struct LargeValuesCodec;
+
+impl ValueCodec<Option<LargeValues>> for LargeValuesCodec {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<LargeValues>> {
+        let keys = ["chance", "bytes"];
+        let table = reader.table_of(node, "`large-values`", &keys, ("S010", "key"));
+        let chance = reader.required(table, "chance", Reader::ppm);
+        let bytes = reader.required(table, "bytes", |r, n| r.int32(n, 1..=1 << 20));
+        Some(Some(LargeValues { probability: chance?, bytes: bytes? }))
+    }
+
+    fn write(&self, large: &Option<LargeValues>) -> Option<Json> {
+        large.map(
+            |LargeValues { probability: chance, bytes }| json!({ "chance": write_ppm(chance), "bytes": bytes }),
+        )
+    }
+
+    fn schema(&self) -> Json {
+        let bytes = int(1, 1 << 20, "The length of a large value, in bytes.");
+        table(&["chance", "bytes"], [("chance", reference("chance")), ("bytes", bytes)])
+    }
+}
+
+/// The codec for `model`: the name of a model, or `kv`.
+pub(crate) struct ModelCodec;
+
+impl ValueCodec<Option<ModelRef>> for ModelCodec {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<ModelRef>> {
+        // Only the system under test knows its custom models, so the name is validated later.
+        let name = reader.nonempty(node)?;
+        Some((name != STORE).then(|| ModelRef::named(&name)))
+    }
+
+    fn write(&self, model: &Option<ModelRef>) -> Option<Json> {
+        Some(model.as_ref().map_or(STORE, ModelRef::name).into())
+    }
+
+    /// Accepts any string, because users can register their own models.
+    fn schema(&self) -> Json {
+        json!({ "type": "string", "examples": model::all().map(Model::name).collect::<Vec<_>>() })
+    }
+}
+
+/// The codec for `mix`, which requires at least one positive weight.
+pub(crate) struct MixCodec;
+
+impl ValueCodec<Mix> for MixCodec {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Mix> {
+        let before = reader.diagnostics.len();
+        let table = reader.table_of(node, "`mix`", &Mix::keys(), ("S010", "operation"));
+        let mix = Mix::read(reader, table);
+        let sum = mix.get + mix.put + mix.delete + mix.cas + mix.append;
+        if sum == 0 && reader.diagnostics.len() == before {
+            let message = "all weights in `mix` are zero".to_owned();
+            reader.error("S024", message, node.span, "expected at least one positive weight");
+        }
+        Some(mix)
+    }
+
+    fn write(&self, mix: &Mix) -> Option<Json> {
+        Some(mix.document())
+    }
+
+    fn schema(&self) -> Json {
+        Mix::schema()
+    }
+}
+
+/// An `[[op]]` entry: one operation of a scripted workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScriptedOp {
+    /// The id of the client that issues the operation, starting at 1.
+    pub client: u64,
+    /// The earliest start time. The operation starts later if the client's previous operation is
+    /// still in flight.
+    pub at: Nanos,
+    /// The node that receives the first attempt. `None` leaves the choice to the client.
+    pub to: Option<NodeId>,
+    /// The operation to issue.
+    pub op: Op,
+}
+
+/// Returns the keys that this type of operation accepts.
+fn own_keys(kind: OpKind) -> &'static [&'static str] {
+    match (kind.takes_expected(), kind.takes_value()) {
+        (true, _) => &["key", "expect", "value"],
+        (false, true) => &["key", "value"],
+        (false, false) => &["key"],
+    }
+}
+
+/// Parses one `[[op]]` entry.
+pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp> {
+    let known = [&["client", "at", "to"], OP_KINDS].concat();
+    let entry = reader.table_of(node, "[[op]]", &known, ("S010", "key"));
+    let client = reader.required(entry, "client", client);
+    let at = reader.required(entry, "at", Reader::duration);
+    let to = reader.optional(entry, "to", Reader::node_id);
+    let name = reader.exactly_one(entry, OP_KINDS)?;
+    let kind = OpKind::named(name)?;
+    let table = reader.table(entry.get(name)?, "this operation", own_keys(kind));
+    let key = reader.required(table, "key", bytes);
+    let value = match kind.takes_value() {
+        true => reader.required(table, "value", bytes),
+        false => Some(Bytes::new()),
+    };
+    let expect = reader.optional(table, "expect", bytes);
+    let op = kind.op(key?, expect, value?);
+    Some(ScriptedOp { client: client?, at: at?, to, op })
+}
+
+/// Parses a client, written as `2` or `"c2"`, and checks that it exists.
+pub(crate) fn client(reader: &mut Reader, node: &Node) -> Option<u64> {
+    let number = match &node.value {
+        Value::Int(number) => u64::try_from(*number).ok(),
+        Value::String(text) => text.strip_prefix('c').and_then(|digits| digits.parse().ok()),
+        _ => {
+            reader.wrong_type(node, "a client, such as 2 or \"c2\"");
+            return None;
+        }
+    };
+    let known = number.filter(|number| (1..=reader.clients).contains(number));
+    if known.is_none() {
+        let label = format!("expected a client from 1 to {}", reader.clients);
+        reader.error("S025", "this client does not exist".to_owned(), node.span, label);
+    }
+    known
+}
+
+/// Parses a byte string, written as text or as `{ hex = "00ff" }`.
+fn bytes(reader: &mut Reader, node: &Node) -> Option<Bytes> {
+    if let Value::String(text) = &node.value {
+        return Some(Bytes::copy_from_slice(text.as_bytes()));
+    }
+    if !matches!(node.value, Value::Table(_)) {
+        reader.wrong_type(node, "a string, or { hex = \"...\" }");
+        return None;
+    }
+    let table = reader.table(node, "this byte string", &["hex"]);
+    let text = reader.required(table, "hex", Reader::text)?;
+    let bytes = decode_hex(&text);
+    if bytes.is_none() {
+        reader.wrong_type(node, "pairs of hexadecimal digits");
+    }
+    bytes
+}
+
+fn decode_hex(text: &str) -> Option<Bytes> {
+    let digits: Option<Vec<u8>> =
+        text.chars().map(|c| c.to_digit(16).and_then(|digit| u8::try_from(digit).ok())).collect();
+    let digits = digits.filter(|digits| digits.len().is_multiple_of(2))?;
+    Some(digits.chunks_exact(2).map(|pair| pair[0] << 4 | pair[1]).collect())
+}
+
+/// Serializes an `[[op]]` entry.
+pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
+    let mut fields = json!({ "key": bytes_document(scripted.op.key()) });
+    if let Some(value) = scripted.op.value() {
+        fields["value"] = bytes_document(value);
+    }
+    if let Some(expect) = scripted.op.expected().flatten() {
+        fields["expect"] = bytes_document(expect);
+    }
+    let mut document = json!({
+        "client": scripted.client,
+        "at": write_duration(scripted.at),
+        scripted.op.name(): fields,
+    });
+    if let Some(to) = scripted.to {
+        document["to"] = format!("n{to}").into();
+    }
+    document
+}
+
+/// Serializes bytes as a string if they are valid UTF-8, and in hexadecimal otherwise.
+fn bytes_document(bytes: &[u8]) -> Json {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => json!(text),
+        Err(_) => {
+            let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            json!({ "hex": digits })
+        }
+    }
+}
+
+/// Returns the JSON schema of an `[[op]]` entry.
+pub(crate) fn op_schema() -> Json {
+    let client = json!({ "anyOf": [
+        { "type": "integer", "minimum": 1 },
+        { "type": "string", "pattern": "^c[1-9][0-9]*$" },
+    ]});
+    let kinds = OpKind::ALL.map(|kind| {
+        let keys = own_keys(kind);
+        let needs: Vec<&str> = keys.iter().copied().filter(|key| *key != "expect").collect();
+        (kind.name(), table_of(&needs, keys.iter().map(|key| (*key, reference("bytes")))))
+    });
+    let common = [("client", client), ("at", reference("duration")), ("to", reference("node"))];
+    one_kind(&common, &["client", "at"], &kinds)
 }

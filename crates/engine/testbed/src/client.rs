@@ -11,23 +11,30 @@
 //! After the fault phase, the clients stop their workload, read every key, and then complete one
 //! write each.
 
-mod end;
-mod order;
-mod replies;
-mod turns;
-
 use std::collections::VecDeque;
 
-use squall_history::{CowStr, OpId};
-use squall_scenario::{ScriptedOp, Workload};
+use squall_history::{CowStr, OpId, Outcome};
+use squall_scenario::{Pace, PaceOverride, ScriptedOp, Workload};
 use squall_sim::KeyedRng;
-use squall_system::{ClientId, Nanos, NodeId, Op, SessionSeq};
+use squall_system::{
+    ClientId, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response, SessionSeq,
+};
+use squall_trace::{Event, EventKind, FaultId};
 
+use crate::checks::Liveness;
+use crate::liveness::LivenessFailure;
+use crate::liveness::is_permanent_refusal;
+use crate::phase::Phase;
 use crate::workload::WorkloadGenerator;
-pub(crate) use order::{LoadOverride, mean_interval};
+use crate::world::{ScheduledEvent, World, request_id, split_request_id};
 
 /// The delay before retrying a rejected attempt.
 const BACKOFF: Nanos = 10_000_000;
+
+/// The number of redirects that an operation follows in a settled cluster before it falls back to
+/// round-robin. Removed nodes that don't know of their removal can otherwise redirect a client in a
+/// cycle.
+const MAX_REDIRECTS: u32 = 3;
 
 pub(crate) struct Client {
     id: ClientId,
@@ -130,5 +137,419 @@ impl Client {
     /// Returns the operation in flight. Panics if the client is idle.
     fn operation(&mut self) -> &mut Operation {
         self.operation.as_mut().expect("an operation is in flight")
+    }
+
+    pub(crate) fn begin<M>(&mut self, world: &mut World<'_, M>) {
+        self.preferred_node = 1 + (self.id - 1) % world.scenario().cluster.nodes;
+        self.schedule_next_op(world);
+    }
+
+    /// Sets the client's wake-up time. An earlier wake-up in the queue is reused: when it fires, it
+    /// reschedules itself.
+    fn sleep_until<M>(&mut self, world: &mut World<'_, M>, at: Nanos) {
+        self.wake_at = at;
+        if self.scheduled.is_none_or(|scheduled| scheduled > at) {
+            self.scheduled = Some(at);
+            world.schedule(at, ScheduledEvent::Client { client: self.id });
+        }
+    }
+
+    /// Schedules the start of the client's next operation, if the current phase has one.
+    fn schedule_next_op<M>(&mut self, world: &mut World<'_, M>) {
+        let now = world.now();
+        let workload = &world.scenario().workload;
+        let at = match world.phases().phase() {
+            Phase::Faults => match (&self.script, workload.pace) {
+                (Some(script), _) => match script.front() {
+                    Some(next) => next.at.max(now),
+                    None => return,
+                },
+                (None, pace) => {
+                    let pause = self.generator.pause(workload, self.number + 1);
+                    let pause =
+                        self.load_override.map_or(pause, |order| order.scale_pause(pause, pace));
+                    let at = match pace {
+                        Pace::Closed { .. } => now + pause,
+                        Pace::Open { .. } => {
+                            self.pace_at += pause;
+                            self.pace_at.max(now)
+                        }
+                    };
+                    at.max(self.load_override.map_or(0, |order| order.earliest()))
+                }
+            },
+            Phase::FinalWrites if self.needs_final_write && self.write_failed.is_some() => {
+                now + BACKOFF
+            }
+            Phase::FinalWrites if self.needs_final_write => now,
+            Phase::FinalReads if !self.pending_reads.is_empty() => now,
+            Phase::DurabilityCheck if !self.pending_reads.is_empty() => now + BACKOFF,
+            _ => return,
+        };
+        self.sleep_until(world, at);
+    }
+
+    /// Handles a wake-up by starting an operation, retrying, or timing out.
+    pub(crate) fn wake<M>(&mut self, world: &mut World<'_, M>) {
+        let now = world.now();
+        if self.scheduled != Some(now) {
+            return;
+        }
+        self.scheduled = None;
+        if now < self.wake_at {
+            let at = self.wake_at;
+            return self.sleep_until(world, at);
+        }
+        match &self.operation {
+            None => self.begin_operation(world),
+            Some(operation) if now >= operation.deadline => self.give_up(world, "timeout"),
+            Some(operation) if operation.waiting_for == WaitingFor::Retry => self.attempt(world),
+            Some(_) => self.attempt_timed_out(world),
+        }
+    }
+
+    /// Returns the next operation, its key index if it has one, and the node to contact if that
+    /// overrides the preferred node.
+    fn next_operation<M>(
+        &mut self,
+        world: &World<'_, M>,
+    ) -> Option<(Op, Option<usize>, Option<NodeId>)> {
+        let workload = &world.scenario().workload;
+        let nodes = world.nodes();
+        match world.phases().phase() {
+            Phase::Faults => match &mut self.script {
+                Some(script) => script.pop_front().map(|next| (next.op, None, next.to)),
+                None => {
+                    let drawn = self.generator.generate(workload, self.number + 1);
+                    let ordered = self.load_override.and_then(|order| order.to);
+                    let to = ordered.or(drawn.roams.map(|word| 1 + word % nodes));
+                    Some((drawn.op, Some(drawn.key), to))
+                }
+            },
+            Phase::FinalWrites if !self.needs_final_write => None,
+            Phase::FinalWrites => {
+                let write = self.generator.final_write(workload, self.number + 1);
+                write.map(|op| (op, None, None))
+            }
+            _ => self.pending_reads.pop_front().map(|op| (op, None, None)),
+        }
+    }
+
+    fn begin_operation<M>(&mut self, world: &mut World<'_, M>) {
+        let deadline = world.now() + world.scenario().workload.op_timeout;
+        let Some((op, key, to)) = self.next_operation(world) else { return };
+        self.number += 1;
+        let id = OpId { client: self.id, number: self.number };
+        let cause =
+            world.record(Event::NO_CAUSE, EventKind::Invoke { id, op: Box::new(op.clone()) });
+        self.operation = Some(Operation {
+            op,
+            key,
+            id,
+            to,
+            deadline,
+            attempt: 0,
+            redirects: 0,
+            ambiguous: false,
+            waiting_for: WaitingFor::Reply,
+            session: None,
+            cause,
+        });
+        self.attempt(world);
+    }
+
+    /// Sends the operation to a node or, if it needs a session that isn't open yet, the request to
+    /// open one.
+    fn attempt<M>(&mut self, world: &mut World<'_, M>) {
+        let workload = &world.scenario().workload;
+        let read = workload.read;
+        let operation = self.operation.as_mut().expect("an operation is in flight");
+        let to = operation.to.take().unwrap_or(self.preferred_node);
+        operation.attempt += 1;
+        let is_logged = !operation.op.is_read() || read == ReadMode::Log;
+        let needs_session = workload.sessions && is_logged;
+        let request = if needs_session && self.session.is_none() {
+            operation.waiting_for = WaitingFor::Session;
+            Request::OpenSession
+        } else {
+            if needs_session && operation.session.is_none() {
+                self.seq += 1;
+                let session = self.session.expect("a session is open");
+                operation.session = Some(SessionSeq { session, seq: self.seq });
+            }
+            operation.waiting_for = WaitingFor::Reply;
+            Request::Op { op: operation.op.clone(), read, session: operation.session }
+        };
+        let (id, attempt, cause) = (operation.id, operation.attempt, operation.cause);
+        let wake = (world.now() + workload.attempt_timeout).min(operation.deadline);
+        let cause = world.record(cause, EventKind::Attempt { id, to, attempt });
+        let name = request_id(id.client, id.number, attempt);
+        world.send_request(id.client, to, name, request, cause);
+        self.sleep_until(world, wake);
+    }
+
+    /// Chooses the node for the next attempt: the hinted leader if the hint is usable, or else the
+    /// next node in order.
+    fn choose_next_node<M>(&mut self, world: &World<'_, M>, hint: NodeId) {
+        let nodes = world.nodes();
+        let prefer = &mut self.preferred_node;
+        let has_changed = hint > 0 && hint <= nodes && hint != *prefer;
+        *prefer = if has_changed { hint } else { 1 + *prefer % nodes };
+        // After the fault phase, skip the nodes that were not healed.
+        for _ in 0..nodes {
+            if !world.phases().includes(*prefer) {
+                *prefer = 1 + *prefer % nodes;
+            }
+        }
+    }
+
+    /// Handles a reply from a node. Replies to earlier operations are ignored.
+    pub(crate) fn handle_reply<M>(
+        &mut self,
+        world: &mut World<'_, M>,
+        id: RequestId,
+        from: NodeId,
+        reply: Reply,
+        cause: u64,
+    ) {
+        let (_, number, attempt) = split_request_id(id);
+        let Some(operation) = &mut self.operation else { return };
+        if operation.id.number != number {
+            return;
+        }
+        let is_latest = operation.attempt == attempt && operation.waiting_for != WaitingFor::Retry;
+        match reply {
+            Reply::Ok { response: Response::Session(session), .. } => {
+                if operation.waiting_for == WaitingFor::Session {
+                    self.session = Some(session);
+                    self.seq = 0;
+                    self.attempt(world);
+                }
+            }
+            Reply::Ok { response: Response::Output(output), index: at, path } => {
+                if let Some(key) = operation.key {
+                    self.generator.observe(key, &operation.op, &output);
+                }
+                self.preferred_node = from;
+                self.end_operation(world, from, Outcome::Ok { output, path, index: at }, cause);
+            }
+            Reply::Ok { response: Response::Changed, .. } => {}
+            Reply::Failed(refusal) if is_latest => self.handle_refusal(world, from, refusal, cause),
+            Reply::Failed(_) => {}
+            Reply::Unknown(_) if is_latest => self.attempt_timed_out(world),
+            Reply::Unknown(_) => {
+                operation.ambiguous |= operation.waiting_for != WaitingFor::Session
+            }
+        }
+    }
+
+    /// Handles an attempt that timed out or whose reply reported an unknown outcome.
+    fn attempt_timed_out<M>(&mut self, world: &mut World<'_, M>) {
+        let operation = self.operation();
+        if operation.waiting_for == WaitingFor::Reply {
+            operation.ambiguous = true;
+            if !operation.op.is_read() && operation.session.is_none() {
+                return self.give_up(world, "timeout");
+            }
+        }
+        self.choose_next_node(world, 0);
+        self.attempt(world);
+    }
+
+    fn handle_refusal<M>(
+        &mut self,
+        world: &mut World<'_, M>,
+        from: NodeId,
+        refusal: Refusal,
+        cause: u64,
+    ) {
+        let operation = self.operation.as_mut().expect("an operation is in flight");
+        let is_read = operation.op.is_read();
+        let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
+        match refusal {
+            Refusal::NotLeader { hint } => {
+                let has_settled = !matches!(world.phases().phase(), Phase::Faults | Phase::Settle);
+                operation.redirects += u32::from(has_settled && hint != 0);
+                let is_trusted = operation.redirects <= MAX_REDIRECTS;
+                self.choose_next_node(world, if is_trusted { hint } else { 0 });
+            }
+            // Retrying in a new session is safe for reads, and for writes that cannot have been
+            // applied.
+            Refusal::SessionExpired if !operation.ambiguous || is_read => {
+                self.session = None;
+                operation.session = None;
+            }
+            Refusal::SessionExpired | Refusal::Superseded => {
+                return self.give_up(world, refusal.name());
+            }
+            Refusal::TooLarge | Refusal::Unsupported => {
+                let outcome = Outcome::Failed(refusal.name().into());
+                return self.end_operation(world, from, outcome, cause);
+            }
+            _ => self.choose_next_node(world, 0),
+        }
+        if !is_safe {
+            return self.give_up(world, refusal.name());
+        }
+        let at = world.now() + BACKOFF;
+        let operation = self.operation();
+        operation.waiting_for = WaitingFor::Retry;
+        operation.cause = cause;
+        let at = at.min(operation.deadline);
+        self.sleep_until(world, at);
+    }
+
+    /// Abandons the operation. The outcome is unknown for a write that may have been applied, and a
+    /// failure otherwise.
+    fn give_up<M>(&mut self, world: &mut World<'_, M>, reason: &'static str) {
+        let operation = self.operation();
+        let is_pending = operation.waiting_for == WaitingFor::Reply && operation.attempt > 0;
+        let outcome = match !operation.op.is_read() && (operation.ambiguous || is_pending) {
+            true => Outcome::Unknown(reason.into()),
+            false => Outcome::Failed(reason.into()),
+        };
+        let cause = operation.cause;
+        self.choose_next_node(world, 0);
+        self.end_operation(world, 0, outcome, cause);
+    }
+
+    fn end_operation<M>(
+        &mut self,
+        world: &mut World<'_, M>,
+        from: NodeId,
+        outcome: Outcome,
+        cause: u64,
+    ) {
+        let Operation { id, op, .. } = self.operation.take().expect("an operation is in flight");
+        if matches!(outcome, Outcome::Unknown(_)) {
+            self.session = None;
+        }
+        self.observe_end(world.phases().phase(), (id, op), &outcome);
+        world.record(cause, EventKind::Return { id, outcome: Box::new(outcome), node: from });
+        self.schedule_next_op(world);
+    }
+
+    /// Returns the final read that failed despite a retry, if any.
+    pub(crate) fn failed_read(&self) -> Option<OpId> {
+        self.read_failed
+    }
+
+    /// Returns `true` once the client has read all keys assigned to it.
+    pub(crate) fn has_read_all(&self) -> bool {
+        self.is_idle() && self.pending_reads.is_empty()
+    }
+
+    /// Returns a liveness failure if the client has not completed its final write.
+    pub(crate) fn missing_write(&self) -> Option<LivenessFailure> {
+        if !self.needs_final_write {
+            return None;
+        }
+        let last = self.write_failed.as_ref().map_or(String::new(), |(id, reason)| {
+            format!(" (last attempt: operation c{}.{}, {reason})", id.client, id.number)
+        });
+        let message = format!("client c{} did not complete its final write{last}", self.id);
+        let last = self.write_failed.as_ref().map(|(id, _)| *id);
+        Some(LivenessFailure::new(Liveness::NoWrite, message).with_op(last))
+    }
+
+    /// Updates the state of the final reads and writes after an operation ends.
+    fn observe_end(&mut self, phase: Phase, (id, op): (OpId, Op), outcome: &Outcome) {
+        match (phase, outcome) {
+            // A key that the system rejects as too large cannot hold data that might be lost.
+            (Phase::FinalReads | Phase::DurabilityCheck, Outcome::Failed(reason))
+                if *reason == Refusal::TooLarge.name() => {}
+            // Allow one retry. The network's baseline loss rate still applies and can drop every
+            // reply to an operation.
+            (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_))
+                if !self.has_retried_read =>
+            {
+                self.has_retried_read = true;
+                self.pending_reads.push_back(op);
+            }
+            (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_)) => {
+                self.read_failed = Some(id);
+            }
+            (Phase::FinalWrites, Outcome::Failed(reason) | Outcome::Unknown(reason))
+                if !is_permanent_refusal(reason) =>
+            {
+                self.write_failed = Some((id, reason.clone()));
+            }
+            (Phase::FinalWrites, _) => self.needs_final_write = false,
+            // Restarting nodes can take a while, so keep retrying until the phase times out.
+            (Phase::DurabilityCheck, Outcome::Failed(_) | Outcome::Unknown(_)) => {
+                self.pending_reads.push_back(op);
+            }
+            _ => {}
+        }
+    }
+
+    /// Starts this client's share of `reads`, which are dealt out to the clients in turn.
+    pub(crate) fn begin_final_reads<M>(&mut self, world: &mut World<'_, M>, reads: &[Op]) {
+        let clients = world.scenario().cluster.clients as usize;
+        self.pending_reads =
+            reads.iter().skip(self.id as usize - 1).step_by(clients).cloned().collect();
+        self.begin_phase(world);
+    }
+
+    /// Starts the client's final write, unless the workload is read-only.
+    pub(crate) fn begin_final_write<M>(&mut self, world: &mut World<'_, M>) {
+        let write = self.generator.final_write(&world.scenario().workload, self.number + 1);
+        self.needs_final_write = write.is_some();
+        self.begin_phase(world);
+    }
+
+    /// Resumes the client in a new phase, steering it away from nodes that were not healed.
+    fn begin_phase<M>(&mut self, world: &mut World<'_, M>) {
+        if !world.phases().healed().contains(self.preferred_node) {
+            self.choose_next_node(world, 0);
+        }
+        self.schedule_next_op(world);
+    }
+
+    /// Applies a load override, starting with the next operation.
+    pub(crate) fn apply_override<M>(&mut self, world: &mut World<'_, M>, order: LoadOverride) {
+        self.load_override = Some(order);
+        if self.is_idle() {
+            self.schedule_next_op(world);
+        }
+    }
+
+    /// Removes the load override if the predicate says that its fault has ended.
+    pub(crate) fn end_override(&mut self, has_ended: impl FnOnce(FaultId) -> bool) {
+        self.load_override.take_if(|order| has_ended(order.fault));
+    }
+}
+
+/// A temporary change to a client's behavior, imposed by a `load` fault.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LoadOverride {
+    pub(crate) fault: FaultId,
+    pub(crate) pace: PaceOverride,
+    /// The node that receives the first attempt of each operation, if overridden.
+    pub(crate) to: Option<NodeId>,
+    /// The time at which the fault ends.
+    pub(crate) until: Nanos,
+}
+
+impl LoadOverride {
+    /// Scales a pause that was sampled for the workload's `pace` to the overriding pace.
+    pub(crate) fn scale_pause(&self, default: Nanos, pace: Pace) -> Nanos {
+        let PaceOverride::Custom(other) = self.pace else { return default };
+        let (new, old) = (u128::from(mean_interval(other)), u128::from(mean_interval(pace)));
+        let pause = (u128::from(default) * new).checked_div(old).unwrap_or(new);
+        Nanos::try_from(pause).unwrap_or(Nanos::MAX)
+    }
+
+    /// Returns the earliest time at which the next operation may start.
+    pub(crate) fn earliest(&self) -> Nanos {
+        if self.pace == PaceOverride::Paused { self.until } else { 0 }
+    }
+}
+
+/// Returns the mean interval between operations at this pace.
+pub(crate) fn mean_interval(pace: Pace) -> Nanos {
+    match pace {
+        Pace::Closed { think } => think,
+        Pace::Open { every } => every,
     }
 }

@@ -1,27 +1,26 @@
 //! The set of simulated nodes, and the operations that involve more than one of them: startup,
 //! message delivery and the final durability check.
 
-mod autopsy;
 mod clock;
-mod crash_loop;
-mod faults;
-mod lifecycle;
 mod node;
-mod perform;
-mod start;
-mod stop;
-mod submissions;
 mod timers;
-mod transport;
 
+use std::cell::RefCell;
 use std::ops::{Index, IndexMut};
+use std::rc::Rc;
 
 use squall_scenario::RandomSource;
-use squall_sim::{Disk, StreamKey};
-use squall_system::{NodeId, NodeSet, NodeStatus, System};
+use squall_sim::{Disk, RngStream, StreamKey};
+use squall_system::{
+    Boot, ConfigOverrides, Effect, Effects, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, Random,
+    StartMode, System,
+};
+use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId, PanicInfo};
 
-use crate::chances::RunRng;
-use crate::world::World;
+use crate::panics::guard;
+use crate::world::{Arrival, RunRng, ScheduledEvent, World, learners, voters};
+use node::RECALL_INTERVAL;
+
 pub(crate) use node::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
 
 /// All nodes of a run, indexed by node id.
@@ -93,6 +92,257 @@ impl<S: System> Cluster<S> {
         let leaders = self.iter().filter(|node| node.is_leader() && nodes.contains(node.id));
         leaders.max_by_key(|node| node.term).map(|node| node.id)
     }
+
+    /// Starts a node from the current contents of its disk.
+    pub(crate) fn start(&mut self, world: &mut World<'_, S::Message>, id: NodeId, cause: u64) {
+        assert!(!self[id].is_up(), "n{id} is already running");
+        let incarnation = self[id].incarnation;
+        let cause = world.record(cause, EventKind::Start { node: id, incarnation });
+        let (effects, booted) = self.boot(world, id);
+        let node = &mut self[id];
+        node.effects = effects;
+        node.incarnation += 1;
+        node.cause = cause;
+        if !node.disk.borrow().no_faults_injected() {
+            self[id].record_disk_faults(world, 0);
+        }
+        match booted {
+            Ok(Ok(_)) if self.must_stay_down(world, id) => self[id].keep_down(world),
+            Ok(Ok(system)) => {
+                let node = &mut self[id];
+                node.system = Some(system);
+                node.status = NodeLifecycle::Up;
+                self[id].run_until_blocked(world);
+            }
+            Ok(Err(halt)) => self[id].halt(world, halt),
+            Err(panic) => self[id].panicked(world, panic),
+        }
+    }
+
+    /// Restarts a crashed node, unless it has been started in the meantime or is to stay down.
+    pub(crate) fn restart(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        id: NodeId,
+        incarnation: u64,
+    ) {
+        let node = &self[id];
+        if node.status == NodeLifecycle::Down
+            && node.incarnation == incarnation
+            && world.phases().includes(id)
+        {
+            let cause = node.cause;
+            self[id].prepare_loop(world);
+            self.start(world, id, cause);
+        }
+    }
+
+    /// Restarts a removed node if any running node counts it as a member, and otherwise checks
+    /// again later. The cluster may need its vote or its log until everyone has learned of the
+    /// removal.
+    pub(crate) fn restart_if_member(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        id: NodeId,
+        incarnation: u64,
+    ) {
+        let node = &self[id];
+        if node.status != NodeLifecycle::Removed
+            || node.incarnation != incarnation
+            || !world.phases().includes(id)
+        {
+            return;
+        }
+        let is_member = self.iter().any(|node| {
+            let view = self.view(node.id);
+            view.voters.union(view.outgoing).union(view.learners).contains(id)
+        });
+        if is_member {
+            let cause = self[id].cause;
+            self.start(world, id, cause);
+        } else {
+            world.schedule(
+                world.now() + RECALL_INTERVAL,
+                ScheduledEvent::Recall { node: id, incarnation },
+            );
+        }
+    }
+
+    /// Calls [`System::boot`] for a node, and returns the effects it queued along with the result.
+    fn boot(
+        &mut self,
+        world: &World<'_, S::Message>,
+        id: NodeId,
+    ) -> (Effects<S::Message>, Booted<S>) {
+        let incarnation = self[id].incarnation;
+        let stream = StreamKey::Node { id, incarnation };
+        let random =
+            Rc::new(RefCell::new(world.rng().for_source(RandomSource::Timers).stream(stream)));
+        self[id].random = Some(Rc::clone(&random));
+        let node = &self[id];
+        let (voters, learners) = (voters(world.plan()), learners(world.plan()));
+        let is_founder = voters.union(learners).contains(id);
+        let boot = Boot {
+            id,
+            incarnation,
+            now: node.clock.read(world.now()),
+            start: if is_founder {
+                StartMode::Bootstrap { voters, learners }
+            } else {
+                StartMode::Join
+            },
+            has_prior_state: node.has_prior_state,
+            random: Box::new(NodeStream(random)),
+        };
+        let config = S::apply_overrides(&self.config, &node.setup);
+        let effects = node.new_effects();
+        let booted = guard(|| S::boot(&config, boot, &effects));
+        // A forced membership applies to one start only.
+        self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS);
+        (effects, booted)
+    }
+
+    /// Returns `true` if the node has silently lost durable data and the silent-loss budget doesn't
+    /// allow it to rejoin. Charges the budget if there is room.
+    fn must_stay_down(&mut self, world: &World<'_, S::Message>, id: NodeId) -> bool {
+        let spent = self.iter().filter(|node| node.allows_silent_loss).count() as u64;
+        let budget = world.scenario().budget.silent_loss;
+        let node = &mut self[id];
+        if !node.disk.borrow().has_lost_silently() {
+            return false;
+        }
+        node.allows_silent_loss |= spent < budget;
+        !node.allows_silent_loss
+    }
+
+    /// Returns `true` if the logs can be inspected directly after recovery. This requires nodes
+    /// that report recovery and expose their log entries.
+    pub(crate) fn exposes_logs(&self) -> bool {
+        let programs = || self.iter().filter_map(|node| node.system.as_ref());
+        let last = |system: &S| {
+            let view = system.status();
+            (view.last_index >= view.first_index.max(1)).then_some(view.last_index)
+        };
+        let mut logs = programs().filter_map(|system| Some((system, last(system)?))).peekable();
+        let is_hidden =
+            logs.peek().is_some() && !logs.any(|(system, index)| system.entry(index).is_some());
+        self.iter().any(|node| node.reported.recovery) && !is_hidden
+    }
+
+    /// Cuts the power of every node that has ever started, runs its recovery, and records the
+    /// recovered state.
+    pub(crate) fn read_disks(&mut self, world: &mut World<'_, S::Message>) {
+        for id in self.ids(|node| node.status != NodeLifecycle::New).iter() {
+            let node = &mut self[id];
+            node.clear();
+            node.status = NodeLifecycle::Down;
+            node.disk_mut().power_loss();
+            let found = Box::new(self.read_disk(world, id));
+            world.record(Event::NO_CAUSE, EventKind::DiskContents { node: id, found });
+        }
+    }
+
+    fn read_disk(&mut self, world: &World<'_, S::Message>, id: NodeId) -> DiskContents {
+        let refused = |reason| DiskContents { refused: Some(reason), ..DiskContents::default() };
+        let (effects, booted) = self.boot(world, id);
+        let system = match booted {
+            Ok(Ok(system)) => system,
+            Ok(Err(halt)) => return refused(halt.detail),
+            Err(panic) => return refused(panic.message),
+        };
+        let mut found = DiskContents::default();
+        while let Some(effect) = effects.pop() {
+            match effect {
+                Effect::RaftEvent(RaftEvent::Recovered {
+                    term,
+                    commit,
+                    snapshot_index,
+                    snapshot_digest,
+                    first_index,
+                    ..
+                }) => {
+                    found.term = term;
+                    found.commit = commit;
+                    found.snapshot_index = snapshot_index;
+                    found.snapshot_digest = snapshot_digest;
+                    found.first_index = first_index;
+                }
+                // The node applied recovered entries and compacted them into a snapshot during
+                // startup.
+                Effect::RaftEvent(RaftEvent::SnapshotTaken { index, digest, .. }) => {
+                    found.snapshot_index = index;
+                    found.snapshot_digest = digest;
+                }
+                _ => {}
+            }
+        }
+        let last = system.status().last_index;
+        let mut kept = found.first_index..=last;
+        found.first_index = kept.find(|&index| system.entry(index).is_some()).unwrap_or(last + 1);
+        found.entries = (found.first_index..=last)
+            .map_while(|index| system.entry(index))
+            .map(|mark| (mark.term, mark.digest))
+            .collect();
+        found
+    }
+
+    /// Delivers a message, unless its link is cut, the receiver is down or overloaded, or
+    /// corruption is detected.
+    pub(crate) fn deliver(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        mut arrival: Arrival<S::Message>,
+    ) {
+        let MessageId { from, to, .. } = arrival.message;
+        let may_lose = world.effective_plan().contract.link.loss;
+        if let Some(fault) = world.transport_mut().cut_by(from, to) {
+            match may_lose {
+                true => self.drop_message(world, &arrival, DropReason::Partition, fault),
+                false => world.transport_mut().hold(arrival),
+            }
+            return;
+        }
+        if !self[to].is_up() {
+            self.drop_message(world, &arrival, DropReason::Down, 0);
+            return self[from].notify_link_state(world, to, false, arrival.cause);
+        }
+        if let Some(random) = arrival.corruption {
+            match self[to].corrupt_message(world, &arrival.body, random) {
+                Some(body) => arrival.body = body,
+                None => return self.drop_message(world, &arrival, DropReason::Corrupt, 0),
+            }
+        }
+        if may_lose && self[to].is_full(world) {
+            return self.drop_message(world, &arrival, DropReason::Queue, 0);
+        }
+        let cause = world.receive(&arrival);
+        self[from].report_delivery(world, to, arrival.report, true, cause);
+        self[from].notify_link_state(world, to, true, cause);
+        let receiver = &mut self[to];
+        if world.scenario().cluster.cpu_bandwidth.is_some() {
+            receiver.charge_cpu(world, S::summary(&arrival.body).bytes.into());
+        }
+        receiver.handle_message(world, from, arrival.body, cause);
+    }
+
+    /// Retries the delivery of the messages that cut links are holding, in their original order.
+    /// Messages still in flight were sent later, so the order on each link is preserved.
+    pub(crate) fn release_held(&mut self, world: &mut World<'_, S::Message>) {
+        for arrival in world.transport_mut().take_held() {
+            self.deliver(world, arrival);
+        }
+    }
+
+    fn drop_message(
+        &self,
+        world: &mut World<'_, S::Message>,
+        lost: &Arrival<S::Message>,
+        reason: DropReason,
+        fault: FaultId,
+    ) {
+        let cause = world.drop_message(lost, reason, fault);
+        self[lost.message.from].report_delivery(world, lost.message.to, lost.report, false, cause);
+    }
 }
 
 impl<S: System> Index<NodeId> for Cluster<S> {
@@ -106,5 +356,21 @@ impl<S: System> Index<NodeId> for Cluster<S> {
 impl<S: System> IndexMut<NodeId> for Cluster<S> {
     fn index_mut(&mut self, id: NodeId) -> &mut SimNode<S> {
         &mut self.nodes[id as usize - 1]
+    }
+}
+
+/// The result of booting a node: an instance, a refusal to start, or a panic.
+type Booted<S> = Result<Result<S, Halt>, PanicInfo>;
+
+/// A shared handle to a node's random stream, which the simulator can reseed while the node runs.
+struct NodeStream(Rc<RefCell<RngStream>>);
+
+impl Random for NodeStream {
+    fn next_u64(&mut self) -> u64 {
+        self.0.borrow_mut().next_u64()
+    }
+
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0.borrow_mut().below(bound)
     }
 }

@@ -36,24 +36,33 @@
 //! after the scenario itself has crashed it. Outcomes beyond the limit are counted in
 //! [`CrashTestReport::skipped_outcomes`].
 
-mod search;
-
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use squall_scenario::Plan;
+use squall_scenario::{
+    Crash, CrashMode, CrashPoint, EffectClass, EffectStage, Fault, Plan, ScriptedFault, Target,
+    Trigger, When,
+};
+use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::options::MILLI;
-use squall_system::{Nanos, NodeId};
-use squall_trace::{EventKind, Phase};
+use squall_system::{EffectKind, Nanos, NodeId};
+use squall_trace::{EventKind, Phase, Query, Verdict};
 
 use crate::shrink::operations::fault_phase_operations;
 use crate::shrink::{Candidate, RunFn};
-pub use search::crash_test;
 
 /// How long the fault phase continues after the last operation completes.
 const MARGIN: Nanos = 60 * MILLI;
 
 /// Caps the clients' attempt timeout, so that a request lost in a crash doesn't prolong the run.
 const MAX_ATTEMPT_TIMEOUT: Nanos = 100 * MILLI;
+
+/// The random stream for sampling pairs. No `[[draw]]` entry can have this index.
+const PAIRS: StreamKey = StreamKey::Swarm(u64::MAX);
+
+/// The range from which a pair samples its outcomes. The disk reduces the index modulo the actual
+/// number of outcomes.
+const SAMPLED_OUTCOMES: u64 = 1 << 16;
 
 /// Settings that control the scope of an exhaustive crash test.
 #[derive(Clone, Copy, Debug)]
@@ -142,4 +151,273 @@ pub fn script(plan: &Plan, operations: usize, run: &mut RunFn<'_>) -> Result<Pla
     short.scenario.limits.storm = ends + MARGIN;
     short.scenario.faults.retain(|fault| fault.at < ends + MARGIN);
     Ok(crate::plan(&short.scenario, short.seed))
+}
+
+/// Reruns `plan` with a crash at each crash point, and collects the failures. The plan should be
+/// short; see [`script`].
+///
+/// The progress callback is called after every run with the number of crash points covered so far.
+/// Return `false` from it to cancel the test.
+pub fn crash_test(
+    plan: &Plan,
+    options: CrashTestOptions,
+    run: &mut RunFn<'_>,
+    on_progress: &mut dyn FnMut(u64) -> bool,
+) -> CrashTestReport {
+    let found = CrashTestReport::default();
+    let mut search = Search { plan, options, run, on_progress, report: found };
+    let members = initial_members(plan);
+    for node in 1..=members + plan.scenario.cluster.spares {
+        let effects = search.cover_node(node);
+        if node <= members || effects > 0 {
+            search.report.effects.insert(node, effects);
+        }
+    }
+    search.cover_pairs();
+    search.report
+}
+
+/// A crash point: one way for one node to crash.
+#[derive(Clone, Copy)]
+struct CrashSpec {
+    node: NodeId,
+    effect: u32,
+    stage: EffectStage,
+    how: CrashMode,
+    outcome: u64,
+}
+
+struct Search<'a, 'b> {
+    plan: &'a Plan,
+    options: CrashTestOptions,
+    run: &'a mut RunFn<'b>,
+    on_progress: &'a mut dyn FnMut(u64) -> bool,
+    report: CrashTestReport,
+}
+
+/// The state of a node at the moment of a crash.
+#[derive(Clone, Copy)]
+struct CrashState {
+    /// The effect that the node was about to perform.
+    effect: EffectKind,
+    /// The number of possible power failure outcomes.
+    outcomes: u64,
+}
+
+/// The location at which an injected crash happened.
+struct CrashSite {
+    /// The effect that triggered the crash, and the number of outcomes at that moment.
+    before: CrashState,
+    /// The same moment paired with the following effect, if that one would have started without a
+    /// delay.
+    next: Option<CrashState>,
+}
+
+impl Search<'_, '_> {
+    /// Covers this shard's effects on a node, and returns the number of the last one.
+    fn cover_node(&mut self, node: NodeId) -> u64 {
+        let (mut effect, parts) = self.options.shard;
+        let mut known = None;
+        while !self.report.is_cancelled {
+            let first = CrashSpec {
+                node,
+                effect: effect as u32,
+                stage: EffectStage::Before,
+                how: CrashMode::Power,
+                outcome: 0,
+            };
+            let Some(next) = self.cover_effect(first, known) else { break };
+            known = next.filter(|_| parts == 1);
+            effect += parts;
+        }
+        effect.saturating_sub(parts)
+    }
+
+    /// Covers all crash points of one effect. `known` is set if the moment before it was already
+    /// covered as the moment after the previous effect.
+    ///
+    /// Returns `None` if the node never reaches this effect, and otherwise the value of `known` for
+    /// the next effect.
+    fn cover_effect(
+        &mut self,
+        first: CrashSpec,
+        known: Option<CrashState>,
+    ) -> Option<Option<CrashState>> {
+        let before = match known {
+            Some(moment) => moment,
+            None => {
+                let before = self.crash(&[first])?.before;
+                self.cover_outcomes(first, 1..before.outcomes, before.outcomes);
+                before
+            }
+        };
+        let CrashState { effect: kind, outcomes } = before;
+        let is_sync = matches!(kind, EffectKind::Sync | EffectKind::SyncDir);
+        let (mut points, mut next) = (self.count_tested(outcomes), None);
+        for stage in stages(kind) {
+            let point = CrashSpec { stage: *stage, ..first };
+            // Every state that a crash during a sync can leave is also an outcome of a crash just
+            // before it.
+            if *stage == EffectStage::Inside && is_sync && outcomes <= self.options.max_outcomes {
+                points += outcomes.max(1);
+                continue;
+            }
+            let (all, site) = self.cover_stage(point, before);
+            points += self.count_tested(all);
+            next = site.and_then(|site| site.next);
+        }
+        if kind.is_disk() {
+            self.crash(&[CrashSpec { stage: EffectStage::Inside, how: CrashMode::Kill, ..first }]);
+            points += 1;
+        }
+        *self.report.points.entry(kind.name()).or_default() += points;
+        Some(next)
+    }
+
+    /// Covers the outcomes of a crash during or after an effect. Returns their number and the
+    /// location of the crash.
+    ///
+    /// A write adds one pending change, whose survival is the most significant digit of the outcome
+    /// index. The lowest indices therefore lose the write and repeat the outcomes from before it,
+    /// so they can be skipped.
+    fn cover_stage(&mut self, point: CrashSpec, before: CrashState) -> (u64, Option<CrashSite>) {
+        let is_write = matches!(before.effect, EffectKind::Append | EffectKind::Write);
+        let known = if is_write && 2 * before.outcomes <= self.options.max_outcomes {
+            before.outcomes
+        } else {
+            0
+        };
+        let site = self.crash(&[CrashSpec { outcome: known, ..point }]);
+        let all = site.as_ref().map_or(0, |site| site.before.outcomes);
+        if known > 0 && all == 2 * known {
+            self.cover_outcomes(point, known + 1..all, all);
+        } else {
+            self.cover_outcomes(point, 0..known, all);
+            self.cover_outcomes(point, known + 1..all, all);
+        }
+        (all, site)
+    }
+
+    /// Returns how many of `all` outcomes are tested, and counts the rest as skipped.
+    fn count_tested(&mut self, all: u64) -> u64 {
+        let taken = all.clamp(1, self.options.max_outcomes.max(1));
+        self.report.skipped_outcomes += all.max(1) - taken;
+        taken
+    }
+
+    /// Runs those of the sampled outcomes whose index lies in `outcomes`.
+    fn cover_outcomes(&mut self, point: CrashSpec, outcomes: Range<u64>, all: u64) {
+        let taken = all.clamp(1, self.options.max_outcomes.max(1));
+        for number in 0..taken {
+            // The product can overflow a `u64`.
+            let outcome = (u128::from(number) * u128::from(all) / u128::from(taken)) as u64;
+            if outcomes.contains(&outcome) {
+                self.crash(&[CrashSpec { outcome, ..point }]);
+            }
+        }
+    }
+
+    /// Runs the plan with the given crashes and records the verdict. Returns the location of the
+    /// first crash, or `None` if it never happened.
+    fn crash(&mut self, points: &[CrashSpec]) -> Option<CrashSite> {
+        if self.report.is_cancelled {
+            return None;
+        }
+        let mut plan = self.plan.clone();
+        let faults = (1..)
+            .zip(points)
+            .map(|(number, point)| point.fault(self.plan, number, self.options.downtime));
+        plan.faults.splice(0..0, faults);
+        let mut site = None;
+        let report = (self.run)(&plan, &mut |event| {
+            // The injected crashes come first in the plan. Crashes with other fault numbers belong
+            // to the scenario or to the second node.
+            if let EventKind::Crash { during, fault: 1, .. } = event.kind {
+                site = during;
+            }
+        });
+        match (&report.verdict, site) {
+            (Verdict::Fail(_), _) => {
+                let signature = report.verdict.signature().unwrap_or_default();
+                self.report.failures.entry(signature).or_insert((0, plan)).0 += 1;
+            }
+            (Verdict::Unknown(reason), Some(_)) => {
+                let (count, first) = &mut self.report.inconclusive;
+                *count += 1;
+                if first.is_empty() {
+                    first.clone_from(reason);
+                }
+            }
+            _ => {}
+        }
+        self.report.is_cancelled = !(self.on_progress)(self.report.runs());
+        let moment = |effect| CrashState { effect, outcomes: report.crash_outcomes };
+        site.map(|effect| CrashSite {
+            before: moment(effect),
+            next: report.next_effect.map(moment),
+        })
+    }
+
+    /// Runs this shard's random pairs of crash points, each on two different nodes.
+    fn cover_pairs(&mut self) {
+        let mut stream = KeyedRng::new(self.plan.seed).stream(PAIRS);
+        let nodes: Vec<(NodeId, u64)> = self.report.effects.clone().into_iter().collect();
+        let nodes: Vec<_> = nodes.into_iter().filter(|(_, effects)| *effects > 0).collect();
+        let (part, parts) = self.options.shard;
+        for number in 0..self.options.pairs {
+            if nodes.len() < 2 || self.report.is_cancelled {
+                return;
+            }
+            let first = stream.below(nodes.len() as u64) as usize;
+            let second = (first + 1 + stream.below(nodes.len() as u64 - 1) as usize) % nodes.len();
+            let points = [first, second].map(|stage| CrashSpec::random(nodes[stage], &mut stream));
+            if number % parts == part - 1 {
+                self.crash(&points);
+                self.report.pairs += 1;
+            }
+        }
+    }
+}
+
+impl CrashSpec {
+    fn random((node, effects): (NodeId, u64), stream: &mut RngStream) -> Self {
+        let effect = 1 + stream.below(effects) as u32;
+        let stage = *stream.pick(&EffectStage::ALL);
+        let outcome = stream.below(SAMPLED_OUTCOMES);
+        CrashSpec { node, effect, stage, how: CrashMode::Power, outcome }
+    }
+
+    fn fault(self, plan: &Plan, number: u32, down: Nanos) -> ScriptedFault {
+        let CrashSpec { node, effect: n, stage, how, outcome } = self;
+        let (of, outcome) = (EffectClass::Any, (how == CrashMode::Power).then_some(outcome));
+        let point = CrashPoint::Effect { n, class: of, stage, outcome };
+        let fault = Fault::Crash(Crash { target: Target::Node(node), how, point });
+        // A crash can only be armed on a running node, and a spare doesn't run until it is added.
+        let when = (node > initial_members(plan)).then(|| {
+            let start = Query::parse(&format!("k:node.start node:n{node}")).expect("valid filter");
+            When { trigger: Trigger::Event(start), nth: 1, after: 0, times: 1, cooldown: 0 }
+        });
+        ScriptedFault {
+            id: format!("crash{number}"),
+            at: 0,
+            duration: down,
+            when,
+            optional: true,
+            fault,
+        }
+    }
+}
+
+/// Returns the stages, other than "before", at which a crash is tested for this type of effect.
+fn stages(kind: EffectKind) -> &'static [EffectStage] {
+    match kind {
+        EffectKind::Send => &[EffectStage::After],
+        kind if kind.is_disk() => &[EffectStage::Inside, EffectStage::After],
+        _ => &[],
+    }
+}
+
+/// Returns the number of nodes that run from the start.
+fn initial_members(plan: &Plan) -> u64 {
+    plan.scenario.cluster.nodes + plan.scenario.cluster.learners
 }

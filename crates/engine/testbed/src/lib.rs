@@ -11,42 +11,36 @@
 //! **Not done here:** printing, files, threads, processes. A caller that wants a trace writes the
 //! events that the observer is given.
 
-mod chances;
 mod checks;
 mod client;
 mod cluster;
 mod contract;
 mod counters;
 pub mod crash_test;
-mod demand;
 pub mod explore;
-mod finding;
 mod liveness;
 mod nemesis;
 mod panics;
 mod phase;
 mod plan;
-mod progress;
 mod record;
 mod run;
 pub mod shrink;
-mod swarm;
-mod twice;
 mod workload;
 mod world;
 
 pub use checks::{checks, signatures};
 pub use contract::{EffectivePlan, Unsupported};
 pub use counters::Counters;
-pub use demand::is_permanent_refusal;
-pub use nemesis::budget::unavailable;
+pub use liveness::is_permanent_refusal;
 pub use nemesis::describe_admin;
 pub use nemesis::members::{ClusterMembers, steps as membership_steps};
 pub use nemesis::missed::MissedFault;
-pub use nemesis::shape::resolve as resolve_shape;
-pub use nemesis::target::resolve as resolve_target;
+pub use nemesis::network::resolve_shape;
+pub use nemesis::resolve_target;
+pub use nemesis::unavailable;
 pub use plan::{PlannedOp, operations, plan};
 pub use run::run_system;
-pub use twice::{Divergence, run_twice};
+pub use run::{Divergence, run_twice};
 pub use workload::{GeneratedOp, WorkloadGenerator, final_reads, key_name};
 pub use world::RunReport;

@@ -21,23 +21,32 @@
 
 use std::collections::VecDeque;
 
-use squall_history::Outcome;
+use squall_history::{CowStr, OpId, Outcome};
 use squall_scenario::{Fault, Plan, Restart, ScriptedFault};
 use squall_system::options::OptionValue;
 use squall_system::{
-    ConfigOverrides, DiskFault, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, ReadPath,
+    ClientId, ConfigOverrides, DiskFault, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, ReadPath,
+    Refusal,
 };
 use squall_trace::{Event, EventKind, Histogram};
 
-use crate::demand::RequestMonitor;
-use crate::progress::ProgressTracker;
+use crate::checks::Liveness;
 
 /// The "since" time of a condition that does not currently hold.
 const NEVER: Nanos = Nanos::MAX;
+
 /// The minimum liveness bound, in election timeouts.
 const MIN_ELECTION_TIMEOUTS: u64 = 12;
+
 /// The longest gap between attempts that still counts as continuous client activity.
 pub(crate) const MAX_REQUEST_GAP: Nanos = 500_000_000;
+
+/// The minimum number of attempts per node, within the liveness bound, before a response is
+/// required.
+const MIN_ATTEMPTS_PER_NODE: usize = 4;
+
+/// The time without progress after which something is considered stalled.
+const STALL_THRESHOLD: Nanos = 100_000_000;
 
 /// The progress of one node's commit and applied indices.
 #[derive(Clone, Copy, Debug, Default)]
@@ -322,5 +331,446 @@ fn connected(around: NodeId, able: NodeSet, open: impl Fn(NodeId, NodeId) -> boo
     }
 }
 
+/// A class of operations whose progress is tracked separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
+}
+
+impl Access {
+    const ALL: [Access; 2] = [Access::Read, Access::Write];
+}
+
+/// The recent attempts and responses for one class of operations.
+#[derive(Debug, Default)]
+struct Requests {
+    /// The times of the most recent attempts. Holds at most the number needed to require a
+    /// response.
+    attempts: VecDeque<Nanos>,
+    /// The start of the current run of attempts without a long gap.
+    active_since: Nanos,
+    answered: ProgressTracker,
+    /// The last operation that failed or timed out since the last response, and the reason.
+    last_failure: Option<(OpId, CowStr)>,
+}
+
+/// Tracks the progress of reads and writes separately, because a cluster that serves reads may
+/// still be unable to commit.
+///
+/// To avoid false alarms, a response is required only if clients sent requests of that class
+/// continuously, and often enough to try each node several times within the bound. A permanent
+/// rejection, such as "too large", counts as a response.
+#[derive(Debug)]
+pub(crate) struct RequestMonitor {
+    /// The number of attempts within the bound that are needed to require a response.
+    attempts_min: usize,
+    /// The class of each client's latest operation, indexed by client id minus one.
+    last_access: Vec<Access>,
+    kinds: [Requests; Access::ALL.len()],
+}
+
+impl RequestMonitor {
+    pub(crate) fn new(nodes: u64, clients: u64) -> Self {
+        RequestMonitor {
+            attempts_min: MIN_ATTEMPTS_PER_NODE * nodes as usize,
+            last_access: vec![Access::Read; clients as usize],
+            kinds: <[Requests; Access::ALL.len()]>::default(),
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) fn observe(&mut self, event: &Event) {
+        match &event.kind {
+            EventKind::Invoke { id, op } => {
+                let access = if op.is_read() { Access::Read } else { Access::Write };
+                self.last_access[client_index(id.client)] = access;
+            }
+            EventKind::Attempt { id, .. } if id.client > 0 => {
+                let attempts_min = self.attempts_min;
+                let requests = self.requests(id.client);
+                let last = requests.attempts.back();
+                if last.is_none_or(|last| event.at > last.saturating_add(MAX_REQUEST_GAP)) {
+                    requests.active_since = event.at;
+                }
+                requests.attempts.push_back(event.at);
+                if requests.attempts.len() > attempts_min {
+                    requests.attempts.pop_front();
+                }
+            }
+            EventKind::Return { id, outcome, .. } => {
+                let requests = self.requests(id.client);
+                match &**outcome {
+                    Outcome::Failed(reason) | Outcome::Unknown(reason)
+                        if !is_permanent_refusal(reason) =>
+                    {
+                        requests.last_failure = Some((*id, reason.clone()));
+                    }
+                    _ => {
+                        requests.answered.advance(event.at);
+                        requests.last_failure = None;
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns a failure if clients kept requesting reads or writes for the last `bound`
+    /// nanoseconds without a response.
+    pub(crate) fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
+        let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
+        let is_unmet = |access: Access| {
+            let Requests { attempts, active_since: asking_since, answered, .. } =
+                &self.kinds[access as usize];
+            let (Some(&first), Some(&last)) = (attempts.front(), attempts.back()) else {
+                return false;
+            };
+            let is_asked = attempts.len() == self.attempts_min
+                && !has_lasted(first)
+                && now <= last.saturating_add(MAX_REQUEST_GAP)
+                && has_lasted(*asking_since);
+            is_asked && has_lasted(answered.at)
+        };
+        let access = Access::ALL.into_iter().find(|&access| is_unmet(access))?;
+        let kind = match access {
+            Access::Read => Liveness::NoRead,
+            Access::Write => Liveness::NoWrite,
+        };
+        let still = self.kinds[access as usize].answered.stalled_since;
+        Some(LivenessFailure::new(kind, self.message(access)).since(still))
+    }
+
+    /// Describes how long a class of operations has gone without a response.
+    fn message(&self, access: Access) -> String {
+        let Requests { answered, last_failure: refused, .. } = &self.kinds[access as usize];
+        let name = if access == Access::Read { "read" } else { "write" };
+        let since = match answered.at {
+            0 => "since the start of the run".to_owned(),
+            at => format!("since {}", squall_trace::text::time(at)),
+        };
+        let last = refused.as_ref().map_or(String::new(), |(id, reason)| {
+            format!(" (last failure: operation c{}.{}, {reason})", id.client, id.number)
+        });
+        format!("no {name} has completed {since}{last}")
+    }
+
+    /// Updates the stall markers. `events` is the number of events recorded so far.
+    pub(crate) fn check(&mut self, now: Nanos, events: u64) {
+        for requests in &mut self.kinds {
+            requests.answered.check(now, events);
+        }
+    }
+
+    fn requests(&mut self, client: ClientId) -> &mut Requests {
+        &mut self.kinds[self.last_access[client_index(client)] as usize]
+    }
+}
+
+/// Converts a client id to an index.
+fn client_index(client: ClientId) -> usize {
+    assert!(client > 0, "client id 0 is reserved for the nemesis");
+    client as usize - 1
+}
+
+/// Returns `true` if `why` names a rejection that no retry can overcome: the request is too large
+/// or unsupported.
+#[must_use]
+pub fn is_permanent_refusal(reason: &str) -> bool {
+    [Refusal::TooLarge, Refusal::Unsupported].iter().any(|refusal| refusal.name() == reason)
+}
+
+/// Tracks when something last advanced, and the event at which it was first seen to be stalled.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ProgressTracker {
+    /// The last observed value, for things such as a commit index.
+    value: u64,
+    /// The time of the last progress, or 0 if there has been none.
+    pub(crate) at: Nanos,
+    /// The sequence number of the latest event when the stall was noticed. Its cause cannot be
+    /// later than this.
+    pub(crate) stalled_since: Option<u64>,
+}
+
+impl ProgressTracker {
+    /// Records progress and clears the stall marker.
+    pub(crate) fn advance(&mut self, now: Nanos) {
+        *self = ProgressTracker { at: now, stalled_since: None, ..*self };
+    }
+
+    /// Records progress if `value` differs from the last observed value.
+    pub(crate) fn update(&mut self, value: u64, now: Nanos) {
+        if self.value != value {
+            self.value = value;
+            self.advance(now);
+        }
+    }
+
+    /// Sets the stall marker if there has been no recent progress. `events` is the number of events
+    /// recorded so far.
+    pub(crate) fn check(&mut self, now: Nanos, events: u64) {
+        if self.stalled_since.is_none() && now >= self.at.saturating_add(STALL_THRESHOLD) {
+            self.stalled_since = events.checked_sub(1);
+        }
+    }
+}
+
+/// A liveness failure, before it is recorded as a violation.
+#[derive(Clone, Debug)]
+pub(crate) struct LivenessFailure {
+    pub(crate) kind: Liveness,
+    pub(crate) message: String,
+    /// The sequence number of the event at which the stall was first noticed.
+    pub(crate) since: Option<u64>,
+    pub(crate) nodes: Vec<NodeId>,
+    pub(crate) ops: Vec<OpId>,
+}
+
+impl LivenessFailure {
+    pub(crate) fn new(kind: Liveness, message: String) -> Self {
+        LivenessFailure { kind, message, since: None, nodes: Vec::new(), ops: Vec::new() }
+    }
+
+    /// Sets the event at which the stall was first noticed.
+    pub(crate) fn since(self, since: Option<u64>) -> Self {
+        LivenessFailure { since, ..self }
+    }
+
+    /// Sets the affected nodes.
+    pub(crate) fn with_nodes(self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        LivenessFailure { nodes: nodes.into_iter().collect(), ..self }
+    }
+
+    /// Sets the affected operation.
+    pub(crate) fn with_op(self, id: impl Into<Option<OpId>>) -> Self {
+        LivenessFailure { ops: id.into().into_iter().collect(), ..self }
+    }
+}
+
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+    use squall_history::OpId;
+    use squall_system::{Op, Output, ReadPath};
+
+    const SECOND: Nanos = 1_000_000_000;
+
+    /// The time at which the tests query the monitor. The bound is 3 s.
+    const END: Nanos = 5 * SECOND;
+
+    fn record(monitor: &mut LivenessMonitor, at: Nanos, kind: EventKind) {
+        monitor.observe(&Event { seq: 0, at, cause: Event::NO_CAUSE, kind });
+    }
+
+    fn start(monitor: &mut LivenessMonitor, at: Nanos, node: NodeId) {
+        record(monitor, at, EventKind::Start { node, incarnation: 0 });
+    }
+
+    /// Creates a monitor for three connected voters that started at time 0.
+    fn three() -> LivenessMonitor {
+        let text = "about = \"a test\"\n[cluster]\nnodes = 3\nclients = 1\n";
+        let scenario =
+            squall_scenario::parse_scenario("test.toml", text, &[]).expect("valid scenario");
+        let mut monitor = LivenessMonitor::new(
+            &crate::plan(&scenario, 1),
+            NodeSet::first_n(3),
+            true,
+            scenario.node.election_timeout(),
+        );
+        (1..=3).for_each(|node| start(&mut monitor, 0, node));
+        monitor
+    }
+
+    /// Returns `true` if progress is required at [`END`]. The callback runs every 100 ms, and a client
+    /// sends a request whenever it returns `true`.
+    fn is_due(happens: impl Fn(&mut LivenessMonitor, Nanos) -> bool) -> bool {
+        let mut monitor = three();
+        for at in (0..=END).step_by(100_000_000) {
+            if happens(&mut monitor, at) {
+                let id = OpId { client: 1, number: 1 };
+                record(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
+            }
+        }
+        let voters = monitor.configuration().0;
+        let view = |_| NodeStatus { voters, ..NodeStatus::default() };
+        monitor.due_quorum(END, view).is_some()
+    }
+
+    /// Returns `true` if progress is required at [`END`], given continuous requests and one change at 3
+    /// s.
+    fn is_due_after(happens: impl Fn(&mut LivenessMonitor, Nanos)) -> bool {
+        is_due(|monitor, at| {
+            if at == 3 * SECOND {
+                happens(monitor, at);
+            }
+            true
+        })
+    }
+
+    #[test]
+    fn disturbance_restarts_the_bound() {
+        assert!(is_due_after(|_, _| {}));
+        assert!(
+            !is_due_after(|monitor, at| monitor.register_fault(at, false)),
+            "an invisible fault restarts the bound"
+        );
+        assert!(
+            is_due_after(|monitor, at| monitor.register_fault(at, true)),
+            "a visible fault does not restart the bound"
+        );
+        let disturbs = |monitor: &mut LivenessMonitor, at| {
+            monitor.undisturbed = false;
+            monitor.register_fault(at, true);
+        };
+        assert!(!is_due_after(disturbs), "without pre-vote, every fault restarts the bound");
+        assert!(
+            is_due_after(|monitor, at| start(monitor, at, 2)),
+            "the other two nodes form a quorum"
+        );
+        assert!(!is_due_after(|monitor, at| (2..=3).for_each(|node| start(monitor, at, node))));
+        let heals = |lonely: NodeId| {
+            is_due(|monitor, at| {
+                let view = |_| NodeStatus { voters: NodeSet::first_n(3), ..NodeStatus::default() };
+                let is_cut =
+                    |from, to| at < 3 * SECOND && (from == lonely || to == lonely || from == 3);
+                monitor.check_links(at, 3, is_cut, view);
+                true
+            })
+        };
+        assert!(heals(3), "n1 and n2 were connected throughout");
+        assert!(!heals(2), "no two nodes were connected before 3 s");
+    }
+
+    #[test]
+    fn idle_clients_require_no_progress() {
+        assert!(!is_due(|_, at| at < 4 * SECOND), "the client has stopped sending requests");
+        assert!(
+            !is_due(|_, at| !(3 * SECOND..4 * SECOND).contains(&at)),
+            "the client paused for a second"
+        );
+    }
+
+    #[test]
+    fn quorum_must_cover_recent_configurations() {
+        let leaves = |count| {
+            is_due_after(|monitor, at| {
+                let (voters, none) = (NodeSet::first_n(count), NodeSet::EMPTY);
+                let note = RaftEvent::Conf { index: 9, voters, outgoing: none, learners: none };
+                record(monitor, at, EventKind::Note { node: 1, note });
+            })
+        };
+        assert!(leaves(2), "two nodes are a quorum of the old configuration");
+        assert!(!leaves(1), "one node is not a quorum of the old configuration");
+    }
+
+    #[test]
+    fn local_and_lease_reads_are_not_progress() {
+        let answered_by = |path| {
+            let mut monitor = three();
+            let id = OpId { client: 1, number: 1 };
+            record(
+                &mut monitor,
+                0,
+                EventKind::Invoke { id, op: Box::new(Op::Get { key: "k".into() }) },
+            );
+            let outcome = Box::new(Outcome::Ok { output: Output::Value(None), path, index: 1 });
+            record(&mut monitor, 4 * SECOND, EventKind::Return { id, outcome, node: 1 });
+            monitor.has_answered(END, 3 * SECOND)
+        };
+        assert!(answered_by(ReadPath::ReadIndex) && answered_by(ReadPath::Log));
+        assert!(!answered_by(ReadPath::Local) && !answered_by(ReadPath::Lease));
+    }
+
+    fn feed(demand: &mut RequestMonitor, at: Nanos, kind: EventKind) {
+        demand.observe(&Event { seq: 0, at, cause: Event::NO_CAUSE, kind });
+    }
+
+    fn invoke(demand: &mut RequestMonitor, id: OpId, op: Op) {
+        feed(demand, 0, EventKind::Invoke { id, op: Box::new(op) });
+    }
+
+    fn end(demand: &mut RequestMonitor, at: Nanos, id: OpId, outcome: Outcome) {
+        feed(demand, at, EventKind::Return { id, outcome: Box::new(outcome), node: 1 });
+    }
+
+    /// Simulates one reader and one writer that each send an attempt every `pause` nanoseconds.
+    /// Only the reader gets responses.
+    fn only_reads(seconds: u64, pause: Nanos) -> RequestMonitor {
+        let mut demand = RequestMonitor::new(3, 2);
+        let (reader, writer) = (OpId { client: 1, number: 1 }, OpId { client: 2, number: 1 });
+        invoke(&mut demand, reader, Op::Get { key: "k".into() });
+        invoke(&mut demand, writer, Op::Delete { key: "k".into() });
+        let mut at = 0;
+        while at < seconds * SECOND {
+            for id in [reader, writer] {
+                feed(&mut demand, at, EventKind::Attempt { id, to: 1, attempt: 1 });
+            }
+            let output = Output::Value(None);
+            end(&mut demand, at, reader, Outcome::Ok { output, path: ReadPath::Local, index: 1 });
+            at += pause;
+        }
+        demand
+    }
+
+    #[test]
+    fn successful_reads_do_not_mask_stalled_writes() {
+        let demand = only_reads(4, SECOND / 10);
+        assert_eq!(
+            demand.find_stall(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
+            Liveness::NoWrite
+        );
+        assert_eq!(
+            demand.message(Access::Write),
+            "no write has completed since the start of the run"
+        );
+    }
+
+    #[test]
+    fn infrequent_requests_require_no_response() {
+        // Eight attempts in three seconds is below the threshold of four per node.
+        let demand = only_reads(9, 2 * SECOND / 5);
+        assert!(demand.find_stall(9 * SECOND, 3 * SECOND).is_none());
+        // The clients have stopped sending requests.
+        let demand = only_reads(4, SECOND / 10);
+        assert!(demand.find_stall(5 * SECOND, 3 * SECOND).is_none());
+        // The clients have been sending requests for less than the bound.
+        assert!(demand.find_stall(4 * SECOND, 5 * SECOND).is_none());
+        // The requests resumed after a gap, less than one bound ago.
+        let mut demand = only_reads(1, SECOND / 10);
+        for at in (6 * SECOND..8 * SECOND).step_by(100_000_000) {
+            let id = OpId { client: 2, number: 1 };
+            feed(&mut demand, at, EventKind::Attempt { id, to: 1, attempt: 2 });
+        }
+        assert!(demand.find_stall(8 * SECOND, 3 * SECOND).is_none());
+    }
+
+    #[test]
+    fn permanent_refusal_counts_as_response() {
+        let writer = OpId { client: 2, number: 1 };
+        let mut demand = only_reads(4, SECOND / 10);
+        end(&mut demand, 3 * SECOND, writer, Outcome::Unknown("timeout".into()));
+        assert_eq!(
+            demand.find_stall(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
+            Liveness::NoWrite
+        );
+        let message = demand.message(Access::Write);
+        assert!(message.ends_with("(last failure: operation c2.1, timeout)"), "{message}");
+        end(&mut demand, 3 * SECOND, writer, Outcome::Failed(Refusal::TooLarge.name().into()));
+        assert!(demand.find_stall(4 * SECOND, 3 * SECOND).is_none());
+        assert_eq!(demand.message(Access::Write), "no write has completed since 3.000s");
+    }
+
+    #[test]
+    fn progress_clears_stall_marker() {
+        let mut progress = ProgressTracker::default();
+        progress.check(STALL_THRESHOLD - 1, 10);
+        assert_eq!(progress.stalled_since, None);
+        progress.check(STALL_THRESHOLD, 11);
+        progress.check(2 * STALL_THRESHOLD, 12);
+        assert_eq!(progress.stalled_since, Some(10), "the first stall marker should be kept");
+        progress.advance(3 * STALL_THRESHOLD);
+        assert_eq!(progress.stalled_since, None);
+        progress.check(4 * STALL_THRESHOLD, 21);
+        assert_eq!(progress.stalled_since, Some(20));
+    }
+}

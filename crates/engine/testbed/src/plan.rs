@@ -23,11 +23,13 @@
 //! client id and the operation number (see [`crate::workload`]).
 
 use squall_history::OpId;
-use squall_scenario::{Plan, Scenario, ScriptedFault};
-use squall_sim::{KeyedRng, StreamKey};
+use squall_scenario::{
+    Crash, CrashMode, CrashPoint, Fault, FaultRange, KnobValues, Plan, Scenario, ScriptedFault,
+    Swarm,
+};
+use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{Nanos, Op};
 
-use crate::swarm;
 use crate::workload::WorkloadGenerator;
 
 /// Creates the plan for one seed: resolves the scenario's `[[draw]]` entries, samples its
@@ -45,7 +47,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
         scenario.faults.iter().flat_map(expand_repetitions).collect();
     let mut knobs: Vec<(String, u64)> = drawn.into_iter().map(|message| (message, 1)).collect();
     for (kind, swarm) in scenario.swarm.iter().enumerate() {
-        let drawn = swarm::sample_swarm(swarm, kind as u64, &rng, scenario.limits.storm);
+        let drawn = sample_swarm(swarm, kind as u64, &rng, scenario.limits.storm);
         let name = scenario.knob_name(kind);
         knobs.push((name.clone(), u64::from(drawn.is_some())));
         if let Some((strengths, occurrences)) = drawn {
@@ -116,4 +118,44 @@ pub fn operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
 /// Returns the fault at this 1-based position in the plan.
 pub(crate) fn fault(plan: &Plan, number: u32) -> &ScriptedFault {
     &plan.faults[number as usize - 1]
+}
+
+/// Samples the knobs and occurrences of one `[[swarm]]` entry. Returns `None` if this seed disables
+/// the entry.
+pub(crate) fn sample_swarm(
+    swarm: &Swarm,
+    kind: u64,
+    rng: &KeyedRng,
+    storm: Nanos,
+) -> Option<(KnobValues, Vec<ScriptedFault>)> {
+    let mut stream = rng.stream(StreamKey::Nemesis(kind));
+    if !stream.chance(swarm.probability) {
+        return None;
+    }
+    let mut knobs = rng.stream(StreamKey::Knob(kind));
+    let every = knobs.between(swarm.every.0, swarm.every.1);
+    let (mut fault, mut strengths) = (swarm.fault.clone(), Vec::new());
+    fault.sample_knobs(&mut knobs, &mut strengths);
+    strengths.push(("every", every));
+    let (mut at, mut faults) = (0, Vec::new());
+    loop {
+        at += stream.between(every / 2, every + every / 2).max(1);
+        let duration = stream.between(swarm.duration.0, swarm.duration.1);
+        if at >= storm {
+            return Some((strengths, faults));
+        }
+        let fault = sample_occurrence(&fault, &mut stream);
+        let when = (!swarm.when.is_empty()).then(|| stream.pick(&swarm.when).clone());
+        faults.push(ScriptedFault { id: String::new(), at, when, duration, optional: true, fault });
+        at += duration;
+    }
+}
+
+fn sample_occurrence(fault: &FaultRange, stream: &mut RngStream) -> Fault {
+    let mut fault = fault.draw(stream);
+    // A graceful stop cannot interrupt an effect.
+    if let Fault::Crash(Crash { how: CrashMode::Stop, point, .. }) = &mut fault {
+        *point = CrashPoint::Now;
+    }
+    fault
 }

@@ -35,23 +35,38 @@
 //! repeated from the start without pruning. The caller doesn't notice: the observer sees each event
 //! once, and the report comes from the second run.
 
-mod again;
-mod autopsy;
-mod heal;
-mod liveness;
-mod phases;
+use squall_history::OpId;
+use squall_scenario::{CrashMode, Heal, Plan, RandomSource, Scenario};
+use squall_sim::{StreamKey, partition};
+use squall_system::{
+    ClientId, MemoryLimit, MemoryUsage, Nanos, NodeId, NodeSet, NodeStatus, Role, System,
+};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, RunHash, Verdict};
 
-use squall_scenario::{Plan, RandomSource};
-use squall_system::{ClientId, System};
-use squall_trace::Event;
-
+use crate::checks::Liveness;
 use crate::client::Client;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, NodeLifecycle};
 use crate::contract::EffectivePlan;
-use crate::nemesis::{Injector, Nemesis, backup};
+use crate::liveness::LivenessFailure;
+use crate::liveness::ProgressTracker;
+use crate::nemesis::{Injector, Nemesis, backup_times};
 use crate::phase::Phase;
+use crate::plan;
 use crate::record::Prefix;
+use crate::workload::{final_reads, final_write_read};
 use crate::world::{RunReport, ScheduledEvent, World, split_request_id};
+
+/// The interval between checks of whether the current phase is complete.
+const PHASE_CHECK_INTERVAL: Nanos = 20_000_000;
+
+/// The fault id that isolates the nodes that are not healed. Planned faults are numbered from 1.
+const UNHEALED: u32 = 0;
+
+/// The downtime after the cluster-wide power failure of the final durability check.
+const BLACKOUT: Nanos = 100_000_000;
+
+/// The interval between liveness checks during the fault phase.
+const LIVENESS_CHECK_INTERVAL: Nanos = 50_000_000;
 
 /// Runs a plan on the system `S`, and passes every event to `observer`.
 ///
@@ -69,7 +84,7 @@ pub fn run_system<S: System>(
     match simulate::<S>(World::new(&scope, observer), config) {
         (report, None) => report,
         (first, Some(shown)) => {
-            again::rerun_without_pruning::<S>(&scope, config, (first.verdict, shown), observer)
+            rerun_without_pruning::<S>(&scope, config, (first.verdict, shown), observer)
         }
     }
 }
@@ -127,7 +142,7 @@ impl<'a, S: System> Simulator<'a, S> {
             self.cluster.start(world, id, Event::NO_CAUSE);
         }
         self.clients.iter_mut().for_each(|client| client.begin(world));
-        for (at, fault) in backup::times(world.plan()) {
+        for (at, fault) in backup_times(world.plan()) {
             world.schedule(at, ScheduledEvent::Backup(fault));
         }
         world.schedule_faults();
@@ -194,5 +209,550 @@ impl<'a, S: System> Simulator<'a, S> {
             let rng = chances.for_source(RandomSource::Clients);
             self.clients.iter_mut().for_each(|client| client.reseed(rng));
         }
+    }
+}
+
+impl<S: System> Simulator<'_, S> {
+    /// Advances to the next phase if the current one is complete, and schedules the next check.
+    fn check_phase(&mut self) {
+        self.update_node_progress();
+        match self.world.phases().phase() {
+            Phase::Faults => self.heal(),
+            Phase::Settle => self.check_settled(),
+            Phase::FinalReads => self.check_final_reads(),
+            Phase::FinalWrites => self.check_final_writes(),
+            // `Heal` and `RestartAll` occur only in torture tests of real processes.
+            Phase::Heal | Phase::RestartAll | Phase::Finished => {}
+            Phase::DurabilityCheck => self.check_read_back(),
+        }
+        if self.world.phases().phase() != Phase::Finished {
+            self.world
+                .schedule(self.world.now() + PHASE_CHECK_INTERVAL, ScheduledEvent::PhaseCheck);
+        }
+    }
+
+    fn check_settled(&mut self) {
+        if self.heal_missing() {
+            // More nodes were healed, which restarted the deadline.
+            return;
+        }
+        match self.unsettled() {
+            None => {
+                let now = self.world.now();
+                self.world.phases_mut().converged(now);
+                self.world.enter(Phase::FinalReads);
+                let reads = final_reads(&self.world.scenario().workload);
+                for client in &mut self.clients {
+                    client.begin_final_reads(&mut self.world, &reads);
+                }
+            }
+            Some(_) if self.world.now() < self.world.phases().deadline() => {}
+            Some(_) if !self.quorum_can_run() => self.begin_durability_check(),
+            Some(missing) => self.fail_unsettled(missing),
+        }
+    }
+
+    /// Returns the first reason why the cluster has not settled, if any.
+    fn unsettled(&self) -> Option<LivenessFailure> {
+        let healed = self.world.phases().healed();
+        let waits = self.clients.iter().find_map(Client::pending_op);
+        let waits = waits.map(|id| {
+            let message = format!("client c{} is still waiting for a response", id.client);
+            LivenessFailure::new(Liveness::NoCommit, message).with_op(id)
+        });
+        let Some(leader) = self.cluster.leader_of(healed) else {
+            if !self.cluster.reports_roles() {
+                // The system doesn't report roles, so client responses are the only sign of
+                // progress.
+                return waits;
+            }
+            let failure =
+                LivenessFailure::new(Liveness::NoLeader, "no leader was elected".to_owned());
+            return Some(failure.with_nodes(healed.iter()));
+        };
+        let view = self.cluster.view(leader);
+        if waits.is_some() {
+            return waits;
+        }
+        if view.commit < view.last_index || !view.outgoing.is_empty() {
+            let (commit, last) = (view.commit, view.last_index);
+            let ProgressTracker { at, stalled_since: still, .. } =
+                self.world.monitor().node(leader).commit;
+            let since = squall_trace::text::time(at);
+            let message = if commit < last {
+                format!(
+                    "leader n{leader} has committed {commit} of {last} entries, with no \
+                     progress since {since}"
+                )
+            } else {
+                format!(
+                    "leader n{leader} has committed its whole log but is still in a joint \
+                     configuration"
+                )
+            };
+            return Some(
+                LivenessFailure::new(Liveness::NoCommit, message).since(still).with_nodes([leader]),
+            );
+        }
+        for id in view.voters.union(view.learners).intersection(healed).iter() {
+            let node = &self.cluster[id];
+            if node.system().is_none() {
+                if node.is_at_risk() {
+                    // A node that lost durable data is right to stay down.
+                    continue;
+                }
+                let failure =
+                    LivenessFailure::new(Liveness::NotConverged, format!("n{id} is down"));
+                return Some(failure.with_nodes([id]));
+            }
+            let other = self.cluster.view(id);
+            let follows = view.leader == 0 || other.leader == leader;
+            if other.applied != view.applied || !follows {
+                let (applied, of) = (other.applied, view.applied);
+                let ProgressTracker { at, stalled_since: still, .. } =
+                    self.world.monitor().node(id).applied;
+                let since = squall_trace::text::time(at);
+                let message = format!(
+                    "n{id} has applied {applied} of {of} entries, with no progress since {since}"
+                );
+                return Some(
+                    LivenessFailure::new(Liveness::NotConverged, message)
+                        .since(still)
+                        .with_nodes([id]),
+                );
+            }
+        }
+        None
+    }
+
+    /// Fails the run because the deadline after healing has passed.
+    fn fail_unsettled(&mut self, mut missing: LivenessFailure) {
+        let after = squall_trace::text::time(self.world.now() - self.world.phases().healed_at());
+        let healed = match self.world.scenario().limits.heal {
+            Heal::All => "all faults were healed".to_owned(),
+            Heal::Quorum => format!("{} were healed", self.world.phases().healed()),
+        };
+        missing.message = format!("{} ({after} after {healed})", missing.message);
+        self.world.fail_liveness(missing);
+    }
+
+    fn check_final_reads(&mut self) {
+        let failed = self.clients.iter().find_map(Client::failed_read);
+        if failed.is_some() && !self.has_intact_quorum() {
+            self.begin_durability_check();
+        } else if let Some(id) = failed {
+            let message = format!("the final read {id} failed, although the cluster was healed");
+            self.world.fail_liveness(LivenessFailure::new(Liveness::NoRead, message).with_op(id));
+        } else if self.clients.iter().all(Client::has_read_all) {
+            self.world.enter(Phase::FinalWrites);
+            // The network's baseline loss rate still applies, so allow for several operation
+            // timeouts.
+            let tries = 4 * self.world.scenario().workload.op_timeout;
+            self.world.extend_deadline(self.response_deadline() + tries);
+            self.clients.iter_mut().for_each(|client| client.begin_final_write(&mut self.world));
+        }
+    }
+
+    fn check_final_writes(&mut self) {
+        let write = self.clients.iter().find_map(Client::missing_write);
+        if let Some(missing) = write.or_else(|| self.unsettled()) {
+            if self.world.now() >= self.world.phases().deadline() {
+                self.fail_unsettled(missing);
+            }
+            return;
+        }
+        match self.unanswered() {
+            None => self.begin_durability_check(),
+            Some((taken, failure)) if self.world.now() >= taken + self.response_deadline() => {
+                self.world.fail_liveness(failure);
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Returns how long a node may take to reject a request that it cannot serve. It may need
+    /// several election timeouts to find that out.
+    fn response_deadline(&self) -> u64 {
+        let Scenario { limits, .. } = &self.world.scenario();
+        limits.settle.max(self.world.effective_plan().election_timeout().saturating_mul(30))
+    }
+
+    /// Returns the oldest unanswered request on a healed node with its delivery time, if the system
+    /// guarantees a response to every request.
+    fn unanswered(&self) -> Option<(Nanos, LivenessFailure)> {
+        if !self.world.effective_plan().contract.capabilities.always_replies {
+            return None;
+        }
+        let owing =
+            self.cluster.iter().filter(|slot| self.world.phases().healed().contains(slot.id()));
+        let owed = owing.flat_map(|slot| slot.unanswered().iter().map(|owed| (slot.id(), *owed)));
+        let (node, (request, taken)) = owed.min_by_key(|(_, (_, taken))| *taken)?;
+        let id = OpId::of(request);
+        let at = squall_trace::text::time(taken);
+        let message = format!(
+            "n{node} accepted request {id} at {at} and is still running, but never responded"
+        );
+        Some((
+            taken,
+            LivenessFailure::new(Liveness::NoAnswer, message).with_nodes([node]).with_op(id),
+        ))
+    }
+
+    /// Ends the fault phase: clears all faults, and restarts the nodes that are to be healed.
+    fn heal(&mut self) {
+        self.world.end_fault_phase();
+        self.injector().clear_faults();
+        match self.world.scenario().limits.heal {
+            Heal::All => self.heal_nodes(NodeSet::first_n(self.cluster.len())),
+            Heal::Quorum => {
+                let quorum = self.pick_quorum();
+                self.heal_nodes(quorum);
+                self.heal_missing();
+            }
+        }
+        // Let paused nodes process their mailboxes.
+        self.cluster.iter_mut().for_each(|node| node.run_until_blocked(&mut self.world));
+        self.cluster.release_held(&mut self.world);
+    }
+
+    /// Adds `nodes` to the healed set, restarts them if necessary, and isolates all nodes outside
+    /// that set.
+    fn heal_nodes(&mut self, nodes: NodeSet) {
+        self.world.phases_mut().add_healed(nodes);
+        let all = NodeSet::first_n(self.cluster.len());
+        let broken = all.difference(self.world.phases().healed());
+        if !broken.is_empty() {
+            let detail = Box::new(FaultDetail::for_nodes("", broken));
+            let kind = EventKind::FaultStart { fault: UNHEALED, name: "broken".into(), detail };
+            self.world.record(Event::NO_CAUSE, kind);
+        }
+        self.world.network_mut().heal(UNHEALED);
+        for node in broken.iter() {
+            self.world.network_mut().partition(UNHEALED, partition::isolate(node, all));
+        }
+        let only_some = self.world.scenario().limits.heal == Heal::Quorum;
+        for id in nodes.iter() {
+            let status = self.cluster[id].status();
+            if status == NodeLifecycle::Down || only_some && status == NodeLifecycle::Removed {
+                self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
+            }
+        }
+    }
+
+    /// Heals any further nodes that a healed node's configuration needs for a quorum, and restarts
+    /// the deadline. Returns `true` if there were any.
+    fn heal_missing(&mut self) -> bool {
+        if self.world.scenario().limits.heal == Heal::All {
+            return false;
+        }
+        let mut missing = NodeSet::EMPTY;
+        for id in self.world.phases().healed().iter() {
+            let view = self.cluster.view(id);
+            for voters in [view.voters, view.outgoing] {
+                let there = self.world.phases().healed().union(missing);
+                missing = missing.union(self.missing_for_majority(voters, there));
+            }
+        }
+        if missing.is_empty() {
+            return false;
+        }
+        self.heal_nodes(missing);
+        self.cluster.release_held(&mut self.world);
+        self.world.extend_deadline(self.world.scenario().limits.settle);
+        true
+    }
+
+    /// Picks a random majority of the latest configuration, or of both halves of a joint one.
+    fn pick_quorum(&self) -> NodeSet {
+        let (voters, outgoing) = self.world.monitor().configuration();
+        let mut stream = self.world.rng().original().stream(StreamKey::Target(0));
+        let mut order: Vec<NodeId> = voters.union(outgoing).iter().collect();
+        for i in (1..order.len()).rev() {
+            order.swap(i, stream.below(i as u64 + 1) as usize);
+        }
+        let mut quorum = NodeSet::EMPTY;
+        for half in [voters, outgoing] {
+            for &id in &order {
+                if !half.has_majority_in(quorum) && half.contains(id) && self.can_run(id) {
+                    quorum.insert(id);
+                }
+            }
+        }
+        quorum
+    }
+
+    /// Returns the additional voters that are needed to extend the given set to a majority.
+    fn missing_for_majority(&self, voters: NodeSet, there: NodeSet) -> NodeSet {
+        let mut more = NodeSet::EMPTY;
+        for id in voters.difference(there).iter().filter(|&id| self.can_run(id)) {
+            if !voters.has_majority_in(there.union(more)) {
+                more.insert(id);
+            }
+        }
+        more
+    }
+
+    /// Returns `true` if the latest configuration has a quorum of nodes that are running or can
+    /// restart. Membership changes and disk loss can leave it without one, and then no progress is
+    /// required.
+    fn quorum_can_run(&self) -> bool {
+        self.is_quorum(self.cluster.ids(|node| node.is_up() || self.can_run(node.id())))
+    }
+
+    /// Returns `true` if a quorum of nodes has intact disks. Without one, data may be permanently
+    /// lost, and failed reads are not the system's fault.
+    fn has_intact_quorum(&self) -> bool {
+        self.is_quorum(self.cluster.ids(|node| self.can_run(node.id())))
+    }
+
+    fn is_quorum(&self, able: NodeSet) -> bool {
+        let (voters, outgoing) = self.world.monitor().configuration();
+        voters.has_majority_in(able) && (outgoing.is_empty() || outgoing.has_majority_in(able))
+    }
+
+    fn can_run(&self, id: NodeId) -> bool {
+        let node = &self.cluster[id];
+        // A node with a damaged disk may refuse its next start.
+        node.status() != NodeLifecycle::Halted && !node.is_at_risk()
+    }
+
+    /// Starts the final durability check, or ends the run if the check is not applicable.
+    fn begin_durability_check(&mut self) {
+        let shows_logs = self.cluster.exposes_logs();
+        self.world.enter(Phase::DurabilityCheck);
+        if !self.world.effective_plan().allows_restarts() || !shows_logs && !self.quorum_can_run() {
+            return self.world.phases_mut().enter(Phase::Finished);
+        }
+        if !shows_logs {
+            return self.read_back();
+        }
+        self.cluster.read_disks(&mut self.world);
+        self.world.phases_mut().enter(Phase::Finished);
+    }
+
+    /// Cuts the power of all healed nodes, and has the clients read every key after the restart,
+    /// including those of the final writes.
+    fn read_back(&mut self) {
+        for id in self.world.phases().healed().iter() {
+            if self.cluster[id].is_up() {
+                self.cluster[id].crash(&mut self.world, CrashMode::Power, 0, BLACKOUT);
+            }
+        }
+        let tries = 4 * self.world.scenario().workload.op_timeout;
+        self.world.extend_deadline(BLACKOUT + self.world.scenario().limits.settle + tries);
+        let scenario = self.world.scenario();
+        let mut reads = final_reads(&scenario.workload);
+        reads.extend(
+            (1..=scenario.cluster.clients).map(|id| final_write_read(&scenario.workload, id)),
+        );
+        for client in &mut self.clients {
+            client.begin_final_reads(&mut self.world, &reads);
+        }
+    }
+
+    /// Ends the run once the clients have reread all keys, and fails it if they run out of time
+    /// despite an intact quorum.
+    fn check_read_back(&mut self) {
+        let is_over = self.world.now() >= self.world.phases().deadline();
+        if self.clients.iter().all(Client::has_read_all) || is_over && !self.has_intact_quorum() {
+            self.world.phases_mut().enter(Phase::Finished);
+        } else if is_over {
+            let message =
+                "a key could not be read after the final cluster-wide power failure".to_owned();
+            self.world.fail_liveness(LivenessFailure::new(Liveness::NoRead, message));
+        }
+    }
+
+    /// Runs the periodic liveness check of the fault phase, and prunes the history if that is due.
+    fn check_liveness(&mut self) {
+        if !self.world.phases().is_fault_phase() {
+            return;
+        }
+        self.update_links();
+        self.update_node_progress();
+        let now = self.world.now();
+        let monitor = self.world.monitor();
+        if let Some((quorum, bound)) = monitor.due_quorum(now, |id| self.cluster.view(id)) {
+            self.world.counters_mut().demands += 1;
+            if let Some(mut failure) = self.missing_progress(quorum, bound) {
+                failure.message = self.describe_stall(&failure.message, quorum, bound);
+                return self.world.fail_liveness(failure.with_nodes(quorum.iter()));
+            }
+        }
+        if let Some(failure) = self.exceeded_limit() {
+            return self.world.fail_liveness(failure);
+        }
+        self.world.schedule(now + LIVENESS_CHECK_INTERVAL, ScheduledEvent::LivenessCheck);
+        self.world.prune();
+    }
+
+    /// Returns the first kind of progress that `quorum` failed to make within `bound`.
+    fn missing_progress(&mut self, quorum: NodeSet, bound: Nanos) -> Option<LivenessFailure> {
+        let (now, monitor) = (self.world.now(), self.world.monitor());
+        if !monitor.has_answered(now, bound) {
+            let failure = LivenessFailure::new(
+                Liveness::NoProgress,
+                "no client received a response".to_owned(),
+            );
+            return Some(failure.since(monitor.answered.stalled_since));
+        }
+        monitor
+            .requests
+            .find_stall(now, bound)
+            .or_else(|| self.injector().overdue_change(quorum, bound))
+    }
+
+    /// Reports each running node's commit and applied index to the liveness monitor.
+    fn update_node_progress(&mut self) {
+        let (now, events) = (self.world.now(), self.world.events());
+        self.world.monitor_mut().check_answers(now, events);
+        for node in self.cluster.iter() {
+            if let Some(system) = node.system() {
+                self.world.monitor_mut().check_node(now, events, node.id(), &system.status());
+            }
+        }
+    }
+
+    /// Reports the current link states to the liveness monitor.
+    fn update_links(&mut self) {
+        self.world.update_links(|id| self.cluster.view(id));
+    }
+
+    /// Tells the liveness monitor that a fault has started or ended.
+    fn update_fault(&mut self, number: FaultId) {
+        if self.world.effective_plan().skip_reason(number).is_some() {
+            return;
+        }
+        let fault = plan::fault(self.world.plan(), number);
+        let ends = (fault.at + fault.duration).max(self.world.now());
+        self.world
+            .monitor_mut()
+            .register_fault(ends, !Injector::<S>::suspends_liveness(&fault.fault));
+        self.update_links();
+    }
+
+    /// Returns a failure if one of a node's internal tables exceeds its declared bound, which
+    /// indicates a leak or missing backpressure.
+    fn exceeded_limit(&self) -> Option<LivenessFailure> {
+        self.cluster.iter().find_map(|node| {
+            let tables = node.system()?.memory_usage();
+            let max = |table: &MemoryUsage| match table.limit {
+                MemoryLimit::Fixed(max) => max,
+                MemoryLimit::PendingRequests => node.unanswered().len() as u64,
+            };
+            let table = tables.into_iter().find(|table| table.size > max(table))?;
+            let reason = match table.limit {
+                MemoryLimit::Fixed(max) => format!("its declared limit is {max}"),
+                MemoryLimit::PendingRequests => {
+                    format!("it has only {} unanswered requests", node.unanswered().len())
+                }
+            };
+            let message =
+                format!("n{} holds {} {}, but {reason}", node.id(), table.size, table.name);
+            let since = self.world.monitor().node(node.id()).commit.stalled_since;
+            Some(
+                LivenessFailure::new(Liveness::Backlog, message)
+                    .since(since)
+                    .with_nodes([node.id()]),
+            )
+        })
+    }
+
+    /// Extends a liveness message with the available quorum and the state of every running node.
+    fn describe_stall(&self, what: &str, quorum: NodeSet, bound: Nanos) -> String {
+        let waits = self.cluster.iter().filter_map(|node| {
+            let view = node.system()?.status();
+            let since = self.world.monitor().node(node.id()).commit.at;
+            Some(format!("n{} {}", node.id(), describe_node(node.id(), &view, since)))
+        });
+        let waits: Vec<String> = waits.collect();
+        let bound = squall_trace::text::time(bound);
+        format!(
+            "{what}, although {quorum} had been up and connected for {bound}: {}",
+            waits.join("; ")
+        )
+    }
+}
+
+/// Describes a node's role and commit progress. `since` is the time at which its commit index last
+/// changed.
+fn describe_node(id: NodeId, view: &NodeStatus, since: Nanos) -> String {
+    let NodeStatus { term, commit, last_index, leader, .. } = view;
+    let since = squall_trace::text::time(since);
+    let log = format!("(commit index {commit} of {last_index}, unchanged since {since})");
+    match view.role {
+        Role::Leader => format!("is leader in term {term} {log}"),
+        Role::Candidate => format!("is a candidate in term {term} {log}"),
+        Role::PreCandidate => format!("is a pre-candidate in term {term} {log}"),
+        Role::Follower | Role::Learner if *leader == 0 || *leader == id => {
+            format!("has no leader in term {term} {log}")
+        }
+        Role::Follower | Role::Learner => format!("follows n{leader} in term {term} {log}"),
+    }
+}
+
+/// Repeats a run without pruning. Events that the observer has already seen are only hashed, to
+/// verify that both runs match.
+fn rerun_without_pruning<S: System>(
+    scope: &EffectivePlan<'_>,
+    config: &S::Config,
+    (first, shown): (Verdict, Prefix),
+    observer: &mut dyn FnMut(&Event),
+) -> RunReport {
+    let mut hash = RunHash::new();
+    let mut rest = |event: &Event| match event.seq < shown.events {
+        true => hash.update(event),
+        false => observer(event),
+    };
+    let mut world = World::new(scope, &mut rest);
+    world.disable_pruning();
+    let (mut report, _) = simulate::<S>(world, config);
+    // If the second run diverged, its passing says nothing about the first.
+    if hash.value() != shown.hash && !matches!(report.verdict, Verdict::Fail(_)) {
+        report.verdict = match first {
+            Verdict::Unknown(reason) => Verdict::Unknown(format!(
+                "{reason}, and repeating the run produced different events: the system is not \
+                     deterministic"
+            )),
+            first => first,
+        };
+        assert_ne!(report.verdict, Verdict::Pass, "a passing run should not have been repeated");
+    }
+    report
+}
+
+/// The first difference between two runs of the same plan.
+#[derive(Clone, Debug)]
+pub struct Divergence {
+    /// The sequence number of the first event that differs.
+    pub seq: u64,
+    /// The first run's event, or `None` if that run had already ended.
+    pub first: Option<Event>,
+    /// The second run's event, or `None` if that run had already ended.
+    pub second: Option<Event>,
+}
+
+/// Checks that a system is deterministic by running a plan twice in this process and comparing the
+/// events. Returns the report of the first run.
+///
+/// # Errors
+///
+/// Returns the first difference. Typical causes are the wall clock, unseeded randomness and hash
+/// map iteration order.
+pub fn run_twice<S: System>(plan: &Plan, config: &S::Config) -> Result<RunReport, Box<Divergence>> {
+    let mut events = Vec::new();
+    let report = run_system::<S>(plan, config, &mut |event| events.push(event.clone()));
+    let mut events = events.into_iter();
+    let mut divergence = None;
+    run_system::<S>(plan, config, &mut |event| {
+        let first = events.next();
+        if divergence.is_none() && first.as_ref() != Some(event) {
+            divergence = Some(Divergence { seq: event.seq, first, second: Some(event.clone()) });
+        }
+    });
+    let shorter = |event: Event| Divergence { seq: event.seq, first: Some(event), second: None };
+    match divergence.or_else(|| events.next().map(shorter)) {
+        None => Ok(report),
+        Some(divergence) => Err(Box::new(divergence)),
     }
 }

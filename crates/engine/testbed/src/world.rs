@@ -5,34 +5,50 @@
 //! messages and record what happened. It also enforces the run's limits and produces the final
 //! [`RunReport`].
 
-mod due;
-mod fold;
-mod limits;
-mod report;
-mod send;
 mod transport;
 
-use squall_checker::InitialMembers;
-use squall_history::Violation;
-use squall_scenario::{Plan, RandomSource, Scenario};
-use squall_sim::{EventQueue, KeyedRng, Network};
-use squall_system::{Nanos, NodeId, NodeSet, NodeStatus, RaftEvent};
-use squall_trace::{Event, EventKind, FaultId};
+use std::collections::BTreeMap;
 
-use crate::chances::RunRng;
-use crate::contract::EffectivePlan;
+use squall_checker::{InitialMembers, ReachedPoint};
+use squall_history::linearizability::SearchLimits;
+use squall_history::{History, OpId, Violation};
+use squall_scenario::{Plan, RandomSource, Reseed, Scenario};
+use squall_sim::network::MessageInfo;
+use squall_sim::{EventQueue, KeyedRng, Network, StreamKey};
+use squall_system::{
+    ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent,
+    Reply, Request, RequestId,
+};
+use squall_trace::{DropReason, Event, EventKind, FaultId, Histogram, MessageId, Verdict};
+
+use crate::checks::Liveness;
+use crate::contract::{EffectivePlan, Unsupported};
 use crate::counters::Counters;
+use crate::liveness::LivenessFailure;
 use crate::liveness::LivenessMonitor;
-use crate::nemesis::missed::{MissReason, MissTracker};
+use crate::nemesis::missed;
+use crate::nemesis::missed::{MissReason, MissTracker, MissedFault};
 use crate::phase::{Phase, PhaseState};
-use crate::record::Recorder;
-pub(crate) use due::{ScheduledEvent, ScheduledNodeEvent};
-use limits::Steps;
-use report::ChosenLoss;
-pub use report::RunReport;
-pub(crate) use send::{request_id, split_request_id};
-pub(crate) use transport::Arrival;
+use crate::record::{Prefix, Recorder};
 use transport::Transport;
+
+pub(crate) use transport::Arrival;
+
+/// The nominal size of a request or reply, for bandwidth accounting.
+const REQUEST_BYTES: u32 = 100;
+
+/// The number of steps at one instant of virtual time above which the run is in a livelock.
+const INSTANT_STEPS_MAX: u64 = 1_000_000;
+
+/// The virtual time before the first pruning. Shorter runs never have to be repeated.
+const PRUNE_AFTER: Nanos = 60_000_000_000;
+
+/// The virtual time between two prunings.
+const PRUNE_INTERVAL: Nanos = 5_000_000_000;
+
+/// The reason why a run that exercised no meaningful check is inconclusive.
+const VACUOUS: &str = "the run tested nothing: no write succeeded, and no node reported a vote or a log entry; \
+     check that `workload.mix` includes writes";
 
 /// The shared environment of a simulation whose nodes exchange messages of type `M`.
 pub(crate) struct World<'a, M> {
@@ -76,7 +92,7 @@ impl<'a, M> World<'a, M> {
             chosen_loss: ChosenLoss::default(),
             liveness: None,
             cut_off: None,
-            prune_at: fold::PRUNE_AFTER,
+            prune_at: PRUNE_AFTER,
             rng: RunRng::new(rng, plan.reseed),
         }
     }
@@ -251,4 +267,439 @@ pub(crate) fn voters(plan: &Plan) -> NodeSet {
 pub(crate) fn learners(plan: &Plan) -> NodeSet {
     let cluster = &plan.scenario.cluster;
     NodeSet::first_n(cluster.nodes + cluster.learners).difference(voters(plan))
+}
+
+/// An entry in the simulation's event queue.
+pub(crate) enum ScheduledEvent<M> {
+    /// A peer message reaches its receiver.
+    Arrival(Arrival<M>),
+    /// A request reaches a node.
+    Request { to: NodeId, id: RequestId, request: Box<Request>, cause: u64 },
+    /// A reply reaches a client or the nemesis.
+    Reply { id: RequestId, from: NodeId, reply: Box<Reply>, cause: u64 },
+    /// An event for one incarnation of a node. It is ignored if that incarnation has ended.
+    Node { node: NodeId, incarnation: u64, due: ScheduledNodeEvent<M> },
+    /// A client wakes up to start an operation, retry or time out.
+    Client { client: ClientId },
+    /// The nemesis retries an administrative request.
+    Admin { index: usize },
+    /// The disks are backed up for a later `restore` fault.
+    Backup(FaultId),
+    /// A planned fault starts.
+    FaultStart(FaultId),
+    /// A planned fault ends.
+    FaultEnd(FaultId),
+    /// A flapping partition toggles.
+    Flap { fault: FaultId },
+    /// A crashed node restarts.
+    Restart { node: NodeId, incarnation: u64 },
+    /// A removed node restarts if another node still counts it as a member.
+    Recall { node: NodeId, incarnation: u64 },
+    /// The simulation checks whether the current phase is complete.
+    PhaseCheck,
+    /// The periodic liveness check runs.
+    LivenessCheck,
+}
+
+/// A scheduled event for a running node.
+pub(crate) enum ScheduledNodeEvent<M> {
+    /// A timer fires.
+    Timer { generation: u64 },
+    /// The node's blocking effect or pending latency is over.
+    EffectDone,
+    /// The latency of a submitted disk operation is over.
+    Submitted,
+    /// The transport reports a delivery result or a change in link state.
+    Notice { input: Box<Input<M>>, cause: u64 },
+    /// The node's uptime in a crash loop expires.
+    CrashAgain,
+    /// The deadline for a graceful stop expires.
+    StopOverdue,
+}
+
+/// Returns a client's network address, which lies above all node ids.
+fn client_endpoint(client: u64) -> u64 {
+    64 + client
+}
+
+impl<M> World<'_, M> {
+    /// Sends a peer message. If it is dropped immediately, returns the sequence number of the drop
+    /// event.
+    #[inline]
+    pub(crate) fn send(
+        &mut self,
+        (from, to): (NodeId, NodeId),
+        message: M,
+        summary: MessageSummary,
+        report: Option<u64>,
+        cause: u64,
+    ) -> Option<u64>
+    where
+        M: Clone,
+    {
+        let load = MessageInfo { bytes: summary.bytes, kind: summary.kind as u8 };
+        let sent = self.transport.network_mut().send(self.queue.now(), from, to, load);
+        let id = MessageId { from, to, number: sent.number };
+        let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary));
+        let (kind, damage) = (summary.kind, sent.outcome.corruption);
+        let arrival =
+            Arrival { message: id, kind, body: message, cause, report, corruption: damage };
+        let own = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
+        if u64::from(summary.bytes)
+            > own.min(self.effective_plan.contract.link.max_message_bytes.into())
+        {
+            return Some(self.drop_message(&arrival, DropReason::Size, 0));
+        }
+        if let Some(lost) = sent.outcome.lost {
+            let (reason, fault) = match lost {
+                squall_sim::LossCause::Random => (DropReason::Loss, 0),
+                squall_sim::LossCause::Partition(fault) => (DropReason::Partition, fault),
+                squall_sim::LossCause::Backlog => (DropReason::Queue, 0),
+            };
+            return Some(self.drop_message(&arrival, reason, fault));
+        }
+        if let Some(at) = sent.outcome.duplicate {
+            self.record(cause, EventKind::Duplicate { message: id, kind });
+            let copy =
+                Arrival { body: arrival.body.clone(), report: None, corruption: None, ..arrival };
+            self.queue.push(at, ScheduledEvent::Arrival(copy));
+        }
+        if damage.is_some() {
+            self.record(cause, EventKind::Corrupt { message: id, kind });
+        }
+        let at = sent.outcome.arrival.expect("a message that is not lost has an arrival time");
+        self.queue.push(at, ScheduledEvent::Arrival(arrival));
+        None
+    }
+
+    /// Records that a message was dropped, and returns the event's sequence number.
+    pub(crate) fn drop_message(
+        &mut self,
+        lost: &Arrival<M>,
+        reason: DropReason,
+        fault: FaultId,
+    ) -> u64 {
+        let Arrival { message, kind, cause, .. } = *lost;
+        self.record(cause, EventKind::Drop { message, kind, why: reason, fault })
+    }
+
+    /// Records that a message was received, and returns the event's sequence number.
+    pub(crate) fn receive(&mut self, arrival: &Arrival<M>) -> u64 {
+        let Arrival { message, kind, cause, .. } = *arrival;
+        self.recorder.counters.reordered += u64::from(self.transport.is_overtaken(message));
+        self.record_by(|recorder| recorder.record_receive(cause, message, kind))
+    }
+
+    /// Sends a client's request to a node.
+    pub(crate) fn send_request(
+        &mut self,
+        client: u64,
+        to: NodeId,
+        id: RequestId,
+        request: Request,
+        cause: u64,
+    ) {
+        let now = self.now();
+        let sent =
+            self.transport.network_mut().send(now, client_endpoint(client), to, REQUEST_BYTES);
+        if let Some(at) = sent.outcome.arrival {
+            self.queue
+                .push(at, ScheduledEvent::Request { to, id, request: Box::new(request), cause });
+        }
+    }
+
+    /// Sends a node's reply to the client that made the request.
+    pub(crate) fn reply(&mut self, from: NodeId, id: RequestId, reply: Reply, cause: u64) {
+        let now = self.now();
+        let (client, _, _) = split_request_id(id);
+        let sent =
+            self.transport.network_mut().send(now, from, client_endpoint(client), REQUEST_BYTES);
+        if let Some(at) = sent.outcome.arrival {
+            self.queue.push(at, ScheduledEvent::Reply { id, from, reply: Box::new(reply), cause });
+        }
+    }
+
+    /// Returns `false` and ends the run if it has to stop early. Exceeding a limit makes the run
+    /// inconclusive, while a livelock fails it.
+    pub(crate) fn is_within_limits(&mut self) -> bool {
+        let limits = &self.plan.scenario.limits;
+        if limits.stop_on_violation && self.recorder.has_violation(limits.check_max) {
+            return self.cut_off(None);
+        }
+        let now = || squall_trace::text::time(self.queue.now());
+        if self.steps.within_instant > INSTANT_STEPS_MAX {
+            let message = format!(
+                "livelock: the simulation took {INSTANT_STEPS_MAX} steps at {} without time \
+                     advancing",
+                now()
+            );
+            let newest = self.recorder.events() - 1;
+            self.fail_liveness(
+                LivenessFailure::new(Liveness::Livelock, message).since(Some(newest)),
+            );
+            return false;
+        }
+        let (what, max) = if self.recorder.events() > limits.events_max {
+            ("events", limits.events_max)
+        } else if self.steps.total > limits.steps_max {
+            ("steps", limits.steps_max)
+        } else {
+            return true;
+        };
+        let reason = format!(
+            "the run exceeded its limit of {max} {what} at {}; increase `limits.{what}-max`",
+            now()
+        );
+        self.cut_off(Some(reason))
+    }
+
+    /// Ends the run early. Always returns `false`, for the caller to pass on.
+    fn cut_off(&mut self, reason: Option<String>) -> bool {
+        self.cut_off = reason;
+        self.recorder.checker.stop();
+        self.phases.enter(Phase::Finished);
+        false
+    }
+
+    /// Records a liveness violation and ends the run.
+    ///
+    /// The violation cites the event at which the stall was noticed. Failing that, it cites the
+    /// invocation of the affected operation or the start of the phase.
+    pub(crate) fn fail_liveness(&mut self, failure: LivenessFailure) {
+        if self.recorder.checker.is_pruned() {
+            // The invocation to cite may have been pruned, so the run has to be repeated.
+            self.recorder.events.abandon();
+        }
+        let LivenessFailure { kind, message, since, nodes, ops } = failure;
+        let invoked = |id: &OpId| Some(self.recorder.history.find(*id)?.invoked_seq);
+        let since = since.or_else(|| ops.first().and_then(invoked));
+        let core = vec![since.unwrap_or(self.phases.since())];
+        let at = self.now();
+        let violation = Violation { at, ops, nodes, core, ..Violation::new(kind, message) };
+        self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
+        self.liveness.get_or_insert(violation);
+        self.phases.enter(Phase::Finished);
+    }
+
+    /// Returns the linearizability search budget, and whether this seed may use the log order as a
+    /// witness.
+    fn check_limits(&self) -> SearchLimits {
+        let limits = &self.plan.scenario.limits;
+        let witness = self.rng.original().stream(StreamKey::LogOrder).chance(limits.witness);
+        SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
+    }
+
+    /// Disables pruning for this run.
+    pub(crate) fn disable_pruning(&mut self) {
+        self.prune_at = Nanos::MAX;
+    }
+
+    /// Drops checked operations and compacted log entries from the checker, if pruning is due.
+    ///
+    /// Without pruning, memory use would grow with the length of the run. Pruning records no events
+    /// and doesn't affect any random choice, so the trace is the same with and without it. If an
+    /// already pruned run can no longer pass, this ends it early so that it can be repeated with
+    /// its full history.
+    pub(crate) fn prune(&mut self) {
+        if self.now() <= self.prune_at || self.scenario().limits.stop_on_violation {
+            return;
+        }
+        self.prune_at = self.now() + PRUNE_INTERVAL;
+        let limits = self.check_limits();
+        // Compacted entries can reappear, because the log is deleted in whole segments and a crash
+        // can undo the last compaction.
+        let compacted_max = self.effective_plan.compacted_entries_max();
+        let checker = &mut self.recorder.checker;
+        if checker.may_pass() {
+            checker.prune(&mut self.recorder.history, limits, compacted_max);
+        } else if checker.is_pruned() {
+            self.recorder.events.abandon();
+            self.phases.enter(Phase::Finished);
+        }
+    }
+
+    /// Updates the statistics after a crash.
+    pub(crate) fn count_loss(&mut self, loss: &squall_sim::PowerLossReport) {
+        self.chosen_loss.outcomes = self.chosen_loss.outcomes.max(loss.outcomes);
+        self.recorder.counters.lost_names += u64::from(loss.lost_names);
+    }
+
+    /// Records the effect that would have followed a power failure with a specified outcome.
+    pub(crate) fn set_next_effect(&mut self, next: Option<EffectKind>) {
+        self.chosen_loss.next_effect = next;
+    }
+
+    /// Runs the final checks and builds the report. If the run has to be repeated without pruning,
+    /// also returns the prefix that the observer has seen.
+    pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
+        let at = self.queue.now();
+        let history = std::mem::take(&mut self.recorder.history).finish();
+        let missed = std::mem::take(&mut self.recorder.misses).report(self.plan);
+        let mut counters = self.recorder.counters.clone();
+        counters.outside = missed.iter().filter(|fault| fault.unsupported).count() as u64;
+        counters.missed = missed.len() as u64 - counters.outside;
+        let coverage = self.recorder.coverage.reached();
+        let mut exercised = self.recorder.exercised;
+        exercised.finish(&history);
+        let was_asked = self.phases.healed_at() > 0 || counters.demands > 0;
+        let limits = self.check_limits();
+        let has_pruned = self.recorder.checker.is_pruned();
+        let checked = self.recorder.checker.finish(&history, limits);
+        if has_pruned && checked != Verdict::Pass {
+            self.recorder.events.abandon();
+        }
+        self.recorder.events.add_verdict(&checked);
+        let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
+        let verdict = match (checked, self.liveness) {
+            (Verdict::Fail(found), late) => Verdict::Fail(found.into_iter().chain(late).collect()),
+            (_, Some(late)) => Verdict::Fail(vec![late]),
+            (Verdict::Unknown(reason), None) => Verdict::Unknown(self.cut_off.unwrap_or(reason)),
+            (Verdict::Pass, None) => {
+                let reason = self.cut_off.or_else(|| missed::inconclusive(&missed));
+                let reason = reason.or_else(|| exercised.is_vacuous().then(|| VACUOUS.to_owned()));
+                reason.map_or(Verdict::Pass, Verdict::Unknown)
+            }
+        };
+        let report = RunReport {
+            verdict,
+            hash,
+            events,
+            steps: self.steps.total,
+            end_time: at,
+            counters,
+            coverage,
+            exercised: exercised.iter().chain([("liveness", was_asked)]).collect(),
+            history: (!has_pruned).then_some(history),
+            recovery: self.phases.recovery(),
+            recoveries: self.recorder.liveness.recoveries,
+            missed,
+            crash_outcomes: self.chosen_loss.outcomes,
+            next_effect: self.chosen_loss.next_effect,
+            unsupported: self.effective_plan.unsupported.clone(),
+            knobs: self.plan.knobs.clone(),
+        };
+        (report, self.recorder.events.abandoned)
+    }
+}
+
+/// Packs a client id, an operation number and an attempt number into a request id.
+pub(crate) fn request_id(client: u64, number: u64, attempt: u32) -> RequestId {
+    assert!(client < 1 << 24 && number < 1 << 28, "too many clients or operations");
+    client << 40 | number << 12 | u64::from(attempt.min(0xfff))
+}
+
+/// Unpacks a request id into its client id, operation number and attempt number.
+pub(crate) fn split_request_id(id: RequestId) -> (u64, u64, u32) {
+    let OpId { client, number } = OpId::of(id);
+    (client, number, (id & 0xfff) as u32)
+}
+
+/// Counts simulation steps, in total and at the current instant.
+#[derive(Default)]
+struct Steps {
+    total: u64,
+    /// The virtual time of the latest step.
+    instant: Nanos,
+    within_instant: u64,
+}
+
+impl Steps {
+    fn count(&mut self, now: Nanos) {
+        self.total += 1;
+        self.within_instant = if now == self.instant { self.within_instant + 1 } else { 0 };
+        self.instant = now;
+    }
+}
+
+/// The verdict and statistics of a run.
+#[derive(Clone, Debug)]
+pub struct RunReport {
+    /// Whether the run passed, failed or was inconclusive.
+    pub verdict: Verdict,
+    /// The hash of all events. Identical runs have identical hashes.
+    pub hash: u64,
+    /// The number of events recorded.
+    pub events: u64,
+    /// The number of simulation steps, one per entry taken from the event queue.
+    pub steps: u64,
+    /// The virtual time at which the run ended, in nanoseconds.
+    pub end_time: Nanos,
+    /// Counts of the notable events in the run.
+    pub counters: Counters,
+    /// The coverage points that the run reached.
+    pub coverage: Vec<ReachedPoint>,
+    /// The name of each check, and whether the run produced anything for it to verify.
+    pub exercised: Vec<(&'static str, bool)>,
+    /// The client history, or `None` if it was pruned. Failing runs always have their full history.
+    pub history: Option<History>,
+    /// The virtual time from healing to convergence in nanoseconds, or 0 if the cluster did not
+    /// converge.
+    pub recovery: Nanos,
+    /// The recovery times during the fault phase, each from a quorum becoming available to its
+    /// first response.
+    pub recoveries: Histogram,
+    /// The planned faults that had no effect.
+    pub missed: Vec<MissedFault>,
+    /// The number of possible outcomes of a power failure whose outcome the plan specifies, or 0 if
+    /// there was none.
+    pub crash_outcomes: u64,
+    /// The effect that would have immediately followed such a power failure, if any. The exhaustive
+    /// crash test uses it to skip equivalent crash points.
+    pub next_effect: Option<EffectKind>,
+    /// The settings and faults that were skipped because the system doesn't support them, with
+    /// their counts.
+    pub unsupported: BTreeMap<Unsupported, u64>,
+    /// The per-seed parameters, copied from [`squall_scenario::Plan::knobs`].
+    pub knobs: Vec<(String, u64)>,
+}
+
+/// Details of a power failure with a specified outcome, collected for the exhaustive crash test.
+#[derive(Default)]
+struct ChosenLoss {
+    outcomes: u64,
+    next_effect: Option<EffectKind>,
+}
+
+/// The run's source of randomness, which can switch to a second seed partway through (see
+/// [`crate::explore`]).
+pub(crate) struct RunRng {
+    original: KeyedRng,
+    /// The RNG for the second seed, once the switch has happened.
+    branch: Option<KeyedRng>,
+    reseed: Option<Reseed>,
+}
+
+impl RunRng {
+    pub(crate) fn new(first: KeyedRng, reseed: Option<Reseed>) -> Self {
+        RunRng { original: first, branch: None, reseed }
+    }
+
+    /// Returns the RNG for the run's original seed, even after a switch.
+    pub(crate) fn original(&self) -> &KeyedRng {
+        &self.original
+    }
+
+    /// Returns the RNG that `source` currently uses.
+    pub(crate) fn for_source(&self, source: RandomSource) -> &KeyedRng {
+        match &self.branch {
+            Some(branch) if self.reseeds(source) => branch,
+            _ => &self.original,
+        }
+    }
+
+    /// Switches to the second seed if its time has come. Returns `true` if this call made the
+    /// switch.
+    #[inline]
+    pub(crate) fn switch_if_due(&mut self, now: Nanos) -> bool {
+        let event = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
+        if let Some(reseed) = event {
+            self.branch = Some(KeyedRng::new(reseed.seed));
+        }
+        event.is_some()
+    }
+
+    /// Returns `true` if the switch applies to `source`.
+    pub(crate) fn reseeds(&self, source: RandomSource) -> bool {
+        self.reseed.is_some_and(|reseed| reseed.only.is_none_or(|only| only == source))
+    }
 }

@@ -1,15 +1,21 @@
 //! Selection of the links and nodes that a fault affects.
 
+use std::fmt;
+
 use serde_json::{Value as Json, json};
 use squall_sim::RngStream;
 use squall_system::{NodeId, NodeSet};
 use squall_trace::closest_match;
 
-use super::field::FaultField;
-use super::{Target, ends};
+use crate::faults::field::FaultField;
+use crate::parse::reader::parse_node;
 use crate::parse::reader::{Reader, Table};
-use crate::parse::source::{Node, Value};
-use crate::schema::build::{one_or_more, reference};
+use crate::parse::source::{Node, Span, Value};
+use crate::schema::build::{described, one_or_more, reference};
+
+/// The keys that select links by their endpoints. They are mutually exclusive, except that `from`
+/// and `to` can be combined.
+pub(crate) const ENDPOINT_KEYS: [&str; 4] = ["groups", "pairs", "from", "to"];
 
 /// A set of directed links between nodes. The variants are described for a partition, which cuts
 /// the selected links.
@@ -89,9 +95,9 @@ impl LinkShape {
     /// Parses a shape given either by name or as a table of endpoints.
     pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
         if matches!(node.value, Value::Table(_)) {
-            let table = reader.table(node, "this shape", &ends::KEYS);
-            let key = ends::key(reader, table, &[])?;
-            return ends::read(reader, table, key);
+            let table = reader.table(node, "this shape", &ENDPOINT_KEYS);
+            let key = endpoint_key(reader, table, &[])?;
+            return read_endpoints(reader, table, key);
         }
         let text = reader.text(node)?;
         if let Some(shape) = PLAIN.into_iter().find(|shape| shape.name() == text) {
@@ -117,7 +123,7 @@ impl LinkShape {
     pub(super) fn write_one(&self) -> Json {
         let mut table = json!({});
         match self {
-            named if ends::write(named, &mut table) => table,
+            named if write_endpoints(named, &mut table) => table,
             LinkShape::Isolate(target) | LinkShape::Mute(target) | LinkShape::Deaf(target) => {
                 format!("{}-{target}", self.name()).into()
             }
@@ -127,15 +133,15 @@ impl LinkShape {
 
     /// Parses a fault's link selection, given by `shape` or by the endpoint keys.
     pub(super) fn read(reader: &mut Reader, table: Table<'_>) -> Option<LinkShape> {
-        match ends::key(reader, table, &["shape"])? {
+        match endpoint_key(reader, table, &["shape"])? {
             "shape" => reader.optional(table, "shape", LinkShape::read_one),
-            key => ends::read(reader, table, key),
+            key => read_endpoints(reader, table, key),
         }
     }
 
     /// Serializes the shape into a fault's table, as the inverse of [`Shape::read`].
     pub(super) fn write(&self, table: &mut Json) {
-        if !ends::write(self, table) {
+        if !write_endpoints(self, table) {
             table["shape"] = self.write_one();
         }
     }
@@ -178,7 +184,7 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         match is_swarm {
             true => vec![("shape", one_or_more(reference("shape")))],
-            false => [ends::schemas().to_vec(), vec![("shape", reference("shape"))]].concat(),
+            false => [endpoint_schemas().to_vec(), vec![("shape", reference("shape"))]].concat(),
         }
     }
 
@@ -207,5 +213,226 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
 
     fn pin_target(shape: &mut LinkShape, node: NodeId) {
         shape.pin_target(node);
+    }
+}
+
+/// Returns the schemas of the endpoint keys.
+pub(crate) fn endpoint_schemas() -> [(&'static str, Json); 4] {
+    let ends = |description| described(one_or_more(reference("target")), description);
+    let from = "The sending ends of the selected links. Default: all nodes.";
+    [
+        ("groups", reference("groups")),
+        ("pairs", reference("pairs")),
+        ("from", ends(from)),
+        ("to", ends("The receiving ends of the selected links. Default: all nodes.")),
+    ]
+}
+
+/// Returns the one endpoint key, or key from `others`, that the table contains. Reports an error if
+/// there is none or more than one.
+pub(super) fn endpoint_key(
+    reader: &mut Reader,
+    table: Table<'_>,
+    others: &[&'static str],
+) -> Option<&'static str> {
+    let has_only_to = table.get("from").is_none() && table.get("to").is_some();
+    let end = if has_only_to { "to" } else { "from" };
+    reader.exactly_one(table, &[&["groups", "pairs", end], others].concat())
+}
+
+/// Parses the shape under `key`, which must be an endpoint key.
+pub(super) fn read_endpoints(
+    reader: &mut Reader,
+    table: Table<'_>,
+    key: &str,
+) -> Option<LinkShape> {
+    match key {
+        "groups" => reader.optional(table, "groups", groups),
+        "pairs" => reader.optional(table, "pairs", pairs),
+        _ => {
+            let mut ends = |key| match table.get(key) {
+                Some(node) => reader.nonempty_list(node, Target::read_one),
+                None => Some(vec![Target::All]),
+            };
+            let (from, to) = (ends("from"), ends("to"));
+            Some(LinkShape::FromTo(from?, to?))
+        }
+    }
+}
+
+/// Serializes a shape that names its endpoints. Returns `false` for any other shape.
+pub(super) fn write_endpoints(shape: &LinkShape, table: &mut Json) -> bool {
+    let name = |id: &NodeId| format!("n{id}");
+    match shape {
+        LinkShape::Groups(groups) => {
+            let group = |group: &NodeSet| group.iter().map(|id| name(&id)).collect::<Vec<_>>();
+            table["groups"] = groups.iter().map(group).collect();
+        }
+        LinkShape::Pairs(pairs) => {
+            table["pairs"] = pairs.iter().map(|(a, b)| json!([name(a), name(b)])).collect();
+        }
+        LinkShape::FromTo(from, to) => {
+            table["from"] = from.iter().map(Target::to_string).collect();
+            table["to"] = to.iter().map(Target::to_string).collect();
+        }
+        _ => return false,
+    }
+    true
+}
+
+/// Parses a list of disjoint groups of nodes.
+fn groups(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
+    let Value::List(lists) = &node.value else {
+        reader.wrong_type(node, "a list of groups, such as [[\"n1\", \"n2\"], [\"n3\"]]");
+        return None;
+    };
+    if lists.is_empty() {
+        reader.error(
+            "S024",
+            "`groups` is empty".to_owned(),
+            node.span,
+            "expected at least one group",
+        );
+    }
+    let mut seen = NodeSet::EMPTY;
+    let mut groups = Vec::new();
+    for list in lists {
+        let mut group = NodeSet::EMPTY;
+        reader.nonempty_list(list, |reader, node| {
+            let id = reader.node_id(node)?;
+            if seen.contains(id) {
+                let message = format!("node `n{id}` appears more than once in `groups`");
+                reader.error("S027", message, node.span, "again");
+            }
+            seen.insert(id);
+            group.insert(id);
+            Some(id)
+        })?;
+        groups.push(group);
+    }
+    Some(LinkShape::Groups(groups))
+}
+
+/// Parses a list of node pairs.
+fn pairs(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
+    let Value::List(lists) = &node.value else {
+        reader.wrong_type(node, "a list of pairs, such as [[\"n1\", \"n2\"]]");
+        return None;
+    };
+    if lists.is_empty() {
+        reader.error(
+            "S024",
+            "`pairs` is empty".to_owned(),
+            node.span,
+            "expected at least one pair",
+        );
+    }
+    let pair = |reader: &mut Reader, list: &Node| {
+        let Value::List(ends) = &list.value else {
+            reader.wrong_type(list, "a pair of nodes, such as [\"n1\", \"n2\"]");
+            return None;
+        };
+        let ids: Option<Vec<NodeId>> = ends.iter().map(|end| reader.node_id(end)).collect();
+        match ids?[..] {
+            [a, b] if a != b => Some((a, b)),
+            _ => {
+                let message = "invalid pair of nodes".to_owned();
+                reader.error("S027", message, list.span, "expected two different nodes");
+                None
+            }
+        }
+    };
+    let pairs: Option<Vec<_>> = lists.iter().map(|list| pair(reader, list)).collect();
+    pairs.map(LinkShape::Pairs)
+}
+
+/// The node or nodes that a fault affects, resolved when the fault starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// A specific node.
+    Node(NodeId),
+    /// The leader with the highest term, or a random running node if there is no leader.
+    Leader,
+    /// A random running node other than the leader.
+    Follower,
+    /// A random running node.
+    Any,
+    /// All running nodes.
+    All,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Target::Node(id) => return write!(f, "n{id}"),
+            Target::Leader => "leader",
+            Target::Follower => "follower",
+            Target::Any => "any",
+            Target::All => "all",
+        })
+    }
+}
+
+impl Target {
+    /// Parses a target from `text`, reporting errors at `span`.
+    pub(super) fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<Target> {
+        if let Some(id) = parse_node(text) {
+            return reader.known_node(id, span).map(Target::Node);
+        }
+        let roles = [Target::Leader, Target::Follower, Target::Any, Target::All];
+        let found = roles.into_iter().find(|role| role.to_string() == text);
+        if found.is_none() {
+            let label =
+                "expected a node such as \"n2\", or \"leader\", \"follower\", \"any\" or \"all\"";
+            reader.error("S023", format!("invalid target `{text}`"), span, label);
+        }
+        found
+    }
+
+    pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<Target> {
+        let text = reader.text(node)?;
+        Target::parse(reader, &text, node.span)
+    }
+}
+
+/// The `target` key. A scripted fault can use `node` instead.
+impl FaultField for Target {
+    type Range = Vec<Target>;
+    type One = Target;
+
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        match is_swarm {
+            true => vec![("target", one_or_more(reference("target")))],
+            false => vec![("node", reference("node")), ("target", reference("target"))],
+        }
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Target>> {
+        let targets = reader.optional(table, "target", |r, n| r.nonempty_list(n, Target::read_one));
+        Some(targets.unwrap_or_else(|| vec![Target::Any]))
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Target> {
+        match reader.exactly_one(table, &["node", "target"]) {
+            Some("node") => reader.optional(table, "node", Reader::node_id).map(Target::Node),
+            _ => reader.optional(table, "target", Target::read_one),
+        }
+    }
+
+    fn write_range(targets: &Vec<Target>, table: &mut Json) {
+        table["target"] = targets.iter().map(Target::to_string).collect();
+    }
+
+    fn write(target: &Target, table: &mut Json) {
+        let key = if matches!(target, Target::Node(_)) { "node" } else { "target" };
+        table[key] = target.to_string().into();
+    }
+
+    fn draw(targets: &Vec<Target>, stream: &mut RngStream) -> Target {
+        *stream.pick(targets)
+    }
+
+    fn pin_target(target: &mut Target, node: NodeId) {
+        *target = Target::Node(node);
     }
 }

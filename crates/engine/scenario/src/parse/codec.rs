@@ -12,10 +12,10 @@ use squall_system::options::{
     INT_MAX, OptionField, OptionKind, OptionType, OptionValue as Plain, Options, Ppm,
 };
 
-use super::delay::{delay, write_delay};
 use super::quantity::{write_duration, write_ppm};
 use super::reader::{Reader, Table};
 use super::source::Node;
+use crate::parse::quantity::{delay, write_delay};
 use crate::schema::build::{described, object, one_of, reference, table};
 
 /// The parser, serializer and schema of one type of value. Serialized values must parse back

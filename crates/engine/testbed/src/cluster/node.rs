@@ -26,22 +26,50 @@
 //! The disk and the clock survive a restart. Scheduled events carry the node's incarnation number,
 //! so events for an earlier incarnation are ignored.
 
-use std::cell::RefCell;
+use std::cell::{Ref, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use squall_scenario::{CrashMode, EffectClass, EffectStage};
-use squall_sim::{Disk, RngStream, SharedDisk};
+use squall_history::OpId;
+use squall_scenario::{CRASH_EFFECTS, CrashMode, EffectClass, EffectStage, RandomSource};
+use squall_sim::{Disk, RngStream, SharedDisk, StreamKey};
+use squall_system::options::SECOND;
 use squall_system::{
-    ConfigOverrides, Effect, Effects, Input, Nanos, NodeId, RequestId, Role, System,
+    ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, Effects, FileEffect,
+    Halt, HaltReason, Input, Nanos, NodeId, RaftEvent, Refusal, Reply, Request, RequestId, Role,
+    System, Timer,
 };
-use squall_trace::FaultId;
+use squall_trace::{CrashKind, Event, EventKind, FaultId, PanicInfo};
 
-use super::clock::Clock;
-use super::submissions::Submissions;
-use super::timers::Timers;
+use crate::cluster::clock::Clock;
+use crate::cluster::timers::Timers;
 use crate::panics::guard;
+use crate::plan;
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
+
+/// The interval at which a one-shot timer is retried while timers are stalled.
+const STALLED_RETRY: Nanos = 1_000_000;
+
+/// The delay before a sender learns that a message was not delivered.
+const LOSS_REPORT_DELAY: u64 = 200_000_000;
+
+/// The delay before a sender learns of a successful delivery or a change in link state.
+const DELIVERY_REPORT_DELAY: u64 = 1_000_000;
+
+/// The interval between checks of whether a removed node has to be restarted.
+pub(super) const RECALL_INTERVAL: Nanos = 500_000_000;
+
+/// The delay before a supervisor restarts a node that exited after a disk error.
+const SUPERVISOR_DELAY: u64 = 500_000_000;
+
+/// The time that a node has for a graceful stop before it is killed.
+const STOP_TIMEOUT: Nanos = 5_000_000_000;
+
+/// The number of random words reserved for each iteration of a crash loop.
+const WORDS_PER_ITERATION: u64 = 8;
+
+/// The number of iterations per node after which a crash loop reuses its random words.
+const MAX_ITERATIONS: u64 = 1 << 20;
 
 /// The lifecycle state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -294,5 +322,1077 @@ impl<S: System> SimNode<S> {
     #[inline(always)]
     pub(super) fn post(&mut self, input: Input<S::Message>, cause: u64) {
         self.mailbox.push_back(QueuedInput { input, cause });
+    }
+
+    /// Handles an event that was scheduled for the node's current incarnation.
+    #[inline]
+    pub(crate) fn wake(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        event: ScheduledNodeEvent<S::Message>,
+    ) {
+        match event {
+            ScheduledNodeEvent::Timer { generation } => self.fire_timer(world, generation),
+            ScheduledNodeEvent::EffectDone => self.effect_done(world),
+            ScheduledNodeEvent::Submitted => self.submitted_done(world),
+            ScheduledNodeEvent::Notice { input, cause } => self.handle_input(world, *input, cause),
+            ScheduledNodeEvent::CrashAgain => self.crash_again(world),
+            ScheduledNodeEvent::StopOverdue => self.stop_overdue(world),
+        }
+    }
+
+    /// Queues an input, and processes it immediately unless the node is blocked.
+    #[inline(always)]
+    pub(super) fn handle_input(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        input: Input<S::Message>,
+        cause: u64,
+    ) {
+        self.post(input, cause);
+        self.run_until_blocked(world);
+    }
+
+    /// Delivers a peer message, bypassing the mailbox if the node is idle.
+    #[inline]
+    pub(super) fn handle_message(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        from: NodeId,
+        message: S::Message,
+        cause: u64,
+    ) {
+        let input = move || Input::Message { from, message };
+        if !self.is_idle() {
+            return self.handle_input(world, input(), cause);
+        }
+        self.handle_immediately(world, input, None, cause);
+    }
+
+    fn is_idle(&self) -> bool {
+        self.is_runnable() && self.mailbox.is_empty() && self.effects.is_empty()
+    }
+
+    /// The fast path for an idle node, which most messages and timers take. The input is passed as
+    /// a closure to avoid copying the large enum.
+    #[inline(always)]
+    fn handle_immediately(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        input: impl FnOnce() -> Input<S::Message>,
+        timer: Option<Timer>,
+        cause: u64,
+    ) {
+        self.cause = cause;
+        let (now, effects) = (self.clock.read(world.now()), &self.effects);
+        let system = self.system.as_mut().expect("a running node has a system instance");
+        let result = guard(|| {
+            system.handle(now, input(), effects);
+            system.flush(now, effects);
+        });
+        self.refresh_role();
+        let has_effects = !self.effects.is_empty();
+        if let Some(timer) = timer
+            && has_effects
+        {
+            self.cause =
+                world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
+        }
+        if let Err(panic) = result {
+            self.panicked(world, panic);
+        }
+        if has_effects {
+            self.run_until_blocked(world);
+        }
+    }
+
+    /// Alternates between performing effects and delivering queued inputs until the node is blocked
+    /// or idle.
+    pub(crate) fn run_until_blocked(&mut self, world: &mut World<'_, S::Message>) {
+        while self.is_runnable() && self.perform_effects(world) && !self.mailbox.is_empty() {
+            self.drain_mailbox(world);
+        }
+    }
+
+    /// Delivers all queued inputs as one batch, followed by a single `flush`.
+    fn drain_mailbox(&mut self, world: &mut World<'_, S::Message>) {
+        let now = self.clock.read(world.now());
+        let mut only_timers = true;
+        let mut last_timer = None;
+        for QueuedInput { input, cause } in &self.mailbox {
+            only_timers &= matches!(input, Input::Timer(_));
+            match input {
+                Input::Timer(timer) => last_timer = Some((*timer, *cause)),
+                Input::Request { id: request, .. } => {
+                    world.record(
+                        *cause,
+                        EventKind::Request { node: self.id, id: OpId::of(*request) },
+                    );
+                    let taken = (*request, world.now());
+                    self.unanswered.push(taken);
+                }
+                Input::Completed { .. } => self.submissions.clear_failure(),
+                _ => {}
+            }
+        }
+        self.timers.mailbox_drained();
+        let system = self.system.as_mut().expect("a running node has a system instance");
+        let effects = &self.effects;
+        let result = guard(|| {
+            while let Some(QueuedInput { input, cause }) = self.mailbox.pop_front() {
+                self.cause = cause;
+                system.handle(now, input, effects);
+            }
+            system.flush(now, effects);
+        });
+        self.refresh_role();
+        let is_idle = self.effects.is_empty();
+        // Don't record ticks that have no effects. They outnumber the others by hundreds to one.
+        if let Some((timer, cause)) = last_timer
+            && !(only_timers && is_idle)
+        {
+            let cause =
+                world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
+            if only_timers {
+                self.cause = cause;
+            }
+        }
+        if let Err(panic) = result {
+            self.panicked(world, panic);
+        }
+    }
+
+    /// Performs effects in order until one blocks. Returns `true` if the queue was drained.
+    fn perform_effects(&mut self, world: &mut World<'_, S::Message>) -> bool {
+        loop {
+            if !self.is_up() || self.busy {
+                return false;
+            }
+            while self.crash.is_none() && self.perform_fast_path(world) {}
+            let Some(effect) = self.effects.pop() else { return true };
+            if self.submissions.is_busy() && effect.is_disk() {
+                self.effects.push_front(effect);
+                self.await_submissions();
+                return false;
+            }
+            if self.crash.is_some() && self.crashes_at_own(world, &effect) {
+                return false;
+            }
+            if let Done::No = self.perform_one(world, effect) {
+                return false;
+            }
+        }
+    }
+
+    /// The fast path for the most common effects: Raft events, and messages that can be sent
+    /// immediately. Returns `false` if the next effect is neither.
+    #[inline(always)]
+    fn perform_fast_path(&mut self, world: &mut World<'_, S::Message>) -> bool {
+        let is_note = |effect: &Effect<_>| matches!(effect, Effect::RaftEvent(_));
+        if let Some(Effect::RaftEvent(note)) = self.effects.pop_if(is_note) {
+            self.record_raft_event(world, note);
+            return true;
+        }
+        let can_leave =
+            |effect: &Effect<_>| matches!(effect, Effect::Send { .. }) && self.pending_latency == 0;
+        let Some(Effect::Send { to, message, report }) = self.effects.pop_if(can_leave) else {
+            return false;
+        };
+        self.send(world, to, message, report);
+        true
+    }
+
+    fn perform_one(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: Effect<S::Message>,
+    ) -> Done {
+        match effect {
+            Effect::RaftEvent(note) => self.record_raft_event(world, note),
+            Effect::Send { .. } | Effect::Reply { .. } if self.pending_latency > 0 => {
+                self.effects.push_front(effect);
+                return self.wait(world, 0);
+            }
+            Effect::Send { to, message, report } => self.send(world, to, message, report),
+            Effect::Reply { request, reply } => {
+                self.has_prior_state = true;
+                self.unanswered.retain(|(waits, _)| *waits != request);
+                world.reply(self.id, request, reply, self.cause);
+            }
+            Effect::SetTimer { timer, after, periodic } => {
+                self.set_timer(world, timer, after, periodic);
+            }
+            Effect::CancelTimer { timer } => self.timers.cancel(timer),
+            Effect::Submit { token, effects } => self.submit(world, token, effects),
+            Effect::Halt(halt) => {
+                self.halt(world, halt);
+                return Done::No;
+            }
+            effect => return self.perform_disk(world, effect),
+        }
+        Done::Yes
+    }
+
+    /// Blocks the node for `latency` plus its accumulated pending latency.
+    fn wait(&mut self, world: &mut World<'_, S::Message>, latency: Nanos) -> Done {
+        self.busy = true;
+        let after = latency + std::mem::take(&mut self.pending_latency);
+        self.schedule(world, after, ScheduledNodeEvent::EffectDone);
+        Done::No
+    }
+
+    /// Adds the CPU time for encoding or decoding `bytes` to the node's pending latency.
+    pub(super) fn charge_cpu(&mut self, world: &World<'_, S::Message>, bytes: u64) {
+        if let Some(bandwidth) = world.scenario().cluster.cpu_bandwidth {
+            self.pending_latency += bytes.saturating_mul(SECOND) / bandwidth;
+        }
+    }
+
+    /// Unblocks the node and completes the disk operation that it was waiting for, if any.
+    fn effect_done(&mut self, world: &mut World<'_, S::Message>) {
+        self.busy = false;
+        if let Some(effect) = self.current.take() {
+            self.complete_disk(world, &effect);
+        }
+        self.run_until_blocked(world);
+    }
+
+    fn record_raft_event(&mut self, world: &mut World<'_, S::Message>, note: RaftEvent) {
+        match note {
+            RaftEvent::Role { role, term, .. } => {
+                (self.role, self.term) = (role, term);
+                (self.reported.role_events, self.reported.role) = (true, true);
+            }
+            RaftEvent::Recovered { .. } => self.reported.recovery = true,
+            _ => {}
+        }
+        let seq = world.record_raft_event(self.cause, self.id, note);
+        if let RaftEvent::Role { role: Role::Leader, .. } = note {
+            self.cause = seq;
+        }
+    }
+
+    fn perform_disk(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: Effect<S::Message>,
+    ) -> Done {
+        if !is_resolved(&effect)
+            && let Some(failure) = self.submissions.failure().cloned()
+        {
+            self.drop_effects(failure);
+            return Done::Yes;
+        }
+        if let Effect::Append { data, .. } | Effect::Write { data, .. } = &effect {
+            self.charge_cpu(world, data.len() as u64);
+        }
+        let pending_latency = self.pending_latency;
+        let (latency, takes_time) = self.disk_latency(world, &effect, pending_latency);
+        if takes_time && latency + self.pending_latency > 0 {
+            self.current = Some(effect);
+            return self.wait(world, latency);
+        }
+        self.pending_latency += latency;
+        self.complete_disk(world, &effect);
+        Done::Yes
+    }
+
+    /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
+    /// dropped.
+    fn complete_disk(&mut self, world: &mut World<'_, S::Message>, effect: &Effect<S::Message>) {
+        let cause = self.cause;
+        if let Err(error) = self.apply_to_disk(world, effect, cause)
+            && !is_resolved(effect)
+        {
+            self.drop_effects(DiskFailure::new(effect, error));
+        }
+    }
+
+    /// Samples the latency of a disk operation that starts after the given pending latency. Also
+    /// returns whether it blocks, which is the case for syncs and during a disk stall.
+    fn disk_latency<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<M>,
+        pending_latency: Nanos,
+    ) -> (Nanos, bool) {
+        let now = world.now();
+        let latency = self.disk.borrow_mut().latency(effect);
+        let (until, fault) = self.stall;
+        let stalled = until.saturating_sub(now + pending_latency);
+        if stalled > 0 {
+            let (cause, path, what) = (self.cause, effect.path().clone(), DiskFault::Stall);
+            world
+                .record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
+        }
+        (latency + stalled, stalled > 0 || effect.is_sync())
+    }
+
+    /// Applies an operation to the disk and records the result.
+    fn apply_to_disk<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<M>,
+        cause: u64,
+    ) -> Result<(), DiskError> {
+        let result = self.disk.borrow_mut().perform(effect);
+        if !self.disk.borrow().no_faults_injected() {
+            self.record_disk_faults(world, 0);
+        }
+        let (bytes, error) = (result.unwrap_or(0), result.err());
+        let path = effect.path().clone();
+        world.record(
+            cause,
+            EventKind::Disk { node: self.id, act: effect.kind(), path, bytes, error },
+        );
+        result.map(|_| ())
+    }
+
+    /// Records the faults that the disk has injected since the last call. Those without a fault id
+    /// are attributed to `number`.
+    pub(crate) fn record_disk_faults(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        number: FaultId,
+    ) {
+        let cause = self.cause;
+        let injected = self.disk.borrow_mut().take_injected();
+        for squall_sim::InjectedDiskFault { kind: what, fault, path, bytes } in injected {
+            let fault = if fault == 0 { number } else { fault };
+            world.record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes });
+        }
+    }
+
+    /// Discards the effects queued after a failed one, and makes the failure the node's next input.
+    fn drop_effects(&mut self, failure: DiskFailure) {
+        let dropped = self.effects.len();
+        self.effects.clear();
+        let input = Input::DiskFailed(DiskFailure { dropped, ..failure });
+        let cause = self.cause;
+        self.mailbox.push_front(QueuedInput { input, cause });
+    }
+
+    /// Queues the input that reports a submission's completion.
+    fn post_completion(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
+        self.post(Input::Completed { token: submission.token, failure }, submission.cause);
+    }
+
+    /// Blocks the node until all of its submissions have completed.
+    fn await_submissions(&mut self) {
+        assert!(
+            self.submissions.is_busy() && !self.busy,
+            "n{} cannot wait for submissions in this state",
+            self.id
+        );
+        self.busy = true;
+        self.submissions.is_awaited = true;
+    }
+
+    /// Queues a batch of asynchronous disk operations. If an earlier failure has not been delivered
+    /// yet, the batch fails immediately.
+    fn submit(&mut self, world: &mut World<'_, S::Message>, token: u64, effects: Vec<FileEffect>) {
+        let submission = Submission { token, effects: effects.into(), cause: self.cause };
+        if let Some(failure) = self.submissions.failure.clone() {
+            let dropped = submission.effects.len();
+            return self.post_completion(&submission, Some(DiskFailure { dropped, ..failure }));
+        }
+        let is_idle = !self.submissions.is_busy();
+        self.submissions.waiting.push_back(submission);
+        self.effects.set_submitting(true);
+        if is_idle {
+            self.drive_submissions(world);
+        }
+    }
+
+    /// Continues the submissions after the latency of one of their operations has elapsed.
+    fn submitted_done(&mut self, world: &mut World<'_, S::Message>) {
+        if let Some(effect) = self.submissions.current.take() {
+            self.complete_submitted(world, &effect);
+        }
+        self.drive_submissions(world);
+        self.run_until_blocked(world);
+    }
+
+    /// Performs submitted operations in order until one has to wait.
+    fn drive_submissions(&mut self, world: &mut World<'_, S::Message>) {
+        while let Some(first) = self.submissions.waiting.front_mut() {
+            let next = first.effects.pop_front();
+            let pending_latency = self.submissions.pending_latency;
+            if let Some(effect) = next {
+                if self.crash.is_some() && self.crashes_at(world, &effect) {
+                    return;
+                }
+                let (latency, takes_time) = self.disk_latency(world, &effect, pending_latency);
+                let submissions = &mut self.submissions;
+                submissions.pending_latency += latency;
+                if takes_time && submissions.pending_latency > 0 {
+                    submissions.current = Some(effect);
+                    return self.wait_for_submission(world);
+                }
+                self.complete_submitted(world, &effect);
+            } else if pending_latency > 0 {
+                return self.wait_for_submission(world);
+            } else {
+                let ended =
+                    self.submissions.waiting.pop_front().expect("a submission is in flight");
+                self.post_completion(&ended, None);
+            }
+        }
+        self.effects.set_submitting(false);
+        if std::mem::take(&mut self.submissions.is_awaited) {
+            self.busy = false;
+        }
+    }
+
+    fn wait_for_submission(&mut self, world: &mut World<'_, S::Message>) {
+        let after = std::mem::take(&mut self.submissions.pending_latency);
+        self.schedule(world, after, ScheduledNodeEvent::Submitted);
+    }
+
+    /// Applies a submitted operation to the disk. If it fails, all pending submissions fail with
+    /// it.
+    fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
+        let cause = self.submissions.waiting.front().expect("a submission is in flight").cause;
+        let Err(error) = self.apply_to_disk(world, effect, cause) else { return };
+        let failure = DiskFailure::new(effect, error);
+        for submission in std::mem::take(&mut self.submissions.waiting) {
+            let dropped = submission.effects.len();
+            self.post_completion(&submission, Some(DiskFailure { dropped, ..failure.clone() }));
+        }
+        self.submissions.failure = Some(failure);
+    }
+
+    fn set_timer(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        timer: Timer,
+        after: Nanos,
+        is_periodic: bool,
+    ) {
+        let generation = self.timers.set(timer, is_periodic.then_some(after.max(1)));
+        self.schedule(
+            world,
+            self.clock.to_virtual(after),
+            ScheduledNodeEvent::Timer { generation },
+        );
+    }
+
+    /// Fires the timer with this generation, unless it was cancelled or replaced.
+    fn fire_timer(&mut self, world: &mut World<'_, S::Message>, generation: u64) {
+        let Some((timer, period)) = self.timers.find(generation) else { return };
+        let mut again = period.map(|period| self.clock.to_virtual(period));
+        if let Some(after) = again
+            && self.timers_stalled_by == 0
+            && self.is_idle()
+        {
+            self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
+            return self.handle_immediately(
+                world,
+                || Input::Timer(timer),
+                Some(timer),
+                Event::NO_CAUSE,
+            );
+        }
+        if self.timers_stalled_by > 0 {
+            // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
+            again = again.or(Some(STALLED_RETRY));
+        } else if self.timers.fire(generation) {
+            self.post(Input::Timer(timer), Event::NO_CAUSE);
+        }
+        if let Some(after) = again {
+            self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
+        }
+        self.run_until_blocked(world);
+    }
+
+    /// Counts an effect toward the armed crash, and crashes the node if its turn has come. Returns
+    /// `true` if the node crashed.
+    fn crashes_at<M>(&mut self, world: &mut World<'_, S::Message>, effect: &Effect<M>) -> bool {
+        let Some(armed) = self.count_down(effect) else { return false };
+        let mut next_is_immediate = false;
+        if effect.is_disk() {
+            let mut disk = self.disk.borrow_mut();
+            match armed.stage {
+                EffectStage::Before => {}
+                EffectStage::Inside => {
+                    disk.perform_interrupted(effect);
+                }
+                // A sync takes time, so the next effect would not have started at the same instant.
+                EffectStage::After => {
+                    next_is_immediate = disk.perform(effect).is_ok() && !effect.is_sync()
+                }
+            }
+        }
+        self.fire_crash(world, armed, effect, next_is_immediate);
+        true
+    }
+
+    /// Counts an effect from the node's own queue toward the armed crash. Unlike a submitted
+    /// effect, it can be a message, which is sent first if the crash comes after it.
+    fn crashes_at_own(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<S::Message>,
+    ) -> bool {
+        let Effect::Send { to, message, .. } = effect else {
+            return self.crashes_at(world, effect);
+        };
+        let Some(armed) = self.count_down(effect) else { return false };
+        // With pending latency, the send would have happened at a later instant.
+        let is_late = self.pending_latency > 0;
+        if armed.stage == EffectStage::After {
+            self.send(world, *to, message.clone(), None);
+        }
+        self.fire_crash(world, armed, effect, armed.stage == EffectStage::After && !is_late);
+        true
+    }
+
+    /// Decrements the countdown if the effect's class matches. Returns the armed crash when the
+    /// countdown reaches zero.
+    fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
+        let armed = self.crash.as_mut().expect("a crash is armed");
+        if !is_in_class(armed.class, effect) {
+            return None;
+        }
+        armed.remaining -= 1;
+        (armed.remaining == 0).then_some(*armed)
+    }
+
+    /// Fires an armed crash. The flag says whether the next effect would have started at the same
+    /// instant, which lets the exhaustive crash test skip an equivalent crash point.
+    fn fire_crash<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        armed: ArmedCrash,
+        effect: &Effect<M>,
+        next_is_immediate: bool,
+    ) {
+        if next_is_immediate && armed.outcome.is_some() {
+            let waits = self.submissions.is_busy();
+            let next = self
+                .effects
+                .pop()
+                .filter(|next| is_in_class(EffectClass::Any, next) && !(waits && next.is_disk()));
+            world.set_next_effect(next.map(|next| next.kind()));
+        }
+        self.terminate(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
+        self.restart_after(world, armed.downtime);
+    }
+
+    /// Delivers a client request. A node that is down refuses the connection, and a node with a
+    /// full mailbox drops the request silently.
+    pub(crate) fn handle_request(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        id: RequestId,
+        request: Request,
+        cause: u64,
+    ) {
+        if !self.is_up() {
+            world.reply(self.id, id, Reply::Failed(Refusal::Stopping), cause);
+        } else if !self.is_full(world) {
+            self.handle_input(world, Input::Request { id, request }, cause);
+        }
+    }
+
+    /// Sends a message to a peer.
+    pub(super) fn send(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        to: NodeId,
+        message: S::Message,
+        report: Option<u64>,
+    ) {
+        self.has_prior_state = true;
+        if to == 0 || to > world.nodes() {
+            // Drop messages to unknown addresses, which a node can produce after accepting a
+            // corrupted message.
+            return;
+        }
+        let summary = S::summary(&message);
+        self.charge_cpu(world, summary.bytes.into());
+        if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
+            self.report_delivery(world, to, report, false, loss);
+        }
+    }
+
+    /// Schedules a delivery report, if the sender requested one.
+    #[inline]
+    pub(super) fn report_delivery(
+        &self,
+        world: &mut World<'_, S::Message>,
+        to: NodeId,
+        report: Option<u64>,
+        delivered: bool,
+        cause: u64,
+    ) {
+        let Some(token) = report else { return };
+        let input = Box::new(Input::Delivery { to, token, delivered });
+        let after = if delivered { DELIVERY_REPORT_DELAY } else { LOSS_REPORT_DELAY };
+        self.schedule(world, after, ScheduledNodeEvent::Notice { input, cause });
+    }
+
+    /// Notifies the node if the state of its connection to `peer` has changed.
+    #[inline(always)]
+    pub(super) fn notify_link_state(
+        &self,
+        world: &mut World<'_, S::Message>,
+        peer: NodeId,
+        up: bool,
+        cause: u64,
+    ) {
+        if world.transport_mut().update_link_state(self.id, peer, up) {
+            let input = Box::new(Input::Link { peer, up });
+            self.schedule(
+                world,
+                DELIVERY_REPORT_DELAY,
+                ScheduledNodeEvent::Notice { input, cause },
+            );
+        }
+    }
+
+    /// Returns `true` if the mailbox is at capacity.
+    pub(super) fn is_full(&self, world: &World<'_, S::Message>) -> bool {
+        self.mailbox.len() >= world.scenario().net.mailbox as usize
+    }
+
+    /// Encodes a message, flips bits in the frame and decodes it again. Returns `None` if the
+    /// checksum or the decoder rejects it.
+    pub(super) fn corrupt_message(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        message: &S::Message,
+        random: u64,
+    ) -> Option<S::Message> {
+        let mut frame = Vec::new();
+        S::encode(message, &mut frame);
+        let sum = crc32fast::hash(&frame).to_le_bytes();
+        frame.extend_from_slice(&sum);
+        squall_sim::corrupt_bytes(&mut frame, random);
+        let (bytes, sum) = frame.split_last_chunk().expect("a frame ends with its checksum");
+        let is_intact = crc32fast::hash(bytes) == u32::from_le_bytes(*sum);
+        if world.scenario().net.checksum && !is_intact {
+            return None;
+        }
+        match guard(|| S::decode(bytes)) {
+            Ok(decoded) => decoded.ok(),
+            Err(panic) => {
+                self.panicked(world, panic);
+                None
+            }
+        }
+    }
+
+    /// Crashes or gracefully stops the node, and restarts it after it has been down for `down`.
+    pub(crate) fn take_down(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashMode,
+        number: FaultId,
+        down: Nanos,
+        cause: u64,
+    ) {
+        match how {
+            CrashMode::Power | CrashMode::Kill => self.crash(world, how, number, down),
+            CrashMode::Stop => {
+                self.request_stop(world, Stopping { fault: number, downtime: down }, cause)
+            }
+        }
+    }
+
+    /// Crashes the node immediately and schedules its restart. A disk operation in flight is partly
+    /// applied.
+    pub(crate) fn crash(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashMode,
+        fault: u32,
+        down: u64,
+    ) {
+        assert!(self.is_up(), "n{} is not up", self.id);
+        let mut during = None;
+        {
+            let mut disk = self.disk.borrow_mut();
+            if let Some(effect) = &self.current {
+                during = Some(effect.kind());
+                disk.perform_interrupted(effect);
+            } else if let Some(effect) = self.submissions.current() {
+                during = Some(effect.kind());
+                disk.perform_interrupted(effect);
+            }
+        }
+        self.terminate(world, how, fault, during, None);
+        self.restart_after(world, down);
+    }
+
+    /// Schedules a restart after `down` nanoseconds.
+    pub(super) fn restart_after(&mut self, world: &mut World<'_, S::Message>, down: Nanos) {
+        let incarnation = self.incarnation;
+        world.schedule(world.now() + down, ScheduledEvent::Restart { node: self.id, incarnation });
+    }
+
+    /// Terminates the process and records the crash. A power failure also loses unsynced data, as
+    /// selected by `outcome` or at random.
+    pub(super) fn terminate(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashMode,
+        fault: u32,
+        during: Option<EffectKind>,
+        outcome: Option<u64>,
+    ) {
+        self.clear();
+        self.status = NodeLifecycle::Down;
+        let (kind, loss) = match how {
+            CrashMode::Power => {
+                let mut disk = self.disk.borrow_mut();
+                let loss = match outcome {
+                    Some(outcome) => disk.power_loss_with(outcome),
+                    None => disk.power_loss(),
+                };
+                (CrashKind::Power, loss)
+            }
+            // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
+            CrashMode::Kill | CrashMode::Stop => {
+                (CrashKind::Kill, squall_sim::PowerLossReport::default())
+            }
+        };
+        let cause = self.cause;
+        world.count_loss(&loss);
+        let cause = world.record(
+            cause,
+            EventKind::Crash {
+                node: self.id,
+                how: kind,
+                fault,
+                during,
+                lost_bytes: loss.lost_bytes,
+                torn_writes: loss.torn_writes,
+            },
+        );
+        self.cause = cause;
+    }
+
+    /// Handles a node that exited by itself, and schedules a restart if the reason calls for one.
+    pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, halt: Halt) {
+        let stopping = self.stopping;
+        self.clear();
+        self.status = NodeLifecycle::Halted;
+        let (cause, incarnation) = (self.cause, self.incarnation);
+        let detail = halt.detail.into_boxed_str();
+        let cause =
+            world.record(cause, EventKind::Halt { node: self.id, reason: halt.reason, detail });
+        match (halt.reason, stopping) {
+            (HaltReason::Stopped, Some(stopping)) => self.stopped(world, stopping, cause),
+            (HaltReason::DiskFailed, _) if world.effective_plan().allows_restarts() => {
+                self.status = NodeLifecycle::Down;
+                self.restart_after(world, SUPERVISOR_DELAY);
+            }
+            (HaltReason::Removed, _) if world.effective_plan().allows_restarts() => {
+                self.status = NodeLifecycle::Removed;
+                world.schedule(
+                    world.now() + RECALL_INTERVAL,
+                    ScheduledEvent::Recall { node: self.id, incarnation },
+                );
+            }
+            _ => {}
+        }
+    }
+
+    /// Keeps the node down permanently, because it has silently lost data.
+    pub(super) fn keep_down(&mut self, world: &mut World<'_, S::Message>) {
+        self.clear();
+        self.status = NodeLifecycle::Halted;
+        let cause = self.cause;
+        let path = String::new().into();
+        let what = DiskFault::KeptOut;
+        world.record(cause, EventKind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
+    }
+
+    /// Records a panic in the node's code, which fails the run. The node is not restarted.
+    pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: PanicInfo) {
+        self.clear();
+        self.status = NodeLifecycle::Halted;
+        let cause = self.cause;
+        world.record(cause, EventKind::Panic { node: self.id, panic: Box::new(panic) });
+    }
+
+    /// Requests a graceful stop, unless one is already in progress.
+    pub(super) fn request_stop(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        stopping: Stopping,
+        cause: u64,
+    ) {
+        assert!(self.is_up(), "n{} is not up", self.id);
+        if self.stopping.is_some() {
+            return;
+        }
+        self.stopping = Some(stopping);
+        self.schedule(world, STOP_TIMEOUT, ScheduledNodeEvent::StopOverdue);
+        self.handle_input(world, Input::Stop, cause);
+    }
+
+    /// Completes a graceful stop and schedules the restart.
+    pub(super) fn stopped(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        stopping: Stopping,
+        cause: u64,
+    ) {
+        self.status = NodeLifecycle::Down;
+        self.cause = cause;
+        self.restart_after(world, stopping.downtime);
+    }
+
+    /// Kills the node if its graceful stop is still in progress.
+    pub(super) fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
+        if let Some(Stopping { fault, downtime: down }) = self.stopping {
+            self.crash(world, CrashMode::Kill, fault, down);
+        }
+    }
+
+    /// Makes the node crash again after each restart.
+    pub(crate) fn begin_loop(&mut self, looping: CrashLoopState) {
+        self.crash_loop = Some(looping);
+    }
+
+    /// Ends the crash loop and disarms its pending crash, if the loop belongs to `fault`.
+    pub(crate) fn end_loop(&mut self, fault: FaultId) {
+        if self.crash_loop.take_if(|looping| looping.fault == fault).is_some() {
+            self.crash.take_if(|armed| armed.fault == fault);
+        }
+    }
+
+    /// Arms the next crash before a node in a crash loop restarts. The node crashes at one of its
+    /// first effects or after a random uptime, whichever comes first.
+    pub(super) fn prepare_loop(&mut self, world: &mut World<'_, S::Message>) {
+        let now = world.now();
+        let Some(mut looping) = self.crash_loop.filter(|looping| now < looping.until) else {
+            return;
+        };
+        looping.iteration += 1;
+        let CrashLoopState { how, fault, up, iteration: turn, .. } = looping;
+        let mut stream = iteration_stream(world, fault, self.id, turn);
+        let again = now + stream.between(up.0, up.1);
+        let down = stream.between(up.0, up.1);
+        let left = 1 + stream.below(CRASH_EFFECTS) as u32;
+        // A graceful stop is only triggered by the uptime, never by an effect.
+        let left = if how == CrashMode::Stop { u32::MAX } else { left };
+        let stage = *stream.pick(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
+        self.crash_loop = Some(looping);
+        self.crash = Some(ArmedCrash {
+            remaining: left,
+            class: EffectClass::Any,
+            stage,
+            outcome: None,
+            how,
+            fault,
+            downtime: down,
+        });
+        // The upcoming start increments the incarnation.
+        let incarnation = self.incarnation + 1;
+        world.schedule(
+            again,
+            ScheduledEvent::Node {
+                node: self.id,
+                incarnation,
+                due: ScheduledNodeEvent::CrashAgain,
+            },
+        );
+    }
+
+    /// Takes down a node in a crash loop whose uptime has expired.
+    pub(super) fn crash_again(&mut self, world: &mut World<'_, S::Message>) {
+        let (Some(looping), Some(armed)) = (self.crash_loop, self.crash) else { return };
+        if armed.fault == looping.fault {
+            self.take_down(world, looping.how, looping.fault, armed.downtime, Event::NO_CAUSE);
+        }
+    }
+
+    /// Arms a crash that fires at one of the node's next effects.
+    pub(crate) fn arm(&mut self, crash: ArmedCrash) {
+        self.crash = Some(crash);
+    }
+
+    /// Overrides the node's settings, starting with its next incarnation.
+    pub(crate) fn set_setup(&mut self, setup: ConfigOverrides) {
+        self.setup = setup;
+    }
+
+    /// Suspends the process.
+    pub(crate) fn pause(&mut self, fault: FaultId) {
+        self.paused_by = fault;
+    }
+
+    /// Resumes the process if it was suspended by `fault`.
+    pub(crate) fn resume(&mut self, world: &mut World<'_, S::Message>, fault: FaultId) {
+        if self.paused_by == fault {
+            self.paused_by = 0;
+            self.run_until_blocked(world);
+        }
+    }
+
+    /// Prevents the node's timers from firing.
+    pub(crate) fn stall_timers(&mut self, fault: FaultId) {
+        self.timers_stalled_by = fault;
+    }
+
+    /// Lets the timers fire again if they were stalled by `fault`.
+    pub(crate) fn resume_timers(&mut self, fault: FaultId) {
+        if self.timers_stalled_by == fault {
+            self.timers_stalled_by = 0;
+        }
+    }
+
+    pub(crate) fn clock_mut(&mut self) -> &mut Clock {
+        &mut self.clock
+    }
+
+    pub(crate) fn disk(&self) -> Ref<'_, Disk> {
+        self.disk.borrow()
+    }
+
+    pub(crate) fn disk_mut(&mut self) -> RefMut<'_, Disk> {
+        self.disk.borrow_mut()
+    }
+
+    /// Delays the completion of all disk operations until `until`.
+    pub(crate) fn stall_disk(&mut self, fault: FaultId, until: Nanos) {
+        self.stall = (until, fault);
+    }
+
+    /// Erases the disk. If `unnoticed` is set, the node next starts as if it were new.
+    pub(crate) fn wipe(&mut self, unnoticed: bool) {
+        self.disk_mut().wipe();
+        if unnoticed {
+            self.has_prior_state = false;
+            self.allows_silent_loss = true;
+        }
+    }
+
+    /// Charges this node to the data-loss budget.
+    pub(crate) fn mark_at_risk(&mut self) {
+        self.at_risk = true;
+    }
+
+    /// Returns `true` if the node may have lost durable data.
+    pub(crate) fn is_at_risk(&self) -> bool {
+        self.at_risk
+    }
+
+    /// Returns `true` if a graceful stop is in progress.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.is_some()
+    }
+
+    /// Returns `true` if the node is running on a healthy disk and is not paused, stopping or about
+    /// to crash.
+    pub(crate) fn is_available(&self, now: Nanos) -> bool {
+        let is_sound = !self.at_risk && self.stall.0 <= now && !self.disk().is_faulty();
+        let is_awake = self.paused_by == 0 && !self.is_stopping();
+        self.is_up() && is_sound && is_awake && self.crash.is_none() && self.crash_loop.is_none()
+    }
+
+    /// Ends all faults that are active on this node. Damage that they have already caused remains.
+    pub(crate) fn clear_faults(&mut self, now: Nanos) {
+        self.crash = None;
+        self.crash_loop = None;
+        if let Some(stopping) = &mut self.stopping {
+            stopping.downtime = 0;
+        }
+        self.stall = (0, 0);
+        self.disk_mut().heal();
+        self.paused_by = 0;
+        self.timers_stalled_by = 0;
+        self.clock.drift(now, 0, 0);
+    }
+}
+
+/// Whether the node can proceed to its next effect.
+enum Done {
+    /// The effect is complete.
+    Yes,
+    /// The effect is still in flight, or the node has exited.
+    No,
+}
+
+/// Returns `true` if the effect is a synchronous call whose result the node has already received.
+fn is_resolved<M>(effect: &Effect<M>) -> bool {
+    matches!(effect, Effect::Resolved(called) if called.is_result_returned)
+}
+
+/// Returns `true` if `effect` belongs to `class`.
+fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
+    match (class, effect) {
+        (_, Effect::Resolved(called)) => is_in_class(class, &called.effect),
+        (EffectClass::Any, effect) => {
+            !matches!(effect, Effect::RaftEvent(_) | Effect::Submit { .. })
+        }
+        (EffectClass::Write, effect) => {
+            matches!(effect, Effect::Append { .. } | Effect::Write { .. })
+        }
+        (EffectClass::Sync, effect) => effect.is_sync(),
+        (EffectClass::Name, effect) => {
+            matches!(effect, Effect::Rename { .. } | Effect::Remove { .. })
+        }
+        (EffectClass::Send, effect) => {
+            matches!(effect, Effect::Send { .. } | Effect::Reply { .. })
+        }
+    }
+}
+
+fn iteration_stream<M>(world: &World<'_, M>, fault: FaultId, id: NodeId, turn: u64) -> RngStream {
+    let number = plan::fault(world.plan(), fault).stream_number(fault);
+    let mut stream =
+        world.rng().for_source(RandomSource::Nemesis).stream(StreamKey::Target(number));
+    stream.seek((id * MAX_ITERATIONS + turn % MAX_ITERATIONS) * WORDS_PER_ITERATION);
+    stream
+}
+
+/// A node's queue of asynchronous disk operations.
+#[derive(Default)]
+pub(crate) struct Submissions {
+    pub(crate) waiting: VecDeque<Submission>,
+    /// The operation whose latency is elapsing.
+    pub(crate) current: Option<FileEffect>,
+    /// The cost of buffered writes that has not been waited for yet.
+    pub(crate) pending_latency: Nanos,
+    /// A failure that has not been delivered to the node yet.
+    pub(crate) failure: Option<DiskFailure>,
+    /// Whether the node is blocked until the queue is empty.
+    pub(crate) is_awaited: bool,
+}
+
+/// A batch of disk operations whose completion is reported as one input.
+pub(crate) struct Submission {
+    pub(crate) token: u64,
+    pub(crate) effects: VecDeque<FileEffect>,
+    /// The sequence number of the event that caused the submission.
+    pub(crate) cause: u64,
+}
+
+impl Submissions {
+    /// Returns `true` if any submission is in flight.
+    #[inline]
+    pub(crate) fn is_busy(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Returns the failure that has not been delivered yet. No new disk operation starts until it
+    /// is.
+    #[inline]
+    pub(crate) fn failure(&self) -> Option<&DiskFailure> {
+        self.failure.as_ref()
+    }
+
+    /// Clears the pending failure, because the node is about to receive it.
+    pub(crate) fn clear_failure(&mut self) {
+        self.failure = None;
+    }
+
+    /// Returns the operation whose latency is elapsing.
+    pub(crate) fn current(&self) -> Option<&FileEffect> {
+        self.current.as_ref()
     }
 }

@@ -8,7 +8,7 @@ use squall_scenario::{MemberChange, MemberChangeKind};
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, Transition};
 
-use super::target::pick_one;
+use super::pick_one;
 
 /// The membership of a cluster at the time a change is requested.
 #[derive(Clone, Copy, Debug)]

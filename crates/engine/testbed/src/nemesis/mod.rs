@@ -9,35 +9,31 @@
 //! recorded as missed.
 
 mod admin;
-pub(crate) mod backup;
-pub(crate) mod budget;
 mod clock;
 pub(crate) mod conditions;
 mod disk;
-mod load;
 pub(crate) mod members;
 pub(crate) mod missed;
 pub(crate) mod network;
 mod process;
-mod reconfigure;
-pub(crate) mod shape;
-pub(crate) mod target;
 
-pub use reconfigure::describe_admin;
-
-use admin::AdminRequests;
-use backup::Backups;
-use missed::MissReason;
-use network::Cuts;
-use squall_scenario::{Fault, RandomSource, for_fault};
+use squall_scenario::{Fault, RandomSource, Target, for_fault};
+use squall_sim::partition::DirectedLink;
 use squall_sim::{RngStream, StreamKey};
-use squall_system::{Nanos, System};
+use squall_system::{Nanos, NodeId, NodeSet, System};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId};
 
 use crate::client::Client;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, NodeLifecycle, SimNode};
 use crate::plan;
 use crate::world::{ScheduledEvent, World};
+use admin::AdminRequests;
+use disk::Backups;
+use missed::MissReason;
+use network::Cuts;
+
+pub use admin::describe_admin;
+pub(crate) use disk::backup_times;
 
 /// The state that the nemesis keeps between events.
 #[derive(Default)]
@@ -159,5 +155,143 @@ impl<S: System> Injector<'_, '_, S> {
         self.nemesis.cuts = Cuts::default();
         self.clients.iter_mut().for_each(|client| client.end_override(|_| true));
         self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
+    }
+
+    /// Resolves a target to a non-empty set of running nodes, or returns the reason why there are
+    /// none.
+    fn require_targets(
+        &self,
+        target: Target,
+        stream: &mut RngStream,
+    ) -> Result<NodeSet, MissReason> {
+        let targets = self.targets(target, stream);
+        if targets.is_empty() { Err(self.miss_reason(target)) } else { Ok(targets) }
+    }
+
+    /// Returns the reason why no running node matches `target`.
+    fn miss_reason(&self, target: Target) -> MissReason {
+        let Target::Node(node) = target else { return MissReason::NoRunningTarget };
+        match self.cluster[node].status() {
+            NodeLifecycle::Up | NodeLifecycle::Down => MissReason::Down(node),
+            NodeLifecycle::Halted => MissReason::Halted(node),
+            NodeLifecycle::New | NodeLifecycle::Removed => MissReason::NotMember(node),
+        }
+    }
+
+    /// Resolves a target to a possibly empty set of running nodes.
+    fn targets(&self, target: Target, stream: &mut RngStream) -> NodeSet {
+        let up = self.cluster.iter().filter(|node| node.is_up()).map(|node| node.id()).collect();
+        resolve_target(target, up, || self.cluster.leader(), stream)
+    }
+
+    /// Returns the subset of `victims` that `budget.unavailable` allows, chosen at random if not
+    /// all of them fit.
+    fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
+        let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
+        let gone = self.unavailable(&[]);
+        let mut left = budget.saturating_sub(gone.len() as u64);
+        let mut taken = victims.intersection(gone);
+        let mut free = victims.difference(gone);
+        while left > 0 && !free.is_empty() {
+            let at = stream.below(free.len() as u64) as usize;
+            let id = free.iter().nth(at).expect("the index is within the set");
+            free.remove(id);
+            taken.insert(id);
+            left -= 1;
+        }
+        // Taking a node down can also cut others off from a majority.
+        if self.unavailable_without(taken, &[]).len() as u64 > budget.max(gone.len() as u64) {
+            return victims.intersection(gone);
+        }
+        taken
+    }
+
+    /// Returns `true` if `budget.unavailable` allows these links to be cut as well.
+    fn budget_allows_cut(&self, pairs: &[DirectedLink]) -> bool {
+        let Some(budget) = self.world.scenario().budget.unavailable else { return true };
+        let gone = self.unavailable(pairs).len() as u64;
+        gone <= budget || gone == self.unavailable(&[]).len() as u64
+    }
+
+    /// Returns the members that count against `budget.unavailable` if the links in `cut` are cut
+    /// too. These are the members that are down, paused, about to stop, on a faulty disk, or unable
+    /// to reach a majority.
+    fn unavailable(&self, cut: &[DirectedLink]) -> NodeSet {
+        self.unavailable_without(NodeSet::EMPTY, cut)
+    }
+
+    fn unavailable_without(&self, taken: NodeSet, cut: &[DirectedLink]) -> NodeSet {
+        let is_member = |node: &&SimNode<S>| {
+            !matches!(node.status(), NodeLifecycle::New | NodeLifecycle::Removed)
+        };
+        let members: NodeSet =
+            self.cluster.iter().filter(is_member).map(|node| node.id()).collect();
+        let now = self.world.now();
+        let works = |id: NodeId| self.cluster[id].is_available(now);
+        let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
+        unavailable(members, up, |pair| cut.contains(&pair) || self.nemesis.cuts.contains(pair))
+    }
+}
+
+/// Resolves a fault target, given the running nodes and the current leader. The result is empty if
+/// no running node matches.
+pub fn resolve_target(
+    target: Target,
+    up: NodeSet,
+    leader: impl FnOnce() -> Option<NodeId>,
+    stream: &mut RngStream,
+) -> NodeSet {
+    let drawn = match target {
+        Target::All => return up,
+        Target::Node(id) => return up.intersection([id].into_iter().collect()),
+        Target::Leader => leader().or_else(|| pick_one(up, stream)),
+        Target::Follower => pick_one(up.difference(leader().into_iter().collect()), stream),
+        Target::Any => pick_one(up, stream),
+    };
+    drawn.into_iter().collect()
+}
+
+/// Picks a random node, or returns `None` if the set is empty.
+fn pick_one(set: NodeSet, stream: &mut RngStream) -> Option<NodeId> {
+    if set.is_empty() {
+        return None;
+    }
+    set.iter().nth(stream.below(set.len() as u64) as usize)
+}
+
+/// Returns the members that are not in `up`, or that lack two-way connections to a majority of the
+/// members.
+pub fn unavailable(
+    members: NodeSet,
+    up: NodeSet,
+    is_cut: impl Fn(DirectedLink) -> bool,
+) -> NodeSet {
+    let reaches = |id, other| id == other || !is_cut((id, other)) && !is_cut((other, id));
+    let works = |id: NodeId| {
+        let reached = up.iter().filter(|&other| reaches(id, other)).count();
+        up.contains(id) && reached >= members.majority()
+    };
+    members.iter().filter(|&id| !works(id)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_without_majority_is_unavailable() {
+        let away = |members, up, cut: &[DirectedLink]| {
+            unavailable(members, up, |pair| cut.contains(&pair))
+        };
+        let all = NodeSet::first_n(5);
+        let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
+        assert_eq!(away(all, all, &[]), NodeSet::EMPTY);
+        assert_eq!(away(all, set(&[1, 2, 3, 5]), &[]), set(&[4]));
+        let isolated = squall_sim::partition::isolate(2, all);
+        assert_eq!(away(all, all, &isolated), set(&[2]));
+        assert_eq!(away(all, set(&[1, 2, 3, 4]), &isolated), set(&[2, 5]));
+        assert_eq!(away(all, set(&[1, 2, 3]), &isolated), all);
+        // A link that is cut in one direction counts as broken.
+        assert_eq!(away(set(&[1, 2]), set(&[1, 2]), &[(1, 2)]), set(&[1, 2]));
     }
 }

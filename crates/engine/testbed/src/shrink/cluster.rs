@@ -3,8 +3,8 @@
 use serde_json::Value;
 use squall_scenario::parse_scenario;
 
-use super::candidate::Candidate;
-use super::search::Search;
+use super::Candidate;
+use super::Search;
 
 /// Tries to remove each node, starting with the highest id.
 pub(super) fn fewer_nodes(search: &mut Search<'_>) {

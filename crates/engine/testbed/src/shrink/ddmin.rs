@@ -2,8 +2,8 @@
 
 use squall_scenario::Scenario;
 
-use super::candidate::Candidate;
-use super::search::Search;
+use super::Candidate;
+use super::Search;
 
 /// Removes the faults that the failure doesn't need, then tries to renumber the rest.
 pub(super) fn faults(search: &mut Search<'_>) {

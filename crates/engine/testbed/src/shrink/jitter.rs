@@ -9,8 +9,8 @@ use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::Nanos;
 use squall_system::options::MILLI;
 
-use super::candidate::Candidate;
-use super::search::Search;
+use super::Candidate;
+use super::Search;
 
 /// Longer runs are too slow to retry hundreds of times.
 const MAX_EVENTS: u64 = 2_000;

@@ -10,7 +10,7 @@ use squall_system::options::MILLI;
 use squall_system::{NodeId, Op};
 use squall_trace::{Event, EventKind};
 
-use super::search::Search;
+use super::Search;
 
 /// The number of operations below which thinning out is not worth a run.
 const FEW_OPERATIONS: u64 = 20;

@@ -12,7 +12,7 @@ use squall_scenario::{Fault, Reconfigure, ScriptedFault, Transfer};
 use squall_system::{AdminRequest, Nanos, NodeSet};
 use squall_trace::{EventKind, FaultId};
 
-use super::search::Search;
+use super::Search;
 
 /// The observed behavior of one fault in a run.
 #[derive(Default)]

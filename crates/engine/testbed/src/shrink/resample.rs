@@ -4,14 +4,13 @@
 //! hundreds of short runs, sampled from the same options and a few of the faults, and one of those
 //! often hits the same bug.
 
-use squall_scenario::{Pace, ScriptedFault};
+use squall_scenario::{Pace, Plan, ScriptedFault};
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::Nanos;
 use squall_system::options::MILLI;
 
-use super::candidate::Candidate;
-use super::cluster::without_node;
-use super::search::Search;
+use super::{Candidate, Search};
+use crate::shrink::cluster::without_node;
 
 /// The number of events below which sampling is not worthwhile.
 const SMALL_ENOUGH: u64 = 1_500;
@@ -21,6 +20,14 @@ const STEP_BUDGET: u64 = 5_000_000;
 
 /// The maximum number of faults in a random subset.
 const MAX_FAULTS: u64 = 3;
+
+const SEEDS: u64 = 24;
+
+/// The number of events below which other fault schedules are not worth trying.
+const SHORT_ENOUGH: u64 = 1_500;
+
+/// The number of events below which another seed is unlikely to fail sooner.
+const VERY_SHORT: u64 = 300;
 
 /// Samples short runs until the best run is small or the step budget is exhausted.
 pub(super) fn short_runs(search: &mut Search<'_>) {
@@ -96,6 +103,32 @@ fn random_faults(faults: &[ScriptedFault], rng: &mut RngStream) -> Vec<ScriptedF
         fault.duration = fault.duration.min(rng.between(50 * MILLI, 800 * MILLI));
     }
     faults
+}
+
+/// Looks for a shorter failing run among the next seeds of the original scenario, each with its own
+/// random faults.
+pub(super) fn other_schedules(search: &mut Search<'_>, plan: &Plan) {
+    search.begin_pass("other seeds");
+    for number in 1..=SEEDS {
+        if search.size().events <= SHORT_ENOUGH || plan.scenario.swarm.is_empty() {
+            return;
+        }
+        let other = crate::plan(&plan.scenario, plan.seed.wrapping_add(number));
+        search.attempt_sooner(Candidate::from_plan(&other));
+    }
+}
+
+/// Looks for a seed with which the best scenario fails sooner.
+pub(super) fn other_seeds(search: &mut Search<'_>) {
+    search.begin_pass("seeds");
+    let first = search.best().seed;
+    for number in 1..=SEEDS / 2 {
+        if search.size().events <= VERY_SHORT {
+            return;
+        }
+        let seed = first.wrapping_add(number);
+        search.attempt_sooner(Candidate { seed, ..search.best().clone() });
+    }
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use squall_system::Nanos;
 use squall_system::options::MILLI;
 use squall_trace::text::exact_time;
 
-use super::candidate::Candidate;
-use super::search::Search;
+use super::Candidate;
+use super::Search;
 
 /// The number of other seeds to try.
 const SEEDS: u64 = 20;

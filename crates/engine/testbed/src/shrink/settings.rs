@@ -4,8 +4,8 @@ use serde_json::Value;
 use squall_scenario::{Scenario, parse_scenario};
 use squall_system::options::{Delay, MICRO, MILLI};
 
-use super::candidate::Candidate;
-use super::search::Search;
+use super::Candidate;
+use super::Search;
 
 /// The sections whose options are reset to their defaults.
 const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];

@@ -4,7 +4,7 @@ use squall_scenario::Scenario;
 use squall_system::Nanos;
 use squall_system::options::MILLI;
 
-use super::search::Search;
+use super::Search;
 
 /// The maximum number of distinct start times for which moving entries earlier is attempted.
 const MAX_START_TIMES: usize = 60;

@@ -6,7 +6,7 @@ use squall_sim::{KeyedRng, Network, RngStream, StreamKey};
 use squall_system::{LinkContract, MessageKind, NodeId, NodeSet};
 use squall_trace::{FaultId, MessageId};
 
-use crate::nemesis::shape;
+use crate::nemesis::network::{message_mask, resolve_shape};
 
 /// A peer message in flight.
 pub(crate) struct Arrival<M> {
@@ -105,9 +105,9 @@ fn network(scenario: &Scenario, all: NodeSet, rng: &KeyedRng) -> Network {
             Target::Node(id) => Some(id),
             _ => None,
         };
-        let (links, _) = shape::resolve(shape, all, named, &mut unused);
+        let (links, _) = resolve_shape(shape, all, named, &mut unused);
         network.set_permanent_conditions(
-            &MessageScope { links: Some(links), kinds: shape::kinds(some) },
+            &MessageScope { links: Some(links), kinds: message_mask(some) },
             *conditions,
         );
     }
