@@ -8,8 +8,6 @@
 //! transports that deliver once. Not offered: transfer of leadership.
 
 mod entry;
-mod log;
-mod machine;
 mod network;
 mod requests;
 mod runtime;

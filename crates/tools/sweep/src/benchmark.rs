@@ -7,18 +7,22 @@
 //!
 //! This module only stores, compares and formats the results; the CLI runs the trials.
 
-pub mod power;
 pub mod strategy;
-pub mod table;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use serde::{Deserialize, Serialize};
 
-pub use power::{ChangeKind, DetectionChange, compare};
 pub use strategy::Strategy;
-pub use table::{render_markdown, render_text};
 
 /// The distance between the first seeds of consecutive trials, which keeps their seeds disjoint.
 pub const TRIAL_SEED_STRIDE: u64 = 1_000_000;
+
+/// The percentage of pairs that must move in one direction for a row to count as changed.
+const CHANGED_PERCENT: u64 = 80;
+
+/// Rows with fewer trials aren't compared by rank, because the result would be mostly noise.
+const MIN_TRIALS: usize = 8;
 
 /// One trial: consecutive seeds of a scenario with an injected bug, run until detection or the seed
 /// limit.
@@ -244,5 +248,287 @@ pub fn is_expected(expected: &[String], sig: &str) -> bool {
     })
 }
 
+/// How the detection of a bug changed between two benchmark results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// Detection takes significantly more seeds than before.
+    Harder,
+    /// Detection takes significantly fewer seeds than before.
+    Easier,
+    /// The row is missing from the new results.
+    Missing,
+    /// The bug was detected before, but no trial detects it now.
+    NoLongerDetected,
+}
+
+/// A significant change in one row of the benchmark.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DetectionChange {
+    /// The ID of the injected bug.
+    pub flaw: String,
+    /// The name of the scenario.
+    pub scenario: String,
+    /// The kind of change.
+    pub change: ChangeKind,
+    /// The old median number of seeds until detection, or `None` if the median trial missed the
+    /// bug.
+    pub before: Option<u64>,
+    /// The new median number of seeds until detection, or `None` if the median trial missed the bug
+    /// or the row is missing.
+    pub now: Option<u64>,
+}
+
+/// Returns the rows of `before` that changed significantly in `now`, in their original order.
+#[must_use]
+pub fn compare(before: &BenchmarkResults, now: &BenchmarkResults) -> Vec<DetectionChange> {
+    let change = |old: &BugTrials| {
+        let same = |new: &&BugTrials| new.flaw == old.flaw && new.scenario == old.scenario;
+        let new = now.rows.iter().find(same);
+        let change = match new {
+            None => Some(ChangeKind::Missing),
+            Some(new) if new.detections() == 0 && old.detections() > 0 => {
+                Some(ChangeKind::NoLongerDetected)
+            }
+            Some(new) => compare_by_rank(old, new),
+        };
+        change.map(|change| DetectionChange {
+            flaw: old.flaw.clone(),
+            scenario: old.scenario.clone(),
+            change,
+            before: old.seeds().median,
+            now: new.and_then(|new| new.seeds().median),
+        })
+    };
+    before.rows.iter().filter_map(change).collect()
+}
+
+fn compare_by_rank(old: &BugTrials, new: &BugTrials) -> Option<ChangeKind> {
+    if old.hunts.len() < MIN_TRIALS || new.hunts.len() < MIN_TRIALS {
+        return None;
+    }
+    let seeds = |row: &BugTrials| -> Vec<u64> {
+        let trials = row.hunts.iter();
+        trials.map(|trial| trial.found.as_ref().map_or(u64::MAX, |_| trial.seeds)).collect()
+    };
+    let (old, new) = (seeds(old), seeds(new));
+    let pairs = 2 * (old.len() * new.len()) as u64;
+    let score = |a: u64, b: u64| u64::from(b > a) + u64::from(b >= a);
+    let more: u64 = old.iter().map(|&a| new.iter().map(|&b| score(a, b)).sum::<u64>()).sum();
+    if more * 100 > pairs * CHANGED_PERCENT {
+        Some(ChangeKind::Harder)
+    } else if more * 100 < pairs * (100 - CHANGED_PERCENT) {
+        Some(ChangeKind::Easier)
+    } else {
+        None
+    }
+}
+
+/// Formats the results as a text table, with two lines per row.
+#[must_use]
+pub fn render_text(table: &BenchmarkResults) -> String {
+    let cells: Vec<[String; 4]> = table.rows.iter().map(cells).collect();
+    let head = ["flaw", "found", "seeds", "cpu"];
+    let mut widths = head.map(str::len);
+    for row in &cells {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = (*width).max(cell.chars().count());
+        }
+    }
+    let mut text = String::new();
+    write_line(&mut text, &head.map(str::to_owned), &widths);
+    for (row, cells) in table.rows.iter().zip(&cells) {
+        write_line(&mut text, cells, &widths);
+        text.push_str(&format!("      {}\n", describe_detection(row)));
+    }
+    text
+}
+
+fn write_line(text: &mut String, cells: &[String; 4], widths: &[usize; 4]) {
+    let mut line = String::from("  ");
+    for (cell, width) in cells.iter().zip(widths) {
+        line.push_str(&format!("{cell:<width$}  "));
+    }
+    text.push_str(&format!("{}\n", line.trim_end()));
+}
+
+fn cells(row: &BugTrials) -> [String; 4] {
+    let trials = row.hunts.len();
+    [
+        row.flaw.clone(),
+        if trials == 1 {
+            yes_or_no(row.detections())
+        } else {
+            format!("{}/{trials}", row.detections())
+        },
+        spread(row.seeds(), trials, |seeds| seeds.to_string()),
+        spread(row.cpu_us(), trials, format_seconds),
+    ]
+}
+
+/// Formats a row's scenario and the signature that it detected.
+fn describe_detection(row: &BugTrials) -> String {
+    let odd = match row.detections() - row.expected_detections() {
+        0 => String::new(),
+        odd => format!(", {odd} with an unexpected signature"),
+    };
+    format!("{}  {}{odd}", row.scenario, signature(row)).trim_end().to_owned()
+}
+
+fn yes_or_no(count: usize) -> String {
+    if count > 0 { "yes" } else { "no" }.to_owned()
+}
+
+/// Formats the most frequent signature, with its share of the detections if there were others.
+fn signature(row: &BugTrials) -> String {
+    match row.signatures()[..] {
+        [] => String::new(),
+        [(sig, _)] => sig.to_owned(),
+        [(sig, count), .., _] => format!("{sig} {count}/{}", row.detections()),
+    }
+}
+
+/// Formats a median and range, such as `3 (1-9)`. A missed detection is shown as `never`.
+fn spread(spread: MedianRange, trials: usize, format: impl Fn(u64) -> String) -> String {
+    let word = |value: Option<u64>| value.map_or_else(|| "never".to_owned(), &format);
+    if trials == 1 {
+        return word(spread.median);
+    }
+    format!("{} ({}-{})", word(spread.median), word(spread.min), word(spread.max))
+}
+
+/// Formats microseconds as seconds, with less precision for larger values: `0.034s`, `1.2s`, `61s`.
+#[must_use]
+pub fn format_seconds(us: u64) -> String {
+    match us {
+        0..1_000_000 => format!("0.{:03}s", us / 1_000),
+        1_000_000..10_000_000 => format!("{}.{}s", us / 1_000_000, us / 100_000 % 10),
+        _ => format!("{}s", us / 1_000_000),
+    }
+}
+
+/// Formats the results as a Markdown table, showing each bug's fastest scenario. `about` maps a bug
+/// ID to its description and origin.
+#[must_use]
+pub fn render_markdown(
+    table: &BenchmarkResults,
+    about: impl Fn(&str) -> (String, String),
+) -> String {
+    let mut text = String::from(
+        "| Bug | Description | Origin | Scenario | Seeds | CPU time | Most frequent \
+             signature |\n|---|---|---|---|---|---|---|\n",
+    );
+    let best = table.fastest_rows();
+    for row in &best {
+        let (what, origin) = about(&row.flaw);
+        let trials = row.hunts.len();
+        text.push_str(&format!(
+            "| `{}` | {what} | {origin} | `{}` | {} | {} | `{}` |\n",
+            row.flaw,
+            row.scenario,
+            spread(row.seeds(), trials, |seeds| seeds.to_string()),
+            spread(row.cpu_us(), trials, format_seconds),
+            row.signatures().first().map_or("", |(sig, _)| sig),
+        ));
+    }
+    for bug in table.undetected_bugs() {
+        let (what, origin) = about(bug);
+        text.push_str(&format!("| `{bug}` | {what} | {origin} | - | - | - | not found |\n"));
+    }
+    text
+}
+
+/// Formats one line for each changed row.
+#[must_use]
+pub fn render_changes(changes: &[DetectionChange]) -> String {
+    let word = |median: Option<u64>| median.map_or_else(|| "never".to_owned(), |m| m.to_string());
+    let mut text = String::new();
+    for changed in changes {
+        let DetectionChange { flaw: bug, scenario, before, now, .. } = changed;
+        let (before, now) = (word(*before), word(*now));
+        let what = match changed.change {
+            ChangeKind::Harder => "harder to find",
+            ChangeKind::Easier => "easier to find",
+            ChangeKind::NoLongerDetected => "no longer found",
+            ChangeKind::Missing => "missing from the new results",
+        };
+        text.push_str(&format!("  {bug} in {scenario}: {what}, median seeds {before} -> {now}\n"));
+    }
+    text
+}
+
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests {
+    use super::super::tests::{row, table};
+    use super::*;
+
+    fn change(before: &[u64], now: &[u64]) -> Option<ChangeKind> {
+        let found = compare(&table(vec![row("a", before)]), &table(vec![row("a", now)]));
+        found.first().map(|found| found.change)
+    }
+
+    #[test]
+    fn similar_distributions_are_not_a_change() {
+        let some = [1, 4, 2, 9, 30, 3, 5, 7, 2, 12];
+        let others = [2, 3, 1, 11, 22, 4, 8, 6, 1, 15];
+        assert_eq!(change(&some, &some), None);
+        assert_eq!(change(&some, &others), None);
+        assert_eq!(change(&[1; 10], &[1; 10]), None);
+    }
+
+    #[test]
+    fn tenfold_difference_is_reported_in_both_directions() {
+        let few = [1, 4, 2, 9, 30, 3, 5, 7, 2, 12];
+        let many = [20, 14, 25, 90, 31, 33, 52, 70, 28, 0];
+        assert_eq!(change(&few, &many), Some(ChangeKind::Harder));
+        assert_eq!(change(&many, &few), Some(ChangeKind::Easier));
+        assert_eq!(change(&few[..7], &many), None, "seven trials are too few to compare");
+    }
+
+    #[test]
+    fn lost_detection_is_reported_regardless_of_sample_size() {
+        assert_eq!(change(&[3], &[0]), Some(ChangeKind::NoLongerDetected));
+        let found = compare(&table(vec![row("a", &[3])]), &table(vec![row("b", &[3])]));
+        assert_eq!(
+            (found[0].change, found[0].before, found[0].now),
+            (ChangeKind::Missing, Some(3), None)
+        );
+    }
+
+    #[test]
+    fn row_shows_median_range_and_signature() {
+        let text = render_text(&table(vec![row("no-fsync", &[3, 1, 7]), row("odd", &[0, 0, 2])]));
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(lines[0].starts_with("  flaw      found  seeds"), "{text}");
+        assert!(lines[1].contains("no-fsync  3/3    3 (1-7)"), "{text}");
+        assert!(lines[1].ends_with("0.003s (0.001s-0.007s)"), "{text}");
+        assert!(lines[2].contains("swarm  durability/acked-write-lost"), "{text}");
+        assert!(lines[3].contains("1/3    never (2-never)"), "{text}");
+    }
+
+    #[test]
+    fn single_trial_omits_range() {
+        let text = render_text(&table(vec![row("a", &[4]), row("b", &[0])]));
+        assert!(text.lines().nth(1).unwrap().contains("yes    4      0.004s"), "{text}");
+        assert!(text.lines().nth(3).unwrap().ends_with("no     never  never"), "{text}");
+    }
+
+    #[test]
+    fn markdown_includes_undetected_bugs() {
+        let text = render_markdown(&table(vec![row("a", &[4]), row("b", &[0])]), |bug| {
+            (format!("what {bug} does"), "somebody".to_owned())
+        });
+        assert!(text.contains("| `a` | what a does | somebody | `swarm` | 4 | 0.004s |"), "{text}");
+        assert!(
+            text.contains("| `b` | what b does | somebody | - | - | - | not found |"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn seconds_lose_precision_as_they_grow() {
+        assert_eq!(
+            [0, 34_567, 1_234_567, 61_999_999].map(format_seconds),
+            ["0.000s", "0.034s", "1.2s", "61s"]
+        );
+    }
+}

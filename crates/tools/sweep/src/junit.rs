@@ -7,7 +7,7 @@ use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, Te
 use squall_scenario::RecoveryBounds;
 
 use crate::format::thousands;
-use crate::seeds::Seeds;
+use crate::plan::Seeds;
 use crate::signatures;
 use crate::summary::{FailureGroup, ScenarioSummary, SweepSummary};
 

@@ -6,25 +6,20 @@
 //! Every total, including the digest, is combined with an associative and commutative operation.
 //! The overall totals therefore don't depend on how the seeds were divided into chunks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use squall_scenario::Expect;
 use squall_system::Digest;
+use squall_trace::Histogram;
 
 use crate::recovery::SlowestRecovery;
 
 /// The format version of plans, records and summaries. A plan with a different major version is
 /// rejected.
 pub const VERSION: &str = "1.0";
-
-mod finding;
-mod lines;
-mod run;
-
-pub use finding::{Divergence, FindingVerdict, SeedFinding};
-pub use lines::{RecordAssembler, RecordLine};
-pub use run::{CoverageHits, RunRecord};
 
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -229,6 +224,19 @@ impl ChunkRecord {
         add_counts(&mut sum.recoveries, &footer.recoveries);
         self.findings.extend(part.findings);
     }
+
+    /// Serializes the record as JSON Lines: one line per finding, followed by the checksummed
+    /// footer.
+    #[must_use]
+    pub fn to_json_lines(&self) -> String {
+        let mut text = String::new();
+        for finding in &self.findings {
+            text.push_str(&json(finding));
+        }
+        let check = checksum(&text, &self.footer);
+        text.push_str(&json(&ChunkFooter { check, ..self.footer.clone() }));
+        text
+    }
 }
 
 /// Merges `more` into `sum`, combining the values of shared keys with `add`.
@@ -259,4 +267,231 @@ pub(crate) fn format_digest(value: u64) -> String {
 pub(crate) fn add_digests(a: &str, b: &str) -> String {
     let number = |text| u64::from_str_radix(text, 16).unwrap_or_default();
     format_digest(number(a).wrapping_add(number(b)))
+}
+
+/// The verdict of a run that didn't pass.
+#[derive(Default, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FindingVerdict {
+    /// A check found a violation.
+    Fail,
+    /// The run was inconclusive.
+    #[default]
+    Unknown,
+    /// A fresh process produced different events, regardless of either verdict.
+    Nondeterministic,
+}
+
+/// The details of a seed that didn't pass.
+#[derive(Default, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeedFinding {
+    /// The line's type tag, which is always `finding`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The number of the chunk that contains the seed.
+    pub chunk: u64,
+    /// The name of the scenario.
+    pub scenario: String,
+    /// The seed of the run.
+    pub seed: u64,
+    /// Whether the run failed, was inconclusive or was nondeterministic.
+    pub verdict: FindingVerdict,
+    /// The signature of the first violation, as `check/kind`. Empty unless the run failed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub sig: String,
+    /// The signatures of the run's other violations.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub also: Vec<String>,
+    /// The violation message, or the reason for the verdict.
+    pub message: String,
+    /// The simulated time of the failure in nanoseconds, or `None` if the run didn't complete.
+    pub t: Option<u64>,
+    /// The trace hash as 16 hex digits, or empty if the run didn't complete.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub hash: String,
+    /// Whether a fresh process produced the same trace hash, or `None` if the run wasn't repeated.
+    pub verified: Option<bool>,
+    /// The first event that differed in the fresh process.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diverged: Option<Divergence>,
+    /// The run's knob labels; see [`crate::knobs()`].
+    pub knobs: BTreeSet<String>,
+    /// The operations and faults related to the failure, one per line.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub story: Vec<String>,
+}
+
+impl SeedFinding {
+    /// Creates a finding with no signature, time, hash or other details.
+    #[must_use]
+    pub fn new(
+        chunk: u64,
+        scenario: &str,
+        seed: u64,
+        verdict: FindingVerdict,
+        message: &str,
+    ) -> Self {
+        SeedFinding {
+            kind: "finding".to_owned(),
+            chunk,
+            scenario: scenario.to_owned(),
+            seed,
+            verdict,
+            message: message.to_owned(),
+            ..SeedFinding::default()
+        }
+    }
+
+    /// Returns whether the run failed with a signature that `expect` allows. Any of its violations
+    /// can match, because one bug often trips several checks in an arbitrary order.
+    #[must_use]
+    pub fn is_expected(&self, expect: &Expect) -> bool {
+        let mut signatures = std::iter::once(&self.sig).chain(&self.also);
+        self.verdict == FindingVerdict::Fail && signatures.any(|signature| expect.allows(signature))
+    }
+}
+
+/// The first event at which two runs of the same plan differ.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Divergence {
+    /// The event's sequence number.
+    pub seq: u64,
+    /// The event's simulated time, in nanoseconds.
+    pub t: u64,
+    /// The first run's trace line, or `None` if that run had ended.
+    pub first: Option<String>,
+    /// The second run's trace line, or `None` if that run had ended.
+    pub second: Option<String>,
+}
+
+/// The result of a single run, as input to a chunk record.
+#[derive(Clone, Debug)]
+pub struct RunRecord {
+    /// The seed of the run.
+    pub seed: u64,
+    /// The trace hash, or `None` if the run didn't complete.
+    pub hash: Option<u64>,
+    /// Whether the run was repeated in a fresh process.
+    pub repeated: bool,
+    /// The run's counters, such as elections or crashes, by name.
+    pub counters: Vec<(&'static str, u64)>,
+    /// The coverage points that the run reached.
+    pub coverage: Vec<CoverageHits>,
+    /// The name of each check, and whether the run exercised it.
+    pub exercised: Vec<(&'static str, bool)>,
+    /// The unsupported faults and operations that were skipped, each with the reason.
+    pub skipped: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
+    /// The run's knob labels.
+    pub knobs: BTreeSet<String>,
+    /// The durations of the run's recoveries.
+    pub recoveries: Histogram,
+    /// The details of the run, if it didn't pass.
+    pub finding: Option<SeedFinding>,
+}
+
+/// A coverage point that was reached in one run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CoverageHits {
+    /// The name of the coverage point.
+    pub name: String,
+    /// The number of times that the run reached it.
+    pub hits: u64,
+    /// The kinds of fault that were active during at least one of the hits.
+    pub faults: BTreeSet<String>,
+}
+
+impl RunRecord {
+    /// Creates a record that has only a seed and its knob labels.
+    #[must_use]
+    pub fn new(seed: u64, knobs: BTreeSet<String>) -> Self {
+        RunRecord {
+            seed,
+            hash: None,
+            repeated: false,
+            counters: Vec::new(),
+            coverage: Vec::new(),
+            exercised: Vec::new(),
+            skipped: Vec::new(),
+            knobs,
+            recoveries: Histogram::default(),
+            finding: None,
+        }
+    }
+}
+
+fn json(line: &impl serde::Serialize) -> String {
+    let mut text = serde_json::to_string(line).expect("a record is serializable");
+    text.push('\n');
+    text
+}
+
+fn checksum(lines: &str, footer: &ChunkFooter) -> String {
+    let unexcused = ChunkFooter { check: String::new(), ..footer.clone() };
+    format_digest(Digest::new().bytes(lines.as_bytes()).bytes(json(&unexcused).as_bytes()).finish())
+}
+
+/// The result of parsing one line of a record stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RecordLine {
+    /// A finding, whose record is still incomplete.
+    Partial,
+    /// A footer that completes a valid record.
+    Complete(Box<ChunkRecord>),
+    /// A footer that completes a corrupt record, with the chunk number and the reason.
+    Corrupt(u64, String),
+    /// A line that isn't part of any record, such as log output.
+    Unrelated,
+}
+
+/// Reassembles chunk records from a stream of lines. Lines from different chunks may be interleaved
+/// with each other and with unrelated output.
+#[derive(Debug, Default)]
+pub struct RecordAssembler {
+    /// The findings of each chunk whose footer hasn't arrived yet, with their original text for the
+    /// checksum.
+    pending: BTreeMap<u64, Vec<(SeedFinding, String)>>,
+}
+
+impl RecordAssembler {
+    /// Processes the next line, which must not include its newline.
+    pub fn push_line(&mut self, line: &str) -> RecordLine {
+        if !line.starts_with('{') {
+            return RecordLine::Unrelated;
+        }
+        let Ok(value) = serde_json::from_str::<Value>(line) else { return RecordLine::Unrelated };
+        match value.get("type").and_then(Value::as_str) {
+            Some("finding") => match serde_json::from_value::<SeedFinding>(value) {
+                Ok(finding) => {
+                    let text = format!("{line}\n");
+                    self.pending.entry(finding.chunk).or_default().push((finding, text));
+                    RecordLine::Partial
+                }
+                Err(_) => RecordLine::Unrelated,
+            },
+            Some("chunk") => match serde_json::from_value::<ChunkFooter>(value) {
+                Ok(footer) => self.finish(footer, line),
+                Err(_) => RecordLine::Unrelated,
+            },
+            _ => RecordLine::Unrelated,
+        }
+    }
+
+    /// Returns the chunks that have findings but no footer so far.
+    #[must_use]
+    pub fn incomplete_chunks(&self) -> Vec<u64> {
+        self.pending.keys().copied().collect()
+    }
+
+    fn finish(&mut self, footer: ChunkFooter, line: &str) -> RecordLine {
+        let chunk = footer.chunk;
+        let lines = self.pending.remove(&chunk).unwrap_or_default();
+        let text: String = lines.iter().map(|(_, text)| text.as_str()).collect();
+        let unlike = format!("{line}\n") != json(&footer);
+        if unlike || checksum(&text, &footer) != footer.check {
+            return RecordLine::Corrupt(chunk, "checksum mismatch".to_owned());
+        }
+        let findings = lines.into_iter().map(|(finding, _)| finding).collect();
+        let footer = ChunkFooter { check: String::new(), ..footer };
+        RecordLine::Complete(Box::new(ChunkRecord { findings, footer }))
+    }
 }

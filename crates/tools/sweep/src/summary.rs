@@ -3,17 +3,44 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use squall_scenario::RecoveryBounds;
+use squall_trace::CoveragePoint;
 
+use crate::plan::Seeds;
 use crate::record::{CoverageTotals, Distribution, Divergence};
 use crate::recovery::{RecoveryStats, SlowestRecovery};
-use crate::seeds::Seeds;
 
 /// The bucket width of the time-to-failure histogram, in simulated milliseconds.
 pub const BUCKET_MILLIS: u64 = 500;
 
 /// The maximum number of example runs listed for each signature or reason.
 pub const EXAMPLES_MAX: usize = 4;
+
+/// A scenario expects a failure, but no seed produced it.
+pub(crate) const MISSED: &str = "expected/missed";
+
+/// No seed reached a required coverage point.
+pub(crate) const NOT_REACHED: &str = "situation/not-reached";
+
+/// The canary scenario didn't fail.
+pub(crate) const CANARY: &str = "canary/not-caught";
+
+/// Every sweep-level failure signature, with its description.
+pub const SIGNATURES: &[(&str, &str)] = &[
+    (
+        RecoveryBounds::FAILURE_SIGNATURE,
+        "across all seeds, recovery took longer than `[expect] recovery` allows",
+    ),
+    (MISSED, "no seed produced the failure named in `[expect]` within the allowed number of seeds"),
+    (NOT_REACHED, "no seed reached a coverage point listed in `[require]`"),
+    (
+        CANARY,
+        "the sweep missed the known bug in its canary scenario, so its passes can't be trusted",
+    ),
+];
 
 /// The merged results of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -308,4 +335,67 @@ impl SweepSummary {
     pub fn missed_failures(&self) -> impl Iterator<Item = (&ScenarioSummary, &str)> {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.missed.as_deref()?)))
     }
+
+    /// Requires additional coverage points in every scenario that can reach them, and updates the
+    /// conclusion.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no scenario can reach one of them. The message names the missing prerequisite.
+    pub fn require_coverage(&mut self, additional: &[CoveragePoint]) -> Result<(), String> {
+        for point in additional {
+            let name = point.name();
+            let is_possible =
+                |scenario: &&mut ScenarioSummary| !scenario.impossible.contains_key(name);
+            let mut found = false;
+            for scenario in self.scenarios.iter_mut().filter(is_possible) {
+                found = true;
+                if !scenario.require.iter().any(|known| known == name) {
+                    scenario.require.push(name.to_owned());
+                }
+            }
+            if !found {
+                let need = self.scenarios.iter().find_map(|scenario| scenario.impossible.get(name));
+                let need = need.map_or("a scenario", String::as_str);
+                return Err(format!(
+                    "no scenario in this sweep can reach the coverage point `{name}`: it \
+                         needs {need}"
+                ));
+            }
+        }
+        self.conclusion = self.conclude();
+        Ok(())
+    }
+
+    /// Removes all coverage requirements and updates the conclusion.
+    pub fn clear_required_coverage(&mut self) {
+        self.scenarios.iter_mut().for_each(|scenario| scenario.require.clear());
+        self.conclusion = self.conclude();
+    }
+
+    /// Returns each required coverage point that wasn't reached, with the scenario that requires
+    /// it.
+    #[must_use]
+    pub fn missed_coverage(&self) -> Vec<(&ScenarioSummary, &str)> {
+        let scenarios = self.scenarios.iter();
+        scenarios
+            .flat_map(|scenario| {
+                let missing = scenario.require.iter().map(String::as_str);
+                missing
+                    .filter(|name| !scenario.situations.contains_key(*name))
+                    .map(move |name| (scenario, name))
+            })
+            .collect()
+    }
+}
+
+/// Returns the JSON Schema of a [`Summary`], which is the last line of
+/// `squall sweep --format json`.
+#[must_use]
+pub fn summary_schema() -> Value {
+    let settings =
+        SchemaSettings::draft2020_12().with(|settings| settings.inline_subschemas = true);
+    let mut schema = settings.into_generator().into_root_schema_for::<SweepSummary>().to_value();
+    schema["title"] = "Squall sweep summary".into();
+    schema
 }

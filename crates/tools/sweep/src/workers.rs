@@ -14,7 +14,6 @@
 pub mod crash_record;
 pub mod isolate;
 pub mod pool;
-pub mod usage;
 pub mod worker;
 
 use std::collections::BTreeSet;
@@ -25,7 +24,7 @@ use squall_scenario::Scenario;
 
 pub use crash_record::CrashRecord;
 pub use pool::{PoolEvent, WorkerActivity, WorkerPool};
-pub use usage::WorkerUsage;
+pub use pool::WorkerUsage;
 
 /// The callbacks that connect a worker pool to a particular binary.
 #[derive(Clone, Copy, Debug)]

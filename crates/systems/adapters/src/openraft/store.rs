@@ -4,26 +4,38 @@
 //! crash can occur between them.
 
 use std::cell::{RefCell, RefMut};
+use std::fmt::Debug;
+use std::io::Cursor;
+use std::ops::RangeBounds;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use openraft::{AnyError, LogId, SnapshotMeta, StorageError, StorageIOError, Vote};
+use openraft::storage::{LogFlushed, LogState, RaftLogStorage, RaftStateMachine};
+use openraft::{
+    AnyError, Entry, EntryPayload, LogId, RaftLogReader, RaftSnapshotBuilder, SnapshotMeta,
+    StorageError, StorageIOError, Vote,
+};
 use squall_kit::codec::{Reader, put, put_bytes};
-use squall_kit::frame::{self, FramePosition};
+use squall_kit::command::Command;
+use squall_kit::frame::FramePosition;
 use squall_kit::machine::ReplicatedState;
 use squall_kit::runtime::program::Host;
-use squall_kit::{DurableState, Wal};
+use squall_kit::{DurableState, Snapshot, Wal, frame};
 use squall_system::{
     Effect, Effects, EntryFingerprint, EntryKind, Halt, HaltReason, NodeId, NodeStatus, RaftEvent,
-    Role,
+    ReadPath, Reply, Response, Role,
 };
 use tokio::sync::{Mutex, Notify};
 
-use super::entry::{index, leader, log_id, log_term, members, put_members, take_members};
-use super::{Message, Workarounds};
+use super::{Message, Types, Workarounds};
+use crate::openraft::entry::{
+    from_disk, index, leader, log_id, log_term, members, put_members, take_members, term, to_disk,
+};
 
 const SNAPSHOT: &str = "snap/now";
+
 const NEXT: &str = "snap/next";
+
 const FRAME_POSITION: FramePosition =
     FramePosition { sequence: 1, offset: 0, watermark: 0, chain: 0 };
 
@@ -33,9 +45,11 @@ const SESSIONS_MAX: u64 = 1_000;
 /// Values of the WAL's vote field: the vote was granted to a candidate, or is committed because
 /// that candidate won. The candidate's ID is part of the term.
 pub(super) const GRANTED: u64 = 1;
+
 pub(super) const COMMITTED: u64 = 2;
 
 pub(super) type Members = openraft::StoredMembership<NodeId, ()>;
+
 pub(super) type Failure = StorageError<NodeId>;
 
 /// A snapshot's metadata and encoded state.
@@ -183,6 +197,58 @@ impl Store {
         self.report_entries(base);
         self.report_membership(0);
     }
+
+    /// Appends records to the WAL, fsyncs it, and reports the new durable state.
+    async fn write(&self, push: impl FnOnce(&mut Wal, &Effects<Message>)) -> Result<(), Failure> {
+        self.publish_status();
+        self.save(|effects| {
+            let journal = &mut self.state().journal;
+            push(journal, effects);
+            journal.sync(effects);
+        })
+        .await?;
+        let state = self.state();
+        let (term, commit) = (state.log.term, state.log.commit);
+        let (vote, last_index) = (state.vote().leader_id.node_id, state.last_index());
+        self.host.emit(RaftEvent::Persisted { term, vote, commit, last_index });
+        Ok(())
+    }
+
+    /// Saves a snapshot durably. Returns `false` without saving if a newer one already exists.
+    async fn save_snapshot(&self, snapshot: Snapshot) -> Result<bool, Failure> {
+        let last = |of: &Snapshot| of.meta.last_log_id;
+        if self.state().snapshot.as_ref().is_some_and(|held| last(held) > last(&snapshot)) {
+            return Ok(false);
+        }
+        self.state().snapshot = Some(snapshot.clone());
+        self.save(|effects| write_snapshot(&snapshot, effects)).await?;
+        Ok(true)
+    }
+
+    fn apply_one(&self, entry: openraft::Entry<Types>) -> Reply {
+        let mut state = self.state();
+        let (at, id) = (index(Some(entry.log_id)), entry.log_id);
+        let mut reply = Reply::Ok { response: Response::Changed, index: at, path: ReadPath::Log };
+        match entry.payload {
+            EntryPayload::Normal(data) => {
+                let command =
+                    Command::decode(&data).expect("the command was encoded by this adapter");
+                reply = state.machine.apply(at, &command);
+            }
+            EntryPayload::Membership(members) => state.members = Members::new(Some(id), members),
+            EntryPayload::Blank => {}
+        }
+        state.applied = Some(id);
+        let (term, digest) = (term(&id.leader_id), state.machine.digest());
+        self.host.emit(RaftEvent::Apply { index: at, term, digest });
+        reply
+    }
+
+    /// Wakes the tasks that are waiting for an index to be applied, and publishes the new status.
+    fn notify_applied(&self) {
+        self.progress.notify_waiters();
+        self.publish_status();
+    }
 }
 
 impl State {
@@ -284,4 +350,200 @@ fn decode(reader: &mut Reader) -> Option<Snapshot> {
     let snapshot_id = String::from_utf8(reader.bytes()?.to_vec()).ok()?;
     let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
     Some(Snapshot { meta, data: reader.bytes()? })
+}
+
+impl RaftLogReader<Types> for Store {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug>(
+        &mut self,
+        range: R,
+    ) -> Result<Vec<Entry<Types>>, Failure> {
+        let state = self.state();
+        // The library's indexes start at 0.
+        let entries = state.entries_after(0).filter(|(index, _)| range.contains(&(index - 1)));
+        Ok(entries.map(|(index, entry)| from_disk(index, entry)).collect())
+    }
+}
+
+impl RaftLogStorage<Types> for Store {
+    type LogReader = Store;
+
+    async fn get_log_state(&mut self) -> Result<LogState<Types>, Failure> {
+        let state = self.state();
+        let base = &state.log.snapshot;
+        Ok(LogState {
+            last_purged_log_id: log_id(base.index, base.term),
+            last_log_id: state.last_log_id(),
+        })
+    }
+
+    async fn get_log_reader(&mut self) -> Store {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Result<(), Failure> {
+        let (term, node) = (term(&vote.leader_id), vote.leader_id.node_id);
+        let kind = if vote.committed { COMMITTED } else { GRANTED };
+        self.state().log.term = term;
+        self.state().log.vote = kind;
+        if !vote.committed {
+            self.host.emit(RaftEvent::Vote { term, candidate: node });
+        }
+        self.report_role();
+        self.write(|journal, effects| journal.write_vote(term, kind, effects)).await
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote<NodeId>>, Failure> {
+        let state = self.state();
+        Ok((state.log.vote != 0).then(|| state.vote()))
+    }
+
+    /// The library treats this method as optional. But unless the commit index is durable, a
+    /// restarted leader serves reads that miss acknowledged writes.
+    async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> Result<(), Failure> {
+        let index = index(committed);
+        self.write(|journal, effects| journal.write_commit(index, effects)).await?;
+        // Report the commit only now, because no client can observe it earlier.
+        self.state().log.commit = index;
+        self.host.emit(RaftEvent::Commit { index });
+        self.publish_status();
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId<NodeId>>, Failure> {
+        let state = self.state();
+        let index = state.log.commit;
+        Ok(state.entry(index).and_then(|entry| log_id(index, entry.term)))
+    }
+
+    async fn append<I: IntoIterator<Item = Entry<Types>>>(
+        &mut self,
+        entries: I,
+        callback: LogFlushed<Types>,
+    ) -> Result<(), Failure> {
+        let first = self.state().last_index() + 1;
+        let entries = (first..).zip(entries).map(|(next, entry)| {
+            let given = index(Some(entry.log_id));
+            if given != next {
+                let detail =
+                    format!("the library appended entry {given}, but the next index is {next}");
+                self.host.effects().halt(Halt { reason: HaltReason::Inconsistent, detail });
+            }
+            to_disk(&entry)
+        });
+        let entries: Vec<_> = entries.collect();
+        self.state().log.log.extend(entries.iter().cloned());
+        self.report_entries(first - 1);
+        self.write(|journal, effects| journal.write_entries(first, &entries, effects)).await?;
+        callback.log_io_completed(Ok(()));
+        Ok(())
+    }
+
+    async fn truncate(&mut self, from: LogId<NodeId>) -> Result<(), Failure> {
+        let from = index(Some(from));
+        self.host.emit(RaftEvent::Truncate { from });
+        let kept = from - self.state().log.snapshot.index - 1;
+        self.state().log.log.truncate(kept as usize);
+        self.report_membership(0);
+        self.write(|journal, effects| journal.write_entries(from, &[], effects)).await
+    }
+
+    async fn purge(&mut self, upto: LogId<NodeId>) -> Result<(), Failure> {
+        let (last, term) = (index(Some(upto)), term(&upto.leader_id));
+        if self.workarounds >= Workarounds::Purge {
+            self.applied(last).await;
+        }
+        {
+            let state = &mut *self.state();
+            let gone = (last - state.log.snapshot.index).min(state.log.log.len() as u64);
+            state.log.log.drain(..gone as usize);
+            state.log.snapshot = Snapshot { index: last, term, ..Snapshot::default() };
+        }
+        self.host.emit(RaftEvent::Compact { first_index: last + 1 });
+        self.publish_status();
+        self.save(|effects| {
+            let state = &mut *self.state();
+            state.journal = Wal::rewrite(&state.log, effects);
+        })
+        .await
+    }
+}
+
+/// A copy of the state, from which a snapshot is built.
+pub(crate) struct Builder {
+    store: Store,
+    snapshot: Snapshot,
+    digest: u64,
+}
+
+impl Snapshot {
+    fn to_library(&self) -> openraft::Snapshot<Types> {
+        let snapshot = Box::new(Cursor::new(self.data.to_vec()));
+        openraft::Snapshot { meta: self.meta.clone(), snapshot }
+    }
+}
+
+impl RaftStateMachine<Types> for Store {
+    type SnapshotBuilder = Builder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId<NodeId>>, Members), Failure> {
+        let state = self.state();
+        Ok((state.applied, state.members.clone()))
+    }
+
+    async fn apply<I: IntoIterator<Item = openraft::Entry<Types>>>(
+        &mut self,
+        entries: I,
+    ) -> Result<Vec<Reply>, Failure> {
+        let replies = entries.into_iter().map(|entry| self.apply_one(entry)).collect();
+        self.notify_applied();
+        Ok(replies)
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        let state = self.state();
+        let meta = SnapshotMeta {
+            last_log_id: state.applied,
+            last_membership: state.members.clone(),
+            snapshot_id: index(state.applied).to_string(),
+        };
+        let snapshot = Snapshot { meta, data: state.machine.encode(0).into() };
+        Builder { store: self.clone(), snapshot, digest: state.machine.digest() }
+    }
+
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, Failure> {
+        Ok(Box::default())
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta<NodeId, ()>,
+        snapshot: Box<Cursor<Vec<u8>>>,
+    ) -> Result<(), Failure> {
+        let snapshot = Snapshot { meta: meta.clone(), data: snapshot.into_inner().into() };
+        self.state().restore(&snapshot);
+        let (index, term) = (index(meta.last_log_id), log_term(meta.last_log_id));
+        let digest = self.state().machine.digest();
+        self.host.emit(RaftEvent::SnapshotInstalled { index, term, digest });
+        self.report_entries(index);
+        self.report_membership(0);
+        self.notify_applied();
+        self.save_snapshot(snapshot).await?;
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<openraft::Snapshot<Types>>, Failure> {
+        Ok(self.state().snapshot.as_ref().map(Snapshot::to_library))
+    }
+}
+
+impl RaftSnapshotBuilder<Types> for Builder {
+    async fn build_snapshot(&mut self) -> Result<openraft::Snapshot<Types>, Failure> {
+        let Builder { store, snapshot, digest } = self;
+        if store.save_snapshot(snapshot.clone()).await? {
+            let last = snapshot.meta.last_log_id;
+            let (index, term) = (index(last), log_term(last));
+            store.host.emit(RaftEvent::SnapshotTaken { index, term, digest: *digest });
+        }
+        Ok(snapshot.to_library())
+    }
 }

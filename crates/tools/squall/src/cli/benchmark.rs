@@ -3,29 +3,36 @@
 //! The bugs are those that the selected system declares. Searches are independent and run on several
 //! threads; a search's result depends only on the bug, the scenario and the base seed.
 
-mod args;
-mod hunt;
-mod scenarios;
-
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use crate::{InjectedBug, Sut};
+use clap::Args as ClapArgs;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use squall_sweep::benchmark::{self, BenchmarkResults, BugTrials, ChangeKind, Trial};
+use squall_scenario::{RecoveryBounds, Scenario};
+use squall_sweep::benchmark::{
+    BenchmarkResults, BugTrials, ChangeKind, Detection, Strategy, TRIAL_SEED_STRIDE, Trial,
+};
+use squall_sweep::{benchmark, recovery};
+use squall_testbed::RunReport;
+use squall_trace::{Histogram, Verdict};
 
-pub(crate) use args::BenchmarkArgs;
-use scenarios::BenchmarkScenarios;
-
-use crate::cli::output::{self, Color, CommandError, Format, Style};
+use super::{exit, find, format, output, program, runs};
+use crate::cli::args::{OutputArgs, SetArgs};
+use crate::cli::output::{Color, CommandError, Format, Style};
 use crate::cli::sweep::Signals;
-use crate::cli::{exit, find, format, program, runs};
+use crate::{InjectedBug, Sut};
+
+/// The scenario that is tried first.
+const DEFAULT_SCENARIO: &str = "swarm";
 
 /// Runs the benchmark, prints the results, and returns the exit code.
 pub(crate) fn bench_detection(args: &BenchmarkArgs, color: Color) -> Result<u8, CommandError> {
-    let sut = program::of(&find::stock(scenarios::DEFAULT_SCENARIO, &args.keys.set, color)?);
+    let sut = program::of(&find::stock(DEFAULT_SCENARIO, &args.keys.set, color)?);
     let bugs = selected_bugs(sut, &args.flaws)?;
     let before = args.against.as_deref().map(read_results).transpose()?;
     let signals = Signals::listen().map_err(CommandError::environment)?;
@@ -36,7 +43,7 @@ pub(crate) fn bench_detection(args: &BenchmarkArgs, color: Color) -> Result<u8, 
             "   bench  {}, {} each, starting with {}, strategy {}",
             format::count(bugs.len() as u64, "flaw", "flaws"),
             format::count(args.bases, "hunt", "hunts"),
-            args.scenario.first().map_or(scenarios::DEFAULT_SCENARIO, String::as_str),
+            args.scenario.first().map_or(DEFAULT_SCENARIO, String::as_str),
             args.strategy.name()
         );
         output::eprint_line(&what);
@@ -124,13 +131,8 @@ fn run_trials(
                     }
                     let (bug, name) = pairs[number / bases];
                     let (base, seeds_max) = (number % bases, args.seeds.unwrap_or(bug.max_seeds));
-                    match hunt::run_trial(
-                        bug,
-                        scenarios.scenario(name),
-                        base as u64,
-                        seeds_max,
-                        signals,
-                    ) {
+                    match run_trial(bug, scenarios.scenario(name), base as u64, seeds_max, signals)
+                    {
                         Ok(None) => break,
                         Ok(Some(hunt)) => done.lock().expect("lock poisoned").push((number, hunt)),
                         Err(stop) => {
@@ -255,4 +257,257 @@ fn print(
     }
     output::print_result(&text)?;
     Ok(code)
+}
+
+/// Arguments of `squall bench-detection`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct BenchmarkArgs {
+    /// The bugs to inject (see `squall list bugs`). Defaults to all of them.
+    #[arg(value_name = "FLAW")]
+    pub(crate) flaws: Vec<String>,
+    /// Number of independent trials per bug. Each trial uses different seeds.
+    #[arg(long, value_name = "N", default_value = "1")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    pub(crate) bases: u64,
+    /// Give up on a trial after this many seeds. Defaults to each bug's own limit.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub(crate) seeds: Option<u64>,
+    /// The scenarios to run. Defaults to `swarm`, followed by the bug's dedicated scenario if
+    /// `swarm` misses it.
+    #[arg(long, value_name = "SCENARIO")]
+    pub(crate) scenario: Vec<String>,
+    /// Run the bug's dedicated scenario even if `swarm` detects it.
+    #[arg(long, conflicts_with = "scenario")]
+    pub(crate) both: bool,
+    /// Modify every scenario in one respect, to measure the effect on detection.
+    #[arg(long, value_name = "NAME", default_value = "stock", value_parser = strategies())]
+    pub(crate) strategy: Strategy,
+    #[command(flatten)]
+    pub(crate) keys: SetArgs,
+    /// Number of trials to run in parallel. Defaults to the number of CPUs.
+    #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=256))]
+    pub(crate) jobs: Option<u64>,
+    /// Write the results to this file as JSON.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) json: Option<PathBuf>,
+    /// Write the results to this file as a Markdown table.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) summary_md: Option<PathBuf>,
+    /// Compare with earlier --json results, and list the bugs that have become harder to detect.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) against: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+/// Returns a parser that accepts the strategy names.
+fn strategies() -> impl TypedValueParser<Value = Strategy> {
+    PossibleValuesParser::new(Strategy::ALL.map(Strategy::name))
+        .map(|name| Strategy::named(&name).expect("clap validated the name"))
+}
+
+/// Runs up to `seeds_max` seeds of trial number `base`, stopping at the first detection. Returns
+/// `None` if interrupted by a signal.
+///
+/// # Errors
+///
+/// Fails if the same seeds also fail without the bug, because that is a real failure rather than a
+/// detection.
+fn run_trial(
+    bug: &InjectedBug,
+    scenario: &Scenario,
+    base: u64,
+    seeds_max: u64,
+    signals: &Signals,
+) -> Result<Option<Trial>, CommandError> {
+    let with_bug = Scenario { flaw: Some(bug.id.to_owned()), ..scenario.clone() };
+    let first = base * TRIAL_SEED_STRIDE;
+    let mut detector = Detector::new(bug, scenario);
+    let before = thread_cpu_time();
+    for seed in first..first + seeds_max {
+        if signals.received() {
+            return Ok(None);
+        }
+        if let Some(sig) = detector.observe(&run(&with_bug, seed)) {
+            let cpu_us = micros(thread_cpu_time().saturating_sub(before));
+            check_passes_without_bug(bug, scenario, first..=seed)?;
+            let found = Some(Detection { seed, sig });
+            return Ok(Some(Trial { base, seeds: seed - first + 1, cpu_us, found }));
+        }
+    }
+    let cpu_us = micros(thread_cpu_time().saturating_sub(before));
+    Ok(Some(Trial { base, seeds: seeds_max, cpu_us, found: None }))
+}
+
+fn run(scenario: &Scenario, seed: u64) -> RunReport {
+    program::of(scenario).run(&squall_testbed::plan(scenario, seed), &mut |_| {})
+}
+
+/// The criterion for detecting a bug.
+enum Detector {
+    /// A run fails.
+    Verdict,
+    /// The recovery times collected so far exceed the scenario's bounds.
+    Recovery(RecoveryBounds, Histogram),
+}
+
+impl Detector {
+    fn new(bug: &InjectedBug, scenario: &Scenario) -> Self {
+        match bug.only_slows_recovery() {
+            true => Detector::Recovery(scenario.recovery, Histogram::default()),
+            false => Detector::Verdict,
+        }
+    }
+
+    /// Adds the result of one run, and returns a signature if the bug is now detected.
+    fn observe(&mut self, report: &RunReport) -> Option<String> {
+        match self {
+            Detector::Verdict => match &report.verdict {
+                Verdict::Fail(violations) => Some(violations[0].signature()),
+                _ => None,
+            },
+            Detector::Recovery(bounds, all) => {
+                all.merge(&report.recoveries);
+                let (broken, _) = recovery::check_bounds(*bounds, all);
+                (!broken.is_empty()).then(|| RecoveryBounds::FAILURE_SIGNATURE.to_owned())
+            }
+        }
+    }
+}
+
+/// Checks that nothing is detected without the bug. For a bug that is detected by a single failing
+/// run, only the last seed is rerun.
+fn check_passes_without_bug(
+    bug: &InjectedBug,
+    scenario: &Scenario,
+    seeds: RangeInclusive<u64>,
+) -> Result<(), CommandError> {
+    let (first, last) = seeds.into_inner();
+    let mut detector = Detector::new(bug, scenario);
+    let (from, again) = match detector {
+        Detector::Verdict => (last, format!("run {} --seed {last}", scenario.name)),
+        Detector::Recovery(..) => {
+            (first, format!("sweep {} --seeds {first}..{}", scenario.name, last + 1))
+        }
+    };
+    let looks = (from..=last).map(|seed| detector.observe(&run(scenario, seed)));
+    match looks.last().flatten() {
+        None => Ok(()),
+        Some(sig) => Err(CommandError {
+            code: crate::cli::exit::FAIL,
+            message: format!(
+                "error: {} seed {last} also fails without the injected bug: {sig}; \
+                     reproduce with `squall {again}`",
+                scenario.name
+            ),
+        }),
+    }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Returns this thread's CPU time, or elapsed wall-clock time if `/proc` is unavailable.
+fn thread_cpu_time() -> Duration {
+    thread_local! {
+        static START: Instant = Instant::now();
+    }
+    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").ok();
+    let nanos = stat.as_deref().and_then(|text| text.split(' ').next()?.parse().ok());
+    nanos.map_or_else(|| START.with(Instant::elapsed), Duration::from_nanos)
+}
+
+/// The scenarios used by the benchmark, by name.
+struct BenchmarkScenarios(BTreeMap<String, Scenario>);
+
+impl BenchmarkScenarios {
+    /// Loads every scenario that the benchmark may need.
+    fn read(
+        args: &BenchmarkArgs,
+        bugs: &[&InjectedBug],
+        color: Color,
+    ) -> Result<Self, CommandError> {
+        let mut names: Vec<&str> = args.scenario.iter().map(String::as_str).collect();
+        if names.is_empty() {
+            names.push(DEFAULT_SCENARIO);
+            names.extend(bugs.iter().map(|bug| bug.scenario));
+        }
+        let mut scenarios = BTreeMap::new();
+        for name in names {
+            if !scenarios.contains_key(name) {
+                let mut scenario = find::scenario(name, &args.keys.set, color)?;
+                args.strategy.apply(&mut scenario);
+                scenarios.insert(name.to_owned(), scenario);
+            }
+        }
+        Ok(BenchmarkScenarios(scenarios))
+    }
+
+    fn scenario(&self, name: &str) -> &Scenario {
+        &self.0[name]
+    }
+
+    /// Returns the scenarios to try first for a bug. The list is empty if none of the requested
+    /// scenarios can detect it.
+    fn first<'a>(&self, args: &'a BenchmarkArgs, bug: &InjectedBug) -> Vec<&'a str> {
+        let shows = |name: &&str| {
+            !bug.only_slows_recovery() || self.scenario(name).recovery != RecoveryBounds::default()
+        };
+        match &args.scenario[..] {
+            [] if bug.only_slows_recovery() => vec![bug.scenario],
+            [] => vec![DEFAULT_SCENARIO],
+            named => named.iter().map(String::as_str).filter(shows).collect(),
+        }
+    }
+
+    /// Removes the bugs that the requested scenarios can't detect, and prints a notice about them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if such a bug was named explicitly on the command line.
+    fn detectable_bugs(
+        &self,
+        args: &BenchmarkArgs,
+        bugs: Vec<&'static InjectedBug>,
+    ) -> Result<Vec<&'static InjectedBug>, CommandError> {
+        let (bugs, hidden): (Vec<&InjectedBug>, Vec<&InjectedBug>) =
+            bugs.into_iter().partition(|bug| !self.first(args, bug).is_empty());
+        if hidden.is_empty() {
+            return Ok(bugs);
+        }
+        let ids: Vec<&str> = hidden.iter().map(|bug| bug.id).collect();
+        let (ids, scenarios) = (ids.join(", "), args.scenario.join(", "));
+        if !args.flaws.is_empty() {
+            return Err(CommandError::bad_input(format!(
+                "cannot detect {ids}: no `[expect] recovery` bounds in {scenarios}"
+            )));
+        }
+        if !args.output.quiet {
+            output::eprint_line(&format!(
+                " skipped  {ids}: no `[expect] recovery` bounds in {scenarios}"
+            ));
+        }
+        Ok(bugs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thread_cpu_time_excludes_sleep() {
+        let before = thread_cpu_time();
+        std::thread::sleep(Duration::from_millis(30));
+        let slept = thread_cpu_time() - before;
+        let mut sum = 0u64;
+        while thread_cpu_time() - before < Duration::from_millis(5) + slept {
+            sum = (0..10_000).fold(sum, |sum, n| sum.wrapping_mul(31).wrapping_add(n));
+        }
+        std::hint::black_box(sum);
+        if std::path::Path::new("/proc/thread-self/schedstat").exists() {
+            assert!(slept < Duration::from_millis(20), "sleeping took {slept:?} of CPU time");
+        }
+    }
 }

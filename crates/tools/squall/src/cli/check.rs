@@ -4,28 +4,36 @@
 //! a trace it also rechecks the Raft invariants. `export` converts a history or trace to another
 //! tool's format.
 
-mod args;
-mod result;
-
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use args::ExportFormat;
-pub(crate) use args::{CheckArgs, CheckLimits, ExportArgs};
-pub(crate) use result::CheckResult;
+use clap::{Args, ValueEnum};
+use serde_json::json;
 use squall_checker::{Checker, InitialMembers};
-use squall_history::formats::{self, FormatHints, HISTORY_BYTES_MAX, ImportedHistory};
-use squall_history::linearizability::{ExplainedVerdict, SearchLimits, explain};
-use squall_history::{History, HistoryBuilder, Outcome};
+use squall_history::formats::{
+    FormatHints, HISTORY_BYTES_MAX, HistoryFormat as FileFormat, HistoryModel, ImportedHistory,
+};
+use squall_history::linearizability::{
+    Counterexample, ExplainedVerdict, SearchLimits, Vocabulary, explain,
+};
+use squall_history::{
+    History, HistoryBuilder, OpId, Operation, Outcome, UNTIMED, Violation, formats,
+};
 use squall_report::export;
 use squall_system::NodeSet;
-use squall_trace::{Event, Verdict};
+use squall_trace::{Event, Verdict, text};
 
-use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::{exit, format, inspect, program, progress, record, runs};
+use super::{exit, format, inspect, output, program, progress, record, runs};
+use crate::cli::args::{OutputArgs, parse_duration};
+use crate::cli::output::{Color, CommandError, Format, Style, detail};
+
+/// Maximum number of operations printed for a counterexample.
+const MAX_LISTED: usize = 12;
 
 /// Runs `squall check` and returns its exit code.
 pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
@@ -33,7 +41,7 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
     let found = parse(&path, &bytes, &args.hints())?;
     let started = Instant::now();
     if !args.output.quiet {
-        output::eprint_line(&result::banner(&path, &found, color.on_stderr()));
+        output::eprint_line(&banner(&path, &found, color.on_stderr()));
     }
     let explained = check_history(&found, args.effort);
     let others = match found.format {
@@ -208,4 +216,377 @@ fn invariant_violations(
         }
         _ => Vec::new(),
     })
+}
+
+/// Time and memory limits for the linearizability search.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct CheckLimits {
+    /// Give up and report UNKNOWN if the linearizability search takes longer than this, such as 60s
+    /// or 5m.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
+    pub(crate) check_limit: Duration,
+    /// Give up and report UNKNOWN if the search needs more memory than this, such as 512MiB or
+    /// 2GiB.
+    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_size)]
+    pub(crate) check_memory: u64,
+}
+
+/// Arguments of `squall check`.
+#[derive(Debug, Args)]
+pub(crate) struct CheckArgs {
+    /// A history or trace file, a run directory, a run ID prefix, `latest`, or `-` for stdin.
+    #[arg(value_name = "FILE")]
+    pub(crate) target: String,
+    /// The input format: trace, history, jepsen-edn, jepsen-txt, jepsen-log, porcupine-kv or
+    /// porcupine. Detected by default.
+    #[arg(long, value_name = "FORMAT", value_parser = parse_format)]
+    pub(crate) from: Option<FileFormat>,
+    /// The model to check against: register, cas-register, kv, mutex, queue, set, counter, lock or
+    /// multi-register (see `squall list models`). Detected by default.
+    #[arg(long, value_name = "MODEL", value_parser = parse_model)]
+    pub(crate) model: Option<HistoryModel>,
+    /// The initial value of every key, such as 0. By default, keys start out absent.
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) initial: Option<String>,
+    /// Treat each operation's value as a [key value] pair, like Jepsen's independent keys. Detected
+    /// by default.
+    #[arg(long, conflicts_with = "plain")]
+    pub(crate) keyed: bool,
+    /// Treat all operations as acting on one object, even if their values are pairs.
+    #[arg(long)]
+    pub(crate) plain: bool,
+    #[command(flatten)]
+    pub(crate) effort: CheckLimits,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+impl CheckArgs {
+    /// Returns the parsing hints given on the command line.
+    pub(crate) fn hints(&self) -> FormatHints {
+        let keyed = (self.keyed || self.plain).then_some(self.keyed);
+        FormatHints { format: self.from, model: self.model, initial: self.initial.clone(), keyed }
+    }
+}
+
+/// Arguments of `squall export`.
+#[derive(Debug, Args)]
+pub(crate) struct ExportArgs {
+    /// A trace or history file, a run directory, a run ID prefix, `latest`, or `-` for stdin.
+    #[arg(value_name = "TARGET")]
+    pub(crate) target: String,
+    /// The output format.
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) to: ExportFormat,
+    /// The input format. Detected by default.
+    #[arg(long, value_name = "FORMAT", value_parser = parse_format)]
+    pub(crate) from: Option<FileFormat>,
+    /// Write to this file instead of stdout.
+    #[arg(short, long, value_name = "PATH")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+/// The output formats of `squall export`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum ExportFormat {
+    /// A Jepsen EDN history, for Knossos and Elle.
+    JepsenEdn,
+    /// A list of Porcupine operations, as JSON.
+    Porcupine,
+    /// Squall's own history format: client operations as JSON Lines.
+    History,
+    /// Trace events with vector clocks, for ShiViz.
+    Shiviz,
+    /// Trace events on a timeline, for Perfetto.
+    Perfetto,
+    /// A Mermaid sequence diagram of the last events before the violation.
+    Mermaid,
+}
+
+fn parse_format(text: &str) -> Result<FileFormat, String> {
+    parse_named(text, &FileFormat::ALL, FileFormat::name)
+}
+
+fn parse_model(text: &str) -> Result<HistoryModel, String> {
+    let text = if text == "fifo-queue" { "queue" } else { text };
+    let custom = program::models().into_iter().map(HistoryModel::Object);
+    let custom = custom.filter(|model| HistoryModel::all().all(|built_in| built_in != *model));
+    parse_named(text, &HistoryModel::all().chain(custom).collect::<Vec<_>>(), HistoryModel::name)
+        .map_err(|expected| match HistoryModel::unsupported_message(text) {
+            Some(others) => format!("{others}; {expected}"),
+            None => expected,
+        })
+}
+
+fn parse_named<T: Copy>(text: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
+    all.iter().copied().find(|one| name(*one) == text).ok_or_else(|| {
+        let names: Vec<&str> = all.iter().map(|one| name(*one)).collect();
+        format!("expected one of {}", names.join(", "))
+    })
+}
+
+/// Parses a size such as `64KiB`, `512MiB` or `2GiB` into bytes.
+pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit: u64 = match &text[digits.len()..] {
+        "KiB" => 1 << 10,
+        "MiB" => 1 << 20,
+        "GiB" => 1 << 30,
+        _ => 0,
+    };
+    let number = digits.parse::<u64>().ok().filter(|_| unit > 0);
+    number.and_then(|number| number.checked_mul(unit)).ok_or_else(|| {
+        "expected a whole number and a unit, such as 64KiB, 512MiB or 2GiB".to_owned()
+    })
+}
+
+/// The result of checking one history.
+pub(crate) struct CheckResult<'a> {
+    pub(crate) path: &'a Path,
+    pub(crate) input: &'a ImportedHistory,
+    pub(crate) explained: ExplainedVerdict,
+    /// Violations found by checks other than linearizability.
+    pub(crate) other_violations: Vec<Violation>,
+    pub(crate) wall: Duration,
+}
+
+/// Returns the line printed before the check starts, with the detected format, model and size.
+fn banner(path: &Path, found: &ImportedHistory, color: bool) -> String {
+    let label = output::label("check", Style::Plain, color);
+    let (format, model) = (found.format.name(), found.model.name());
+    let keyed = match (found.format.may_lack_keys(), found.keyed) {
+        (true, true) => "keyed, ",
+        (true, false) => "plain, ",
+        (false, _) => "",
+    };
+    let about = format!("{}  {format}, {model}, {keyed}{}", path.display(), size(found));
+    format!("{label}  {}", format::wrap(&about, 10, 10))
+}
+
+fn unknown(found: &ImportedHistory) -> u64 {
+    let is_open = |o: &&Operation| matches!(o.outcome, Outcome::Unknown(_));
+    found.history.operations.iter().filter(is_open).count() as u64
+}
+
+fn keys(found: &ImportedHistory) -> u64 {
+    found.history.operations.iter().map(|o| o.op.key()).collect::<BTreeSet<_>>().len() as u64
+}
+
+fn size(found: &ImportedHistory) -> String {
+    let operations = found.history.operations.len() as u64;
+    format!(
+        "{} on {}, {} with unknown outcome",
+        format::count(operations, "operation", "operations"),
+        format::count(keys(found), "key", "keys"),
+        format::thousands(unknown(found)),
+    )
+}
+
+impl CheckResult<'_> {
+    pub(crate) fn exit_code(&self) -> u8 {
+        match &self.explained {
+            ExplainedVerdict::No(_) => exit::FAIL,
+            _ if !self.other_violations.is_empty() => exit::FAIL,
+            ExplainedVerdict::Yes => exit::PASS,
+            ExplainedVerdict::Unknown(_) => exit::UNKNOWN,
+        }
+    }
+
+    /// Formats the result as human-readable text.
+    pub(crate) fn to_text(&self, color: bool) -> String {
+        let wall = format::wall_time(self.wall);
+        let mut out = match &self.explained {
+            ExplainedVerdict::Yes => {
+                let label = output::label("PASS", Style::Success, color);
+                format!("{label}  linearizable: {}   wall {wall}\n", size(self.input))
+            }
+            ExplainedVerdict::Unknown(reason) => {
+                let label = output::label("UNKNOWN", Style::Warning, color);
+                let hint = match reason.contains("not decided") {
+                    true => detail("hint", "raise --check-limit or --check-memory"),
+                    false => String::new(),
+                };
+                let reason = format::wrap(&format!("{reason}   wall {wall}"), 10, 10);
+                format!("{label}  {reason}\n{hint}")
+            }
+            ExplainedVerdict::No(proof) => self.format_failure(proof, color),
+        };
+        for violation in &self.other_violations {
+            let label = output::label("FAIL", Style::Failure, color);
+            let message = format::wrap(&violation.message, 2, 2);
+            out += &format!("{label}  {}\n\n  {message}\n\n", violation.signature());
+        }
+        out
+    }
+
+    fn format_failure(&self, proof: &Counterexample, color: bool) -> String {
+        let violation = &proof.violation;
+        let mut out = format!(
+            "{}  {}   wall {}\n\n  {}\n\n",
+            output::label("FAIL", Style::Failure, color),
+            violation.signature(),
+            format::wall_time(self.wall),
+            format::wrap(&format!("{}.", violation.message), 2, 2)
+        );
+        let listed = operations_to_list(proof);
+        for operation in listed.iter().filter_map(|id| self.operation(*id)) {
+            out += &format!("    {}\n", format::wrap(&line(operation, proof.vocabulary), 4, 11));
+        }
+        let more = proof.operations.iter().filter(|id| !listed.contains(id)).count() as u64;
+        if more > 0 {
+            out += &format!("    and {} more\n", format::thousands(more));
+        }
+        let placed = proof
+            .order
+            .iter()
+            .map(|placed| format!("{} ({})", placed.id, format::optional(placed.value.as_deref())));
+        let order = placed.collect::<Vec<_>>().join(", ");
+        if !order.is_empty() {
+            let order = format!("{order}; {} cannot come next", proof.failing_op);
+            out += &format!("\n{}", detail("order", &format::wrap(&order, 13, 13)));
+        }
+        let prefix = format!(
+            "the first {} of {} on key {} are linearizable; adding the response to {} makes \
+                 the history invalid",
+            format::thousands(proof.explained as u64),
+            format::count(proof.responses as u64, "answer", "answers"),
+            format::bytes(&proof.key),
+            proof.failing_op,
+        );
+        out += &detail("prefix", &format::wrap(&prefix, 13, 13));
+        if self.input.history.initial.is_none() && violation.kind == "value-never-written" {
+            out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
+        }
+        let meaning = format!("{} explain {}", program::command(), violation.signature());
+        out + &detail("meaning", &meaning)
+    }
+
+    fn operation(&self, id: OpId) -> Option<&Operation> {
+        self.input.history.operations.iter().find(|operation| operation.id == id)
+    }
+
+    /// Formats the result as one line of JSON.
+    pub(crate) fn to_json(&self) -> String {
+        let (verdict, reason) = match &self.explained {
+            ExplainedVerdict::No(_) => ("fail", None),
+            _ if !self.other_violations.is_empty() => ("fail", None),
+            ExplainedVerdict::Yes => ("pass", None),
+            ExplainedVerdict::Unknown(why) => ("unknown", Some(why)),
+        };
+        let mut violations = Vec::new();
+        if let ExplainedVerdict::No(proof) = &self.explained {
+            violations.push(&proof.violation);
+        }
+        violations.extend(&self.other_violations);
+        let violations: Vec<_> = violations
+            .iter()
+            .map(|violation| {
+                json!({
+                    "sig": violation.signature(),
+                    "check": violation.check,
+                    "message": violation.message,
+                    "ops": violation.ops.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
+                    "core": violation.core,
+                })
+            })
+            .collect();
+        let proof = match &self.explained {
+            ExplainedVerdict::No(proof) => {
+                let order = proof.order.iter().map(|placed| {
+                    let held = placed.value.as_deref().map(text::bytes);
+                    json!({ "op": placed.id.to_string(), "held": held })
+                });
+                json!({
+                    "key": text::bytes(&proof.key),
+                    "explained": proof.explained,
+                    "answers": proof.responses,
+                    "next": proof.failing_op.to_string(),
+                    "witnesses": witnesses(proof).map(|id| id.to_string()).collect::<Vec<_>>(),
+                    "part": proof.operations.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
+                    "order": order.collect::<Vec<_>>(),
+                })
+            }
+            _ => serde_json::Value::Null,
+        };
+        let line = json!({
+            "type": "check",
+            "v": "1.0",
+            "squall": crate::VERSION,
+            "file": self.path.display().to_string(),
+            "format": self.input.format.name(),
+            "model": self.input.model.name(),
+            "operations": self.input.history.operations.len(),
+            "keyed": self.input.keyed,
+            "keys": keys(self.input),
+            "unknown": unknown(self.input),
+            "verdict": verdict,
+            "reason": reason,
+            "exit": self.exit_code(),
+            "violations": violations,
+            "proof": proof,
+        });
+        format!("{line}\n")
+    }
+}
+
+/// Returns the operations that contradict the first response that can't be linearized.
+fn witnesses(proof: &Counterexample) -> impl Iterator<Item = OpId> {
+    proof.claim.witnesses().into_iter().map(|operation| operation.id)
+}
+
+/// Selects the operations of a counterexample to print, in invocation order. If there are too many,
+/// returns the offending operation and its witnesses, followed by the most recent of the rest.
+fn operations_to_list(proof: &Counterexample) -> Vec<OpId> {
+    let ops = &proof.violation.ops;
+    if ops.len() <= MAX_LISTED {
+        return ops.clone();
+    }
+    let is_named =
+        |id: &OpId| *id == proof.failing_op || witnesses(proof).any(|named| named == *id);
+    let (mut listed, others): (Vec<OpId>, Vec<OpId>) = ops.iter().copied().partition(is_named);
+    let left_out = others.len().saturating_sub(MAX_LISTED.saturating_sub(listed.len()));
+    listed.extend(&others[left_out..]);
+    listed
+}
+
+/// Formats an operation, such as `c3.4  put x=7   invoked 1.395s  ok 1.433s`.
+fn line(operation: &Operation, vocabulary: Vocabulary) -> String {
+    let asked = vocabulary.describe_request(operation);
+    let at = |at: u64| match at {
+        at if at & UNTIMED != 0 => format!("#{}", at & !UNTIMED),
+        at => text::time(at),
+    };
+    let invoked = at(operation.invoked_at);
+    let end = match &operation.outcome {
+        Outcome::Ok { output, .. } => {
+            let answer = match output {
+                squall_system::Output::Value(value) => {
+                    format!(" -> {}", format::optional(value.as_deref()))
+                }
+                squall_system::Output::Swapped(true) if vocabulary == Vocabulary::Lock => {
+                    String::new()
+                }
+                squall_system::Output::Swapped(swapped) => format!(" -> {swapped}"),
+                squall_system::Output::Done => String::new(),
+            };
+            format!("ok {}{answer}", at(operation.returned_at))
+        }
+        Outcome::Failed(_) => "failed".to_owned(),
+        Outcome::Unknown(_) => "unknown".to_owned(),
+    };
+    format!("{:<6} {asked:<20} invoked {invoked}  {end}", operation.id.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn size_requires_a_unit() {
+        assert_eq!(parse_size("512MiB"), Ok(512 << 20));
+        assert_eq!(parse_size("2GiB"), Ok(2 << 30));
+        for wrong in ["2", "GiB", "1.5GiB", "2GB", "-1MiB", "99999999999999GiB", ""] {
+            assert!(parse_size(wrong).is_err(), "{wrong}");
+        }
+    }
 }

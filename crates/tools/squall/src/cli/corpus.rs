@@ -10,22 +10,26 @@
 //! contains a `.corpus` file is a separate corpus, for example for another binary, and is skipped
 //! unless `--dir` names it.
 
-mod add;
-mod list;
-mod prune;
-mod verify;
-
+use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
-use add::CorpusAddArgs;
-use clap::{Args as ClapArgs, Subcommand};
-use list::CorpusListArgs;
-use prune::CorpusPruneArgs;
-use squall_scenario::Case;
-use verify::CorpusVerifyArgs;
+use clap::{Args as ClapArgs, Subcommand, ValueEnum};
+use serde_json::json;
+use squall_scenario::{Case, CaseExpect, CaseOrigin, Scenario};
+use squall_testbed::RunReport;
 
-use crate::cli::case;
-use crate::cli::output::{Color, CommandError};
+use super::{case, exit, find, format, output, program, progress, record, replay, runs};
+use crate::cli::args::FormatArgs;
+use crate::cli::case::CaseOutcome;
+use crate::cli::output::{Color, CommandError, Format, Style};
+
+/// The schema file that new cases refer to, if the corpus has one.
+const SCHEMA: &str = "case.schema.json";
+
+/// Maximum length in characters of a title taken from a violation message.
+const TITLE_MAX: usize = 160;
 
 /// Arguments of `squall corpus`.
 #[derive(Debug, ClapArgs)]
@@ -64,10 +68,10 @@ const CASE_SUFFIX: &str = ".case.toml";
 /// Runs `squall corpus` and returns its exit code.
 pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError> {
     match &args.command {
-        CorpusCommand::Add(what) => add::add(what, &args.dir, color),
-        CorpusCommand::List(what) => list::list(what, &args.dir, color),
-        CorpusCommand::Verify(what) => verify::verify(what, &args.dir, color),
-        CorpusCommand::Prune(what) => prune::prune(what, &args.dir, color),
+        CorpusCommand::Add(what) => add(what, &args.dir, color),
+        CorpusCommand::List(what) => list(what, &args.dir, color),
+        CorpusCommand::Verify(what) => verify(what, &args.dir, color),
+        CorpusCommand::Prune(what) => prune(what, &args.dir, color),
     }
 }
 
@@ -121,4 +125,462 @@ fn cases(directory: &Path, color: Color) -> Result<Vec<(PathBuf, Case)>, Command
         }
     }
     Ok(cases)
+}
+
+/// The expected verdict of a new case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ExpectedVerdict {
+    /// The case must pass. Use this for a regression test.
+    Pass,
+    /// The case must fail with the recorded signature. Use this for a known bug.
+    Fail,
+}
+
+/// Arguments of `squall corpus add`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusAddArgs {
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    #[arg(value_name = "TARGET")]
+    pub(crate) target: String,
+    /// The expected verdict. Defaults to the recorded one.
+    #[arg(long, value_name = "VERDICT")]
+    pub(crate) expect: Option<ExpectedVerdict>,
+    /// A one-sentence description of the case. Defaults to the violation message.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) title: Option<String>,
+}
+
+/// Runs `squall corpus add` and prints the path of the new case.
+pub(crate) fn add(
+    args: &CorpusAddArgs,
+    directory: &Path,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let source = runs::resolve(&args.target)?;
+    let name = source.display().to_string();
+    let mut case = match squall_scenario::is_case(&name, &find::head(&source)?) {
+        true => case_from_case(args, &source, color)?,
+        false => case_from_trace(args, &source)?,
+    };
+    let (outcome, report) = round_trip(&case, color)?;
+    if let (CaseExpect::Fail { signature }, CaseOutcome::NotReproduced) = (&case.expect, outcome) {
+        let now = case::verdict_label(&report);
+        let message = format!(
+            "error: {name} does not reproduce: expected {signature}, but the verdict is now \
+                 {now}; if the bug has been fixed, use --expect pass"
+        );
+        return Err(CommandError { code: exit::NOT_REPRODUCED, message });
+    }
+    if outcome == CaseOutcome::Unknown || outcome == CaseOutcome::Nondeterministic {
+        let message =
+            format!("error: cannot add {name}: the outcome of running it is `{}`", outcome.name());
+        return Err(CommandError { code: outcome.exit_code(), message });
+    }
+    case.recorded = Some(recorded(&case.scenario, &report));
+    let path = directory.join(case_path(&case, &report));
+    if path.exists() {
+        return Err(CommandError::bad_input(format!("{} already exists", path.display())));
+    }
+    // Editors use the `#:schema` directive for validation and completion.
+    let schema = directory.join(SCHEMA).is_file();
+    let head = if schema { format!("#:schema ../{SCHEMA}\n") } else { String::new() };
+    let text = format!("{head}{}", case.to_toml());
+    runs::write_atomically(&path, |out| out.write_all(text.as_bytes()))?;
+    runs::protect(&source);
+    let mut text = format!(
+        "{}  {}  {}\n",
+        output::label("added", Style::Success, color.on_stdout()),
+        path.display(),
+        case::format_expectation(&case.expect)
+    );
+    if replaces_source(&source, directory, &case) {
+        fs::remove_file(&source)
+            .map_err(|error| CommandError::environment(format!("cannot remove {name}: {error}")))?;
+        text.push_str(&format!("          replaces {name}\n"));
+    }
+    if outcome == CaseOutcome::Failed {
+        let now = case::verdict_label(&report);
+        text.push_str(&format!("          this case does not pass yet: it fails with {now}\n"));
+    }
+    output::print_result(&text)?;
+    Ok(exit::PASS)
+}
+
+/// Builds a case from the trace at `path`.
+fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
+    let (plan, footer) = replay::read_plan_and_footer(path)?;
+    let (name, seed) = (&plan.scenario.name, plan.seed);
+    let expect = expectation(args, footer.signature.clone())?;
+    let reason = format::truncate(&format::one_line(&footer.reason), TITLE_MAX);
+    let title = match &args.title {
+        Some(title) => title.clone(),
+        None if reason.is_empty() => format!("{name} with seed {seed}"),
+        None => reason,
+    };
+    let run = (seed, plan.faults.as_slice());
+    let report = program::run(&plan, &mut |_| {});
+    let recorded = recorded(&plan.scenario, &report);
+    let case = Case::from_run(title, expect, &plan.scenario, run, recorded);
+    Ok(case)
+}
+
+/// Loads the case at `path` and applies the `--expect` and `--title` flags to it.
+fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Case, CommandError> {
+    let mut case = case::load(path, &[], color)?;
+    if args.expect.is_some() {
+        case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
+    }
+    if let Some(title) = &args.title {
+        case.title.clone_from(title);
+    }
+    let report = program::run(&squall_testbed::plan(&case.scenario, case.seed), &mut |_| {});
+    case.recorded = Some(recorded(&case.scenario, &report));
+    Ok(case)
+}
+
+fn expectation(
+    args: &CorpusAddArgs,
+    signature: Option<String>,
+) -> Result<CaseExpect, CommandError> {
+    match (args.expect, signature) {
+        (Some(ExpectedVerdict::Pass), was) | (None, was @ None) => {
+            Ok(CaseExpect::Pass { former_signature: was })
+        }
+        (_, Some(signature)) => Ok(CaseExpect::Fail { signature }),
+        (Some(ExpectedVerdict::Fail), None) => Err(CommandError::bad_input(
+            "cannot use --expect fail: the run did not fail, so it has no signature",
+        )),
+    }
+}
+
+/// Serializes the case, parses it again and runs it. Fails if the trace hash differs from that of
+/// the original run.
+fn round_trip(case: &Case, color: Color) -> Result<(CaseOutcome, RunReport), CommandError> {
+    let read = case::parse("the new case", case.to_toml().as_bytes(), &[], color)?;
+    let (outcome, report) = case::run(&read)?;
+    let hash = squall_trace::format_hash(report.hash);
+    if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
+        return Err(CommandError::bad_input(
+            "cannot save this run as a case: the case produces a different trace",
+        ));
+    }
+    Ok((outcome, report))
+}
+
+fn recorded(scenario: &Scenario, report: &RunReport) -> CaseOrigin {
+    let build = record::build(scenario);
+    CaseOrigin {
+        squall: build.squall,
+        system: format!("{} {}", build.system, build.system_version),
+        hash: squall_trace::format_hash(report.hash),
+        events: report.events,
+    }
+}
+
+/// Returns the case's path within the corpus, such as
+/// `known-bugs/raftexample-stale-read-d90420.case.toml`.
+fn case_path(case: &Case, report: &RunReport) -> PathBuf {
+    let folder = match case.expect {
+        CaseExpect::Pass { .. } => REGRESSIONS,
+        CaseExpect::Fail { .. } => KNOWN_BUGS,
+    };
+    let kind = case.expect.signature().and_then(|signature| signature.split_once('/'));
+    let kind = match kind {
+        Some((check, "*")) => check,
+        Some((_, kind)) => kind.split('#').next().unwrap_or_default(),
+        None => "pass",
+    };
+    let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
+    let name: String = case.scenario.name.chars().map(plain).collect();
+    let hash = squall_trace::format_hash(report.hash);
+    Path::new(folder).join(format!("{name}-{kind}-{}{CASE_SUFFIX}", &hash[..6]))
+}
+
+/// Returns whether `source` is a case in this corpus with the opposite expectation, which the new
+/// case replaces.
+fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
+    let old = match case.expect {
+        CaseExpect::Pass { .. } => KNOWN_BUGS,
+        CaseExpect::Fail { .. } => REGRESSIONS,
+    };
+    let real = |path: &Path| path.canonicalize().ok();
+    let parent = source.parent().and_then(real);
+    parent.is_some() && parent == real(&directory.join(old))
+}
+
+/// Arguments of `squall corpus list`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusListArgs {
+    #[command(flatten)]
+    pub(crate) result: FormatArgs,
+}
+
+/// Prints one line for each case and golden trace.
+pub(crate) fn list(
+    args: &CorpusListArgs,
+    directory: &Path,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let mut text = String::new();
+    for entry in entries(directory)? {
+        let path = entry.path().display();
+        let line = match (&entry, args.result.format) {
+            (CorpusEntry::Trace(_), Format::Human) => format!("{path:<60} golden trace"),
+            (CorpusEntry::Trace(_), Format::Json) => {
+                json!({ "type": "golden", "path": path.to_string() }).to_string()
+            }
+            (CorpusEntry::Case(file), format) => {
+                let case = case::load(file, &[], color)?;
+                match format {
+                    Format::Human => format_case(&path.to_string(), &case),
+                    Format::Json => json_line(&path.to_string(), &case),
+                }
+            }
+        };
+        text.push_str(&line);
+        text.push('\n');
+    }
+    output::print_result(&text)?;
+    Ok(exit::PASS)
+}
+
+fn format_case(path: &str, case: &Case) -> String {
+    let (expect, name) = (case::format_expectation(&case.expect), &case.scenario.name);
+    format!("{path:<60} {expect}  {name} seed {}  {}", case.seed, case.title)
+}
+
+fn json_line(path: &str, case: &Case) -> String {
+    json!({
+        "type": "case",
+        "path": path,
+        "title": case.title,
+        "expect": case.expect.name(),
+        "sig": case.expect.signature(),
+        "scenario": case.scenario.name,
+        "seed": case.seed,
+        "faults": case.scenario.faults.len(),
+        "events": case.recorded.as_ref().map(|recorded| recorded.events),
+        "hash": case.recorded.as_ref().map(|recorded| &recorded.hash),
+    })
+    .to_string()
+}
+
+/// Arguments of `squall corpus prune`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusPruneArgs {
+    /// Number of cases to keep for each combination of scenario, expected verdict and signature.
+    #[arg(long, value_name = "N", default_value = "4")]
+    pub(crate) keep: usize,
+    /// Delete the redundant cases instead of only listing them.
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
+
+/// Lists the redundant cases, and deletes them if `--yes` was given.
+pub(crate) fn prune(
+    args: &CorpusPruneArgs,
+    directory: &Path,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let cases = cases(directory, color)?;
+    let drop = redundant_cases(&cases, args.keep);
+    let word = if args.yes { "removed" } else { "surplus" };
+    let label = output::label(word, Style::Warning, color.on_stdout());
+    for path in &drop {
+        if args.yes {
+            fs::remove_file(path).map_err(|error| {
+                CommandError::environment(format!("cannot remove {}: {error}", path.display()))
+            })?;
+        }
+        output::print_result(&format!("{label}  {}\n", path.display()))?;
+    }
+    let kept = format::count((cases.len() - drop.len()) as u64, "case", "cases");
+    let hint = if drop.is_empty() || args.yes { "" } else { "; pass --yes to delete them" };
+    output::print_result(&format!(
+        "{}  {kept} to keep, {} redundant{hint}\n",
+        output::label("corpus", Style::Plain, color.on_stdout()),
+        drop.len(),
+    ))?;
+    Ok(exit::PASS)
+}
+
+/// Returns the paths of all cases except the `keep` shortest of each group.
+fn redundant_cases(cases: &[(PathBuf, Case)], keep: usize) -> Vec<&PathBuf> {
+    let mut kinds: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (path, case) in cases {
+        let expect = &case.expect;
+        let kind = (&case.scenario.name, expect.name(), expect.signature());
+        // A case without a recording was written by hand, so sort it first.
+        let events = case.recorded.as_ref().map_or(0, |recorded| recorded.events);
+        kinds.entry(kind).or_default().push((events, path));
+    }
+    let mut drop = Vec::new();
+    for alike in kinds.values_mut() {
+        alike.sort_unstable();
+        drop.extend(alike.iter().skip(keep).map(|(_, path)| *path));
+    }
+    drop.sort_unstable();
+    drop
+}
+
+/// Arguments of `squall corpus verify`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusVerifyArgs {
+    #[command(flatten)]
+    pub(crate) result: FormatArgs,
+    /// Print only the unexpected results and the summary.
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+}
+
+/// The result of verifying one corpus file.
+struct VerifiedFile {
+    path: String,
+    /// A description of the expected result.
+    expect: String,
+    outcome: CaseOutcome,
+    /// The actual verdict or signature.
+    actual: String,
+    /// An optional remark appended to the human-readable line.
+    note: String,
+}
+
+/// Runs every case, replays every golden trace, and returns the most severe exit code.
+pub(crate) fn verify(
+    args: &CorpusVerifyArgs,
+    directory: &Path,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let started = Instant::now();
+    let entries = entries(directory)?;
+    if entries.is_empty() {
+        let message = format!("error: no cases or traces found in {}", directory.display());
+        return Err(CommandError { code: exit::NOTHING_TO_RUN, message });
+    }
+    let mut outcomes = Vec::new();
+    for (done, entry) in entries.iter().enumerate() {
+        progress::VERIFIED.set(done as u64, entries.len() as u64);
+        let verified = match entry {
+            CorpusEntry::Case(path) => verify_case(path, color)?,
+            CorpusEntry::Trace(path) => verify_trace(path)?,
+        };
+        outcomes.push(verified.outcome);
+        let text = match args.result.format {
+            Format::Human if args.quiet && verified.outcome == CaseOutcome::AsExpected => continue,
+            Format::Human => render_text(&verified, color.on_stdout()),
+            Format::Json => json_line(&verified),
+        };
+        output::print_result(&text)?;
+    }
+    let code = worst_exit_code(&outcomes);
+    let held = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::AsExpected).count();
+    let text = match args.result.format {
+        Format::Human => format!(
+            "{}  {held} of {} verified in {}\n",
+            output::label("corpus", Style::Plain, color.on_stdout()),
+            format::count(outcomes.len() as u64, "file", "files"),
+            format::wall_time(started.elapsed()),
+        ),
+        Format::Json => {
+            let line = json!({ "type": "corpus_end", "files": outcomes.len(), "held": held, "exit": code });
+            format!("{line}\n")
+        }
+    };
+    output::print_result(&text)?;
+    Ok(code)
+}
+
+fn verify_case(path: &Path, color: Color) -> Result<VerifiedFile, CommandError> {
+    let case = case::load(path, &[], color)?;
+    let (outcome, report) = case::run(&case)?;
+    Ok(VerifiedFile {
+        path: path.display().to_string(),
+        expect: case::format_expectation(&case.expect),
+        outcome,
+        actual: case::verdict_label(&report),
+        note: case::hash_change_note(&case, &report),
+    })
+}
+
+fn verify_trace(path: &Path) -> Result<VerifiedFile, CommandError> {
+    let (code, now) = replay::replay_quietly(path)?;
+    let outcome = match code {
+        exit::NOT_REPRODUCED => CaseOutcome::NotReproduced,
+        exit::NONDETERMINISM => CaseOutcome::Nondeterministic,
+        _ => CaseOutcome::AsExpected,
+    };
+    let expect = "the recorded events".to_owned();
+    Ok(VerifiedFile {
+        path: path.display().to_string(),
+        expect,
+        outcome,
+        actual: now,
+        note: String::new(),
+    })
+}
+
+/// Returns the exit code of the most severe outcome.
+fn worst_exit_code(outcomes: &[CaseOutcome]) -> u8 {
+    let order = [
+        CaseOutcome::Nondeterministic,
+        CaseOutcome::Failed,
+        CaseOutcome::NotReproduced,
+        CaseOutcome::Unknown,
+        CaseOutcome::AsExpected,
+    ];
+    let worst = order.into_iter().find(|outcome| outcomes.contains(outcome));
+    worst.map_or(exit::PASS, CaseOutcome::exit_code)
+}
+
+fn render_text(verified: &VerifiedFile, color: bool) -> String {
+    let VerifiedFile { path, expect, outcome, actual: now, note } = verified;
+    let (label, style, what) = match outcome {
+        CaseOutcome::AsExpected => ("held", Style::Success, format!("{expect}{note}")),
+        CaseOutcome::NotReproduced => {
+            ("GONE", Style::Warning, format!("expected {expect}, got {now}{note}"))
+        }
+        CaseOutcome::Failed => {
+            ("FAIL", Style::Failure, format!("expected {expect}, got {now}{note}"))
+        }
+        CaseOutcome::Unknown => {
+            ("UNKNOWN", Style::Warning, format!("expected {expect}, but the run was inconclusive"))
+        }
+        CaseOutcome::Nondeterministic => (
+            "NONDET",
+            Style::Failure,
+            format!("expected {expect}, but the events differ between runs"),
+        ),
+    };
+    let mut text = format!("{}  {path}  {what}\n", output::label(label, style, color));
+    if *outcome != CaseOutcome::AsExpected {
+        let command = program::command();
+        text.push_str(&format!("          {command} replay {}\n", format::shell_quote(path)));
+    }
+    text
+}
+
+fn json_line(verified: &VerifiedFile) -> String {
+    let line = json!({
+        "type": "verified",
+        "path": verified.path,
+        "expect": verified.expect,
+        "now": verified.actual,
+        "outcome": verified.outcome.name(),
+    });
+    format!("{line}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn most_severe_outcome_sets_exit_code() {
+        use CaseOutcome::{AsExpected, Failed, Nondeterministic, NotReproduced, Unknown};
+        assert_eq!(worst_exit_code(&[AsExpected, NotReproduced, Unknown]), exit::NOT_REPRODUCED);
+        assert_eq!(worst_exit_code(&[NotReproduced, Failed, AsExpected]), exit::FAIL);
+        assert_eq!(worst_exit_code(&[Failed, Nondeterministic]), exit::NONDETERMINISM);
+        assert_eq!(worst_exit_code(&[AsExpected, Unknown]), exit::UNKNOWN);
+        assert_eq!(worst_exit_code(&[AsExpected]), exit::PASS);
+    }
 }

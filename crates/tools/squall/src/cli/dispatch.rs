@@ -12,7 +12,7 @@ use crate::cli::corpus::{self, CorpusArgs};
 use crate::cli::crash_test::{self, CrashTestArgs};
 use crate::cli::diff::{self, DiffArgs};
 use crate::cli::explore::{self, ExploreArgs};
-use crate::cli::hash::{self, HashArgs};
+use crate::cli::fresh::{self, HashArgs};
 use crate::cli::init::{self, InitArgs};
 use crate::cli::inspect::{self, InspectArgs};
 use crate::cli::list::{self, ListTopic, SchemaFormat};

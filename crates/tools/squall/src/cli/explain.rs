@@ -1,18 +1,25 @@
 //! The `squall explain` command, which defines the terms in Squall's output: error codes, checks,
 //! signatures, verdicts, exit codes, coverage points, injected bugs, scenario keys and event kinds.
 
-use crate::InjectedBug;
+use serde_json::Value;
 use squall_scenario::RecoveryBounds;
 use squall_trace::CoveragePoint;
 
-use crate::cli::output::{self, CommandError};
-use crate::cli::{exit, format, keys, program};
+use super::{exit, format, output, program};
+use crate::InjectedBug;
+use crate::cli::output::CommandError;
 
 /// The signatures that a sweep reports when a seed crashes or hangs its worker process.
 const WORKER_SIGNATURES: &[(&str, &str)] = &[
     ("sut/aborted", "the seed crashed its worker process in two separate attempts"),
     ("sut/hung", "the seed ran for longer than --wall-limit in wall-clock time"),
 ];
+
+/// An enum with more values than this is summarized by its count.
+const CHOICES_MAX: usize = 20;
+
+/// Tables that have different keys for each kind of entry. `squall list keys` shows only the kinds.
+const PER_KIND_TABLES: [&str; 3] = ["fault", "swarm", "op"];
 
 /// Runs `squall explain`.
 pub(crate) fn explain(word: &str) -> Result<u8, CommandError> {
@@ -225,8 +232,140 @@ fn coverage_point(name: &str) -> Result<String, CommandError> {
     Ok(text)
 }
 
+/// The documentation of one scenario key.
+pub(crate) struct KeyDoc {
+    /// The dotted path, such as `cluster.nodes`, or `fault.crash.for` for a key in `[[fault]]`.
+    pub(crate) path: String,
+    /// A description of the allowed values.
+    values: String,
+    /// The default value, in TOML syntax.
+    default: Option<String>,
+    about: String,
+}
+
+/// Returns every scenario key, with each table before the keys that it contains.
+pub(crate) fn all() -> Vec<KeyDoc> {
+    let schema = squall_scenario::scenario_schema(crate::cli::program::declared_options());
+    let mut keys = Vec::new();
+    collect_keys(&schema, &schema, "", &mut keys);
+    keys
+}
+
+/// Formats all keys except the parameters of individual faults and operations.
+pub(crate) fn list() -> String {
+    let is_detail = |key: &KeyDoc| {
+        let table = key.path.split('.').next().unwrap_or_default();
+        PER_KIND_TABLES.contains(&table) && key.path.matches('.').count() > 1
+    };
+    all().iter().filter(|key| !is_detail(key)).map(KeyDoc::text).collect()
+}
+
+/// Formats a key and all keys nested in it, or returns `None` if the key doesn't exist.
+pub(crate) fn explain(path: &str) -> Option<String> {
+    let below = format!("{path}.");
+    let is_meant = |key: &&KeyDoc| key.path == path || key.path.starts_with(&below);
+    let text: String = all().iter().filter(is_meant).map(KeyDoc::text).collect();
+    (!text.is_empty()).then_some(text)
+}
+
+/// Formats an event kind and its fields, or returns `None` if the kind doesn't exist.
+pub(crate) fn event(kind: &str) -> Option<String> {
+    let schema = squall_trace::trace_schema();
+    let lines = schema["oneOf"].as_array()?;
+    let line = lines.iter().find(|line| line["properties"]["k"]["const"] == kind)?;
+    let about = |value: &Value| value["description"].as_str().unwrap_or_default().to_owned();
+    let mut text = format!("{kind}: {}\n", about(line));
+    let fields = line["properties"].as_object()?;
+    for (name, value) in fields.iter().filter(|(name, _)| *name != "k") {
+        text.push_str(&format!("  {name:<10} {}\n", format::wrap(&about(value), 13, 13)));
+    }
+    Some(text)
+}
+
+impl KeyDoc {
+    fn text(&self) -> String {
+        let KeyDoc { path, values, default, about } = self;
+        let default = default.as_ref().map_or(String::new(), |default| format!(" = {default}"));
+        let head = format::wrap(&format!("{path}{default}  ({values})"), 0, 8);
+        match about.is_empty() {
+            true => format!("{head}\n"),
+            false => format!("{head}\n    {}\n", format::wrap(about, 4, 4)),
+        }
+    }
+}
+
+fn collect_keys(schema: &Value, table: &Value, path: &str, keys: &mut Vec<KeyDoc>) {
+    let Some(properties) = table["properties"].as_object() else { return };
+    for (name, value) in properties {
+        let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+        let about = value["description"].as_str();
+        let about = about.or_else(|| definition(schema, value)?.1["description"].as_str());
+        keys.push(KeyDoc {
+            path: path.clone(),
+            values: values(schema, value),
+            default: value.get("default").map(to_toml),
+            about: about.unwrap_or_default().to_owned(),
+        });
+        collect_keys(schema, value, &path, keys);
+        collect_keys(schema, &value["items"], &path, keys);
+    }
+}
+
+/// Resolves a `$ref` to a shared schema definition, and returns its name and contents.
+fn definition<'a>(schema: &'a Value, value: &'a Value) -> Option<(&'a str, &'a Value)> {
+    let reference = value["$ref"].as_str().or_else(|| value["allOf"][0]["$ref"].as_str())?;
+    let name = reference.rsplit('/').next()?;
+    Some((name, &schema["definitions"][name]))
+}
+
+/// Describes the values that a schema allows, such as `1 to 63` or `list of duration`.
+fn values(schema: &Value, value: &Value) -> String {
+    if let Some((name, _)) = definition(schema, value) {
+        return name.to_owned();
+    }
+    if let Some(choices) = value["enum"].as_array() {
+        let names: Vec<&str> = choices.iter().filter_map(Value::as_str).collect();
+        return match names.len() {
+            0..=CHOICES_MAX => names.join(" | "),
+            number => format!("one of {number} names"),
+        };
+    }
+    let min = value["minimum"].as_u64().unwrap_or_default();
+    match value["type"].as_str() {
+        Some("integer") => {
+            match value["maximum"].as_u64().filter(|max| *max < max_toml_integer()) {
+                Some(max) => format!("{min} to {max}"),
+                None => format!("at least {min}"),
+            }
+        }
+        Some("boolean") => "true | false".to_owned(),
+        Some("string") => "text".to_owned(),
+        Some("array") => format!("list of {}", values(schema, &value["items"])),
+        Some("object") => "table".to_owned(),
+        _ => {
+            let kinds = value["anyOf"].as_array().into_iter().flatten();
+            let kinds: Vec<String> = kinds.map(|kind| values(schema, kind)).collect();
+            match &kinds[..] {
+                [one, many] if *many == format!("list of {one}") => format!("{one}, or a list"),
+                _ => kinds.join(", or "),
+            }
+        }
+    }
+}
+
+/// Returns the largest TOML integer, which the schema uses as the maximum of an unbounded option.
+fn max_toml_integer() -> u64 {
+    i64::MAX.unsigned_abs()
+}
+
+/// Formats a JSON value in TOML syntax.
+fn to_toml(value: &Value) -> String {
+    toml::Value::try_from(value).map_or_else(|_| value.to_string(), |value| value.to_string())
+}
+
 #[cfg(test)]
 mod tests {
+
     /// Returns whether `name` is a known signature, or a check that has at least one signature.
     fn is_known(name: &str) -> bool {
         let all = if name.contains('/') { name.to_owned() } else { format!("{name}/*") };

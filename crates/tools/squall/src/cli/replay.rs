@@ -10,21 +10,20 @@
 //!
 //! A case is run and compared only with its expected verdict.
 
-mod of_case;
-
 use std::fs::File;
 use std::path::Path;
 
 use clap::Args as ClapArgs;
 use serde_json::json;
-use squall_scenario::Plan;
+use squall_scenario::{Case, CaseExpect, Plan};
 use squall_testbed::RunReport;
 use squall_trace::{TraceFooter, TraceHeader, Verdict};
 
+use super::{case, exit, find, format, fresh, output, program, record, runs};
 use crate::cli::args::{OutputArgs, TimeoutArgs};
-use crate::cli::output::{self, Color, CommandError, Format, Style, detail};
-use crate::cli::record::{self, TraceDifference};
-use crate::cli::{case, exit, find, format, fresh, program, runs};
+use crate::cli::case::CaseOutcome;
+use crate::cli::output::{Color, CommandError, Format, Style, detail};
+use crate::cli::record::TraceDifference;
 
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
@@ -69,7 +68,7 @@ struct ReplayResult<'a> {
 pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError> {
     let path = runs::resolve(&args.target)?;
     if squall_scenario::is_case(&path.display().to_string(), &find::head(&path)?) {
-        return of_case::replay(args, &path, color);
+        return replay(args, &path, color);
     }
     let recorded = read(&path)?;
     let (name, seed) = (&recorded.plan.scenario.name, recorded.plan.seed);
@@ -230,4 +229,77 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
         true => "recorded with this same build".to_owned(),
         false => format!("recorded with {}, now {}", then.join(", "), now.join(", ")),
     }
+}
+
+/// Runs a case and prints the result. A failure produces exit code 100 even if the case expects it.
+fn replay(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, CommandError> {
+    let case = case::load(path, &[], color)?;
+    args.announce(&case.scenario.name, case.seed, &case.title, color);
+    let (outcome, report) = case::run(&case)?;
+    let code = match (outcome, &report.verdict) {
+        (CaseOutcome::AsExpected, Verdict::Fail(_)) => exit::FAIL,
+        _ => outcome.exit_code(),
+    };
+    output::print_result(&match args.output.result.format {
+        Format::Human => render_text(&case, outcome, &report, color.on_stdout()),
+        Format::Json => json_line(&case, (code, outcome), &report, path),
+    })?;
+    Ok(code)
+}
+
+fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: bool) -> String {
+    let (expect, now) = (case::format_expectation(&case.expect), case::verdict_label(report));
+    let moved = case::hash_change_note(case, report);
+    let hash = squall_trace::format_hash(report.hash);
+    let same = match (&case.recorded, moved.is_empty()) {
+        (Some(_), true) => format!("same hash {hash}"),
+        _ => format!("hash {hash}{moved}"),
+    };
+    let (word, style, text) = match (outcome, &case.expect) {
+        (CaseOutcome::AsExpected, CaseExpect::Pass { .. }) => {
+            ("PASS", Style::Success, format!("as expected, {same}"))
+        }
+        (CaseOutcome::AsExpected, CaseExpect::Fail { signature }) => {
+            ("FAIL", Style::Failure, format!("{signature}  as expected, {same}"))
+        }
+        (CaseOutcome::NotReproduced, _) => {
+            let text =
+                format!("does not reproduce: expected {expect}, but the verdict is now {now}");
+            ("GONE", Style::Warning, format!("{text}\n          {same}"))
+        }
+        (CaseOutcome::Failed, _) => {
+            ("FAIL", Style::Failure, format!("{now}  expected pass, {same}"))
+        }
+        (CaseOutcome::Unknown, _) => {
+            ("UNKNOWN", Style::Warning, format!("expected {expect}, {same}"))
+        }
+        (CaseOutcome::Nondeterministic, _) => {
+            let text = format!("a fresh process produced different events; expected {expect}");
+            ("NONDET", Style::Failure, text)
+        }
+    };
+    format!("{}  {text}\n", output::label(word, style, color))
+}
+
+fn json_line(
+    case: &Case,
+    (code, outcome): (u8, CaseOutcome),
+    report: &RunReport,
+    path: &Path,
+) -> String {
+    let recorded = case.recorded.as_ref();
+    let line = json!({
+        "type": "replay",
+        "v": "1.0",
+        "squall": crate::VERSION,
+        "case": path.display().to_string(),
+        "scenario": case.scenario.name,
+        "seed": case.seed,
+        "exit": code,
+        "outcome": outcome.name(),
+        "expect": { "verdict": case.expect.name(), "sig": case.expect.signature() },
+        "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
+        "now": report_json(report),
+    });
+    format!("{line}\n")
 }

@@ -3,7 +3,6 @@
 //! A passing seed is run once and writes no files. A failing seed is run two more times: in a fresh
 //! process to confirm that it is deterministic, and again to record its trace.
 
-mod json;
 mod result;
 
 use std::cell::LazyCell;

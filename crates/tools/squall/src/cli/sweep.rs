@@ -14,7 +14,6 @@ mod signals;
 mod store;
 mod traces;
 mod worker;
-mod worker_fault;
 
 use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;

@@ -5,30 +5,32 @@
 //! failure, the command therefore saves the history (which `squall check` can read), the nemesis
 //! events and the process logs.
 
-mod args;
-mod data_directory;
-mod result;
-
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc::RecvTimeoutError;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use squall_history::formats::{self, HistoryFormat as FileFormat, HistoryModel, ImportedHistory};
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
+use squall_history::formats::{HistoryFormat as FileFormat, HistoryModel, ImportedHistory};
 use squall_history::linearizability::ExplainedVerdict;
+use squall_history::{CowStr, Outcome, Violation, formats};
 use squall_scenario::{Plan, Scenario, ScriptedOp};
-use squall_system::OpKind;
-use squall_torture::{ServerBinary, TortureError, TortureReport};
+use squall_system::{Nanos, OpKind};
+use squall_torture::{
+    ServerBinary, ServerInterface, ServerSpec, TortureError, TortureOptions, TortureReport,
+};
+use squall_trace::{Event, EventKind, text};
 
-pub(crate) use args::TortureArgs;
-use data_directory::DataDirectory;
-use result::TortureResult;
-
-use crate::cli::check::{self, CheckLimits};
-use crate::cli::output::{self, Color, CommandError, Format, Style};
+use super::{check, dry_run, exit, find, format, output, record, runs};
+use crate::cli::args::{OutputArgs, SeedArgs, SetArgs, parse_duration};
+use crate::cli::check::{CheckLimits, CheckResult};
+use crate::cli::output::{Color, CommandError, Format, Style, detail};
+use crate::cli::run::failure_time;
 use crate::cli::seed::Seed;
 use crate::cli::sweep::Signals;
-use crate::cli::{dry_run, exit, find, format, record, runs};
 
 /// The directory for the results of failed runs, relative to the working directory.
 const DIRECTORY: &str = ".squall/torture";
@@ -41,6 +43,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How many more polls to wait for the checker after a signal.
 const POLLS_MAX: u32 = 10;
+
+/// The maximum number of faults listed before a violation.
+const FAULTS_SHOWN: usize = 5;
 
 /// Runs `squall torture` and returns its exit code.
 pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandError> {
@@ -247,12 +252,381 @@ fn save_artifacts(
     Ok(history)
 }
 
+/// Arguments of `squall torture`.
+#[derive(Debug, Args)]
+pub(crate) struct TortureArgs {
+    /// A scenario name or file. Defaults to `processes`.
+    #[arg(value_name = "SCENARIO")]
+    pub(crate) scenario: Option<String>,
+    #[command(flatten)]
+    pub(crate) seed: SeedArgs,
+    /// Length of the fault phase. Short for --set limits.duration=DURATION.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    pub(crate) time: Option<Duration>,
+    /// Initial number of nodes. Short for --set cluster.nodes=N.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=63))]
+    pub(crate) nodes: Option<u64>,
+    /// The server executable to test. Defaults to `raftkv`, next to squall or in PATH.
+    #[arg(long, alias = "raftkv", value_name = "PATH")]
+    pub(crate) program: Option<PathBuf>,
+    /// The command line and HTTP API of --program: raftkv, raftexample (from etcd), or a TOML file
+    /// that describes them.
+    #[arg(long, value_name = "WHOSE", default_value = "raftkv", requires = "program", value_parser = interface)]
+    pub(crate) interface: NamedInterface,
+    /// Make raftkv imitate another implementation. `raftexample` (etcd, 2018) loses acknowledged
+    /// writes.
+    #[arg(long, value_name = "WHOSE")]
+    pub(crate) compat: Option<Compat>,
+    /// Connect to raftkv with TLS and a bearer token. Requires a build with the `tls` feature.
+    #[arg(long, conflicts_with = "interface")]
+    pub(crate) client_tls: bool,
+    /// Write N MiB of filler data before the fault phase and read it back afterwards, to test
+    /// snapshots and restarts with a large state.
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=4_000))]
+    pub(crate) ballast_mib: u64,
+    /// Keep the data, logs and history in this directory, which must be empty. By default, only the
+    /// history and logs of a failure are saved.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) keep: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) keys: SetArgs,
+    #[command(flatten)]
+    pub(crate) effort: CheckLimits,
+    /// Print the planned faults and operations without running them.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+/// An implementation that raftkv can imitate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Compat {
+    /// etcd's raftexample, as of 2018.
+    Raftexample,
+}
+
+/// A server's command line and HTTP API, together with the `--interface` value that selected them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NamedInterface {
+    name: String,
+    interface: ServerInterface,
+}
+
+fn interface(name: &str) -> Result<NamedInterface, String> {
+    let templates = match name {
+        "raftkv" => None,
+        "raftexample" => Some(ServerSpec::raftexample()),
+        path => {
+            let text = std::fs::read_to_string(path).map_err(|error| {
+                format!("expected raftkv, raftexample or a readable TOML file: {error}")
+            })?;
+            Some(text.parse()?)
+        }
+    };
+    let interface = templates
+        .map_or(ServerInterface::Raftkv, |templates| ServerInterface::Spec(Arc::new(templates)));
+    Ok(NamedInterface { name: name.to_owned(), interface })
+}
+
+impl TortureArgs {
+    /// Returns the options for running the processes. Fails if TLS was requested but isn't compiled
+    /// in.
+    pub(crate) fn options(&self) -> Result<TortureOptions, CommandError> {
+        if self.client_tls && !squall_torture::HAS_TLS {
+            return Err(CommandError::bad_input(
+                "--client-tls requires TLS support; rebuild with `--features squall/tls`",
+            ));
+        }
+        let interface = self.interface.interface.clone();
+        Ok(TortureOptions { interface, client_tls: self.client_tls, ballast_mib: self.ballast_mib })
+    }
+
+    /// Returns each flag that affects the run, with the scenario keys that it overrides. `--set`
+    /// flags come last, so that they take precedence.
+    fn changes(&self) -> Vec<(String, Vec<(String, String)>)> {
+        let set = |keys: &[(&str, &str)]| {
+            keys.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+        };
+        let mut changes = Vec::new();
+        if let Some(time) = self.time {
+            let time = format!("{}ms", time.as_millis());
+            changes.push((format!("--time {time}"), set(&[("limits.storm", &time)])));
+        }
+        if let Some(nodes) = self.nodes {
+            let keys = set(&[("cluster.nodes", &nodes.to_string())]);
+            changes.push((format!("--nodes {nodes}"), keys));
+        }
+        if self.client_tls {
+            changes.push(("--client-tls".to_owned(), Vec::new()));
+        }
+        if self.ballast_mib > 0 {
+            changes.push((format!("--ballast-mib {}", self.ballast_mib), Vec::new()));
+        }
+        let name = &self.interface.name[..];
+        let is_described = self.interface.interface != ServerInterface::Raftkv;
+        let is_raftexample = name == "raftexample" || self.compat == Some(Compat::Raftexample);
+        if is_described || is_raftexample {
+            // Third-party stores are only assumed to support get and put.
+            let mix = ("workload.mix", "{ get = 50, put = 50 }");
+            let mut keys = vec![("workload.sessions", "false"), mix];
+            if is_raftexample {
+                keys.extend([("profile", "raftexample"), ("workload.read", "local")]);
+            }
+            let flag = match &self.program {
+                Some(path) if is_described => {
+                    let [path, name] =
+                        [&path.display().to_string(), name].map(crate::cli::format::shell_quote);
+                    format!("--program {path} --interface {name}")
+                }
+                _ => "--compat raftexample".to_owned(),
+            };
+            changes.push((flag, set(&keys)));
+        }
+        for (key, value) in &self.keys.set {
+            let flag =
+                format!("--set {}", crate::cli::format::shell_quote(&format!("{key}={value}")));
+            changes.push((flag, set(&[(key, value)])));
+        }
+        changes
+    }
+
+    /// Returns the scenario overrides implied by the flags.
+    pub(crate) fn overrides(&self) -> Vec<(String, String)> {
+        self.changes().into_iter().flat_map(|(_, keys)| keys).collect()
+    }
+
+    /// Returns the command line that produces the same plan.
+    pub(crate) fn command(&self, program: &str, seed: u64) -> String {
+        let scenario = self.scenario.iter().map(|name| crate::cli::format::shell_quote(name));
+        let flags = self.changes().into_iter().map(|(flag, _)| flag);
+        let words = scenario.chain([format!("--seed {seed}")]).chain(flags);
+        format!("{program} torture {}", words.collect::<Vec<_>>().join(" "))
+    }
+}
+
+/// A directory that is deleted on drop, unless it was given with `--keep`.
+#[derive(Debug)]
+struct DataDirectory {
+    path: PathBuf,
+    is_kept: bool,
+}
+
+impl DataDirectory {
+    /// Creates the `--keep` directory, which must be empty if it exists, or else a temporary
+    /// directory.
+    fn new(keep: Option<&Path>) -> Result<Self, CommandError> {
+        let fail = |path: &Path, error| {
+            CommandError::environment(format!(
+                "cannot create directory {}: {error}",
+                path.display()
+            ))
+        };
+        if let Some(path) = keep {
+            let holds = |path| fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some());
+            if holds(path) {
+                let path = path.display();
+                return Err(CommandError::bad_input(format!(
+                    "the --keep directory {path} is not empty"
+                )));
+            }
+            fs::create_dir_all(path).map_err(|error| fail(path, error))?;
+            return Ok(DataDirectory { path: path.to_owned(), is_kept: true });
+        }
+        let base = std::env::temp_dir();
+        for attempt in 0.. {
+            let path = base.join(format!("squall-torture-{}-{attempt}", std::process::id()));
+            match fs::create_dir(&path) {
+                Ok(()) => return Ok(DataDirectory { path, is_kept: false }),
+                Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
+                Err(error) => return Err(fail(&path, error)),
+            }
+        }
+        unreachable!("the loop only ends by returning")
+    }
+
+    fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn is_kept(&self) -> bool {
+        self.is_kept
+    }
+}
+
+impl Drop for DataDirectory {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            // Best effort: the operating system eventually cleans up temporary files.
+            let _ = fs::remove_dir_all(&self.path);
+        }
+    }
+}
+
+/// The result of a torture test, with everything needed to print it.
+struct TortureResult<'a> {
+    args: &'a TortureArgs,
+    plan: &'a Plan,
+    overrides: &'a [(String, String)],
+    report: &'a squall_torture::TortureReport,
+    input: &'a ImportedHistory,
+    explained: ExplainedVerdict,
+    wall: Duration,
+    /// The path of the history, if it was saved.
+    history: Option<PathBuf>,
+    /// The exit code for the signal that interrupted the test, if any.
+    interrupted: Option<u8>,
+}
+
+/// Statistics about a torture test.
+#[derive(Debug, Default)]
+struct Counts {
+    ok: u64,
+    failed: u64,
+    unknown: u64,
+    kills: u64,
+    starts: u64,
+    /// Nodes that shut down cleanly after being removed from the cluster.
+    left: u64,
+    /// The numbers of membership changes that succeeded and failed.
+    changes: (u64, u64),
+    /// The number of injected faults of each kind.
+    faults: BTreeMap<CowStr, u64>,
+}
+
+impl TortureResult<'_> {
+    /// Returns the exit code. A signal's code is used only if the check was inconclusive.
+    fn exit_code(&self) -> u8 {
+        let is_open = matches!(self.explained, ExplainedVerdict::Unknown(_));
+        self.interrupted.filter(|_| is_open).unwrap_or_else(|| self.check_result().exit_code())
+    }
+
+    fn check_result(&self) -> CheckResult<'_> {
+        CheckResult {
+            path: self.history.as_deref().unwrap_or(Path::new("-")),
+            input: self.input,
+            explained: self.explained.clone(),
+            other_violations: self.report.findings.clone(),
+            wall: self.wall,
+        }
+    }
+
+    /// Formats the result as human-readable text.
+    fn to_text(&self, color: bool) -> String {
+        let mut text = self.check_result().to_text(color);
+        let counts = counts(self.report);
+        let faults: u64 = counts.faults.values().sum();
+        let kinds = counts.faults.iter().map(|(kind, count)| format!("{count} {kind}"));
+        let kinds = kinds.collect::<Vec<_>>().join(", ");
+        let faults = format::count(faults, "fault", "faults");
+        let kinds = if kinds.is_empty() { String::new() } else { format!(" ({kinds})") };
+        text += &format!("          {faults}{kinds}\n");
+        let (made, not_made) = counts.changes;
+        let (connections, broken) = self.report.connections;
+        text += &format!(
+            "          {} ok, {} failed, {} unknown; {}, {}, {made} of {} completed; {} of \
+                 {} broken\n",
+            format::thousands(counts.ok),
+            format::thousands(counts.failed),
+            format::thousands(counts.unknown),
+            format::count(counts.kills, "kill", "kills"),
+            format::count(counts.starts, "start", "starts"),
+            format::count(made + not_made, "membership change", "membership changes"),
+            format::thousands(broken),
+            format::count(connections + broken, "connection", "connections"),
+        );
+        if let Some(violation) = self.violation() {
+            let time = failure_time(violation, Nanos::MAX);
+            let events = self.report.events.iter().take_while(|event| event.at <= time);
+            let faults: Vec<&Event> =
+                events.filter(|event| matches!(event.kind, EventKind::FaultStart { .. })).collect();
+            for fault in &faults[faults.len().saturating_sub(FAULTS_SHOWN)..] {
+                let (at, what) = (text::time(fault.at), text::describe(&fault.kind));
+                text += &detail("fault", &format!("{at}  {what}"));
+            }
+        }
+        if let Some(path) = &self.history {
+            let path = format::shell_quote(&path.display().to_string());
+            text += &detail("history", &path);
+            text += &detail("check", &format!("{} check {path}", program::command()));
+        }
+        text + &detail("same plan", &self.args.command(&program::command(), self.plan.seed))
+    }
+
+    fn violation(&self) -> Option<&Violation> {
+        match &self.explained {
+            ExplainedVerdict::No(proof) => Some(&proof.violation),
+            _ => self.report.findings.first(),
+        }
+    }
+
+    /// Returns the result as one JSON object.
+    fn to_json(&self) -> Value {
+        let counts = counts(self.report);
+        let check: Value = serde_json::from_str(&self.check_result().to_json())
+            .expect("the check result is valid JSON");
+        let overrides: Vec<String> =
+            self.overrides.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        json!({
+            "type": "torture",
+            "v": "1.0",
+            "squall": crate::VERSION,
+            "scenario": self.plan.scenario.name,
+            "seed": self.plan.seed,
+            "set": overrides,
+            "exit": self.exit_code(),
+            "sig": self.violation().map(Violation::signature),
+            "check": check,
+            "ok": counts.ok,
+            "failed": counts.failed,
+            "unknown": counts.unknown,
+            "kills": counts.kills,
+            "starts": counts.starts,
+            "left": counts.left,
+            "changes_made": counts.changes.0,
+            "changes_not_made": counts.changes.1,
+            "faults": counts.faults,
+            "connections": self.report.connections.0,
+            "connections_broken": self.report.connections.1,
+            "peer_bytes": self.report.bytes,
+            "differences": squall_torture::limitations(self.plan),
+            "history": self.history.as_ref().map(|path| path.display().to_string()),
+            "same_plan": self.args.command(&program::command(), self.plan.seed),
+            "wall_ms": u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX),
+        })
+    }
+}
+
+fn counts(report: &squall_torture::TortureReport) -> Counts {
+    let mut counts = Counts::default();
+    for operation in &report.history.operations {
+        match operation.outcome {
+            Outcome::Ok { .. } => counts.ok += 1,
+            Outcome::Failed(_) => counts.failed += 1,
+            Outcome::Unknown(_) => counts.unknown += 1,
+        }
+    }
+    for event in &report.events {
+        match &event.kind {
+            EventKind::Crash { .. } => counts.kills += 1,
+            EventKind::Start { .. } => counts.starts += 1,
+            EventKind::Halt { reason: squall_system::HaltReason::Removed, .. } => counts.left += 1,
+            EventKind::FaultStart { name, .. } => {
+                *counts.faults.entry(name.clone()).or_default() += 1
+            }
+            EventKind::AdminDone { .. } => counts.changes.0 += 1,
+            EventKind::AdminFailed { .. } => counts.changes.1 += 1,
+            _ => {}
+        }
+    }
+    counts
+}
+
 #[cfg(test)]
 mod tests {
+    use super::*;
     use squall_history::{History, OpId, Operation, Outcome};
     use squall_system::{Op, Output, ReadPath};
-
-    use super::*;
 
     #[test]
     fn signal_interrupts_the_check() {
@@ -307,5 +681,20 @@ mod tests {
         };
         assert!(reason.contains("interrupted"), "{reason}");
         assert!(started.elapsed() < Duration::from_secs(60), "the signal should end the wait");
+    }
+
+    #[test]
+    fn only_temporary_directories_are_deleted() {
+        let data_dir = DataDirectory::new(None).expect("made");
+        let path = data_dir.path().to_owned();
+        fs::write(path.join("x"), "x").expect("written");
+        let kept = path.join("kept");
+        drop(DataDirectory::new(Some(&kept)).expect("made"));
+        fs::write(kept.join("x"), "x").expect("the --keep directory should survive");
+        let refused =
+            DataDirectory::new(Some(&kept)).expect_err("a non-empty directory should be rejected");
+        assert!(refused.message.contains("not empty"), "{refused:?}");
+        drop(data_dir);
+        assert!(!path.exists());
     }
 }

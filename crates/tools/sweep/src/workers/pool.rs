@@ -2,18 +2,22 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Mutex};
+use std::sync::mpsc::{Receiver, Sender};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::{fs, io, thread};
 
+use super::{WorkerLauncher, isolate};
+use crate::workers::crash_record::CrashRecord;
+use crate::workers::isolate::IsolationContext;
+use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
 use crate::{ChunkRecord, SweepPlan};
 
-use crate::workers::WorkerLauncher;
-use crate::workers::crash_record::CrashRecord;
-use crate::workers::isolate::{self, IsolationContext};
-use crate::workers::usage::WorkerUsage;
-use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
+/// The unit of CPU time in `/proc` (`USER_HZ` is 100 on Linux).
+const TICK_MILLIS: u64 = 10;
+
+/// The assumed page size, which is the unit of `/proc/PID/statm`.
+const PAGE_KIB: u64 = 4;
 
 /// An event that a worker pool reports to its owner.
 #[derive(Debug)]
@@ -239,5 +243,50 @@ impl Shared {
         };
         self.hung().retain(|(of, _)| *of != chunk);
         isolate::run(self.program, &self.plan, chunk, &context, &mut begun)
+    }
+}
+
+/// The resource usage of one worker process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WorkerUsage {
+    /// The CPU time of the worker and its completed child processes.
+    pub cpu: Duration,
+    /// The resident memory after the worker's first chunk, in KiB.
+    pub first_kib: u64,
+    /// The resident memory at the latest measurement, in KiB.
+    pub last_kib: u64,
+}
+
+impl WorkerUsage {
+    /// Measures a running process, or returns `None` if `/proc` can't be read. `before` is its
+    /// previous measurement, if any.
+    pub fn measure(pid: u32, before: Option<WorkerUsage>) -> Option<Self> {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let statm = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
+        let kib = statm.split(' ').nth(1)?.parse::<u64>().ok()? * PAGE_KIB;
+        let first_kib = before.map_or(kib, |before| before.first_kib);
+        Some(WorkerUsage { cpu: cpu(&stat)?, first_kib, last_kib: kib })
+    }
+}
+
+/// Sums the user and system time of a process and its children: fields 14 to 17 of
+/// `/proc/PID/stat`. Field 2 is a parenthesized name that may contain spaces and parentheses.
+fn cpu(stat: &str) -> Option<Duration> {
+    let (_, fields) = stat.rsplit_once(')')?;
+    let times = fields.split_whitespace().skip(11).take(4).map(|field| field.parse::<u64>().ok());
+    let ticks = times.sum::<Option<u64>>()?;
+    Some(Duration::from_millis(ticks * TICK_MILLIS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_cpu_time_after_arbitrary_process_name() {
+        let stat = "17 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 100 20 3 7 20 0 1";
+        assert_eq!(cpu(stat), Some(Duration::from_millis(1300)));
+        assert_eq!(cpu("17 (a) S 1 2 3 x"), Some(Duration::ZERO));
+        assert_eq!(cpu(""), None);
     }
 }

@@ -8,7 +8,7 @@ use squall_sweep::{BinaryInfo, ChunkWork, PlannedScenario, Seeds, Shard, SweepPl
 use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
-use super::worker_fault::WorkerFault;
+use crate::cli::sweep::worker::WorkerFault;
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::seed::Seed;
 use crate::cli::{exit, find, program, record, runs};

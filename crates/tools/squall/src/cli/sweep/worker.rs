@@ -7,8 +7,10 @@
 
 use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeSet;
-use std::io::{self, BufRead, Write};
+use std::io;
+use std::io::{BufRead, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::{Command, abort};
 
 use squall_history::Violation;
 use squall_scenario::Scenario;
@@ -19,7 +21,6 @@ use squall_sweep::{
 use squall_testbed::RunReport;
 
 use super::signals;
-use super::worker_fault::WorkerFault;
 use crate::cli::output::CommandError;
 use crate::cli::record::TraceDifference;
 use crate::cli::{exit, format, fresh, program, record};
@@ -233,5 +234,72 @@ fn divergence(difference: TraceDifference) -> Divergence {
         t: difference.at,
         first: cut(difference.now),
         second: cut(difference.recorded),
+    }
+}
+
+/// An optional worker fault and the seed that triggers it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WorkerFault(Option<(WorkerFaultKind, u64)>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WorkerFaultKind {
+    /// The process aborts.
+    Abort,
+    /// The process receives SIGKILL, as it would from the OOM killer.
+    Kill,
+    /// The run blocks forever.
+    Hang,
+    /// Squall itself panics.
+    Panic,
+    /// The worker reports a different hash than a fresh process would.
+    Differ,
+}
+
+impl WorkerFault {
+    /// Parses the `HOW:SEED` value of `--worker-fault`.
+    pub(crate) fn parse(text: Option<&str>) -> Result<Self, String> {
+        let Some(text) = text else { return Ok(WorkerFault(None)) };
+        let expected = || {
+            format!(
+                "invalid worker fault `{text}`: expected HOW:SEED, where HOW is abort, kill, \
+                 hang, panic or differ"
+            )
+        };
+        let (how, seed) = text.split_once(':').ok_or_else(expected)?;
+        let how = match how {
+            "abort" => WorkerFaultKind::Abort,
+            "kill" => WorkerFaultKind::Kill,
+            "hang" => WorkerFaultKind::Hang,
+            "panic" => WorkerFaultKind::Panic,
+            "differ" => WorkerFaultKind::Differ,
+            _ => return Err(expected()),
+        };
+        Ok(WorkerFault(Some((how, seed.parse().map_err(|_| expected())?))))
+    }
+
+    /// Aborts, kills, hangs or panics if `seed` is the trigger.
+    pub(crate) fn trigger(&self, seed: u64) {
+        match self.0 {
+            Some((WorkerFaultKind::Abort, at)) if at == seed => abort(),
+            Some((WorkerFaultKind::Kill, at)) if at == seed => {
+                let _ = Command::new("sh").args(["-c", "kill -KILL $PPID"]).status();
+            }
+            Some((WorkerFaultKind::Hang, at)) if at == seed => loop {
+                std::thread::park();
+            },
+            Some((WorkerFaultKind::Panic, at)) if at == seed => {
+                panic!("injected panic at seed {seed}")
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the hash to report for a run, which is corrupted if `seed` triggers a `differ`
+    /// fault.
+    pub(crate) fn hash(&self, seed: u64, hash: u64) -> u64 {
+        match self.0 {
+            Some((WorkerFaultKind::Differ, at)) if at == seed => !hash,
+            _ => hash,
+        }
     }
 }
