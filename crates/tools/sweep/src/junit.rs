@@ -8,8 +8,7 @@ use squall_scenario::RecoveryBounds;
 
 use crate::format::thousands;
 use crate::plan::Seeds;
-use crate::signatures;
-use crate::summary::{FailureGroup, ScenarioSummary, SweepSummary};
+use crate::summary::{self, FailureGroup, ScenarioSummary, SweepSummary};
 
 /// Renders the summary as JUnit XML, with one suite per scenario and one for the sweep itself.
 ///
@@ -65,7 +64,7 @@ fn scenario_suite(
         suite.add_test_case(test_case(
             "expected failure",
             &scenario.name,
-            signatures::MISSED,
+            summary::MISSED,
             &missed,
         ));
     }
@@ -85,7 +84,7 @@ fn scenario_suite(
         });
         let found: Vec<String> = missing.into_iter().collect();
         let name = format!("coverage {name}");
-        suite.add_test_case(test_case(&name, &scenario.name, signatures::NOT_REACHED, &found));
+        suite.add_test_case(test_case(&name, &scenario.name, summary::NOT_REACHED, &found));
     }
     let unknown = summary
         .unknowns
@@ -126,7 +125,7 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
         format!("{} has a known bug, but passed all {} seeds", canary.scenario, canary.seeds)
     });
     let alive: Vec<String> = alive.collect();
-    suite.add_test_case(test_case("canary", "sweep", signatures::CANARY, &alive));
+    suite.add_test_case(test_case("canary", "sweep", summary::CANARY, &alive));
     let missing = summary.chunks.finish.iter().map(|finish| {
         let missing = summary.chunks.planned - summary.chunks.found;
         format!("{missing} of {} chunks are missing\n{finish}", summary.chunks.planned)

@@ -21,13 +21,13 @@ const BYTES_MAX: usize = 900 << 10;
 const DETAILS_MAX: usize = 10;
 
 /// Width of the longest histogram bar, in characters.
-const BAR: u64 = 40;
+const HISTOGRAM_WIDTH: u64 = 40;
 
 /// Maximum number of rows in the correlation table.
 const MAX_CORRELATIONS: usize = 20;
 
 /// Width of a full coverage bar, in characters.
-const BAR: u64 = 10;
+const COVERAGE_BAR_WIDTH: u64 = 10;
 
 /// Renders the summary as GitHub-flavored Markdown, truncated to fit in a job summary.
 #[must_use]
@@ -229,7 +229,7 @@ fn failure_times(text: &mut String, summary: &SweepSummary) {
         for (millis, seeds) in &signature.times {
             let from = squall_trace::text::time(millis * 1_000_000);
             let to = squall_trace::text::time((millis + BUCKET_MILLIS) * 1_000_000);
-            let bar = view::bar(*seeds, max, BAR);
+            let bar = view::bar(*seeds, max, HISTOGRAM_WIDTH);
             lines.push_str(&format!("{from:>8}-{to:<8} {:>7}  {bar}\n", thousands(*seeds)));
         }
         text.push_str(&format!("\n`{}`\n\n", signature.sig));
@@ -321,7 +321,7 @@ fn coverage(text: &mut String, summary: &SweepSummary) {
             view::required_by(summary, row),
             thousands(row.seeds),
             percent((row.seeds, summary.run)),
-            view::bar(row.seeds, summary.run, BAR),
+            view::bar(row.seeds, summary.run, COVERAGE_BAR_WIDTH),
             thousands(row.hits),
         ));
     }

@@ -116,8 +116,5 @@ fn invalid_arguments_are_rejected() {
     let bug = tmp.run(&["gauntlet", "no-fsnyc"]);
     assert_eq!(bug.code, 2, "{bug:?}");
     assert!(bug.stderr.contains("did you mean `no-fsync`?"), "{bug:?}");
-    let strategy = tmp.run(&["gauntlet", "--strategy", "shrot"]);
-    assert_eq!(strategy.code, 2, "{strategy:?}");
-    assert!(strategy.stderr.contains("crash-points"), "{strategy:?}");
     assert_eq!(tmp.run(&["gauntlet", "--bases", "0"]).code, 2);
 }

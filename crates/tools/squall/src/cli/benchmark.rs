@@ -11,11 +11,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args as ClapArgs;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_scenario::{RecoveryBounds, Scenario};
 use squall_sweep::benchmark::{
-    BenchmarkResults, BugTrials, ChangeKind, Detection, Strategy, TRIAL_SEED_STRIDE, Trial,
+    BenchmarkResults, BugTrials, ChangeKind, Detection, TRIAL_SEED_STRIDE, Trial,
 };
 use squall_sweep::{benchmark, recovery};
 use squall_testbed::RunReport;
@@ -40,18 +39,16 @@ pub(crate) fn bench_detection(args: &BenchmarkArgs, color: Color) -> Result<u8, 
     let bugs = scenarios.detectable_bugs(args, bugs)?;
     if !args.output.quiet {
         let what = format!(
-            "   bench  {}, {} each, starting with {}, strategy {}",
+            "   bench  {}, {} each, starting with {}",
             format::count(bugs.len() as u64, "flaw", "flaws"),
             format::count(args.bases, "hunt", "hunts"),
             args.scenario.first().map_or(DEFAULT_SCENARIO, String::as_str),
-            args.strategy.name()
         );
         output::eprint_line(&what);
     }
     let started = Instant::now();
     let table = BenchmarkResults {
         squall: crate::VERSION.to_owned(),
-        strategy: args.strategy.name().to_owned(),
         seeds_max: args.seeds,
         rows: run_benchmark(args, &bugs, &scenarios, &signals)?,
     };
@@ -241,7 +238,7 @@ fn print(
         "\n{}  {} of {bugs} bugs, geometric mean CPU time {}   wall {}\n",
         output::label("found", style, color.on_stdout()),
         bugs - missed.len(),
-        benchmark::table::format_seconds(mean),
+        benchmark::format_seconds(mean),
         format::wall_time(started.elapsed())
     ));
     let odd = table.misidentified_bugs();
@@ -253,7 +250,7 @@ fn print(
     }
     if !changes.is_empty() {
         let label = output::label("changed", Style::Warning, color.on_stdout());
-        text.push_str(&format!("{label}\n{}", benchmark::table::render_changes(&changes)));
+        text.push_str(&format!("{label}\n{}", benchmark::render_changes(&changes)));
     }
     output::print_result(&text)?;
     Ok(code)
@@ -279,9 +276,6 @@ pub(crate) struct BenchmarkArgs {
     /// Run the bug's dedicated scenario even if `swarm` detects it.
     #[arg(long, conflicts_with = "scenario")]
     pub(crate) both: bool,
-    /// Modify every scenario in one respect, to measure the effect on detection.
-    #[arg(long, value_name = "NAME", default_value = "stock", value_parser = strategies())]
-    pub(crate) strategy: Strategy,
     #[command(flatten)]
     pub(crate) keys: SetArgs,
     /// Number of trials to run in parallel. Defaults to the number of CPUs.
@@ -298,12 +292,6 @@ pub(crate) struct BenchmarkArgs {
     pub(crate) against: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
-}
-
-/// Returns a parser that accepts the strategy names.
-fn strategies() -> impl TypedValueParser<Value = Strategy> {
-    PossibleValuesParser::new(Strategy::ALL.map(Strategy::name))
-        .map(|name| Strategy::named(&name).expect("clap validated the name"))
 }
 
 /// Runs up to `seeds_max` seeds of trial number `base`, stopping at the first detection. Returns
@@ -436,8 +424,7 @@ impl BenchmarkScenarios {
         let mut scenarios = BTreeMap::new();
         for name in names {
             if !scenarios.contains_key(name) {
-                let mut scenario = find::scenario(name, &args.keys.set, color)?;
-                args.strategy.apply(&mut scenario);
+                let scenario = find::scenario(name, &args.keys.set, color)?;
                 scenarios.insert(name.to_owned(), scenario);
             }
         }

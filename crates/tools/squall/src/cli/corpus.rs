@@ -333,7 +333,7 @@ pub(crate) fn list(
                 let case = case::load(file, &[], color)?;
                 match format {
                     Format::Human => format_case(&path.to_string(), &case),
-                    Format::Json => json_line(&path.to_string(), &case),
+                    Format::Json => case_json(&path.to_string(), &case),
                 }
             }
         };
@@ -349,7 +349,7 @@ fn format_case(path: &str, case: &Case) -> String {
     format!("{path:<60} {expect}  {name} seed {}  {}", case.seed, case.title)
 }
 
-fn json_line(path: &str, case: &Case) -> String {
+fn case_json(path: &str, case: &Case) -> String {
     json!({
         "type": "case",
         "path": path,

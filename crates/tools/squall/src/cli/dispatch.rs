@@ -173,7 +173,7 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Gauntlet(args) => benchmark::bench_detection(&args, color),
         Command::Torture(args) => torture::torture(&args, color),
         Command::Worker => sweep::worker(),
-        Command::Hash(args) => hash::hash(&args, color),
+        Command::Hash(args) => fresh::print_hashes(&args, color),
     };
     done.unwrap_or_else(|error: CommandError| {
         output::eprint_line(&error.message);

@@ -42,8 +42,8 @@ fn explanation(word: &str) -> Result<String, CommandError> {
         _ => {}
     }
     let text = error_code(word).or_else(|| exit_code(word)).or_else(|| check(word));
-    let text = text.or_else(|| signature(word)).or_else(|| keys::event(word));
-    text.or_else(|| keys::explain(word)).ok_or_else(|| unknown_term(word))
+    let text = text.or_else(|| signature(word)).or_else(|| event(word));
+    text.or_else(|| scenario_key(word)).ok_or_else(|| unknown_term(word))
 }
 
 /// Returns every signature that a single run can fail with, and its description.
@@ -252,7 +252,7 @@ pub(crate) fn all() -> Vec<KeyDoc> {
 }
 
 /// Formats all keys except the parameters of individual faults and operations.
-pub(crate) fn list() -> String {
+pub(crate) fn list_keys() -> String {
     let is_detail = |key: &KeyDoc| {
         let table = key.path.split('.').next().unwrap_or_default();
         PER_KIND_TABLES.contains(&table) && key.path.matches('.').count() > 1
@@ -261,7 +261,7 @@ pub(crate) fn list() -> String {
 }
 
 /// Formats a key and all keys nested in it, or returns `None` if the key doesn't exist.
-pub(crate) fn explain(path: &str) -> Option<String> {
+fn scenario_key(path: &str) -> Option<String> {
     let below = format!("{path}.");
     let is_meant = |key: &&KeyDoc| key.path == path || key.path.starts_with(&below);
     let text: String = all().iter().filter(is_meant).map(KeyDoc::text).collect();

@@ -135,7 +135,7 @@ fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
 
 /// Prints `SEED HASH` for each seed of a scenario. Without a scenario, runs the plan whose header
 /// is on stdin.
-pub(crate) fn hash(args: &HashArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn print_hashes(args: &HashArgs, color: Color) -> Result<u8, CommandError> {
     let Some(scenario) = &args.scenario else {
         return from_stdin(args);
     };
@@ -155,7 +155,7 @@ fn from_stdin(args: &HashArgs) -> Result<u8, CommandError> {
     if args.trace {
         print_lines(&plan)?;
     } else if args.explain {
-        output::print_result(&format!("{}\n", serde_json::json!(fresh::Rerun::run(&plan))))?;
+        output::print_result(&format!("{}\n", serde_json::json!(Rerun::run(&plan))))?;
     } else {
         let report = program::run(&plan, &mut |_| {});
         output::print_result(&format!("{:016x}\n", report.hash))?;

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use squall_trace::{CoveragePoint, EventKind};
 
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{exit, find, format, keys, program, settings, stock};
+use crate::cli::{exit, explain, find, format, program, settings, stock};
 use crate::lookup;
 
 /// The topics of `squall list`.
@@ -54,7 +54,7 @@ pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
     let mut text = String::new();
     match what {
         ListTopic::Scenarios => text = scenarios(color),
-        ListTopic::Keys => text = keys::list(),
+        ListTopic::Keys => text = explain::list_keys(),
         ListTopic::Settings => text = settings::list(),
         ListTopic::Checks => {
             for (name, about) in squall_testbed::checks() {

@@ -68,7 +68,7 @@ struct ReplayResult<'a> {
 pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError> {
     let path = runs::resolve(&args.target)?;
     if squall_scenario::is_case(&path.display().to_string(), &find::head(&path)?) {
-        return replay(args, &path, color);
+        return replay_case(args, &path, color);
     }
     let recorded = read(&path)?;
     let (name, seed) = (&recorded.plan.scenario.name, recorded.plan.seed);
@@ -232,7 +232,7 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
 }
 
 /// Runs a case and prints the result. A failure produces exit code 100 even if the case expects it.
-fn replay(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, CommandError> {
+fn replay_case(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, CommandError> {
     let case = case::load(path, &[], color)?;
     args.announce(&case.scenario.name, case.seed, &case.title, color);
     let (outcome, report) = case::run(&case)?;

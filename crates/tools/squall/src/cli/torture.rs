@@ -24,7 +24,7 @@ use squall_torture::{
 };
 use squall_trace::{Event, EventKind, text};
 
-use super::{check, dry_run, exit, find, format, output, record, runs};
+use super::{check, dry_run, exit, find, format, output, program, record, runs};
 use crate::cli::args::{OutputArgs, SeedArgs, SetArgs, parse_duration};
 use crate::cli::check::{CheckLimits, CheckResult};
 use crate::cli::output::{Color, CommandError, Format, Style, detail};
@@ -61,7 +61,7 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
             &record::header(&plan, &overrides),
         );
     }
-    let (options, program) = (args.options()?, program(args)?);
+    let (options, program) = (args.options()?, find_program(args)?);
     let signals = Signals::listen_without_forced_exit().map_err(|error| {
         CommandError::environment(format!("cannot install signal handlers: {error}"))
     })?;
@@ -168,7 +168,7 @@ fn check_workload(plan: &Plan) -> Result<(), CommandError> {
     )))
 }
 
-fn program(args: &TortureArgs) -> Result<PathBuf, CommandError> {
+fn find_program(args: &TortureArgs) -> Result<PathBuf, CommandError> {
     if let Some(path) = &args.program {
         let is_there = path.is_file();
         let path = path.canonicalize().ok().filter(|_| is_there);
