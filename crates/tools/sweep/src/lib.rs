@@ -54,15 +54,15 @@ pub use knobs::knobs;
 pub use markdown::markdown;
 pub use merge::merge;
 pub use plan::{BinaryInfo, ChunkWork, Expectations, PlannedScenario, SweepPlan, SweepPlanError};
+pub use plan::{Seeds, VerifyPolicy};
 pub use record::{
     ChunkFooter, ChunkRecord, CoverageHits, CoverageTotals, Distribution, Divergence,
     FindingVerdict, RunRecord, SeedFinding,
 };
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;
-pub use summary::summary_schema;
-pub use plan::{Seeds, VerifyPolicy};
 pub use shard::Shard;
-pub use summary::SIGNATURES;
 pub use stop_condition::StopCondition;
+pub use summary::SIGNATURES;
 pub use summary::SweepSummary;
+pub use summary::summary_schema;

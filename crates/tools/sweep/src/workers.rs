@@ -23,8 +23,8 @@ use std::process::Command;
 use squall_scenario::Scenario;
 
 pub use crash_record::CrashRecord;
-pub use pool::{PoolEvent, WorkerActivity, WorkerPool};
 pub use pool::WorkerUsage;
+pub use pool::{PoolEvent, WorkerActivity, WorkerPool};
 
 /// The callbacks that connect a worker pool to a particular binary.
 #[derive(Clone, Copy, Debug)]

@@ -20,7 +20,7 @@ use squall_kit::command::Command;
 use squall_kit::frame::FramePosition;
 use squall_kit::machine::ReplicatedState;
 use squall_kit::runtime::program::Host;
-use squall_kit::{DurableState, Snapshot, Wal, frame};
+use squall_kit::{DurableState, Wal, frame};
 use squall_system::{
     Effect, Effects, EntryFingerprint, EntryKind, Halt, HaltReason, NodeId, NodeStatus, RaftEvent,
     ReadPath, Reply, Response, Role,
@@ -456,7 +456,8 @@ impl RaftLogStorage<Types> for Store {
             let state = &mut *self.state();
             let gone = (last - state.log.snapshot.index).min(state.log.log.len() as u64);
             state.log.log.drain(..gone as usize);
-            state.log.snapshot = Snapshot { index: last, term, ..Snapshot::default() };
+            state.log.snapshot =
+                squall_kit::Snapshot { index: last, term, ..squall_kit::Snapshot::default() };
         }
         self.host.emit(RaftEvent::Compact { first_index: last + 1 });
         self.publish_status();

@@ -8,9 +8,9 @@ use squall_sweep::{BinaryInfo, ChunkWork, PlannedScenario, Seeds, Shard, SweepPl
 use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
-use crate::cli::sweep::worker::WorkerFault;
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::seed::Seed;
+use crate::cli::sweep::worker::WorkerFault;
 use crate::cli::{exit, find, program, record, runs};
 
 /// The default number of seeds.
