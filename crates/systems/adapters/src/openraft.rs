@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::{Config, SnapshotPolicy};
-use squall_kit::runtime::program::{AsyncSystem, Host, Node as Life};
+use squall_kit::runtime::program::{AsyncNode, AsyncSystem, Host};
 use squall_kit::runtime::spawn;
 use squall_system::options::MILLI;
 use squall_system::{
@@ -46,7 +46,7 @@ openraft::declare_raft_types!(
 type Raft = openraft::Raft<Types>;
 
 /// An `openraft` node, as a system under test.
-pub(crate) type Node = Life<Openraft>;
+pub(crate) type Node = AsyncNode<Openraft>;
 
 /// The async main function and contract of an `openraft` node.
 pub(crate) struct Openraft;

@@ -1,4 +1,4 @@
-//! A channel between tasks.
+//! An unbounded multi-producer, single-consumer channel for tasks on one thread.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,36 +10,36 @@ struct Queue<T> {
     values: VecDeque<T>,
     senders: usize,
     is_closed: bool,
-    waits: Option<Waker>,
+    waiter: Option<Waker>,
 }
 
-/// The end of a channel that values go into. It never waits.
+/// The sending half of a [`channel()`].
 pub struct Sender<T>(Rc<RefCell<Queue<T>>>);
 
-/// The end of a channel that values come out of.
+/// The receiving half of a [`channel()`].
 pub struct Receiver<T>(Rc<RefCell<Queue<T>>>);
 
-/// A channel for any number of values.
+/// Creates an unbounded multi-producer, single-consumer channel.
 #[must_use]
 pub fn channel<T>() -> (Sender<T>, Receiver<T>) {
-    let queue = Queue { values: VecDeque::new(), senders: 1, is_closed: false, waits: None };
+    let queue = Queue { values: VecDeque::new(), senders: 1, is_closed: false, waiter: None };
     let queue = Rc::new(RefCell::new(queue));
     (Sender(Rc::clone(&queue)), Receiver(queue))
 }
 
 impl<T> Sender<T> {
-    /// Sends a value.
+    /// Sends a value without blocking.
     ///
     /// # Errors
     ///
-    /// The value, if the receiver is gone.
+    /// Returns the value if the receiver has been dropped.
     pub fn send(&self, value: T) -> Result<(), T> {
         let mut queue = self.0.borrow_mut();
         if queue.is_closed {
             return Err(value);
         }
         queue.values.push_back(value);
-        if let Some(waker) = queue.waits.take() {
+        if let Some(waker) = queue.waiter.take() {
             waker.wake();
         }
         Ok(())
@@ -58,7 +58,7 @@ impl<T> Drop for Sender<T> {
         let mut queue = self.0.borrow_mut();
         queue.senders -= 1;
         if queue.senders == 0
-            && let Some(waker) = queue.waits.take()
+            && let Some(waker) = queue.waiter.take()
         {
             waker.wake();
         }
@@ -66,12 +66,13 @@ impl<T> Drop for Sender<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The next value; `None` if there is none and all senders are gone.
+    /// Waits for the next value. Returns `None` once the channel is empty and all senders have been
+    /// dropped.
     pub async fn next(&mut self) -> Option<T> {
         poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// The next value, if it is there.
+    /// Returns the next value, or `None` if the channel is currently empty.
     pub fn try_next(&mut self) -> Option<T> {
         self.0.borrow_mut().values.pop_front()
     }
@@ -82,7 +83,7 @@ impl<T> Receiver<T> {
             Some(value) => Poll::Ready(Some(value)),
             None if queue.senders == 0 => Poll::Ready(None),
             None => {
-                queue.waits = Some(context.waker().clone());
+                queue.waiter = Some(context.waker().clone());
                 Poll::Pending
             }
         }

@@ -1,7 +1,9 @@
-//! A node whose program is one async function.
+//! Runs an async function as a system under test.
 //!
-//! The function gets a [`Host`], through which it hears and answers others. It starts tasks as it likes,
-//! and uses its disk as files ([`crate::fs`]) or by [`Host::save`], which does not hold up the others.
+//! Implement [`AsyncSystem`], and pass [`AsyncNode`] to the simulator. The function receives a
+//! [`Host`] for exchanging messages with peers and clients, and may spawn further tasks. It can
+//! access its disk through blocking file calls ([`crate::fs`]) or through [`Host::save`], which
+//! lets other tasks run in the meantime.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,14 +20,14 @@ use crate::fs::Disk;
 
 const WAKE: Timer = Timer("runtime");
 
-/// A program that is an async function.
+/// A system under test that is written as an async function.
 pub trait AsyncSystem: 'static {
-    /// Options of one node.
+    /// The configuration of one node.
     type Config: Clone + 'static;
-    /// A message between nodes.
+    /// The type of the messages that nodes exchange.
     type Message: Clone + 'static;
 
-    /// See [`System::contract`].
+    /// Returns the guarantees and capabilities of the system; see [`System::contract`].
     fn contract(config: &Self::Config) -> Contract;
 
     /// Returns the configuration for a restart with `setup`. See [`System::apply_overrides`].
@@ -35,15 +37,16 @@ pub trait AsyncSystem: 'static {
         config.clone()
     }
 
-    /// The life of a node, from a start to its end. A crash ends it where it waits.
+    /// Runs one incarnation of a node, and returns the reason why it halts. A crash drops the
+    /// future at its current await point.
     fn run(config: Self::Config, host: Host<Self::Message>)
     -> impl Future<Output = Halt> + 'static;
 
-    /// See [`System::summary`].
+    /// Summarizes a message for traces; see [`System::summary`].
     fn summary(message: &Self::Message) -> MessageSummary;
 }
 
-/// What a program knows of its node, and what it can do to others. Clones are the same.
+/// A node's handle to the simulator. Clones refer to the same node.
 pub struct Host<M>(Rc<Shared<M>>);
 
 impl<M> Clone for Host<M> {
@@ -56,29 +59,29 @@ struct Shared<M> {
     id: NodeId,
     incarnation: u64,
     start: StartMode,
-    has_lived: bool,
+    has_prior_state: bool,
     effects: Effects<M>,
     inputs: RefCell<Option<Receiver<Input<M>>>>,
-    view: RefCell<NodeStatus>,
+    status: RefCell<NodeStatus>,
     entry: RefCell<Box<dyn Fn(u64) -> Option<EntryFingerprint>>>,
     submissions: Cell<u64>,
     submitted: RefCell<BTreeMap<u64, Sender<Option<DiskFailure>>>>,
 }
 
 impl<M: 'static> Host<M> {
-    /// The node's id.
+    /// Returns the ID of this node.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.0.id
     }
 
-    /// How many starts the node had before this one.
+    /// Returns the number of times that this node has started before.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.0.incarnation
     }
 
-    /// What to do if the disk holds no earlier life.
+    /// Returns how the node should start if its disk is empty.
     #[must_use]
     pub fn start(&self) -> StartMode {
         self.0.start
@@ -87,56 +90,56 @@ impl<M: 'static> Host<M> {
     /// Whether the node has answered others: see [`Boot::has_prior_state`].
     #[must_use]
     pub fn has_prior_state(&self) -> bool {
-        self.0.has_lived
+        self.0.has_prior_state
     }
 
-    /// What happens to the node: messages, requests, and reports of delivery.
+    /// Takes the receiver for the node's inputs: messages, client requests and delivery reports.
     ///
     /// # Panics
     ///
-    /// If it was taken before.
+    /// Panics if called more than once.
     #[must_use]
     pub fn inputs(&self) -> Receiver<Input<M>> {
-        self.0.inputs.take().expect("one task takes the inputs")
+        self.0.inputs.take().expect("`Host::inputs` can be called only once")
     }
 
-    /// Sends a message, after the file operations before it.
+    /// Sends a message to a peer. It leaves after all earlier file operations have completed.
     pub fn send(&self, to: NodeId, message: M) {
         self.0.effects.send(to, message);
     }
 
-    /// Answers a client, or an administrator.
+    /// Responds to a client or admin request.
     pub fn reply(&self, request: RequestId, reply: Reply) {
         self.0.effects.reply(request, reply);
     }
 
-    /// Reports a fact, for the checks.
-    pub fn emit(&self, note: RaftEvent) {
-        self.0.effects.emit(note);
+    /// Reports a Raft event to the checker.
+    pub fn emit(&self, event: RaftEvent) {
+        self.0.effects.emit(event);
     }
 
     /// Says what [`System::status`] shows from now on.
-    pub fn set_status(&self, view: NodeStatus) {
-        *self.0.view.borrow_mut() = view;
+    pub fn set_status(&self, status: NodeStatus) {
+        *self.0.status.borrow_mut() = status;
     }
 
-    /// Says how entries of the log are looked up: see [`System::entry`].
+    /// Sets the function that [`System::entry`] uses to look up log entries.
     pub fn show_entries(&self, entry: impl Fn(u64) -> Option<EntryFingerprint> + 'static) {
         *self.0.entry.borrow_mut() = Box::new(entry);
     }
 
-    /// The node's effects, for what pushes its own, such as [`crate::Journal::open`]. The node ends if one
-    /// of these fails.
+    /// Returns the node's effect queue, for components that push effects directly. The node halts
+    /// if one of those effects fails.
     #[must_use]
     pub fn effects(&self) -> &Effects<M> {
         &self.0.effects
     }
 
-    /// Performs the file operations that `push` pushes, while other tasks go on.
+    /// Performs the file operations that `push` enqueues, while other tasks continue to run.
     ///
     /// # Errors
     ///
-    /// The first that failed; the later ones were not performed.
+    /// Returns the first failure. The operations after it are not performed.
     pub async fn save(&self, push: impl FnOnce(&Effects<M>)) -> Result<(), DiskFailure> {
         let effects = &self.0.effects;
         let from = effects.len();
@@ -152,19 +155,21 @@ impl<M: 'static> Host<M> {
     }
 }
 
-/// A [`Program`] as a system under test.
-pub struct Node<P: AsyncSystem> {
+/// An adapter that implements [`System`] for an [`AsyncSystem`].
+pub struct AsyncNode<P: AsyncSystem> {
     disk: Disk,
     host: Host<P::Message>,
     inputs: Sender<Input<P::Message>>,
     end: Receiver<Halt>,
     clock: Clock,
-    // Its tasks are dropped last.
+    // Declared last, so that the tasks are dropped after the other fields.
     runtime: Runtime,
 }
 
-/// A clock that does not jump, made of one that does: a timer that has not fired shows that its time has
-/// not come.
+/// A monotonic clock derived from the host's clock, which can jump.
+///
+/// It never moves backward, and never passes the deadline of the pending timer before that timer
+/// fires.
 #[derive(Default)]
 struct Clock {
     now: Nanos,
@@ -185,11 +190,11 @@ impl Clock {
     }
 }
 
-impl<P: AsyncSystem> Node<P> {
-    /// Runs the tasks, and asks to be woken when one of them wants to go on. Returns the end of the
-    /// program, if it ends.
-    fn turn(&mut self, now: Nanos) -> Option<Halt> {
-        let Node { disk, runtime, host, clock, .. } = self;
+impl<P: AsyncSystem> AsyncNode<P> {
+    /// Runs the tasks and sets a timer for the earliest sleeper. Returns the halt reason if the
+    /// main task has finished.
+    fn run_tasks(&mut self, now: Nanos) -> Option<Halt> {
+        let AsyncNode { disk, runtime, host, clock, .. } = self;
         disk.enter(|| runtime.run(now));
         let wake = runtime.next_wake();
         if let Some(at) = wake.filter(|_| wake != clock.wake) {
@@ -200,7 +205,7 @@ impl<P: AsyncSystem> Node<P> {
     }
 }
 
-impl<P: AsyncSystem> System for Node<P> {
+impl<P: AsyncSystem> System for AsyncNode<P> {
     type Config = P::Config;
     type Message = P::Message;
 
@@ -214,31 +219,31 @@ impl<P: AsyncSystem> System for Node<P> {
 
     fn boot(config: &P::Config, boot: Boot, effects: &Effects<P::Message>) -> Result<Self, Halt> {
         let (inputs, receiver) = channel();
-        let (ends, end) = channel();
+        let (halt_sender, end) = channel();
         let host = Host(Rc::new(Shared {
             id: boot.id,
             incarnation: boot.incarnation,
             start: boot.start,
-            has_lived: boot.has_prior_state,
+            has_prior_state: boot.has_prior_state,
             effects: effects.clone(),
             inputs: RefCell::new(Some(receiver)),
-            view: RefCell::default(),
+            status: RefCell::default(),
             entry: RefCell::new(Box::new(|_| None)),
             submissions: Cell::new(0),
             submitted: RefCell::default(),
         }));
         let runtime = Runtime::new(boot.random);
-        let life = P::run(config.clone(), host.clone());
+        let main_task = P::run(config.clone(), host.clone());
         runtime.enter(|| {
             spawn(async move {
-                // The node listens for as long as it is there.
-                drop(ends.send(life.await));
+                // Sending fails only if the node has been dropped.
+                drop(halt_sender.send(main_task.await));
             });
         });
         let disk = Disk::new(effects.disk());
         let clock = Clock { now: 0, host: boot.now, wake: None };
-        let mut node = Node { disk, host, inputs, end, clock, runtime };
-        node.turn(0).map_or(Ok(node), Err)
+        let mut node = AsyncNode { disk, host, inputs, end, clock, runtime };
+        node.run_tasks(0).map_or(Ok(node), Err)
     }
 
     fn handle(&mut self, now: Nanos, input: Input<P::Message>, effects: &Effects<P::Message>) {
@@ -246,20 +251,20 @@ impl<P: AsyncSystem> System for Node<P> {
         match input {
             Input::Timer(_) => self.clock.wake = None,
             Input::Completed { token, failure } => {
-                let waits = self.host.0.submitted.borrow_mut().remove(&token);
-                // The task that waited may be gone.
-                drop(waits.map(|waits| waits.send(failure)));
+                let waiter = self.host.0.submitted.borrow_mut().remove(&token);
+                // The task that called `save` may have been aborted.
+                drop(waiter.map(|waiter| waiter.send(failure)));
             }
             Input::DiskFailed(failure) => return effects.halt(Halt::disk_failed(&failure)),
             input => drop(self.inputs.send(input)),
         }
-        if let Some(halt) = self.turn(now) {
+        if let Some(halt) = self.run_tasks(now) {
             effects.push(Effect::Halt(halt));
         }
     }
 
     fn status(&self) -> NodeStatus {
-        *self.host.0.view.borrow()
+        *self.host.0.status.borrow()
     }
 
     fn entry(&self, index: u64) -> Option<EntryFingerprint> {

@@ -1,4 +1,4 @@
-//! Time as tasks see it: it does not pass while they run.
+//! Virtual time for tasks. The clock stands still while tasks are running.
 
 use std::fmt;
 use std::future::Future;
@@ -11,8 +11,10 @@ use squall_system::Nanos;
 
 use super::{CURRENT, current};
 
-/// A moment of a node's time: see [`std::time::Instant`]. There are moments before the node's start, as
-/// those of a computer that runs for longer than the program.
+/// A point in a node's virtual time, analogous to [`std::time::Instant`].
+///
+/// It can represent times before the node started, so subtracting a duration from an early instant
+/// works as it does on a real machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(i64);
 
@@ -21,21 +23,21 @@ fn nanos(duration: Duration) -> i64 {
 }
 
 impl Instant {
-    /// This moment.
+    /// Returns the current virtual time.
     ///
     /// # Panics
     ///
-    /// Outside of a task.
+    /// Panics if called outside a [`Runtime`](super::Runtime).
     #[must_use]
     pub fn now() -> Self {
         Instant(i64::try_from(current().now.get()).unwrap_or(i64::MAX))
     }
 
-    /// How long ago it was.
+    /// Returns the virtual time that has passed since this instant.
     ///
     /// # Panics
     ///
-    /// Outside of a task.
+    /// Panics if called outside a [`Runtime`](super::Runtime).
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         Instant::now() - *self
@@ -78,27 +80,27 @@ impl Sub for Instant {
     }
 }
 
-/// Ends at a time: see [`sleep`].
+/// The future returned by [`sleep`] and [`sleep_until`].
 #[derive(Debug)]
 pub struct Sleep {
     until: Nanos,
-    name: Option<u64>,
+    id: Option<u64>,
 }
 
-/// Waits.
+/// Waits until `duration` of virtual time has passed.
 ///
 /// # Panics
 ///
-/// Outside of a task.
+/// Panics if called outside a [`Runtime`](super::Runtime).
 #[must_use]
 pub fn sleep(duration: Duration) -> Sleep {
     sleep_until(Instant::now() + duration)
 }
 
-/// Waits for a moment.
+/// Waits until the virtual time reaches `until`.
 #[must_use]
 pub fn sleep_until(until: Instant) -> Sleep {
-    Sleep { until: Nanos::try_from(until.0).unwrap_or(0), name: None }
+    Sleep { until: Nanos::try_from(until.0).unwrap_or(0), id: None }
 }
 
 impl Future for Sleep {
@@ -109,46 +111,46 @@ impl Future for Sleep {
         if core.now.get() >= self.until {
             return Poll::Ready(());
         }
-        let name = *self.name.get_or_insert_with(|| core.name());
-        core.sleepers.borrow_mut().insert((self.until, name), context.waker().clone());
+        let id = *self.id.get_or_insert_with(|| core.next_id());
+        core.sleepers.borrow_mut().insert((self.until, id), context.waker().clone());
         Poll::Pending
     }
 }
 
 impl Drop for Sleep {
     fn drop(&mut self) {
-        if let Some(name) = self.name
+        if let Some(id) = self.id
             && let Some(core) = CURRENT.with_borrow(Clone::clone)
         {
-            core.sleepers.borrow_mut().remove(&(self.until, name));
+            core.sleepers.borrow_mut().remove(&(self.until, id));
         }
     }
 }
 
-/// Ends with what it waits for, or at a time: see [`timeout`].
+/// The future returned by [`timeout`].
 #[derive(Debug)]
 pub struct Timeout<F> {
     future: Pin<Box<F>>,
     sleep: Sleep,
 }
 
-/// The time was over.
+/// The error returned by [`timeout`] when the deadline passes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Elapsed;
 
 impl fmt::Display for Elapsed {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("the time was over")
+        out.write_str("the deadline has elapsed")
     }
 }
 
 impl std::error::Error for Elapsed {}
 
-/// Waits for something, but no longer than this.
+/// Waits for `future` to complete, or fails with [`Elapsed`] after `duration`.
 ///
 /// # Panics
 ///
-/// Outside of a task.
+/// Panics if called outside a [`Runtime`](super::Runtime).
 #[must_use]
 pub fn timeout<F: Future>(duration: Duration, future: F) -> Timeout<F> {
     Timeout { future: Box::pin(future), sleep: sleep(duration) }

@@ -18,7 +18,7 @@ use squall_kit::runtime::program::{self, AsyncSystem, Host};
 use squall_kit::runtime::{Receiver, Sender, channel, spawn, timeout};
 use squall_kit::{Wal, WalEntry};
 
-pub(crate) type Node = program::Node<Quorum>;
+pub(crate) type Node = program::AsyncNode<Quorum>;
 
 /// Bugs that can be enabled for demonstration.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,73 +1,80 @@
-//! Why was an entry called committed that no majority had on its disks?
+//! Explains commits of entries that were not durable on a quorum.
 
 use squall_history::Violation;
 use squall_system::{MessageKind, NodeId, RaftEvent, Role};
 use squall_trace::{Event, EventKind};
 
+use super::index::{self, Received, TraceIndex, nodes};
 use super::members;
-use super::past::{self, Received, TraceIndex, nodes};
 use super::reason::{Explanation, Reason};
 
-/// Explains a commit: which copies were counted, and were they durable?
-pub(crate) fn not_durable(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
-    let commit = past.event(*violation.core.last()?)?;
+/// Explains a commit without a quorum. The candidates are an acknowledgement sent before the fsync,
+/// a follower that committed on its own, and a leader that used an outdated configuration.
+pub(crate) fn explain_commit(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+    let commit = trace.event(*violation.core.last()?)?;
     let EventKind::Note { node, note: RaftEvent::Commit { index } } = commit.kind else {
         return None;
     };
-    let known = past.members(node, commit.seq)?;
+    let known = trace.members(node, commit.seq)?;
     let early: Vec<Received<'_>> = known
         .voters
         .union(known.outgoing)
         .iter()
         .filter(|voter| *voter != node)
-        .filter_map(|voter| acknowledged(past, node, voter, index, commit.seq))
-        .filter(|ack| past.state(ack.from, ack.sent.seq).synced < index)
+        .filter_map(|voter| acknowledged(trace, node, voter, index, commit.seq))
+        .filter(|ack| trace.state(ack.from, ack.sent.seq).synced < index)
         .collect();
     if !early.is_empty() {
-        return Some(acknowledged_early(past, commit, (node, index), &early));
+        return Some(acknowledged_early(trace, commit, (node, index), &early));
     }
-    if past.state(node, commit.seq).role != Role::Leader {
-        return without_message(past, commit, node, index);
+    if trace.state(node, commit.seq).role != Role::Leader {
+        return follower_committed_early(trace, commit, node, index);
     }
-    if let Some(mut why) = members::stale(past, node, commit.seq) {
+    if let Some(mut why) = members::stale(trace, node, commit.seq) {
         why.reasons.insert(0, Reason::of(commit));
         return Some(why);
     }
-    Some(counted_alone(past, commit, node, index))
+    Some(committed_without_acks(trace, commit, node, index))
 }
 
-/// A leader that had no majority by any members that it knew.
-fn counted_alone(past: &TraceIndex<'_>, commit: &Event, node: NodeId, index: u64) -> Explanation {
-    let start = past.start(node, commit.seq).map_or(0, |event| event.seq);
-    let known: Vec<_> = past.notes(node, start..commit.seq).filter_map(past::members).collect();
+/// Explains a commit by a leader when no more specific cause was found.
+fn committed_without_acks(
+    trace: &TraceIndex<'_>,
+    commit: &Event,
+    node: NodeId,
+    index: u64,
+) -> Explanation {
+    let start = trace.start(node, commit.seq).map_or(0, |event| event.seq);
+    let known: Vec<_> = trace.notes(node, start..commit.seq).filter_map(index::members).collect();
     let description =
-        |members: &past::Members<'_>| format!("{} (index {})", members.voters, members.index);
+        |members: &index::Members<'_>| format!("{} (index {})", members.voters, members.index);
     let sentence = format!(
         "n{node} committed entry {index} without acknowledgements from a majority of the \
          configuration in effect at that index. Since it started, it has had the voters {}, and \
          it counted against an outdated set.",
-        past::listed(known.iter().map(description))
+        index::english_list(known.iter().map(description))
     );
     let absent = Reason::absent(format!("n{node}"), format!("no other node has entry {index}"));
     let reasons = known.iter().rev().map(|members| Reason::of(members.event));
     Explanation::new(sentence, [Reason::of(commit), absent].into_iter().chain(reasons).collect())
 }
 
-/// The first acknowledgement of an entry by a node that reached the leader before `until`.
+/// Returns the first acknowledgement of `index` from `voter` that the leader received before
+/// `until`.
 fn acknowledged<'a>(
-    past: &TraceIndex<'a>,
+    trace: &TraceIndex<'a>,
     leader: NodeId,
     voter: NodeId,
     index: u64,
     until: u64,
 ) -> Option<Received<'a>> {
-    let from = past.start(leader, until).map_or(0, |event| event.seq);
-    let mut acks = past.received(leader, MessageKind::AppendResponse, from..until);
+    let from = trace.start(leader, until).map_or(0, |event| event.seq);
+    let mut acks = trace.received(leader, MessageKind::AppendResponse, from..until);
     acks.find(|ack| ack.from == voter && !ack.summary.reject && ack.summary.index >= index)
 }
 
 fn acknowledged_early(
-    past: &TraceIndex<'_>,
+    trace: &TraceIndex<'_>,
     commit: &Event,
     (leader, index): (NodeId, u64),
     early: &[Received<'_>],
@@ -81,8 +88,8 @@ fn acknowledged_early(
     );
     let mut reasons = vec![Reason::of(commit)];
     for ack in early {
-        let synced = past.state(ack.from, ack.sent.seq).synced;
-        let later = past.notes(ack.from, ack.sent.seq..u64::MAX).find(
+        let synced = trace.state(ack.from, ack.sent.seq).synced;
+        let later = trace.notes(ack.from, ack.sent.seq..u64::MAX).find(
             |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if *last_index >= index),
         );
         let later = match later {
@@ -95,7 +102,7 @@ fn acknowledged_early(
             ),
         };
         let description = format!("acknowledges entry {index}, but has only synced up to {synced}");
-        let appended = past
+        let appended = trace
             .notes(ack.from, 0..ack.sent.seq)
             .rev()
             .find(|(_, note)| matches!(note, RaftEvent::Append { index: of, .. } if *of == index));
@@ -106,16 +113,16 @@ fn acknowledged_early(
     Explanation::new(sentence, reasons)
 }
 
-/// A follower took an entry for committed, and no message had said that it is.
-fn without_message(
-    past: &TraceIndex<'_>,
+/// Explains a follower committing an index higher than any commit index that it had received.
+fn follower_committed_early(
+    trace: &TraceIndex<'_>,
     commit: &Event,
     node: NodeId,
     index: u64,
 ) -> Option<Explanation> {
-    let from = past.start(node, commit.seq).map_or(0, |event| event.seq);
+    let from = trace.start(node, commit.seq).map_or(0, |event| event.seq);
     let spread = [MessageKind::Append, MessageKind::Heartbeat, MessageKind::Snapshot];
-    let received = spread.into_iter().flat_map(|kind| past.received(node, kind, from..commit.seq));
+    let received = spread.into_iter().flat_map(|kind| trace.received(node, kind, from..commit.seq));
     let received = received.max_by_key(|message| (message.summary.commit, message.event.seq));
     let highest = received.map_or(0, |message| message.summary.commit);
     if highest >= index {
@@ -125,7 +132,7 @@ fn without_message(
         "Follower n{node} treated entry {index} as committed as soon as it had the entry. The \
          highest commit index that any leader had sent it was {highest}."
     );
-    let appended = past
+    let appended = trace
         .notes(node, 0..commit.seq)
         .rev()
         .find(|(_, note)| matches!(note, RaftEvent::Append { index: of, .. } if *of == index));
@@ -136,7 +143,7 @@ fn without_message(
             format!("no message with a commit index of at least {index}"),
         )),
         appended
-            .map(|(event, _)| Reason::of(event).because(past.event(event.cause).map(Reason::of))),
+            .map(|(event, _)| Reason::of(event).because(trace.event(event.cause).map(Reason::of))),
         received.map(|message| Reason::of(message.sent)),
     ];
     Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))

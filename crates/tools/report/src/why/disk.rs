@@ -1,7 +1,7 @@
-//! What did a node believe that its disk holds, and what did the disk promise?
+//! Compares what a node reported as durable with what it had actually synced.
 //!
-//! A write that no sync followed may be lost with the power. That is no mistake as long as the node
-//! calls nothing durable that depends on it: [`believed`] finds where one did.
+//! A power failure may lose any write that was not followed by a sync. That is a bug only if the
+//! node had already reported the data as durable, which [`unsynced_but_reported`] detects.
 
 use std::collections::BTreeMap;
 
@@ -9,30 +9,29 @@ use squall_system::files::parent_dir;
 use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent};
 use squall_trace::{CrashKind, Event, EventKind};
 
-use super::past::TraceIndex;
+use super::index::TraceIndex;
 
-/// A write that was never synced, and whether the node reported it as durable.
+/// A write that was never synced.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unsynced<'a> {
-    /// The file, under its last name.
+    /// The current path of the file, after any renames.
     pub(crate) path: &'a str,
-    /// The write.
     pub(crate) write: &'a Event,
-    /// The note that called it durable all the same, if one did.
-    pub(crate) believed: Option<&'a Event>,
+    /// The Raft event that reported the write as durable anyway, if any.
+    pub(crate) trusted_by: Option<&'a Event>,
 }
 
-/// What was written and not synced, when the node ended or at `seq`: the oldest write first.
-pub(crate) fn unsynced<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<Unsynced<'a>> {
+/// Returns the writes that were still unsynced at `seq`, oldest first.
+pub(crate) fn unsynced<'a>(trace: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<Unsynced<'a>> {
     let mut files: BTreeMap<&'a str, Vec<Unsynced<'a>>> = BTreeMap::new();
     let mut renamed_in = "";
-    for event in past.at_node(node, 0..seq) {
+    for event in trace.at_node(node, 0..seq) {
         match &event.kind {
             EventKind::Disk { act, path, error: None, .. } => {
                 let path: &'a str = path;
                 match act {
                     EffectKind::Append | EffectKind::Write | EffectKind::Truncate => {
-                        let write = Unsynced { path, write: event, believed: None };
+                        let write = Unsynced { path, write: event, trusted_by: None };
                         files.entry(path).or_default().push(write);
                     }
                     EffectKind::Sync | EffectKind::Remove => {
@@ -45,7 +44,7 @@ pub(crate) fn unsynced<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec
                     _ => {}
                 }
             }
-            // What a kill leaves is still there for the next life to read.
+            // Only a power failure discards unsynced writes. They survive a process kill.
             EventKind::Crash { how: CrashKind::Power, .. } => files.clear(),
             EventKind::Note { note, .. } => {
                 let is_snapshot = match note {
@@ -53,11 +52,11 @@ pub(crate) fn unsynced<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec
                     RaftEvent::SnapshotTaken { .. } => true,
                     _ => continue,
                 };
-                let named = files
+                let involved = files
                     .iter_mut()
                     .filter(|(path, _)| (parent_dir(path) == renamed_in) == is_snapshot);
-                for write in named.flat_map(|(_, writes)| writes) {
-                    write.believed.get_or_insert(event);
+                for write in involved.flat_map(|(_, writes)| writes) {
+                    write.trusted_by.get_or_insert(event);
                 }
             }
             _ => {}
@@ -68,8 +67,8 @@ pub(crate) fn unsynced<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec
     left
 }
 
-/// A file that is renamed keeps what was not synced. The old name is not shown: it is the one that
-/// differs in its ending.
+/// Moves a file's unsynced writes to its new path. The event doesn't record the old path, so this
+/// assumes that only the extension has changed.
 fn rename<'a>(files: &mut BTreeMap<&'a str, Vec<Unsynced<'a>>>, path: &'a str) {
     let stem = |path: &str| path.rsplit_once('.').map_or(path, |(stem, _)| stem).to_owned();
     let old = files.keys().copied().find(|old| *old != path && stem(old) == stem(path));
@@ -79,59 +78,61 @@ fn rename<'a>(files: &mut BTreeMap<&'a str, Vec<Unsynced<'a>>>, path: &'a str) {
     }
 }
 
-/// The oldest write that a node called durable and had not synced, when its life ended before
-/// `seq`.
-pub(crate) fn believed<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Option<Unsynced<'a>> {
-    unsynced(past, node, seq).into_iter().find(|write| write.believed.is_some())
+/// Returns the oldest write that was reported as durable but still unsynced at `seq`.
+pub(crate) fn unsynced_but_reported<'a>(
+    trace: &TraceIndex<'a>,
+    node: NodeId,
+    seq: u64,
+) -> Option<Unsynced<'a>> {
+    unsynced(trace, node, seq).into_iter().find(|write| write.trusted_by.is_some())
 }
 
-/// A file effect that failed, and what the node made of it.
+/// A failed disk operation, and how the node reacted to it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Failed<'a> {
-    /// The effect.
     pub(crate) event: &'a Event,
     pub(crate) path: &'a str,
-    /// The next thing that the node did in the same life, if it went on.
-    pub(crate) went_on: Option<&'a Event>,
-    /// The next sync of that file which succeeded, if nothing was written again before it.
-    pub(crate) believed: Option<&'a Event>,
+    /// The node's next action, unless it halted or crashed instead.
+    pub(crate) next_action: Option<&'a Event>,
+    /// For a failed sync, a later successful sync of the same file with no write in between.
+    pub(crate) trusted_by: Option<&'a Event>,
 }
 
-/// The last failure of the disk before `seq` that the node did not take for one.
-pub(crate) fn ignored<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Option<Failed<'a>> {
-    let failures = past.at_node(node, 0..seq).rev().filter_map(|event| match &event.kind {
+/// Returns the last disk error before `seq` that the node ignored.
+pub(crate) fn ignored<'a>(trace: &TraceIndex<'a>, node: NodeId, seq: u64) -> Option<Failed<'a>> {
+    let failures = trace.at_node(node, 0..seq).rev().filter_map(|event| match &event.kind {
         EventKind::Disk { act, path, error: Some(_), .. } => Some((event, *act, &**path)),
         _ => None,
     });
     failures
         .map(|(event, act, path)| {
             let after = event.seq.saturating_add(1)..seq;
-            let next = past.at_node(node, after.clone()).find(|event| !is_passive(&event.kind));
+            let next = trace.at_node(node, after.clone()).find(|event| !is_passive(&event.kind));
             let ends = |event: &&Event| {
                 matches!(
                     event.kind,
                     EventKind::Halt { .. } | EventKind::Crash { .. } | EventKind::Panic { .. }
                 )
             };
-            let of_file = past.at_node(node, after).find_map(|event| match &event.kind {
+            let of_file = trace.at_node(node, after).find_map(|event| match &event.kind {
                 EventKind::Disk { act, path: other, error: None, .. } if **other == *path => {
                     Some((event, *act))
                 }
                 _ => None,
             });
-            let believed =
+            let trusted_by =
                 of_file.filter(|(_, next)| act == EffectKind::Sync && *next == EffectKind::Sync);
             Failed {
                 event,
                 path,
-                went_on: next.filter(|event| !ends(event)),
-                believed: believed.map(|(event, _)| event),
+                next_action: next.filter(|event| !ends(event)),
+                trusted_by: trusted_by.map(|(event, _)| event),
             }
         })
-        .find(|failed| failed.went_on.is_some() || failed.believed.is_some())
+        .find(|failed| failed.next_action.is_some() || failed.trusted_by.is_some())
 }
 
-/// What reaches a node without its doing.
+/// Returns `true` for events that happen to a node, as opposed to actions that it takes.
 fn is_passive(kind: &EventKind) -> bool {
     matches!(
         kind,
@@ -145,13 +146,13 @@ fn is_passive(kind: &EventKind) -> bool {
     )
 }
 
-/// The last fault of a disk that took or changed what was durable.
-pub(crate) fn damage<'a>(
-    past: &TraceIndex<'a>,
+/// Returns the last disk fault before `seq` that can destroy durable data.
+pub(crate) fn corruption<'a>(
+    trace: &TraceIndex<'a>,
     node: NodeId,
     seq: u64,
 ) -> Option<(&'a Event, DiskFault)> {
-    past.at_node(node, 0..seq).rev().find_map(|event| match event.kind {
+    trace.at_node(node, 0..seq).rev().find_map(|event| match event.kind {
         EventKind::DiskFault { what, .. } => {
             let takes = matches!(
                 what,

@@ -1,33 +1,33 @@
-//! Why did a node end itself or panic, and why can an acknowledged write not be read at the end?
+//! Explains halts, panics, and disks that can't be recovered at the end of a run.
 
 use squall_history::Violation;
 use squall_system::{MessageKind, NodeId, RaftEvent};
 use squall_trace::{Event, EventKind};
 
+use super::index::{TraceIndex, nodes};
 use super::loss;
-use super::past::{TraceIndex, nodes};
 use super::reason::{Explanation, Reason};
-use super::refused::{mistake, refused};
+use super::recovery::{refused, write_path_bug};
 use super::states;
 
-/// A node ended itself or refused to start.
-pub(crate) fn halted(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
-    let halt = past.event(*violation.core.first()?)?;
+/// Explains why a node halted or refused to start.
+pub(crate) fn halted(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+    let halt = trace.event(*violation.core.first()?)?;
     let EventKind::Halt { node, detail, .. } = &halt.kind else {
         return None;
     };
-    let mut why = refused(past, *node, halt, detail);
+    let mut why = refused(trace, *node, halt, detail);
     why.reasons.insert(0, Reason::of(halt));
     Some(why)
 }
 
-/// The code of a node panicked: what had it lost or received before?
-pub(crate) fn panicked(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
-    let panic = past.event(*violation.core.first()?)?;
+/// Explains a panic by looking for a corrupted message or lost log entries before it.
+pub(crate) fn panicked(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+    let panic = trace.event(*violation.core.first()?)?;
     let node = panic.kind.subject().node?;
-    let why = states::accepted_damage(past, panic.seq).or_else(|| shorter(past, node, panic));
+    let why = states::accepted_damage(trace, panic.seq).or_else(|| log_shrank(trace, node, panic));
     let mut why = why.unwrap_or_else(|| {
-        let last = past.event(panic.cause).map(Reason::of);
+        let last = trace.event(panic.cause).map(Reason::of);
         Explanation::new(
             format!("n{node} panicked while handling its most recent input."),
             last.into_iter().collect(),
@@ -37,11 +37,12 @@ pub(crate) fn panicked(past: &TraceIndex<'_>, violation: &Violation) -> Option<E
     Some(why)
 }
 
-/// The log of a node ends before what it had made durable, or had acknowledged.
-fn shorter(past: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Explanation> {
-    let start = past.start(node, panic.seq)?;
-    let now = past.last_index(node, panic.seq);
-    let mut before = past.at_node(node, 0..start.seq).rev();
+/// Explains a log that is shorter than what the node had persisted or acknowledged before
+/// restarting.
+fn log_shrank(trace: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Explanation> {
+    let start = trace.start(node, panic.seq)?;
+    let now = trace.last_index(node, panic.seq);
+    let mut before = trace.at_node(node, 0..start.seq).rev();
     let (held, had) = before.find_map(|event| match &event.kind {
         EventKind::Note { note: RaftEvent::Persisted { last_index, .. }, .. }
             if *last_index > now =>
@@ -57,16 +58,16 @@ fn shorter(past: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Explana
         }
         _ => None,
     })?;
-    let mut why = loss::forgotten(past, node, held, start.seq)?;
+    let mut why = loss::forgotten(trace, node, held, start.seq)?;
     let more = format!(" Its log had reached index {had}, but now ends at index {now}.");
     why.sentence.push_str(&more);
     why.reasons.push(Reason::of(held));
     Some(why)
 }
 
-/// What the disks hold at the end lacks what was acknowledged.
-pub(crate) fn unreadable(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
-    let disks = violation.core.iter().filter_map(|seq| past.event(*seq));
+/// Explains a durability violation in which some disks could not be recovered.
+pub(crate) fn unreadable(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+    let disks = violation.core.iter().filter_map(|seq| trace.event(*seq));
     let refusals: Vec<(&Event, NodeId, &str)> = disks
         .filter_map(|event| match &event.kind {
             EventKind::DiskContents { node, found } => {
@@ -75,12 +76,13 @@ pub(crate) fn unreadable(past: &TraceIndex<'_>, violation: &Violation) -> Option
             _ => None,
         })
         .collect();
-    // Some disks may have been damaged by faults: the one that its node spoiled says more.
-    let spoiled =
-        refusals.iter().find_map(|(event, node, detail)| mistake(past, *node, event, detail));
-    let mut why = match (spoiled, refusals.first()) {
+    // Prefer a disk that the node itself left inconsistent over one that a fault corrupted.
+    let self_inflicted = refusals
+        .iter()
+        .find_map(|(event, node, detail)| write_path_bug(trace, *node, event, detail));
+    let mut why = match (self_inflicted, refusals.first()) {
         (Some(why), _) => why,
-        (None, Some((event, node, detail))) => refused(past, *node, event, detail),
+        (None, Some((event, node, detail))) => refused(trace, *node, event, detail),
         (None, None) => return None,
     };
     let all = nodes(refusals.iter().map(|(_, node, _)| *node));

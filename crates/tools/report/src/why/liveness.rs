@@ -1,39 +1,44 @@
-//! Why did nothing happen any more? What each node waits for, and why it never comes.
+//! Explains liveness violations by finding out what the nodes are waiting for.
 
 use squall_history::line::{parse_op_id, parse_tagged};
 use squall_history::{OpId, Violation};
-use squall_system::{HaltReason, MessageKind, NodeId, NodeSet, RaftEvent, Role};
-use squall_trace::{Event, EventKind};
+use squall_system::{
+    EntryKind, HaltReason, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent, Role,
+};
+use squall_trace::{Event, EventKind, NodeState};
 
-use super::past::TraceIndex;
+use super::index::{Members, TraceIndex, nodes};
 use super::reason::{Explanation, Reason};
-use super::refused::refused;
-use super::scene::ClusterState;
+use super::recovery::refused;
+use super::{index, loss};
 
-/// Explains a standstill that was found at an event.
-pub(crate) fn standstill(
-    past: &TraceIndex<'_>,
+/// How far back to look for messages. This is longer than any election.
+const WINDOW: Nanos = 2_000_000_000;
+
+/// Explains the liveness violation that was reported in the event `found`.
+pub(crate) fn explain_stall(
+    trace: &TraceIndex<'_>,
     found: &Event,
     violation: &Violation,
 ) -> Option<Explanation> {
-    let scene = ClusterState::of(past, found);
-    let named: Vec<NodeId> = named(violation);
+    let scene = ClusterState::of(trace, found);
+    let involved: Vec<NodeId> = involved(violation);
     match &*violation.kind {
-        "no-answer" => scene.unanswered(violation, &named),
-        "backlog" => scene.backlog(*named.first()?),
+        "no-answer" => scene.unanswered(violation, &involved),
+        "backlog" => scene.backlog(*involved.first()?),
         _ => scene
             .blocked()
             .or_else(|| scene.silent())
-            .or_else(|| named.iter().find_map(|node| scene.down(*node)))
-            .or_else(|| scene.deserted())
+            .or_else(|| involved.iter().find_map(|node| scene.down(*node)))
+            .or_else(|| scene.leader_left_early())
             .or_else(|| scene.joint())
-            .or_else(|| scene.unheard())
-            .or_else(|| scene.behind(&named)),
+            .or_else(|| scene.leader_gets_no_responses())
+            .or_else(|| scene.behind(&involved)),
     }
 }
 
-/// The nodes that a violation is about: those that it lists, or else those that its sentence names.
-fn named(violation: &Violation) -> Vec<NodeId> {
+/// Returns the nodes that a violation lists or, if there are none, those that its message mentions.
+fn involved(violation: &Violation) -> Vec<NodeId> {
     if !violation.nodes.is_empty() {
         return violation.nodes.clone();
     }
@@ -42,23 +47,23 @@ fn named(violation: &Violation) -> Vec<NodeId> {
 }
 
 impl ClusterState<'_, '_> {
-    /// A node that sends what it has decided only when a client's request arrives.
+    /// Detects a node that sends messages only when a client request arrives.
     fn blocked(&self) -> Option<Explanation> {
         let running = self.states.iter().filter(|(_, state)| state.up);
         let mut blocked = running.filter(|(node, _)| {
             let own = self.own_messages(*node).take(12);
             let causes: Vec<bool> = own
                 .map(|event| {
-                    let cause = self.past.event(event.cause);
+                    let cause = self.trace.event(event.cause);
                     cause.is_some_and(|cause| matches!(cause.kind, EventKind::Attempt { .. }))
                 })
                 .collect();
             causes.len() >= 4 && causes.iter().all(|by_client| *by_client)
         });
         let (node, _) = *blocked.next()?;
-        let role = self.past.role(node, self.seq);
+        let role = self.trace.role(node, self.seq);
         let sent = self.own_messages(node).next()?;
-        let decided = self.past.at_node(node, 0..self.seq).rev().find(|event| {
+        let decided = self.trace.at_node(node, 0..self.seq).rev().find(|event| {
             matches!(
                 event.kind,
                 EventKind::Note { note: RaftEvent::Role { .. } | RaftEvent::Vote { .. }, .. }
@@ -74,17 +79,17 @@ impl ClusterState<'_, '_> {
                 format!("n{node}"),
                 "no message sent until the next client request",
             )),
-            Some(Reason::of(sent).because(self.past.event(sent.cause).map(Reason::of))),
+            Some(Reason::of(sent).because(self.trace.event(sent.cause).map(Reason::of))),
         ];
         Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 
-    /// Candidates that ask no node for a vote, although no node leads.
+    /// Detects a leaderless cluster whose candidates never request votes.
     fn silent(&self) -> Option<Explanation> {
         let running = || self.states.iter().filter(|(_, state)| state.up).map(|(node, _)| *node);
-        let speaks =
+        let is_sending =
             |node| self.own_messages(node).next().is_some_and(|sent| sent.seq >= self.from);
-        if self.leader().is_some() || running().any(speaks) {
+        if self.leader().is_some() || running().any(is_sending) {
             return None;
         }
         let began = |node| {
@@ -94,7 +99,7 @@ impl ClusterState<'_, '_> {
                 };
                 matches!(role, Role::PreCandidate | Role::Candidate)
             };
-            let event = self.past.at_node(node, 0..self.seq).rev().find(is_candidate)?;
+            let event = self.trace.at_node(node, 0..self.seq).rev().find(is_candidate)?;
             Some((node, event))
         };
         let elections: Vec<(NodeId, &Event)> = running().filter_map(began).collect();
@@ -108,20 +113,20 @@ impl ClusterState<'_, '_> {
         Some(Explanation::new(sentence, reasons.collect()))
     }
 
-    /// A node that does not run: why not?
+    /// Explains why `node` is down, if it has halted.
     fn down(&self, node: NodeId) -> Option<Explanation> {
         let state = self.state(node).filter(|state| !state.up)?;
-        let halt = self.past.end(node, self.seq)?;
+        let halt = self.trace.end(node, self.seq)?;
         let EventKind::Halt { reason, detail, .. } = &halt.kind else {
             return None;
         };
         if *reason != HaltReason::Removed {
-            let mut why = refused(self.past, node, halt, detail);
+            let mut why = refused(self.trace, node, halt, detail);
             why.reasons.insert(0, Reason::of(halt));
             return Some(why);
         }
         let (leader, _) = self.leader()?;
-        let members = self.past.members(leader, self.seq)?;
+        let members = self.trace.members(leader, self.seq)?;
         let all = members.voters.union(members.outgoing).union(members.learners);
         if node > NodeSet::MAX || !all.contains(node) {
             return None;
@@ -134,19 +139,19 @@ impl ClusterState<'_, '_> {
         );
         let starts = state.incarnation;
         let reasons = vec![
-            Reason::of(halt).and_others(usize::try_from(starts).unwrap_or_default()),
+            Reason::of(halt).with_similar(usize::try_from(starts).unwrap_or_default()),
             Reason::absent(format!("n{node}"), "no entry after its removal is replicated to it"),
             Reason::of(members.event),
         ];
         Some(Explanation::new(sentence, reasons))
     }
 
-    /// A leader that takes more than it can commit.
+    /// Explains a leader that accepts requests faster than it can commit them.
     fn backlog(&self, node: NodeId) -> Option<Explanation> {
         let state = self.state(node)?;
         let waiting =
             self.last_index(node).checked_sub(state.commit).filter(|waiting| *waiting > 0)?;
-        let notes = || self.past.notes(node, 0..self.seq).rev();
+        let notes = || self.trace.notes(node, 0..self.seq).rev();
         let commit = notes().find(|(_, note)| matches!(note, RaftEvent::Commit { .. }));
         let last = notes().find(|(_, note)| matches!(note, RaftEvent::Append { .. }))?;
         let sentence = format!(
@@ -157,24 +162,24 @@ impl ClusterState<'_, '_> {
         let others = usize::try_from(waiting - 1).unwrap_or_default();
         let reasons = [
             Some(Reason::absent(format!("n{node}"), "no request is rejected because of overload")),
-            Some(Reason::of(last.0).and_others(others)),
+            Some(Reason::of(last.0).with_similar(others)),
             commit.map(|(event, _)| Reason::of(event)),
         ];
         Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 
-    /// A request that a node took and never answered.
-    fn unanswered(&self, violation: &Violation, named: &[NodeId]) -> Option<Explanation> {
-        let node = *named.first()?;
+    /// Explains a request that a node received but never responded to.
+    fn unanswered(&self, violation: &Violation, involved: &[NodeId]) -> Option<Explanation> {
+        let node = *involved.first()?;
         let words = violation.message.split(' ');
         let op: OpId =
             violation.ops.first().copied().or_else(|| words.into_iter().find_map(parse_op_id))?;
         let taken = self
-            .past
+            .trace
             .at_node(node, 0..self.seq)
             .find(|event| matches!(event.kind, EventKind::Request { id, .. } if id == op))?;
-        let question =
-            self.past.at_node(node, taken.seq..self.seq).find_map(|event| match &event.kind {
+        let read_index_request =
+            self.trace.at_node(node, taken.seq..self.seq).find_map(|event| match &event.kind {
                 EventKind::Send { message, summary }
                     if summary.kind == MessageKind::ReadIndex && event.cause == taken.cause =>
                 {
@@ -182,15 +187,15 @@ impl ClusterState<'_, '_> {
                 }
                 _ => None,
             });
-        let role = self.past.role(node, taken.seq);
+        let role = self.trace.role(node, taken.seq);
         let who = format!("n{node}");
         let mut reasons = vec![Reason::absent(
             &*who,
             format!("no response to op {op}, and no retry of the ReadIndex request"),
         )];
-        let sentence = match question {
+        let sentence = match read_index_request {
             Some((event, message)) => {
-                let fate = self.past.fate(message);
+                let fate = self.trace.fate(message);
                 reasons.extend(fate.map(Reason::of));
                 reasons.push(Reason::of(event));
                 format!(
@@ -210,5 +215,336 @@ impl ClusterState<'_, '_> {
         };
         reasons.push(Reason::of(taken));
         Some(Explanation::new(sentence, reasons))
+    }
+
+    /// Explains a lagging node to which the leader has stopped sending entries, or sends them
+    /// without effect.
+    pub(super) fn behind(&self, involved: &[NodeId]) -> Option<Explanation> {
+        let (leader, _) = self.leader()?;
+        let newest = self.last_index(leader);
+        let lags = |node: &NodeId| {
+            let runs = self.state(*node).is_some_and(|other| other.up);
+            *node != leader && runs && self.last_index(*node) < newest
+        };
+        let others = self.states.iter().map(|(node, _)| *node);
+        let node = involved.iter().copied().chain(others).find(|node| lags(node))?;
+        let last = self.last_index(node);
+        let (event, summary) = self.sent(leader, node).find(|(_, summary)| {
+            summary.kind == MessageKind::Snapshot
+                || summary.kind == MessageKind::Append && summary.entries > 0
+        })?;
+        if event.seq >= self.from {
+            return self.refuses(leader, node);
+        }
+        let EventKind::Send { message, .. } = &event.kind else {
+            return None;
+        };
+        let fate = self.trace.fate(*message);
+        let answer = self.sent(node, leader).filter(|(answer, summary)| {
+            answer.seq > event.seq && summary.kind == MessageKind::AppendResponse
+        });
+        let answer = answer.last().and_then(|(answer, _)| {
+            Some((answer, self.trace.fate(answer.kind.subject().message?)?))
+        });
+        let what = summary.kind.name();
+        let lost = |event: &Event| matches!(event.kind, EventKind::Drop { .. });
+        let how = match (fate, answer) {
+            (Some(fate), _) if lost(fate) => format!("that {what} was dropped"),
+            (_, Some((_, fate))) if lost(fate) => {
+                format!("the response to that {what} was dropped")
+            }
+            (_, None) => format!("that {what} got no response"),
+            _ => format!("that {what} got a response"),
+        };
+        let sentence = format!(
+            "n{leader} has sent no entries to n{node} since its {what} at {}: {how}, and \
+             n{leader} is still waiting for the result. n{node} is stuck at index {last}.",
+            squall_trace::text::time(event.at)
+        );
+        let reasons = [
+            self.sent(leader, node).next().map(|(event, _)| Reason::of(event)),
+            Some(Reason::absent(
+                format!("n{leader}"),
+                format!("no entries sent to n{node} since then"),
+            )),
+            answer.map(|(event, fate)| Reason::of(fate).because([Reason::of(event)])),
+            fate.map(Reason::of),
+            Some(Reason::of(event)),
+        ];
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
+    }
+
+    /// Explains a node that keeps receiving snapshots but never installs one.
+    fn refuses(&self, leader: NodeId, node: NodeId) -> Option<Explanation> {
+        let snapshots = self.trace.received(node, MessageKind::Snapshot, self.from..self.seq);
+        let snapshots: Vec<_> = snapshots.collect();
+        let last = snapshots.last()?;
+        let taken = self
+            .trace
+            .notes(leader, 0..self.seq)
+            .rev()
+            .find(|(_, note)| matches!(note, RaftEvent::SnapshotTaken { .. }));
+        let members = taken.and_then(|(event, _)| self.trace.members(leader, event.seq));
+        let then = members.filter(|members| {
+            let all = members.voters.union(members.outgoing).union(members.learners);
+            node <= NodeSet::MAX && !all.contains(node)
+        });
+        let why = match then {
+            Some(members) => format!(
+                " When n{leader} took its latest snapshot, the voters were {} and n{node} was \
+                 not a member. A node rejects a snapshot whose configuration does not include it.",
+                members.voters
+            ),
+            None => String::new(),
+        };
+        let sentence = format!(
+            "n{node} keeps receiving snapshots from n{leader} but never installs one.{why}"
+        );
+        let reasons = [
+            Some(Reason::of(last.event).with_similar(snapshots.len() - 1)),
+            Some(Reason::absent(format!("n{node}"), "no snapshot installed")),
+            taken.map(|(event, _)| Reason::of(event)),
+            then.map(|members| Reason::of(members.event)),
+        ];
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
+    }
+
+    /// Detects a removed leader that halted before the remaining nodes could continue without it.
+    pub(super) fn leader_left_early(&self) -> Option<Explanation> {
+        if self.leader().is_some() {
+            return None;
+        }
+        let gone = |node: NodeId| {
+            self.trace.at_node(node, 0..self.seq).find(|event| {
+                matches!(event.kind, EventKind::Halt { reason: HaltReason::Removed, .. })
+            })
+        };
+        let last = self.trace.leader(self.seq)?;
+        let (node, _, _) = last;
+        let halt = gone(node)?;
+        let left = self.trace.notes(node, 0..halt.seq).rev().find_map(index::members)?;
+        let voters = left.voters;
+        let (voter, state) = voters
+            .iter()
+            .find_map(|voter| Some((voter, self.state(voter).filter(|state| state.up)?)))?;
+        if state.role == Role::Learner {
+            return Some(self.unaware_voter(halt, left, (node, voter)));
+        }
+        if state.commit >= left.index {
+            return None;
+        }
+        let sentence = format!(
+            "Leader n{node} was removed by entry {} and halted immediately. n{voter} never \
+             learned that entry {} was committed (its commit index is {}), so it still needs the \
+             vote of n{node} to elect a leader.",
+            left.index, left.index, state.commit
+        );
+        let last_sent = self.sent(node, voter).next().map(|(event, _)| Reason::of(event));
+        let absent = format!("no message to n{voter} with commit index {}", left.index);
+        let own = self.trace.members(voter, self.seq).map(|members| Reason::of(members.event));
+        let reasons = [
+            own,
+            Some(Reason::of(halt)),
+            Some(Reason::absent(format!("n{node}"), absent)),
+            Some(Reason::of(left.event)),
+            last_sent,
+        ];
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
+    }
+
+    /// Explains a remaining voter that still considers itself a learner.
+    fn unaware_voter(
+        &self,
+        halt: &Event,
+        left: Members<'_>,
+        (gone, voter): (NodeId, NodeId),
+    ) -> Explanation {
+        let sentence = format!(
+            "Leader n{gone} was removed by entry {} and halted. That configuration has n{voter} \
+             as a voter, but n{voter} still considers itself a learner and never starts an \
+             election.",
+            left.index
+        );
+        let own = self.trace.members(voter, self.seq).map(|members| Reason::of(members.event));
+        let absent = format!("no configuration with n{voter} as a voter");
+        let reasons = [
+            own,
+            Some(Reason::of(halt)),
+            Some(Reason::absent(format!("n{voter}"), absent)),
+            Some(Reason::of(left.event)),
+        ];
+        Explanation::new(sentence, reasons.into_iter().flatten().collect())
+    }
+
+    /// Detects a joint configuration that the cluster never leaves.
+    pub(super) fn joint(&self) -> Option<Explanation> {
+        let (leader, state) = self.leader()?;
+        let members = self.trace.members(leader, self.seq)?;
+        let since = self.trace.event(self.from)?;
+        if members.outgoing.is_empty() || members.event.at > since.at {
+            return None;
+        }
+        let ends: Vec<&Event> = self
+            .trace
+            .notes(leader, members.event.seq..self.seq)
+            .filter(|(_, note)| {
+                matches!(note, RaftEvent::Append { kind: EntryKind::Conf, index, .. }
+                    if *index <= state.commit)
+            })
+            .map(|(event, _)| event)
+            .collect();
+        let last = ends.last()?;
+        let sentence = format!(
+            "The cluster has been in a joint configuration since index {} (voters {}, outgoing \
+             {}). {} entries that should have ended it were committed, but none took effect.",
+            members.index,
+            members.voters,
+            members.outgoing,
+            ends.len()
+        );
+        let reasons = vec![
+            Reason::absent(format!("n{leader}"), "no new configuration after that entry"),
+            Reason::of(last).with_similar(ends.len() - 1),
+            Reason::of(members.event),
+        ];
+        Some(Explanation::new(sentence, reasons))
+    }
+
+    /// Detects a leader that gets no responses, because other nodes are in a later term or their
+    /// messages are dropped.
+    pub(super) fn leader_gets_no_responses(&self) -> Option<Explanation> {
+        let (leader, state) = self.leader()?;
+        let members = self.trace.members(leader, self.seq)?;
+        let voters = members.voters;
+        let later: Vec<NodeId> = self
+            .states
+            .iter()
+            .filter(|(_, other)| other.up && other.term > state.term)
+            .map(|(node, _)| *node)
+            .collect();
+        if let Some(&first) = later.first() {
+            let sentence = format!(
+                "n{leader} is leader in term {}, but {} moved on to term {}. Messages from the \
+                 older term are dropped without a response, so n{leader} never learns that it \
+                 must step down.",
+                state.term,
+                nodes(later.iter().copied()),
+                self.state(first)?.term
+            );
+            let raised = self
+                .trace
+                .notes(first, 0..self.seq)
+                .rev()
+                .find(|(_, note)| matches!(note, RaftEvent::Role { .. }));
+            let ignored = self.sent(leader, first).next();
+            let reasons = [
+                ignored.map(|(event, _)| Reason::of(event)),
+                Some(Reason::absent(format!("n{first}"), format!("no response to n{leader}"))),
+                raised.map(|(event, _)| Reason::of(event)),
+            ];
+            return Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()));
+        }
+        let answered = |voter: &NodeId| {
+            let kinds = [MessageKind::HeartbeatResponse, MessageKind::AppendResponse];
+            kinds.into_iter().any(|kind| {
+                self.trace.received(leader, kind, self.from..self.seq).any(|m| m.from == *voter)
+            })
+        };
+        let silent: NodeSet =
+            voters.iter().filter(|voter| *voter != leader && !answered(voter)).collect();
+        if voters.has_majority_in(voters.difference(silent)) {
+            return None;
+        }
+        let voter = silent.iter().next()?;
+        let lost = self.trace.at_node(voter, self.from..self.seq).rev().find(
+            |event| matches!(&event.kind, EventKind::Drop { message, .. } if message.to == leader),
+        );
+        let sentence = format!(
+            "n{leader} is leader in term {} but cannot reach a quorum, because no messages from \
+             {} arrive. It does not step down, and its heartbeats prevent the other nodes from \
+             electing a new leader.",
+            state.term,
+            nodes(silent.iter()),
+        );
+        let beat = self.sent(leader, voter).next().map(|(event, _)| Reason::of(event));
+        let reasons = [
+            beat,
+            Some(Reason::absent(
+                format!("n{leader}"),
+                "does not step down after losing its quorum",
+            )),
+            lost.map(|event| Reason::of(event).because(loss::cause_of(self.trace, event))),
+        ];
+        Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
+    }
+}
+
+/// The state of every node at the time of a violation, and the window of events before it.
+pub(super) struct ClusterState<'a, 'b> {
+    pub(super) trace: &'b TraceIndex<'a>,
+    /// The sequence number of the violation.
+    pub(super) seq: u64,
+    /// The sequence number of the first event in the window.
+    pub(super) from: u64,
+    /// The state of every node that has started.
+    pub(super) states: Vec<(NodeId, NodeState)>,
+}
+
+impl<'a, 'b> ClusterState<'a, 'b> {
+    /// Captures the state of the cluster at the event `found`.
+    pub(super) fn of(trace: &'b TraceIndex<'a>, found: &Event) -> ClusterState<'a, 'b> {
+        let window = found.at.saturating_sub(WINDOW);
+        let before = trace.range(0..found.seq);
+        let first = before.get(before.partition_point(|event| event.at < window));
+        let nodes = trace.nodes().filter(|node| trace.start(*node, found.seq).is_some());
+        let states = nodes.map(|node| (node, trace.state(node, found.seq))).collect();
+        ClusterState { trace, seq: found.seq, from: first.map_or(0, |event| event.seq), states }
+    }
+}
+
+impl<'a> ClusterState<'a, '_> {
+    pub(super) fn state(&self, node: NodeId) -> Option<&NodeState> {
+        self.states.iter().find(|(id, _)| *id == node).map(|(_, state)| state)
+    }
+
+    pub(super) fn leader(&self) -> Option<(NodeId, &NodeState)> {
+        let leaders =
+            self.states.iter().filter(|(_, state)| state.up && state.role == Role::Leader);
+        leaders.max_by_key(|(_, state)| state.term).map(|(node, state)| (*node, state))
+    }
+
+    pub(super) fn last_index(&self, node: NodeId) -> u64 {
+        self.trace.last_index(node, self.seq)
+    }
+
+    /// Returns the messages from one node to another, newest first.
+    pub(super) fn sent(
+        &self,
+        from: NodeId,
+        to: NodeId,
+    ) -> impl Iterator<Item = (&'a Event, &'a MessageSummary)> {
+        self.trace.at_node(from, 0..self.seq).rev().filter_map(move |event| match &event.kind {
+            EventKind::Send { message, summary } if message.to == to && message.from == from => {
+                Some((event, summary))
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns the node's heartbeats, vote requests and responses, newest first. Unlike appends,
+    /// these don't depend on client requests.
+    pub(super) fn own_messages(&self, node: NodeId) -> impl Iterator<Item = &'a Event> {
+        const OWN: [MessageKind; 7] = [
+            MessageKind::Heartbeat,
+            MessageKind::HeartbeatResponse,
+            MessageKind::AppendResponse,
+            MessageKind::PreVote,
+            MessageKind::PreVoteResponse,
+            MessageKind::Vote,
+            MessageKind::VoteResponse,
+        ];
+        self.trace.at_node(node, 0..self.seq).rev().filter(|event| {
+            matches!(&event.kind, EventKind::Send { summary, .. } if OWN.contains(&summary.kind))
+        })
     }
 }

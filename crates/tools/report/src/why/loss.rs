@@ -1,46 +1,47 @@
-//! Why does a node not hold any more what it had promised, or not read its own disk?
+//! Explains why a node lost state that it had persisted or acknowledged.
 //!
-//! The answer is the first of these that the events show: a disk that was emptied, a failed write
-//! or sync that the node did not take for one, something called durable that was never synced, a
-//! message that left before the sync, damage that recovery cut away.
+//! The possible causes are tried in this order: a wiped disk, an ignored write or sync error, data
+//! that was reported as durable without a sync, a message that was sent before the sync, and
+//! corruption that recovery discarded.
 
 use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent};
 use squall_trace::{CrashKind, Event, EventKind};
 
 use super::disk::{self, Failed, Unsynced};
-use super::past::{TraceIndex, fault};
+use super::index::{TraceIndex, fault};
 use super::reason::{Explanation, Reason};
 
-/// Why a node started at `start` without what it had had at `promise`, an event that bound it.
+/// Explains why a node restarted at `start` without the state that it committed to in the event
+/// `promise`.
 pub(crate) fn forgotten(
-    past: &TraceIndex<'_>,
+    trace: &TraceIndex<'_>,
     node: NodeId,
     promise: &Event,
     start: u64,
 ) -> Option<Explanation> {
-    wiped(past, node, promise.seq, start)
-        .or_else(|| ignored(past, node, start))
-        .or_else(|| never_synced(past, node, promise.seq, start))
-        .or_else(|| sent_first(past, node, promise, start))
-        .or_else(|| cut(past, node, start))
+    wiped(trace, node, promise.seq, start)
+        .or_else(|| ignored(trace, node, start))
+        .or_else(|| never_synced(trace, node, promise.seq, start))
+        .or_else(|| sent_before_sync(trace, node, promise, start))
+        .or_else(|| cut(trace, node, start))
 }
 
-/// How the life before `start` ended, as a reason.
-pub(crate) fn end(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Reason> {
-    past.end(node, start).map(|event| Reason::of(event).because(cause_of(past, event)))
+/// Returns the event that ended the incarnation before `start`, with the fault that caused it.
+pub(crate) fn end(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Reason> {
+    trace.end(node, start).map(|event| Reason::of(event).because(cause_of(trace, event)))
 }
 
-/// The fault that is behind an event.
-pub(crate) fn cause_of(past: &TraceIndex<'_>, event: &Event) -> Option<Reason> {
+/// Returns the start of the fault that caused `event`, if any.
+pub(crate) fn cause_of(trace: &TraceIndex<'_>, event: &Event) -> Option<Reason> {
     let id = event.kind.subject().fault.filter(|fault| *fault != 0)?;
-    let before = past.range(0..event.seq.saturating_add(1)).iter().rev();
+    let before = trace.range(0..event.seq.saturating_add(1)).iter().rev();
     let mut starts = before.filter(|event| matches!(event.kind, EventKind::FaultStart { .. }));
     starts.find(|event| event.kind.subject().fault == Some(id)).map(Reason::of)
 }
 
-/// The words for how a life ended: `f20 cut its power`.
-pub(crate) fn ended_by(past: &TraceIndex<'_>, node: NodeId, start: u64) -> String {
-    let Some(event) = past.end(node, start) else {
+/// Describes how the incarnation before `start` ended, as in `Fault f20 cut its power`.
+pub(crate) fn ended_by(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> String {
+    let Some(event) = trace.end(node, start) else {
         return "It stopped".into();
     };
     match (&event.kind, fault(event)) {
@@ -55,34 +56,34 @@ pub(crate) fn ended_by(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Strin
     }
 }
 
-/// The disk was emptied, and the node went on as if it were new.
+/// Detects a node that restarted on a wiped disk as if it were new.
 pub(crate) fn wiped(
-    past: &TraceIndex<'_>,
+    trace: &TraceIndex<'_>,
     node: NodeId,
     from: u64,
     start: u64,
 ) -> Option<Explanation> {
     let is_wipe =
         |event: &&Event| matches!(event.kind, EventKind::DiskFault { what: DiskFault::Wipe, .. });
-    let wipe = past.at_node(node, from..start).rev().find(is_wipe)?;
+    let wipe = trace.at_node(node, from..start).rev().find(is_wipe)?;
     let who = fault(wipe).map_or("A fault".into(), |fault| format!("Fault {fault}"));
     let sentence = format!(
         "{who} wiped the disk of n{node}. n{node} then restarted under its old ID as if it were \
          a new node, without its vote or its log."
     );
-    Some(Explanation::new(sentence, vec![Reason::of(wipe).because(cause_of(past, wipe))]))
+    Some(Explanation::new(sentence, vec![Reason::of(wipe).because(cause_of(trace, wipe))]))
 }
 
-/// A write or sync failed, and the node relied on it.
-pub(crate) fn ignored(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
-    let Failed { event, path, went_on, believed } = disk::ignored(past, node, start)?;
+/// Detects a failed write or sync that the node treated as successful.
+pub(crate) fn ignored(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
+    let Failed { event, path, next_action, trusted_by } = disk::ignored(trace, node, start)?;
     let EventKind::Disk { act, error: Some(error), .. } = &event.kind else {
         return None;
     };
     let (act, error) = (act.name(), error.name());
-    let failed = Reason::of(event).because(strike(past, node, event));
+    let failed = Reason::of(event).because(preceding_disk_fault(trace, node, event));
     let what = format!("A disk {act} of {path} failed on n{node} ({error})");
-    Some(match (believed, went_on) {
+    Some(match (trusted_by, next_action) {
         (Some(sync), _) => Explanation::new(
             format!(
                 "{what} and discarded the pending writes. n{node} did not write the data again, \
@@ -106,15 +107,16 @@ pub(crate) fn ignored(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option
     })
 }
 
-/// The fault of the disk at the moment of a failed effect.
-fn strike(past: &TraceIndex<'_>, node: NodeId, failed: &Event) -> Option<Reason> {
-    let mut before = past.at_node(node, 0..failed.seq).rev().take(3);
+/// Returns the disk fault that directly precedes a failed disk operation.
+fn preceding_disk_fault(trace: &TraceIndex<'_>, node: NodeId, failed: &Event) -> Option<Reason> {
+    let mut before = trace.at_node(node, 0..failed.seq).rev().take(3);
     before.find(|event| matches!(event.kind, EventKind::DiskFault { .. })).map(Reason::of)
 }
 
-/// Something was called durable that no sync had saved, and the power was cut after `from`.
+/// Detects data that was reported as durable without a sync, and then lost in a power failure after
+/// `from`.
 pub(crate) fn never_synced(
-    past: &TraceIndex<'_>,
+    trace: &TraceIndex<'_>,
     node: NodeId,
     from: u64,
     start: u64,
@@ -123,13 +125,14 @@ pub(crate) fn never_synced(
         matches!(event.kind, EventKind::Crash { how: CrashKind::Power, .. })
             || matches!(event.kind, EventKind::DiskContents { .. })
     };
-    let cuts = past.at_node(node, from..start.saturating_add(1)).rev().filter(is_cut);
-    let (cut, found) =
-        cuts.into_iter().find_map(|cut| Some((cut, disk::believed(past, node, cut.seq)?)))?;
-    let Unsynced { path, write, believed } = found;
-    let note = believed?;
-    let synced = last_sync(past, node, path, cut.seq);
-    let what = decided(past, node, write.seq, note);
+    let cuts = trace.at_node(node, from..start.saturating_add(1)).rev().filter(is_cut);
+    let (cut, found) = cuts
+        .into_iter()
+        .find_map(|cut| Some((cut, disk::unsynced_but_reported(trace, node, cut.seq)?)))?;
+    let Unsynced { path, write, trusted_by } = found;
+    let note = trusted_by?;
+    let synced = last_sync(trace, node, path, cut.seq);
+    let what = decided(trace, node, write.seq, note);
     let ever = if synced.is_some() { "" } else { " (it had never synced that file)" };
     let by = match (&cut.kind, fault(cut)) {
         (EventKind::DiskContents { .. }, _) => "the power failed at the end of the run".to_owned(),
@@ -141,7 +144,7 @@ pub(crate) fn never_synced(
          was lost when {by}."
     );
     let reasons = [
-        Some(Reason::of(cut).because(cause_of(past, cut))),
+        Some(Reason::of(cut).because(cause_of(trace, cut))),
         Some(Reason::absent(format!("n{node}"), format!("no sync of {path} before that"))),
         Some(Reason::of(note)),
         Some(Reason::of(write)),
@@ -150,19 +153,19 @@ pub(crate) fn never_synced(
     Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
 }
 
-/// What a node called durable by a note, of what it had decided since the note before, in words.
-fn decided(past: &TraceIndex<'_>, node: NodeId, write: u64, note: &Event) -> String {
+/// Describes the vote, entries or snapshot that the event `note` newly reported as durable.
+fn decided(trace: &TraceIndex<'_>, node: NodeId, write: u64, note: &Event) -> String {
     if let EventKind::Note { note: RaftEvent::SnapshotTaken { index, .. }, .. } = note.kind {
         return format!("its snapshot at index {index}");
     }
-    let before = past.notes(node, 0..write).rev().find(|(_, note)| {
+    let before = trace.notes(node, 0..write).rev().find(|(_, note)| {
         matches!(note, RaftEvent::Persisted { .. } | RaftEvent::Recovered { .. })
     });
     let from = before.map_or(0, |(event, _)| event.seq);
     let (mut vote, mut entries) = (None, None::<(u64, u64)>);
-    // A node that starts tells the entries that its disk has.
+    // Ignore the appends that a node reports during recovery, because they come from its disk.
     let mut reads = false;
-    for (_, note) in past.notes(node, from..note.seq) {
+    for (_, note) in trace.notes(node, from..note.seq) {
         reads = match note {
             RaftEvent::Recovered { .. } => true,
             RaftEvent::Append { .. } | RaftEvent::Conf { .. } => reads,
@@ -193,16 +196,16 @@ fn decided(past: &TraceIndex<'_>, node: NodeId, write: u64, note: &Event) -> Str
     }
 }
 
-fn last_sync<'a>(past: &TraceIndex<'a>, node: NodeId, file: &str, seq: u64) -> Option<&'a Event> {
-    past.at_node(node, 0..seq).rev().find(|event| {
+fn last_sync<'a>(trace: &TraceIndex<'a>, node: NodeId, file: &str, seq: u64) -> Option<&'a Event> {
+    trace.at_node(node, 0..seq).rev().find(|event| {
         matches!(&event.kind, EventKind::Disk { act: EffectKind::Sync, path, error: None, .. }
             if **path == *file)
     })
 }
 
-/// A message left, and the write that it speaks of came later or never.
-fn sent_first(
-    past: &TraceIndex<'_>,
+/// Detects a message that was sent before the state that it depends on was synced.
+fn sent_before_sync(
+    trace: &TraceIndex<'_>,
     node: NodeId,
     promise: &Event,
     start: u64,
@@ -210,11 +213,12 @@ fn sent_first(
     let EventKind::Send { message, summary } = &promise.kind else {
         return None;
     };
-    // It may have started more than once since then.
+    // The node may have restarted several times since, so find the first restart.
     let is_start = |event: &&Event| matches!(event.kind, EventKind::Start { .. });
-    let next = past.at_node(node, promise.seq..start).find(is_start).map_or(start, |next| next.seq);
-    let end = past.end(node, next)?;
-    let (decided, _) = past.notes(node, 0..promise.seq).rev().find(|(_, note)| {
+    let next =
+        trace.at_node(node, promise.seq..start).find(is_start).map_or(start, |next| next.seq);
+    let end = trace.end(node, next)?;
+    let (decided, _) = trace.notes(node, 0..promise.seq).rev().find(|(_, note)| {
         matches!(
             note,
             RaftEvent::Vote { .. } | RaftEvent::Append { .. } | RaftEvent::SnapshotInstalled { .. }
@@ -223,7 +227,7 @@ fn sent_first(
     let is_sync = |event: &&Event| {
         matches!(event.kind, EventKind::Disk { act: EffectKind::Sync, error: None, .. })
     };
-    if past.at_node(node, decided.seq..promise.seq).any(|event| is_sync(&event)) {
+    if trace.at_node(node, decided.seq..promise.seq).any(|event| is_sync(&event)) {
         return None;
     }
     let what = summary.kind.name();
@@ -232,10 +236,10 @@ fn sent_first(
          depends on. {} before the sync, and it restarted without that state.",
         summary.term,
         message.to,
-        ended_by(past, node, next),
+        ended_by(trace, node, next),
     );
     let reasons = vec![
-        Reason::of(end).because(cause_of(past, end)),
+        Reason::of(end).because(cause_of(trace, end)),
         Reason::absent(format!("n{node}"), "no sync between the decision and the message"),
         Reason::of(promise),
         Reason::of(decided),
@@ -243,15 +247,16 @@ fn sent_first(
     Some(Explanation::new(sentence, reasons))
 }
 
-/// Recovery cut away more than a tail that was never durable.
-pub(crate) fn cut(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
+/// Detects a node that recovered from a corrupted disk by discarding durable data.
+pub(crate) fn cut(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
     let after = start..start.saturating_add(1_000);
-    let life = past.start(node, start).map_or(start, |event| event.seq);
+    let life = trace.start(node, start).map_or(start, |event| event.seq);
     let from = life.min(after.start);
-    let mut notes = past.notes(node, from..after.end);
+    let mut notes = trace.notes(node, from..after.end);
     let tail = notes.find(|(_, note)| matches!(note, RaftEvent::TailCut { .. }));
-    let (strike, what) = disk::damage(past, node, after.end)?;
-    let by = fault(strike).map_or("random error".into(), |fault| format!("fault {fault}"));
+    let (preceding_disk_fault, what) = disk::corruption(trace, node, after.end)?;
+    let by =
+        fault(preceding_disk_fault).map_or("random error".into(), |fault| format!("fault {fault}"));
     let what = what.name();
     let (cut, how) = match tail {
         Some((event, RaftEvent::TailCut { bytes })) => (
@@ -264,6 +269,8 @@ pub(crate) fn cut(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Exp
         "The disk of n{node} was corrupted ({what}, {by}). n{node} {how} and rejoined the \
          cluster without data that it had acknowledged."
     );
-    let reasons = cut.into_iter().chain([Reason::of(strike).because(cause_of(past, strike))]);
+    let reasons = cut
+        .into_iter()
+        .chain([Reason::of(preceding_disk_fault).because(cause_of(trace, preceding_disk_fault))]);
     Some(Explanation::new(sentence, reasons.collect()))
 }

@@ -1,20 +1,20 @@
-//! Why do nodes disagree on the members of the cluster?
+//! Explains disagreements about the cluster's membership.
 
 use squall_history::Violation;
 use squall_system::{AdminRequest, NodeId, NodeSet, RaftEvent};
 use squall_trace::{Event, EventKind};
 
+use super::index::{Members, TraceIndex, members, nodes};
 use super::loss;
-use super::past::{Members, TraceIndex, members, nodes};
 use super::reason::{Explanation, Reason};
 
-/// Whether a node started again with older members than it had known: who counts as a voter then
-/// decides elections and commits.
-pub(crate) fn stale(past: &TraceIndex<'_>, node: NodeId, seq: u64) -> Option<Explanation> {
-    let now = past.members(node, seq)?;
-    let start = past.start(node, seq)?;
+/// Detects a node that restarted with an older configuration than it had before, and so computes
+/// quorums from the wrong voters.
+pub(crate) fn stale(trace: &TraceIndex<'_>, node: NodeId, seq: u64) -> Option<Explanation> {
+    let now = trace.members(node, seq)?;
+    let start = trace.start(node, seq)?;
     let known =
-        past.notes(node, 0..start.seq).filter_map(members).max_by_key(|known| known.index)?;
+        trace.notes(node, 0..start.seq).filter_map(members).max_by_key(|known| known.index)?;
     if known.index <= now.index || known.voters == now.voters {
         return None;
     }
@@ -30,36 +30,36 @@ pub(crate) fn stale(past: &TraceIndex<'_>, node: NodeId, seq: u64) -> Option<Exp
             format!("n{node}"),
             format!("the membership change at index {} is not applied on restart", known.index),
         ),
-        Reason::of(start).because(loss::end(past, node, start.seq)),
+        Reason::of(start).because(loss::end(trace, node, start.seq)),
         Reason::of(known.event),
     ];
     Some(Explanation::new(sentence, reasons))
 }
 
-/// A node went back to earlier members.
-pub(crate) fn went_back(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
-    let last = past.event(*violation.core.last()?)?;
-    stale(past, last.kind.subject().node?, last.seq)
+/// Explains a node that went back to an earlier configuration.
+pub(crate) fn went_back(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+    let last = trace.event(*violation.core.last()?)?;
+    stale(trace, last.kind.subject().node?, last.seq)
 }
 
-/// Two nodes hold different members as of one index.
-pub(crate) fn diverged(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
-    let last = past.event(*violation.core.last()?)?;
+/// Explains two nodes having different configurations at the same index.
+pub(crate) fn diverged(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+    let last = trace.event(*violation.core.last()?)?;
     let node = last.kind.subject().node?;
-    let now = past.members(node, last.seq)?;
-    let other = violation.core.first().and_then(|seq| past.event(*seq));
+    let now = trace.members(node, last.seq)?;
+    let other = violation.core.first().and_then(|seq| trace.event(*seq));
     let reported =
         other.filter(|event| matches!(event.kind, EventKind::Note { .. })).map(Reason::of);
     let mut reasons = vec![Reason::of(last)];
     let installed =
-        past.notes(node, 0..last.seq).rev().take(3).find_map(|(event, note)| match note {
+        trace.notes(node, 0..last.seq).rev().take(3).find_map(|(event, note)| match note {
             RaftEvent::SnapshotInstalled { .. } => Some(event),
             _ => None,
         });
     if let Some(installed) = installed {
-        let from = past.event(installed.cause).and_then(|event| event.kind.subject().message);
+        let from = trace.event(installed.cause).and_then(|event| event.kind.subject().message);
         let from = from.map_or("the leader".to_owned(), |message| format!("n{}", message.from));
-        reasons.push(Reason::of(installed).because(past.event(installed.cause).map(Reason::of)));
+        reasons.push(Reason::of(installed).because(trace.event(installed.cause).map(Reason::of)));
         reasons.extend(reported);
         let sentence = format!(
             "The snapshot at index {} that n{node} received from {from} lists the voters {}, \
@@ -69,8 +69,8 @@ pub(crate) fn diverged(past: &TraceIndex<'_>, violation: &Violation) -> Option<E
         return Some(Explanation::new(sentence, reasons));
     }
     reasons.extend(reported);
-    let start = past.start(node, last.seq)?;
-    let is_new = past.at_node(node, 0..start.seq).next().is_none();
+    let start = trace.start(node, last.seq)?;
+    let is_new = trace.at_node(node, 0..start.seq).next().is_none();
     let how = match (is_new, now.index) {
         (true, 0) => format!(
             "n{node} joined the cluster but bootstrapped as an initial member: it started with \
@@ -83,22 +83,22 @@ pub(crate) fn diverged(past: &TraceIndex<'_>, violation: &Violation) -> Option<E
             now.voters, now.index
         ),
     };
-    reasons.push(Reason::of(start).because(past.event(start.cause).map(Reason::of)));
-    reasons.extend(before(past, node, now).map(|known| Reason::of(known.event)));
+    reasons.push(Reason::of(start).because(trace.event(start.cause).map(Reason::of)));
+    reasons.extend(before(trace, node, now).map(|known| Reason::of(known.event)));
     Some(Explanation::new(how, reasons))
 }
 
-/// The members that a node knew before.
-fn before<'a>(past: &TraceIndex<'a>, node: NodeId, now: Members<'a>) -> Option<Members<'a>> {
-    past.notes(node, 0..now.event.seq).rev().find_map(members)
+/// Returns the configuration that the node had before `now`.
+fn before<'a>(trace: &TraceIndex<'a>, node: NodeId, now: Members<'a>) -> Option<Members<'a>> {
+    trace.notes(node, 0..now.event.seq).rev().find_map(members)
 }
 
-/// A change that was proposed during another one.
-pub(crate) fn two_at_once(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+/// Explains a membership change that was proposed while another was uncommitted.
+pub(crate) fn two_at_once(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let [first, .., second] = violation.core[..] else {
         return None;
     };
-    let (first, second) = (past.event(first)?, past.event(second)?);
+    let (first, second) = (trace.event(first)?, trace.event(second)?);
     let node = second.kind.subject().node?;
     let index = |event: &Event| event.kind.subject().index.unwrap_or_default();
     let sentence = format!(
@@ -107,7 +107,7 @@ pub(crate) fn two_at_once(past: &TraceIndex<'_>, violation: &Violation) -> Optio
         index(second),
         index(first),
     );
-    let asked = past.range(0..second.seq).iter().rev().filter(|event| {
+    let asked = trace.range(0..second.seq).iter().rev().filter(|event| {
         matches!(&event.kind, EventKind::AdminInvoke { admin, .. }
             if matches!(**admin, AdminRequest::Reconfigure { .. }))
     });
@@ -118,35 +118,35 @@ pub(crate) fn two_at_once(past: &TraceIndex<'_>, violation: &Violation) -> Optio
     Some(Explanation::new(sentence, reasons))
 }
 
-/// A change that was called done and is not.
-pub(crate) fn answered(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
-    let done = past.event(*violation.core.last()?)?;
+/// Explains a membership change that was reported as successful but never took effect.
+pub(crate) fn answered(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+    let done = trace.event(*violation.core.last()?)?;
     let id = done.kind.subject().op?;
-    let events = past.range(0..done.seq.saturating_add(1));
+    let events = trace.range(0..done.seq.saturating_add(1));
     let asked = events.iter().rev().find(
         |event| matches!(event.kind, EventKind::AdminInvoke { id: other, .. } if other == id),
     )?;
     let answering =
-        past.range(asked.seq..done.seq).iter().rev().find_map(|event| match &event.kind {
+        trace.range(asked.seq..done.seq).iter().rev().find_map(|event| match &event.kind {
             EventKind::Request { node, id: other } if *other == id => Some((event, *node)),
             _ => None,
         });
     let (taken, node) = answering?;
-    let conf = past.notes(node, taken.seq..done.seq).find(|(_, note)| {
+    let conf = trace.notes(node, taken.seq..done.seq).find(|(_, note)| {
         matches!(note, RaftEvent::Append { kind: squall_system::EntryKind::Conf, .. })
     });
     let mut reasons = vec![Reason::of(done)];
-    let end = past
+    let end = trace
         .at_node(node, taken.seq..u64::MAX)
         .find(|event| matches!(event.kind, EventKind::Crash { .. } | EventKind::Halt { .. }));
     let (entry, RaftEvent::Append { index, .. }) = conf? else {
         return None;
     };
-    let synced = past.notes(node, entry.seq..done.seq).any(
+    let synced = trace.notes(node, entry.seq..done.seq).any(
         |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if last_index >= index),
     );
-    reasons.extend(end.map(|event| Reason::of(event).because(loss::cause_of(past, event))));
-    let voters = past.members(node, entry.seq).map_or(NodeSet::EMPTY, |members| members.voters);
+    reasons.extend(end.map(|event| Reason::of(event).because(loss::cause_of(trace, event))));
+    let voters = trace.members(node, entry.seq).map_or(NodeSet::EMPTY, |members| members.voters);
     let what = if synced { "committed" } else { "persisted locally" };
     let sentence = format!(
         "n{node} reported the membership change as successful before its entry {index} was \

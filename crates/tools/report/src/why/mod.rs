@@ -9,21 +9,17 @@
 mod commits;
 mod disk;
 mod failures;
-mod lagging;
+mod index;
 mod liveness;
 mod loss;
 mod members;
 mod operations;
-mod past;
-mod quorum;
 mod reads;
 mod reason;
-mod refused;
-mod repeats;
-mod scene;
+mod recovery;
+mod retries;
 mod states;
 mod target;
-mod text;
 mod votes;
 mod walk;
 
@@ -33,45 +29,45 @@ use squall_history::Violation;
 use squall_history::violation::without_location;
 use squall_trace::{Event, EventKind};
 
-use past::TraceIndex;
+use index::TraceIndex;
+pub use reason::LINES_MAX;
 pub use reason::{Explanation, Reason};
 pub use target::ExplainTarget;
-pub use text::LINES_MAX;
 
-/// Explains a target.
+/// Explains `target` using the events of a run.
 ///
 /// # Errors
 ///
-/// If the trace has nothing of that name.
+/// Returns an error message if `target` doesn't occur in `events`.
 pub fn why(events: &[Event], target: &ExplainTarget) -> Result<Explanation, String> {
-    let past = TraceIndex::new(events);
+    let trace = TraceIndex::new(events);
     let (about, found) = match target {
         ExplainTarget::Violation(signature) => {
             let (event, violation) = violation(events, signature.as_deref())?;
-            let found = of_violation(&past, event, violation);
-            let found = found.unwrap_or_else(|| walk::core(&past, violation));
+            let found = apply_rule(&trace, event, violation);
+            let found = found.unwrap_or_else(|| walk::core(&trace, violation));
             (squall_trace::text::describe(&event.kind), Some(found))
         }
         ExplainTarget::Event(seq) => {
-            let event = past.event(*seq);
+            let event = trace.event(*seq);
             let about = event.map_or(String::new(), squall_trace::text::event_line);
-            (about, event.map(|event| walk::event(&past, event)))
+            (about, event.map(|event| walk::event(&trace, event)))
         }
-        ExplainTarget::Fault(fault) => (target.to_string(), walk::fault(&past, *fault)),
-        ExplainTarget::Node(node) => (target.to_string(), walk::node(&past, *node)),
-        ExplainTarget::Message(message) => (target.to_string(), walk::message(&past, *message)),
+        ExplainTarget::Fault(fault) => (target.to_string(), walk::fault(&trace, *fault)),
+        ExplainTarget::Node(node) => (target.to_string(), walk::node(&trace, *node)),
+        ExplainTarget::Message(message) => (target.to_string(), walk::message(&trace, *message)),
         ExplainTarget::Entry(node, index) => {
-            (target.to_string(), walk::entry(&past, *node, *index))
+            (target.to_string(), walk::entry(&trace, *node, *index))
         }
-        ExplainTarget::Operation(op) => (target.to_string(), walk::operation(&past, *op)),
+        ExplainTarget::Operation(op) => (target.to_string(), walk::operation(&trace, *op)),
     };
-    let mut why =
-        found.ok_or_else(|| format!("`{target}` does not occur in the trace"))?.in_order();
-    why.about = reason::short(&about);
+    let mut why = found.ok_or_else(|| format!("`{target}` does not occur in the trace"))?.sorted();
+    why.about = reason::abbreviate(&about);
     Ok(why)
 }
 
-/// The violation with a signature, or the one that was proven first.
+/// Returns the violation with the given signature or, without one, the violation whose evidence was
+/// complete first.
 fn violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
@@ -86,7 +82,7 @@ fn violation<'a>(
             all.iter().min_by_key(|(_, found)| found.core.last().copied().unwrap_or(u64::MAX));
         return first.copied().ok_or_else(|| "the trace contains no violation".to_owned());
     };
-    // The place after `#` may be left out.
+    // The `#` suffix of a signature is optional.
     let is_wanted = |found: &Violation| {
         let whole = found.signature();
         whole == signature || whole.split('#').next() == Some(signature)
@@ -99,54 +95,56 @@ fn violation<'a>(
     })
 }
 
-/// Looks for the cause of a violation.
+/// A function that searches the trace for the cause of a violation.
 type Rule = fn(&TraceIndex<'_>, &Event, &Violation) -> Option<Explanation>;
 
-/// The rule for each check, or for a signature if the kinds of a check have rules of their own.
+/// The rules, keyed by check name or by signature. The first match wins.
 const RULES: &[(&str, Rule)] = &[
-    ("commit-quorum", |past, _, found| commits::not_durable(past, found)),
-    ("vote-kept", |past, _, found| votes::forgotten(past, found)),
-    ("term-monotonic", |past, _, found| votes::forgotten(past, found)),
-    ("log-kept", |past, _, found| votes::forgotten(past, found)),
-    ("commit-monotonic", |past, _, found| votes::forgotten(past, found)),
-    ("election-safety", |past, _, found| votes::two_leaders(past, found)),
-    ("leader-completeness", |past, _, found| votes::incomplete(past, found)),
-    ("config-safety/two-at-once", |past, _, found| members::two_at_once(past, found)),
-    ("config-safety/diverged", |past, _, found| members::diverged(past, found)),
-    ("config-safety/out-of-order", |past, _, found| members::went_back(past, found)),
-    ("config-safety/elected-without-quorum", |past, _, found| votes::too_few(past, found)),
-    ("admin-answers", |past, _, found| members::answered(past, found)),
+    ("commit-quorum", |trace, _, found| commits::explain_commit(trace, found)),
+    ("vote-kept", |trace, _, found| votes::forgotten(trace, found)),
+    ("term-monotonic", |trace, _, found| votes::forgotten(trace, found)),
+    ("log-kept", |trace, _, found| votes::forgotten(trace, found)),
+    ("commit-monotonic", |trace, _, found| votes::forgotten(trace, found)),
+    ("election-safety", |trace, _, found| votes::two_leaders(trace, found)),
+    ("leader-completeness", |trace, _, found| votes::incomplete(trace, found)),
+    ("config-safety/two-at-once", |trace, _, found| members::two_at_once(trace, found)),
+    ("config-safety/diverged", |trace, _, found| members::diverged(trace, found)),
+    ("config-safety/out-of-order", |trace, _, found| members::went_back(trace, found)),
+    ("config-safety/elected-without-quorum", |trace, _, found| {
+        votes::elected_without_quorum(trace, found)
+    }),
+    ("admin-answers", |trace, _, found| members::answered(trace, found)),
     ("log-matching", different_states),
     ("state-machine-safety", different_states),
     ("snapshot-prefix", different_states),
     ("convergence", different_states),
-    ("sut/panic", |past, _, found| failures::panicked(past, found)),
-    ("sut", |past, _, found| failures::halted(past, found)),
-    ("durability", |past, _, found| {
-        failures::unreadable(past, found).or_else(|| operations::contradict(past, found))
+    ("sut/panic", |trace, _, found| failures::panicked(trace, found)),
+    ("sut", |trace, _, found| failures::halted(trace, found)),
+    ("durability", |trace, _, found| {
+        failures::unreadable(trace, found).or_else(|| operations::contradict(trace, found))
     }),
-    ("read-freshness", |past, _, found| operations::stale(past, found)),
-    ("read-quorum", |past, _, found| reads::unconfirmed(past, found)),
-    ("lease", |past, _, found| operations::stale(past, found)),
-    ("linearizable", |past, _, found| operations::contradict(past, found)),
-    ("exactly-once", |past, _, found| operations::contradict(past, found)),
-    ("liveness", liveness::standstill),
+    ("read-freshness", |trace, _, found| operations::stale(trace, found)),
+    ("read-quorum", |trace, _, found| reads::unconfirmed(trace, found)),
+    ("lease", |trace, _, found| operations::stale(trace, found)),
+    ("linearizable", |trace, _, found| operations::contradict(trace, found)),
+    ("exactly-once", |trace, _, found| operations::contradict(trace, found)),
+    ("liveness", liveness::explain_stall),
 ];
 
-/// The checks and signatures that have a rule. Each is one that a run can fail with.
+/// Returns the check names and signatures for which there is an explanation rule.
 pub fn supported_signatures() -> impl Iterator<Item = &'static str> {
     RULES.iter().map(|(name, _)| *name)
 }
 
-/// The cause of a violation, if a rule finds one.
-fn of_violation(past: &TraceIndex<'_>, event: &Event, found: &Violation) -> Option<Explanation> {
+/// Applies the rule for a violation. Returns `None` if there is no rule or it finds no cause.
+fn apply_rule(trace: &TraceIndex<'_>, event: &Event, found: &Violation) -> Option<Explanation> {
     let signature = found.signature();
     let signature = without_location(&signature);
-    let is_it = |name: &str| name == &*found.check || name == signature;
-    let (_, rule) = RULES.iter().find(|(name, _)| is_it(name))?;
-    rule(past, event, found)
+    let matches = |name: &str| name == &*found.check || name == signature;
+    let (_, rule) = RULES.iter().find(|(name, _)| matches(name))?;
+    rule(trace, event, found)
 }
 
-fn different_states(past: &TraceIndex<'_>, _: &Event, found: &Violation) -> Option<Explanation> {
-    states::diverged(past, found.core.last().copied().unwrap_or(u64::MAX))
+fn different_states(trace: &TraceIndex<'_>, _: &Event, found: &Violation) -> Option<Explanation> {
+    states::diverged(trace, found.core.last().copied().unwrap_or(u64::MAX))
 }

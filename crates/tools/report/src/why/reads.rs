@@ -1,83 +1,83 @@
-//! Why did a read answer from an old state? How it was served tells what should have made it safe
-//! (*thesis §6.4*).
+//! Explains stale reads. The read path determines which safeguard must have been skipped (thesis
+//! §6.4).
 
 use squall_history::{OpId, Violation};
 use squall_system::{MessageKind, NodeId, RaftEvent, ReadPath, Role};
 use squall_trace::{Event, EventKind, text};
 
+use super::index::{Received, TraceIndex};
 use super::loss;
-use super::past::{Received, TraceIndex};
 use super::reason::{Explanation, Reason};
 use super::votes::Election;
 
-/// A read as the node that served it reports it.
+/// A read, as reported by the node that served it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Read<'a> {
-    /// Where it was answered.
+    /// The event in which the read was served.
     pub(crate) event: &'a Event,
     pub(crate) node: NodeId,
     op: OpId,
     path: ReadPath,
     /// The applied index at which the read was served.
     index: u64,
-    /// Where the node took the request.
+    /// The event in which the node received the request.
     taken: &'a Event,
 }
 
 impl<'a> Read<'a> {
-    /// The read that a note reports.
-    pub(crate) fn of(past: &TraceIndex<'a>, event: &'a Event) -> Option<Read<'a>> {
+    /// Returns the read that `event` reports, if any.
+    pub(crate) fn of(trace: &TraceIndex<'a>, event: &'a Event) -> Option<Read<'a>> {
         let EventKind::Note { node, note: RaftEvent::Read { request, path, index } } = event.kind
         else {
             return None;
         };
         let op = OpId::of(request);
-        let taken = past
+        let taken = trace
             .at_node(node, 0..event.seq)
             .rev()
             .find(|event| matches!(event.kind, EventKind::Request { id, .. } if id == op))?;
         Some(Read { event, node, op, path, index, taken })
     }
 
-    /// The last read by a node for an operation.
+    /// Returns the last read that `node` served for `op` before `until`.
     pub(crate) fn by(
-        past: &TraceIndex<'a>,
+        trace: &TraceIndex<'a>,
         node: NodeId,
         op: OpId,
         until: u64,
     ) -> Option<Read<'a>> {
-        let (event, _) = past.notes(node, 0..until).rev().find(
+        let (event, _) = trace.notes(node, 0..until).rev().find(
             |(_, note)| matches!(note, RaftEvent::Read { request, .. } if OpId::of(*request) == op),
         )?;
-        Read::of(past, event)
+        Read::of(trace, event)
     }
 
-    /// The operation, where the node took it.
+    /// Returns the read as a reason, with its request as the cause.
     fn reason(&self) -> Reason {
         let what = format!("serves op {} from its state at index {}", self.op, self.index);
         Reason::described(self.event, what).because([Reason::of(self.taken)])
     }
 }
 
-/// The highest index that a node had reported as committed before a moment.
-fn committed<'a>(past: &TraceIndex<'a>, seq: u64) -> Option<(&'a Event, NodeId, u64)> {
-    let commits = past.range(0..seq).iter().filter_map(|event| match event.kind {
+/// Returns the highest commit that any node reported before `seq`.
+fn committed<'a>(trace: &TraceIndex<'a>, seq: u64) -> Option<(&'a Event, NodeId, u64)> {
+    let commits = trace.range(0..seq).iter().filter_map(|event| match event.kind {
         EventKind::Note { node, note: RaftEvent::Commit { index } } => Some((event, node, index)),
         _ => None,
     });
     commits.rev().max_by_key(|(_, _, index)| *index)
 }
 
-/// Why a read was not safe, if it was not.
-pub(crate) fn not_safe(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
-    let known = committed(past, read.taken.seq);
+/// Explains why a read was unsafe, or returns `None` if it looks safe.
+pub(crate) fn explain_unsafe(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
+    let known = committed(trace, read.taken.seq);
     let is_stale = known.is_some_and(|(_, _, index)| index > read.index);
     let newer = known.filter(|_| is_stale).map(|(event, ..)| Reason::of(event));
     let mut why = match read.path {
-        ReadPath::Local => Some(local(past, read, known.map_or(0, |(_, _, index)| index))),
-        ReadPath::Lease => lease(past, read),
-        ReadPath::FollowerReadIndex if is_stale => follower(past, read),
-        ReadPath::ReadIndex if is_stale => leader(past, read),
+        ReadPath::Local => Some(local(trace, read, known.map_or(0, |(_, _, index)| index))),
+        ReadPath::Lease => lease(trace, read),
+        ReadPath::FollowerReadIndex if is_stale => follower(trace, read),
+        ReadPath::ReadIndex if is_stale => leader(trace, read),
         _ => None,
     }?;
     why.reasons.insert(0, read.reason());
@@ -85,9 +85,9 @@ pub(crate) fn not_safe(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explana
     Some(why)
 }
 
-fn local(past: &TraceIndex<'_>, read: &Read<'_>, committed: u64) -> Explanation {
+fn local(trace: &TraceIndex<'_>, read: &Read<'_>, committed: u64) -> Explanation {
     let Read { node, op, index, .. } = *read;
-    let role = past.role(node, read.event.seq);
+    let role = trace.role(node, read.event.seq);
     let newer = match committed > index {
         true => format!(
             " Index {committed} had already been committed, but n{node} had not applied it."
@@ -102,10 +102,10 @@ fn local(past: &TraceIndex<'_>, read: &Read<'_>, committed: u64) -> Explanation 
     Explanation::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
 }
 
-/// A follower that asked the leader for an index.
-fn follower(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
+/// Explains a stale follower read.
+fn follower(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, op, index, .. } = *read;
-    let answers = past.received(node, MessageKind::ReadIndexResponse, 0..read.event.seq);
+    let answers = trace.received(node, MessageKind::ReadIndexResponse, 0..read.event.seq);
     let answer = answers.into_iter().next_back()?;
     let confirmed = answer.summary.index;
     if answer.sent.seq < read.taken.seq {
@@ -137,10 +137,10 @@ fn arrived(message: &Received<'_>) -> Reason {
     Reason::of(message.event).because([Reason::of(message.sent)])
 }
 
-/// A leader that confirmed itself by heartbeats.
-fn leader(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
+/// Explains a stale ReadIndex read on the leader.
+fn leader(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, op, index, .. } = *read;
-    let state = past.state(node, read.event.seq);
+    let state = trace.state(node, read.event.seq);
     (state.commit > index).then(|| {
         let sentence = format!(
             "n{node} had commit index {}, but served op {op} from its state at index {index} \
@@ -152,23 +152,23 @@ fn leader(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     })
 }
 
-/// Explains a read that no majority had confirmed: who was silent, and who answered instead.
-pub(crate) fn unconfirmed(past: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
-    let proof = violation.core.iter().rev().filter_map(|seq| past.event(*seq));
-    let read = proof.into_iter().find_map(|event| Read::of(past, event))?;
+/// Explains a ReadIndex read without a quorum, by listing the voters that had not responded.
+pub(crate) fn unconfirmed(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+    let proof = violation.core.iter().rev().filter_map(|seq| trace.event(*seq));
+    let read = proof.into_iter().find_map(|event| Read::of(trace, event))?;
     let Read { node, op, .. } = read;
-    let members = past.members(node, read.event.seq)?;
+    let members = trace.members(node, read.event.seq)?;
     let answer = |from: NodeId| {
-        past.at_node(node, read.taken.seq..read.event.seq).rev().find(|event| match event.kind {
+        trace.at_node(node, read.taken.seq..read.event.seq).rev().find(|event| match event.kind {
             EventKind::Receive { message, .. } if message.from == from => {
-                past.sent(message).is_some_and(|(sent, _)| sent.seq > read.taken.seq)
+                trace.sent(message).is_some_and(|(sent, _)| sent.seq > read.taken.seq)
             }
             _ => false,
         })
     };
     let voters = members.voters.union(members.outgoing);
     let silent = voters.iter().filter(|id| *id != node && answer(*id).is_none());
-    let silent = super::past::nodes(silent);
+    let silent = super::index::nodes(silent);
     let learner = members.learners.iter().find_map(|id| Some((id, answer(id)?)));
     let other = match learner {
         Some((id, _)) => {
@@ -187,20 +187,20 @@ pub(crate) fn unconfirmed(past: &TraceIndex<'_>, violation: &Violation) -> Optio
     Some(Explanation::new(sentence, reasons))
 }
 
-/// A leader that trusted its lease while another one led.
-fn lease(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
+/// Explains a lease read that was served after another node became leader.
+fn lease(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, .. } = *read;
     let (other, term, elected) =
-        past.leader(read.event.seq).filter(|(other, ..)| *other != node)?;
-    let start = past.start(node, read.event.seq).map_or(0, |event| event.seq);
-    let reign = past
+        trace.leader(read.event.seq).filter(|(other, ..)| *other != node)?;
+    let start = trace.start(node, read.event.seq).map_or(0, |event| event.seq);
+    let elected_at = trace
         .notes(node, start..read.event.seq)
         .rev()
         .find(|(_, note)| matches!(note, RaftEvent::Role { role: Role::Leader, .. }))?;
-    let election = Election::of(past, elected)?;
-    let leads = election.reason(past, elected);
-    let transfer = past
-        .notes(node, reign.0.seq..elected.seq)
+    let election = Election::of(trace, elected)?;
+    let leads = election.reason(trace, elected);
+    let transfer = trace
+        .notes(node, elected_at.0.seq..elected.seq)
         .rev()
         .find(|(_, note)| matches!(note, RaftEvent::Transfer { .. }));
     if let Some((event, _)) = transfer {
@@ -211,11 +211,11 @@ fn lease(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
         return Some(Explanation::new(sentence, vec![leads, Reason::of(event)]));
     }
     let broken = election.votes.iter().find_map(|(&voter, vote)| {
-        let heard = heard(past, voter, node, vote.seq)?;
-        let start = past.start(voter, vote.seq).filter(|start| start.seq > heard.event.seq)?;
+        let heard = heard(trace, voter, node, vote.seq)?;
+        let start = trace.start(voter, vote.seq).filter(|start| start.seq > heard.event.seq)?;
         Some((voter, *vote, heard, start))
     });
-    let last = last_round(past, node, reign.0.seq, read.event.seq);
+    let last = last_quorum_response(trace, node, elected_at.0.seq, read.event.seq);
     let gap = |from: &Event, to: &Event| text::time(to.at.saturating_sub(from.at));
     if let Some((voter, vote, heard, start)) = broken
         && last.is_none_or(|last| heard.event.at <= last.at.max(heard.event.at))
@@ -226,19 +226,19 @@ fn lease(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
              about the lease.",
             gap(heard.event, vote)
         );
-        let restart = Reason::of(start).because(loss::end(past, voter, start.seq));
+        let restart = Reason::of(start).because(loss::end(trace, voter, start.seq));
         let reasons = vec![leads, restart, Reason::of(heard.event)];
         return Some(Explanation::new(sentence, reasons));
     }
     let since = last?;
-    let clocks = clocks(past, node, read.event.seq);
+    let clocks = clocks(trace, node, read.event.seq);
     let clock = match clocks.is_empty() {
         true => String::new(),
         false => format!(
             ", because of a clock fault ({})",
             clocks
                 .iter()
-                .filter_map(|event| super::past::fault(event))
+                .filter_map(|event| super::index::fault(event))
                 .collect::<Vec<_>>()
                 .join(", ")
         ),
@@ -254,23 +254,28 @@ fn lease(past: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     Some(Explanation::new(sentence, reasons))
 }
 
-/// The last message of a leader that a voter had received.
+/// Returns the last heartbeat or append that `voter` received from `leader` before `seq`.
 fn heard<'a>(
-    past: &TraceIndex<'a>,
+    trace: &TraceIndex<'a>,
     voter: NodeId,
     leader: NodeId,
     seq: u64,
 ) -> Option<Received<'a>> {
     let kinds = [MessageKind::Heartbeat, MessageKind::Append];
     let last = kinds.into_iter().filter_map(|kind| {
-        past.received(voter, kind, 0..seq).rev().find(|message| message.from == leader)
+        trace.received(voter, kind, 0..seq).rev().find(|message| message.from == leader)
     });
     last.max_by_key(|message| message.event.seq)
 }
 
-/// When a majority had last answered a leader.
-fn last_round<'a>(past: &TraceIndex<'a>, leader: NodeId, from: u64, to: u64) -> Option<&'a Event> {
-    let members = past.members(leader, to)?;
+/// Returns the response that completed the leader's most recent quorum between `from` and `to`.
+fn last_quorum_response<'a>(
+    trace: &TraceIndex<'a>,
+    leader: NodeId,
+    from: u64,
+    to: u64,
+) -> Option<&'a Event> {
+    let members = trace.members(leader, to)?;
     let mut heard: Vec<&Event> = members
         .voters
         .iter()
@@ -278,7 +283,7 @@ fn last_round<'a>(past: &TraceIndex<'a>, leader: NodeId, from: u64, to: u64) -> 
         .filter_map(|voter| {
             let kinds = [MessageKind::HeartbeatResponse, MessageKind::AppendResponse];
             let answers = kinds.into_iter().filter_map(|kind| {
-                past.received(leader, kind, from..to).rev().find(|message| message.from == voter)
+                trace.received(leader, kind, from..to).rev().find(|message| message.from == voter)
             });
             answers.map(|message| message.event).max_by_key(|event| event.seq)
         })
@@ -287,12 +292,12 @@ fn last_round<'a>(past: &TraceIndex<'a>, leader: NodeId, from: u64, to: u64) -> 
     heard.get(members.voters.majority().saturating_sub(2)).copied()
 }
 
-/// The faults of clocks that a node had and that are not over.
-fn clocks<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
+/// Returns up to three active or recent faults that affect the node's clock.
+fn clocks<'a>(trace: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
     const CLOCKS: [&str; 4] = ["drift", "jump", "tick-stall", "pause"];
     let name = format!("n{node}");
     let mut on: Vec<&Event> = Vec::new();
-    for event in past.range(0..seq) {
+    for event in trace.range(0..seq) {
         match &event.kind {
             EventKind::FaultStart { name: kind, detail, .. } if CLOCKS.contains(&&**kind) => {
                 let detail = detail.to_string();
@@ -301,9 +306,10 @@ fn clocks<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
                 }
             }
             EventKind::FaultEnd { fault, .. } => {
-                // A clock that did not run for a while stays late.
+                // Keep a recent fault even after it has ended, because a stalled clock stays
+                // behind.
                 on.retain(|event| {
-                    event.kind.subject().fault != Some(*fault) || is_recent(event, past, seq)
+                    event.kind.subject().fault != Some(*fault) || is_recent(event, trace, seq)
                 });
             }
             _ => {}
@@ -314,7 +320,7 @@ fn clocks<'a>(past: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
     recent
 }
 
-/// Whether an event happened within a second before another one.
-fn is_recent(event: &Event, past: &TraceIndex<'_>, seq: u64) -> bool {
-    past.event(seq).is_some_and(|now| event.at + 1_000_000_000 >= now.at)
+/// Returns `true` if `event` occurred at most one second before the event `seq`.
+fn is_recent(event: &Event, trace: &TraceIndex<'_>, seq: u64) -> bool {
+    trace.event(seq).is_some_and(|now| event.at + 1_000_000_000 >= now.at)
 }

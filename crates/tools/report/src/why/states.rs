@@ -1,18 +1,18 @@
-//! Why do two replicas that applied the same entries hold different states?
+//! Explains why two replicas have different states at the same index.
 //!
-//! Digests show more than that two states differ: if the same state is known from another index,
-//! that index shows which entries are missing or were applied twice.
+//! If the wrong digest was also reported at another index, that index reveals which entries were
+//! skipped or applied twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_system::{NodeId, RaftEvent};
 use squall_trace::{DropReason, Event, EventKind, MessageId};
 
+use super::index::TraceIndex;
 use super::loss;
-use super::past::TraceIndex;
 use super::reason::{Explanation, Reason};
 
-/// A state that a node reported.
+/// A state digest that a node reported for some index.
 #[derive(Clone, Copy, Debug)]
 struct ReportedState<'a> {
     event: &'a Event,
@@ -21,13 +21,13 @@ struct ReportedState<'a> {
     digest: u64,
 }
 
-/// The first state that differs from what another node had at the same index.
+/// The first pair of conflicting states in a run.
 struct Mismatch<'a> {
     wrong: ReportedState<'a>,
-    /// The first report of a state at that index.
+    /// The conflicting report, which is presumed to be correct.
     first: ReportedState<'a>,
-    /// The same wrong state, reported at another index.
-    twin: Option<ReportedState<'a>>,
+    /// A report of the wrong digest at a different index, if there is one.
+    same_digest: Option<ReportedState<'a>>,
 }
 
 fn reported_state<'a>(event: &'a Event) -> Option<ReportedState<'a>> {
@@ -43,11 +43,11 @@ fn reported_state<'a>(event: &'a Event) -> Option<ReportedState<'a>> {
     Some(ReportedState { event, node, index, digest })
 }
 
-/// Looks for the first state that differs. Either of the two may be wrong: more likely it is the
-/// one that came out of a snapshot last.
-fn first_mismatch<'a>(past: &TraceIndex<'a>, until: u64) -> Option<Mismatch<'a>> {
+/// Finds the first conflicting pair of states. The one that was more recently restored from a
+/// snapshot is presumed to be wrong.
+fn first_mismatch<'a>(trace: &TraceIndex<'a>, until: u64) -> Option<Mismatch<'a>> {
     let mut at: BTreeMap<u64, ReportedState<'a>> = BTreeMap::new();
-    for now in past.range(0..until.saturating_add(1)).iter().filter_map(reported_state) {
+    for now in trace.range(0..until.saturating_add(1)).iter().filter_map(reported_state) {
         let first = *at.entry(now.index).or_insert(now);
         if first.digest == now.digest {
             continue;
@@ -55,27 +55,28 @@ fn first_mismatch<'a>(past: &TraceIndex<'a>, until: u64) -> Option<Mismatch<'a>>
         let is_applied = |state: &ReportedState<'_>| {
             matches!(state.event.kind, EventKind::Note { note: RaftEvent::Apply { .. }, .. })
         };
-        let base = |state: &ReportedState<'_>| base(past, state).map(|(event, ..)| event.seq);
+        let base = |state: &ReportedState<'_>| base(trace, state).map(|(event, ..)| event.seq);
         let (wrong, first) = match is_applied(&now) && base(&first) > base(&now) {
             true => (first, now),
             false => (now, first),
         };
-        // Of equal states the last one counts: an entry without a command changes nothing.
-        let before = past.range(0..wrong.event.seq).iter().rev().filter_map(reported_state);
+        // Use the most recent match, because entries without a command leave the digest unchanged.
+        let before = trace.range(0..wrong.event.seq).iter().rev().filter_map(reported_state);
         let mut others = before.filter(|other| other.index != wrong.index);
-        let twin = others.find(|other| other.digest == wrong.digest);
-        return Some(Mismatch { wrong, first, twin });
+        let same_digest = others.find(|other| other.digest == wrong.digest);
+        return Some(Mismatch { wrong, first, same_digest });
     }
     None
 }
 
-/// The snapshot that the state of a node came from, and how.
+/// Returns the event and index of the snapshot that a node's state is based on, and a phrase for
+/// how the node got it.
 fn base<'a>(
-    past: &TraceIndex<'a>,
+    trace: &TraceIndex<'a>,
     state: &ReportedState<'_>,
 ) -> Option<(&'a Event, u64, &'static str)> {
-    let from = past.start(state.node, state.event.seq).map_or(0, |event| event.seq);
-    past.notes(state.node, from..state.event.seq).rev().find_map(|(event, note)| match *note {
+    let from = trace.start(state.node, state.event.seq).map_or(0, |event| event.seq);
+    trace.notes(state.node, from..state.event.seq).rev().find_map(|(event, note)| match *note {
         RaftEvent::SnapshotInstalled { index, .. } => {
             Some((event, index, "installed a snapshot at index"))
         }
@@ -86,27 +87,27 @@ fn base<'a>(
     })
 }
 
-/// Explains why two states that were reported up to an event differ, or a snapshot and a state.
-pub(crate) fn diverged(past: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
-    if let Some(why) = accepted_damage(past, until) {
+/// Explains the first divergence between reported states, up to the event `until`.
+pub(crate) fn diverged(trace: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
+    if let Some(why) = accepted_damage(trace, until) {
         return Some(why);
     }
-    let Some(Mismatch { wrong, first, twin }) = first_mismatch(past, until) else {
-        return rolled_back(past, until);
+    let Some(Mismatch { wrong, first, same_digest }) = first_mismatch(trace, until) else {
+        return rolled_back(trace, until);
     };
     let ReportedState { node, index, .. } = wrong;
     let mut reasons = vec![Reason::of(wrong.event)];
-    let sentence = match (&wrong.event.kind, twin) {
-        (EventKind::Note { note: RaftEvent::SnapshotTaken { .. }, .. }, Some(twin)) => {
-            reasons.push(same_state(twin));
-            let then = match twin.index < index {
+    let sentence = match (&wrong.event.kind, same_digest) {
+        (EventKind::Note { note: RaftEvent::SnapshotTaken { .. }, .. }, Some(same_digest)) => {
+            reasons.push(same_state(same_digest));
+            let then = match same_digest.index < index {
                 true => format!("a node that restores it will miss entry {index}"),
                 false => format!("a node that restores it will apply entry {} twice", index + 1),
             };
             format!(
                 "The snapshot of n{node} is labeled with index {index} but contains the state at \
                  index {}, so {then}.",
-                twin.index
+                same_digest.index
             )
         }
         (EventKind::Note { note: RaftEvent::SnapshotInstalled { .. }, .. }, _) => format!(
@@ -115,7 +116,7 @@ pub(crate) fn diverged(past: &TraceIndex<'_>, until: u64) -> Option<Explanation>
              snapshot or not restored from it.",
             first.node
         ),
-        _ => applied(past, &wrong, twin, &mut reasons),
+        _ => applied(trace, &wrong, same_digest, &mut reasons),
     };
     if first.event.seq != wrong.event.seq {
         reasons.push(Reason::of(first.event));
@@ -123,16 +124,19 @@ pub(crate) fn diverged(past: &TraceIndex<'_>, until: u64) -> Option<Explanation>
     Some(Explanation::new(sentence, reasons))
 }
 
-fn same_state(twin: ReportedState<'_>) -> Reason {
-    Reason::described(twin.event, format!("has the same state at index {}", twin.index))
+fn same_state(same_digest: ReportedState<'_>) -> Reason {
+    Reason::described(
+        same_digest.event,
+        format!("has the same state at index {}", same_digest.index),
+    )
 }
 
-/// A state that went back to that of the snapshot, with entries applied in between: seen without any
-/// other node to compare with.
-fn rolled_back(past: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
+/// Detects a node whose state reverts to that of its snapshot after applying entries. This needs no
+/// second node for comparison.
+fn rolled_back(trace: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
     let mut snapshots: BTreeMap<NodeId, ReportedState<'_>> = BTreeMap::new();
     let mut last: BTreeMap<NodeId, u64> = BTreeMap::new();
-    for event in past.range(0..until.saturating_add(1)) {
+    for event in trace.range(0..until.saturating_add(1)) {
         let EventKind::Note { node, note } = event.kind else {
             continue;
         };
@@ -151,7 +155,7 @@ fn rolled_back(past: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
                 {
                     let wrong = ReportedState { event, node, index, digest };
                     let mut reasons = vec![Reason::of(event)];
-                    let sentence = applied(past, &wrong, Some(*from), &mut reasons);
+                    let sentence = applied(trace, &wrong, Some(*from), &mut reasons);
                     return Some(Explanation::new(sentence, reasons));
                 }
             }
@@ -161,30 +165,31 @@ fn rolled_back(past: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
     None
 }
 
-/// A state that differs after an entry was applied: since when, and what is missing?
+/// Describes a state that diverged after applying an entry, and adds the supporting events to
+/// `reasons`.
 fn applied(
-    past: &TraceIndex<'_>,
+    trace: &TraceIndex<'_>,
     wrong: &ReportedState<'_>,
-    twin: Option<ReportedState<'_>>,
+    same_digest: Option<ReportedState<'_>>,
     reasons: &mut Vec<Reason>,
 ) -> String {
     let ReportedState { node, index, .. } = *wrong;
-    let Some((since, snapshot, how)) = base(past, wrong) else {
+    let Some((since, snapshot, how)) = base(trace, wrong) else {
         return format!(
             "n{node} applied entry {index} and reached a different state than the other nodes."
         );
     };
-    reasons.push(Reason::of(since).because(loss::end(past, node, since.seq)));
-    if let Some(twin) = twin.filter(|twin| twin.index < index) {
-        reasons.push(same_state(twin));
+    reasons.push(Reason::of(since).because(loss::end(trace, node, since.seq)));
+    if let Some(same_digest) = same_digest.filter(|same_digest| same_digest.index < index) {
+        reasons.push(same_state(same_digest));
         return format!(
             "n{node} {how} {snapshot}, and after entry {index} it has the state from index {}. \
              It applied the entries in between and then overwrote them with the older snapshot.",
-            twin.index
+            same_digest.index
         );
     }
     let replayed =
-        past.notes(node, since.seq..wrong.event.seq).rev().find_map(|(event, note)| match note {
+        trace.notes(node, since.seq..wrong.event.seq).rev().find_map(|(event, note)| match note {
             RaftEvent::Apply { index, .. } => Some((event, *index)),
             _ => None,
         });
@@ -204,13 +209,13 @@ fn applied(
     }
 }
 
-/// A message that was changed on its way, and that its receiver took all the same.
-pub(crate) fn accepted_damage(past: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
+/// Detects a corrupted message that its receiver accepted.
+pub(crate) fn accepted_damage(trace: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
     let mut damaged: BTreeMap<MessageId, &Event> = BTreeMap::new();
-    // Of two copies one may have been whole.
+    // Ignore duplicated messages, because the delivered copy may have been intact.
     let mut copied: BTreeSet<MessageId> = BTreeSet::new();
     let mut found = None;
-    for event in past.range(0..until.saturating_add(1)) {
+    for event in trace.range(0..until.saturating_add(1)) {
         match &event.kind {
             EventKind::Duplicate { message, .. } => {
                 copied.insert(*message);
@@ -222,24 +227,24 @@ pub(crate) fn accepted_damage(past: &TraceIndex<'_>, until: u64) -> Option<Expla
                 damaged.remove(message);
             }
             EventKind::Receive { message, .. } => {
-                if let Some(damage) = damaged.remove(message) {
-                    found = Some((damage, event, *message));
+                if let Some(corruption) = damaged.remove(message) {
+                    found = Some((corruption, event, *message));
                 }
             }
             _ => {}
         }
     }
-    let (damage, event, message) = found?;
+    let (corruption, event, message) = found?;
     let sentence = format!(
         "Message {message} was corrupted in transit, and n{} accepted it without verifying a \
          checksum.",
         message.to
     );
-    let sent = past.sent(message).map(|(event, _)| Reason::of(event));
+    let sent = trace.sent(message).map(|(event, _)| Reason::of(event));
     let reasons = vec![
         Reason::described(event, format!("accepts the corrupted message [{}]", message)),
         Reason::absent(format!("n{}", message.to), "no checksum is verified"),
-        Reason::of(damage).because(sent),
+        Reason::of(corruption).because(sent),
     ];
     Some(Explanation::new(sentence, reasons))
 }

@@ -1,4 +1,4 @@
-//! What can be asked about? Everything that a trace has a name for.
+//! The things in a trace that can be explained.
 
 use std::fmt;
 
@@ -7,35 +7,37 @@ use squall_history::line::{parse_canonical_number, parse_op_id, parse_tagged};
 use squall_system::NodeId;
 use squall_trace::{FaultId, MessageId};
 
-/// What an explanation is asked for.
+/// The subject of an explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExplainTarget {
-    /// A violation: that of a signature (`vote-kept/forgotten`), or the one that was proven first.
+    /// The violation with this signature, such as `vote-kept/forgotten`, or the first violation if
+    /// `None`.
     Violation(Option<String>),
-    /// The event with this number.
+    /// The event with this sequence number.
     Event(u64),
-    /// A fault: `f3`.
+    /// A fault and its effects, written as `f3`.
     Fault(FaultId),
-    /// A node, as it is at the end: `n2`.
+    /// The final state of a node, written as `n2`.
     Node(NodeId),
-    /// A message: `n1>n3#42`.
+    /// A message, written as `n1>n3#42`.
     Message(MessageId),
-    /// An entry in the log of a node: `n3@17`.
+    /// The entry at an index in a node's log, written as `n3@17`.
     Entry(NodeId, u64),
-    /// An operation of a client or of the nemesis: `c2.5`.
+    /// A client or admin operation, written as `c2.5`.
     Operation(OpId),
 }
 
 impl ExplainTarget {
-    /// The forms that [`Target::parse`] reads, for people.
+    /// A description of the syntax that [`parse`](Self::parse) accepts, for help and error
+    /// messages.
     pub const FORMS: &str = "`violation`, a signature (vote-kept/forgotten), an event (its seq), a fault (f3), a \
          node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5)";
 
-    /// Reads a target.
+    /// Parses a target, such as `n2` or `c2.5`.
     ///
     /// # Errors
     ///
-    /// What is none, with the forms that there are.
+    /// Returns a message that lists the accepted forms if `text` matches none of them.
     pub fn parse(text: &str) -> Result<ExplainTarget, String> {
         let entry = |(node, index)| {
             Some(ExplainTarget::Entry(parse_tagged(node, 'n')?, parse_canonical_number(index)?))
@@ -57,7 +59,7 @@ impl ExplainTarget {
     }
 }
 
-/// As it is read.
+/// Formats the target in the syntax that [`parse`](Self::parse) accepts.
 impl fmt::Display for ExplainTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -78,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_form_is_read_as_it_is_written() {
+    fn targets_round_trip_through_text() {
         for text in ["violation", "sut/halt#x", "17", "f3", "n2", "n1>n3#42", "n3@17", "c2.5"] {
             assert_eq!(
                 ExplainTarget::parse(text).map(|target| target.to_string()),

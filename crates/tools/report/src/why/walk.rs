@@ -1,4 +1,4 @@
-//! What led to one event? Its causes, back to what nothing caused; heartbeats and timers are left out.
+//! Generic explanations that follow an event's chain of causes, skipping heartbeats and timers.
 
 use std::collections::BTreeMap;
 
@@ -6,71 +6,73 @@ use squall_history::{OpId, Violation};
 use squall_system::{MessageKind, NodeId, RaftEvent, Role};
 use squall_trace::{Event, EventKind, FaultId, MessageId};
 
+use super::index::{TraceIndex, nodes};
 use super::loss;
 use super::operations;
-use super::past::{TraceIndex, nodes};
 use super::reason::{Explanation, Reason};
-use super::refused::refused;
+use super::recovery::refused;
 use super::votes::Election;
 
-/// How many causes are followed.
-const CHAIN_MAX: usize = 40;
-/// How many of them are shown.
-const SHOWN_MAX: usize = 16;
+/// The maximum number of causes to follow.
+const MAX_CHAIN_LENGTH: usize = 40;
+/// The maximum number of causes to show.
+const MAX_SHOWN: usize = 16;
 
-/// What happens all the time and explains nothing.
+/// Returns `true` for timers and heartbeats, which rarely explain anything.
 fn is_routine(event: &Event) -> bool {
     let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
     matches!(event.kind, EventKind::Timer { .. })
         || event.kind.subject().message_kind.is_some_and(|kind| beat.contains(&kind))
 }
 
-/// An event and its causes, newest first. A cause that is not older than its effect ends the walk.
-fn chain(past: &TraceIndex<'_>, event: &Event) -> Vec<Reason> {
-    let mut reasons = vec![with_detail(past, event)];
+/// Returns an event and its causes, newest first. The walk stops at a cause that doesn't precede
+/// its effect, so it terminates on corrupt traces.
+fn chain(trace: &TraceIndex<'_>, event: &Event) -> Vec<Reason> {
+    let mut reasons = vec![with_detail(trace, event)];
     let mut last = event;
-    for _ in 0..CHAIN_MAX {
-        let Some(cause) = past.event(last.cause).filter(|cause| cause.seq < last.seq) else {
+    for _ in 0..MAX_CHAIN_LENGTH {
+        let Some(cause) = trace.event(last.cause).filter(|cause| cause.seq < last.seq) else {
             break;
         };
         if !is_routine(cause) {
-            reasons.push(with_detail(past, cause));
+            reasons.push(with_detail(trace, cause));
         }
         last = cause;
     }
-    reasons.truncate(SHOWN_MAX);
+    reasons.truncate(MAX_SHOWN);
     reasons
 }
 
-/// An event with what is special about it: the votes of a leader, the fault of a loss.
-fn with_detail(past: &TraceIndex<'_>, event: &Event) -> Reason {
+/// Returns an event as a reason, with the votes if it is an election, or else with the fault that
+/// caused it.
+fn with_detail(trace: &TraceIndex<'_>, event: &Event) -> Reason {
     match &event.kind {
         EventKind::Note { note: RaftEvent::Role { role: Role::Leader, .. }, .. } => {
-            Election::of(past, event).map_or(Reason::of(event), |won| won.reason(past, event))
+            Election::of(trace, event).map_or(Reason::of(event), |won| won.reason(trace, event))
         }
         EventKind::FaultStart { .. } => Reason::of(event),
-        _ => Reason::of(event).because(loss::cause_of(past, event)),
+        _ => Reason::of(event).because(loss::cause_of(trace, event)),
     }
 }
 
-/// Why an event happened.
-pub(crate) fn event(past: &TraceIndex<'_>, event: &Event) -> Explanation {
+/// Explains an event with the state of its node and its chain of causes.
+pub(crate) fn event(trace: &TraceIndex<'_>, event: &Event) -> Explanation {
     if let EventKind::Halt { node, detail, reason } = &event.kind
         && *reason != squall_system::HaltReason::Removed
     {
-        let mut why = refused(past, *node, event, detail);
+        let mut why = refused(trace, *node, event, detail);
         why.reasons.insert(0, Reason::of(event));
         return why;
     }
     let node = event.kind.subject().node;
-    let first = chain(past, event).pop();
+    let first = chain(trace, event).pop();
     let state = node.map_or(String::new(), |node| {
-        let state = past.state(node, event.seq);
+        let state = trace.state(node, event.seq);
         format!(
             "At that time, n{node} was {}, and its log ended at index {} (synced {}, committed \
              {}, applied {}).",
-            past.role(node, event.seq),
-            past.last_index(node, event.seq),
+            trace.role(node, event.seq),
+            trace.last_index(node, event.seq),
             state.synced,
             state.commit,
             state.applied
@@ -83,14 +85,14 @@ pub(crate) fn event(past: &TraceIndex<'_>, event: &Event) -> Explanation {
         true => "This event has no recorded cause.".to_owned(),
         false => [state, began].join(" ").trim().to_owned(),
     };
-    Explanation::new(sentence, chain(past, event))
+    Explanation::new(sentence, chain(trace, event))
 }
 
-/// The events that prove a violation, where no rule knows more.
-pub(crate) fn core(past: &TraceIndex<'_>, violation: &Violation) -> Explanation {
-    let events = violation.core.iter().rev().filter_map(|seq| past.event(*seq)).take(SHOWN_MAX);
+/// Lists the evidence of a violation. This is the fallback when no rule finds a cause.
+pub(crate) fn core(trace: &TraceIndex<'_>, violation: &Violation) -> Explanation {
+    let events = violation.core.iter().rev().filter_map(|seq| trace.event(*seq)).take(MAX_SHOWN);
     let reasons: Vec<Reason> = events
-        .map(|event| with_detail(past, event).because(past.event(event.cause).map(Reason::of)))
+        .map(|event| with_detail(trace, event).because(trace.event(event.cause).map(Reason::of)))
         .collect();
     let sentence = match reasons.is_empty() {
         true => "The violation cites no events in this trace.",
@@ -99,18 +101,18 @@ pub(crate) fn core(past: &TraceIndex<'_>, violation: &Violation) -> Explanation 
     Explanation::new(sentence, reasons)
 }
 
-/// Where something happens: the kind of event, the node, and who was to get the message.
-type Place<'a> = (&'a str, Option<NodeId>, Option<NodeId>);
+/// The key by which a fault's effects are grouped: event kind, node and message receiver.
+type EffectKey<'a> = (&'a str, Option<NodeId>, Option<NodeId>);
 
-/// What a fault did.
-pub(crate) fn fault(past: &TraceIndex<'_>, id: FaultId) -> Option<Explanation> {
-    let of_it = past.events().iter().filter(|event| event.kind.subject().fault == Some(id));
-    let mut done: BTreeMap<Place<'_>, (&Event, usize)> = BTreeMap::new();
+/// Summarizes the effects of a fault.
+pub(crate) fn fault(trace: &TraceIndex<'_>, id: FaultId) -> Option<Explanation> {
+    let of_it = trace.events().iter().filter(|event| event.kind.subject().fault == Some(id));
+    let mut done: BTreeMap<EffectKey<'_>, (&Event, usize)> = BTreeMap::new();
     for event in of_it {
         let about = event.kind.subject();
         let link = about.message.map(|message| message.to);
-        let place = (event.kind.name(), about.node, link);
-        done.entry(place)
+        let position = (event.kind.name(), about.node, link);
+        done.entry(position)
             .and_modify(|(last, count)| (*last, *count) = (event, *count + 1))
             .or_insert((event, 0));
     }
@@ -135,14 +137,14 @@ pub(crate) fn fault(past: &TraceIndex<'_>, id: FaultId) -> Option<Explanation> {
         true => "started, but no other event refers to it".to_owned(),
         false => effects.join(" and "),
     };
-    let reasons = done.into_values().map(|(event, others)| Reason::of(event).and_others(others));
+    let reasons = done.into_values().map(|(event, others)| Reason::of(event).with_similar(others));
     let reasons: Vec<Reason> = reasons.collect();
     (!reasons.is_empty()).then(|| Explanation::new(format!("Fault f{id} {effects}."), reasons))
 }
 
-/// Why a node is as it is at the end.
-pub(crate) fn node(past: &TraceIndex<'_>, node: NodeId) -> Option<Explanation> {
-    let last = past.at_node(node, 0..u64::MAX).rev().find(|event| {
+/// Explains a node's final state through its last start, stop or role change.
+pub(crate) fn node(trace: &TraceIndex<'_>, node: NodeId) -> Option<Explanation> {
+    let last = trace.at_node(node, 0..u64::MAX).rev().find(|event| {
         matches!(
             event.kind,
             EventKind::Crash { .. }
@@ -152,13 +154,13 @@ pub(crate) fn node(past: &TraceIndex<'_>, node: NodeId) -> Option<Explanation> {
                 | EventKind::Note { note: RaftEvent::Role { .. }, .. }
         )
     })?;
-    Some(event(past, last))
+    Some(event(trace, last))
 }
 
-/// The fate of a message.
-pub(crate) fn message(past: &TraceIndex<'_>, message: MessageId) -> Option<Explanation> {
-    let (sent, summary) = past.sent(message)?;
-    let fate = past.fate(message);
+/// Explains why a message was sent and what happened to it.
+pub(crate) fn message(trace: &TraceIndex<'_>, message: MessageId) -> Option<Explanation> {
+    let (sent, summary) = trace.sent(message)?;
+    let fate = trace.fate(message);
     let what = summary.kind.name();
     let sentence = match fate.map(|event| &event.kind) {
         Some(EventKind::Drop { why, fault, .. }) if *fault != 0 => {
@@ -166,36 +168,36 @@ pub(crate) fn message(past: &TraceIndex<'_>, message: MessageId) -> Option<Expla
         }
         Some(EventKind::Drop { why, .. }) => format!("The {what} was dropped ({}).", why.name()),
         Some(_) => {
-            let effects = fate.map_or(0, |event| effects(past, event).count());
+            let effects = fate.map_or(0, |event| effects(trace, event).count());
             format!("The {what} was delivered to n{} and caused {effects} events.", message.to)
         }
         None => format!("The {what} was still in flight at the end of the run."),
     };
-    let effects = fate.into_iter().flat_map(|event| effects(past, event)).take(8).map(Reason::of);
+    let effects = fate.into_iter().flat_map(|event| effects(trace, event)).take(8).map(Reason::of);
     let mut reasons: Vec<Reason> = effects.collect();
-    reasons.extend(fate.map(|event| Reason::of(event).because(loss::cause_of(past, event))));
-    reasons.extend(chain(past, sent));
+    reasons.extend(fate.map(|event| Reason::of(event).because(loss::cause_of(trace, event))));
+    reasons.extend(chain(trace, sent));
     Some(Explanation::new(sentence, reasons))
 }
 
-fn effects<'a>(past: &TraceIndex<'a>, cause: &Event) -> impl Iterator<Item = &'a Event> + use<'a> {
+fn effects<'a>(trace: &TraceIndex<'a>, cause: &Event) -> impl Iterator<Item = &'a Event> + use<'a> {
     let seq = cause.seq;
-    let after = past.range(seq..seq.saturating_add(2_000));
+    let after = trace.range(seq..seq.saturating_add(2_000));
     after.iter().filter(move |event| event.cause == seq)
 }
 
-/// How an operation ended.
-pub(crate) fn operation(past: &TraceIndex<'_>, op: OpId) -> Option<Explanation> {
-    let own = || past.events().iter().filter(|event| event.kind.subject().op == Some(op));
+/// Explains the outcome of an operation.
+pub(crate) fn operation(trace: &TraceIndex<'_>, op: OpId) -> Option<Explanation> {
+    let own = || trace.events().iter().filter(|event| event.kind.subject().op == Some(op));
     let last = own().next_back()?;
-    if let Some(why) = operations::suspicious(past, op) {
+    if let Some(why) = operations::explain_if_unsafe(trace, op) {
         return Some(why);
     }
-    let mut reasons = chain(past, last);
-    reasons.extend(own().rev().take(SHOWN_MAX).map(Reason::of));
+    let mut reasons = chain(trace, last);
+    reasons.extend(own().rev().take(MAX_SHOWN).map(Reason::of));
     let sentence = match &last.kind {
         EventKind::Return { node, .. } if *node != 0 => {
-            format!("n{node} ({}) responded to op {op}.", past.role(*node, last.seq))
+            format!("n{node} ({}) responded to op {op}.", trace.role(*node, last.seq))
         }
         EventKind::Return { .. } => {
             format!("No node responded to op {op}, and the client gave up.")
@@ -208,12 +210,12 @@ pub(crate) fn operation(past: &TraceIndex<'_>, op: OpId) -> Option<Explanation> 
     Some(Explanation::new(sentence, reasons))
 }
 
-/// The life of an entry in the log of a node.
-pub(crate) fn entry(past: &TraceIndex<'_>, node: NodeId, index: u64) -> Option<Explanation> {
+/// Lists the events that added, persisted, applied or removed the entry at `index` in a node's log.
+pub(crate) fn entry(trace: &TraceIndex<'_>, node: NodeId, index: u64) -> Option<Explanation> {
     let mut durable = false;
     let mut held = false;
     let mut changes: Vec<&Event> = Vec::new();
-    for event in past.at_node(node, 0..u64::MAX) {
+    for event in trace.at_node(node, 0..u64::MAX) {
         let matters = match &event.kind {
             EventKind::Note { note, .. } => match note {
                 RaftEvent::Append { index: of, .. } if *of == index => {
@@ -253,10 +255,10 @@ pub(crate) fn entry(past: &TraceIndex<'_>, node: NodeId, index: u64) -> Option<E
         false => format!("n{node} {end} at the end of the run."),
     };
     let mut reasons: Vec<Reason> =
-        changes.iter().rev().take(SHOWN_MAX).map(|e| Reason::of(e)).collect();
+        changes.iter().rev().take(MAX_SHOWN).map(|e| Reason::of(e)).collect();
     let first = changes
         .iter()
         .find(|event| matches!(event.kind, EventKind::Note { note: RaftEvent::Append { .. }, .. }));
-    reasons.extend(first.into_iter().flat_map(|event| chain(past, event).into_iter().skip(1)));
-    past.at_node(node, 0..u64::MAX).next().map(|_| Explanation::new(sentence, reasons))
+    reasons.extend(first.into_iter().flat_map(|event| chain(trace, event).into_iter().skip(1)));
+    trace.at_node(node, 0..u64::MAX).next().map(|_| Explanation::new(sentence, reasons))
 }

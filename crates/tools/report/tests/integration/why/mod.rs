@@ -1,7 +1,7 @@
-//! Does an explanation name the cause? Each rule on a trace of a few events.
+//! Tests that each explanation rule identifies its cause in a minimal trace.
 
-mod damaged;
-mod made;
+mod builder;
+mod corrupt;
 mod operations;
 mod rules;
 mod text;

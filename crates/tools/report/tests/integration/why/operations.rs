@@ -1,9 +1,9 @@
-//! Wrong answers to clients, and their causes.
+//! Tests for explanations of client-visible anomalies.
 
 use squall_history::OpId;
 use squall_system::{MessageKind, NodeSet, Op, RaftEvent, ReadPath, Role};
 
-use crate::why::made::{TraceBuilder, request};
+use crate::why::builder::{TraceBuilder, request};
 
 const READ: OpId = OpId { client: 1, number: 1 };
 const WRITE: OpId = OpId { client: 2, number: 1 };
@@ -12,7 +12,7 @@ fn get() -> Op {
     Op::Get { key: "x".into() }
 }
 
-/// Entry 2 is committed by n1 and not applied by n2.
+/// Returns a trace in which n1 has committed entry 2 but n2 has not applied it.
 fn behind() -> TraceBuilder {
     let mut trace = TraceBuilder::cluster(3);
     trace.role(1, Role::Leader, 1);
@@ -23,23 +23,23 @@ fn behind() -> TraceBuilder {
 
 fn read(trace: &mut TraceBuilder, path: ReadPath) {
     let read = trace.note(2, RaftEvent::Read { request: request(READ, 1), path, index: 1 });
-    trace.answer(READ, 2, path, 1);
+    trace.respond(READ, 2, path, 1);
     trace.violation("read-freshness", "stale", &[read], &[]);
 }
 
 #[test]
-fn a_read_that_asked_nobody() {
+fn explains_unconfirmed_local_read() {
     let mut trace = behind();
-    trace.ask(READ, get(), 2);
+    trace.invoke(READ, get(), 2);
     read(&mut trace, ReadPath::Local);
     let sentence = trace.sentence();
     assert!(sentence.contains("from its local state at index 1 without checking"), "{sentence}");
 }
 
 #[test]
-fn a_read_that_did_not_wait_for_its_index() {
+fn explains_read_served_before_apply() {
     let mut trace = behind();
-    trace.ask(READ, get(), 2);
+    trace.invoke(READ, get(), 2);
     trace.deliver((1, 2), MessageKind::ReadIndexResponse, 1, 2);
     read(&mut trace, ReadPath::FollowerReadIndex);
     let sentence = trace.sentence();
@@ -47,10 +47,10 @@ fn a_read_that_did_not_wait_for_its_index() {
 }
 
 #[test]
-fn a_read_that_took_the_answer_to_another_one() {
+fn explains_mismatched_read_index_response() {
     let mut trace = behind();
     let old = trace.send((1, 2), MessageKind::ReadIndexResponse, 1, 1);
-    trace.ask(READ, get(), 2);
+    trace.invoke(READ, get(), 2);
     trace.receive(old, MessageKind::ReadIndexResponse);
     read(&mut trace, ReadPath::FollowerReadIndex);
     let sentence = trace.sentence();
@@ -58,9 +58,9 @@ fn a_read_that_took_the_answer_to_another_one() {
 }
 
 #[test]
-fn a_question_that_was_lost_and_never_asked_again() {
+fn explains_dropped_read_index_request() {
     let mut trace = behind();
-    trace.ask(READ, get(), 2);
+    trace.invoke(READ, get(), 2);
     let question = trace.send((2, 1), MessageKind::ReadIndex, 1, 0);
     trace.lose(question, MessageKind::ReadIndex);
     trace.violation("liveness", "no-answer", &[], &[READ]);
@@ -78,11 +78,11 @@ fn a_question_that_was_lost_and_never_asked_again() {
 }
 
 #[test]
-fn a_write_that_was_acknowledged_when_it_was_proposed() {
+fn explains_write_acknowledged_on_proposal() {
     let mut trace = behind();
-    trace.ask(WRITE, Op::Put { key: "x".into(), value: "1".into() }, 1);
+    trace.invoke(WRITE, Op::Put { key: "x".into(), value: "1".into() }, 1);
     trace.note(1, RaftEvent::Proposed { request: request(WRITE, 1), forwarded: false });
-    let answered = trace.answer(WRITE, 1, ReadPath::Log, 0);
+    let answered = trace.respond(WRITE, 1, ReadPath::Log, 0);
     trace.violation("linearizable", "lost-update", &[answered], &[WRITE]);
     let sentence = trace.sentence();
     assert!(
@@ -92,9 +92,9 @@ fn a_write_that_was_acknowledged_when_it_was_proposed() {
 }
 
 #[test]
-fn a_request_that_was_sent_twice_and_done_twice() {
+fn explains_retry_applied_twice() {
     let mut trace = behind();
-    trace.ask(WRITE, Op::Put { key: "x".into(), value: "1".into() }, 1);
+    trace.invoke(WRITE, Op::Put { key: "x".into(), value: "1".into() }, 1);
     for (attempt, index) in [(1, 3), (2, 4)] {
         trace.attempt(WRITE, 1, attempt);
         trace.note(
@@ -104,22 +104,22 @@ fn a_request_that_was_sent_twice_and_done_twice() {
         trace.append(1, index);
         trace.note(1, RaftEvent::Apply { index, term: 1, digest: index });
     }
-    let answered = trace.answer(WRITE, 1, ReadPath::Log, 4);
+    let answered = trace.respond(WRITE, 1, ReadPath::Log, 4);
     trace.violation("exactly-once", "appended-twice", &[answered], &[WRITE]);
     let sentence = trace.sentence();
     assert!(sentence.contains("as entries 3 and 4"), "{sentence}");
 }
 
 #[test]
-fn a_read_that_only_a_learner_confirmed() {
+fn explains_read_confirmed_only_by_learner() {
     let mut trace = behind();
     let (voters, learners) = ([1, 2, 3].into_iter().collect(), [4].into_iter().collect());
     trace.note(1, RaftEvent::Conf { index: 2, voters, outgoing: NodeSet::EMPTY, learners });
-    trace.ask(READ, get(), 1);
+    trace.invoke(READ, get(), 1);
     trace.deliver((4, 1), MessageKind::HeartbeatResponse, 1, 2);
     let path = ReadPath::ReadIndex;
     let read = trace.note(1, RaftEvent::Read { request: request(READ, 1), path, index: 2 });
-    trace.answer(READ, 1, path, 2);
+    trace.respond(READ, 1, path, 2);
     trace.violation("read-quorum", "unconfirmed", &[read], &[]);
     let sentence = trace.sentence();
     assert!(sentence.contains("it heard nothing from n2 and n3"), "{sentence}");

@@ -1,19 +1,19 @@
-//! What a node promised and did not keep, and what never happened.
+//! Tests for explanations of lost state, bad elections and stalls.
 
 use squall_system::EffectKind::{Append, Remove, Rename, Sync};
 use squall_system::{DiskFault, EntryKind, HaltReason, MessageKind, NodeSet, RaftEvent, Role};
 use squall_trace::{CrashKind, EventKind};
 
-use crate::why::made::TraceBuilder;
+use crate::why::builder::TraceBuilder;
 
 const LOG: &str = "wal/1.wal";
 
-/// n1 votes for n2 in term 2.
+/// Makes n1 vote for n2 in term 2.
 fn vote(trace: &mut TraceBuilder) -> u64 {
     trace.note(1, RaftEvent::Vote { term: 2, candidate: 2 })
 }
 
-/// n1 loses its power and starts again without its vote.
+/// Cuts the power to n1 and restarts it without its vote.
 fn start_without_vote(trace: &mut TraceBuilder, promise: u64) {
     trace.crash(1, CrashKind::Power);
     trace.start(1, 1);
@@ -22,7 +22,7 @@ fn start_without_vote(trace: &mut TraceBuilder, promise: u64) {
 }
 
 #[test]
-fn a_vote_that_left_before_its_sync() {
+fn explains_vote_sent_before_sync() {
     let mut trace = TraceBuilder::cluster(3);
     vote(&mut trace);
     trace.send((1, 2), MessageKind::VoteResponse, 2, 0);
@@ -34,7 +34,7 @@ fn a_vote_that_left_before_its_sync() {
 }
 
 #[test]
-fn a_vote_that_was_called_durable_and_never_synced() {
+fn explains_vote_never_synced() {
     let mut trace = TraceBuilder::cluster(3);
     vote(&mut trace);
     trace.disk(1, Append, LOG);
@@ -45,7 +45,7 @@ fn a_vote_that_was_called_durable_and_never_synced() {
 }
 
 #[test]
-fn an_election_in_which_nobody_is_asked() {
+fn explains_election_without_vote_requests() {
     let mut trace = TraceBuilder::cluster(2);
     for node in [1, 2] {
         trace.note(node, RaftEvent::Role { role: Role::PreCandidate, term: 0, leader: 0 });
@@ -59,7 +59,7 @@ fn an_election_in_which_nobody_is_asked() {
 }
 
 #[test]
-fn a_sync_that_failed_and_was_believed_the_second_time() {
+fn explains_retried_fsync() {
     let mut trace = TraceBuilder::cluster(3);
     vote(&mut trace);
     trace.disk(1, Append, LOG);
@@ -72,7 +72,7 @@ fn a_sync_that_failed_and_was_believed_the_second_time() {
 }
 
 #[test]
-fn a_write_that_failed_and_was_ignored() {
+fn explains_ignored_write_error() {
     let mut trace = TraceBuilder::cluster(3);
     vote(&mut trace);
     trace.failed(1, Append, LOG);
@@ -83,20 +83,20 @@ fn a_write_that_failed_and_was_ignored() {
 }
 
 #[test]
-fn a_disk_that_was_emptied() {
+fn explains_wiped_disk() {
     let mut trace = TraceBuilder::cluster(3);
     vote(&mut trace);
     trace.disk(1, Append, LOG);
     trace.disk(1, Sync, LOG);
     let promise = trace.persisted(1, 2, 0);
-    trace.struck(1, DiskFault::Wipe);
+    trace.disk_fault(1, DiskFault::Wipe);
     start_without_vote(&mut trace, promise);
     let sentence = trace.sentence();
     assert!(sentence.contains("wiped the disk of n1"), "{sentence}");
 }
 
 #[test]
-fn an_entry_that_was_acknowledged_before_it_was_durable() {
+fn explains_ack_before_sync() {
     let mut trace = TraceBuilder::cluster(3);
     trace.role(1, Role::Leader, 1);
     for node in [1, 2, 3] {
@@ -115,7 +115,7 @@ fn an_entry_that_was_acknowledged_before_it_was_durable() {
 }
 
 #[test]
-fn a_commit_that_nobody_told_of() {
+fn explains_premature_follower_commit() {
     let mut trace = TraceBuilder::cluster(3);
     trace.role(1, Role::Leader, 1);
     trace.role(2, Role::Follower, 1);
@@ -128,7 +128,7 @@ fn a_commit_that_nobody_told_of() {
 }
 
 #[test]
-fn a_snapshot_that_was_removed_before_the_next_one() {
+fn explains_deletion_of_only_snapshot() {
     let mut trace = TraceBuilder::cluster(1);
     for act in [Append, Sync] {
         trace.disk(1, act, "snap/1.tmp");
@@ -146,7 +146,7 @@ fn a_snapshot_that_was_removed_before_the_next_one() {
 }
 
 #[test]
-fn a_disk_that_lost_nothing_and_is_refused() {
+fn explains_rejection_of_intact_disk() {
     let mut trace = TraceBuilder::cluster(1);
     trace.disk(1, Append, LOG);
     trace.disk(1, Sync, LOG);
@@ -161,7 +161,7 @@ fn a_disk_that_lost_nothing_and_is_refused() {
 }
 
 #[test]
-fn a_vote_for_an_older_log() {
+fn explains_vote_for_outdated_log() {
     let mut trace = TraceBuilder::cluster(3);
     let append =
         |index, term| RaftEvent::Append { index, term, kind: EntryKind::Command, digest: term };
@@ -182,7 +182,7 @@ fn a_vote_for_an_older_log() {
 }
 
 #[test]
-fn two_leaders_of_which_one_knows_old_members() {
+fn explains_leader_with_stale_configuration() {
     let mut trace = TraceBuilder::cluster(3);
     let (only, none) = ([3].into_iter().collect(), NodeSet::EMPTY);
     let conf = |index, voters| RaftEvent::Conf { index, voters, outgoing: none, learners: none };
@@ -203,7 +203,7 @@ fn two_leaders_of_which_one_knows_old_members() {
 }
 
 #[test]
-fn a_snapshot_whose_answer_was_lost() {
+fn explains_dropped_snapshot_response() {
     let mut trace = TraceBuilder::cluster(2);
     trace.role(1, Role::Leader, 1);
     trace.role(2, Role::Follower, 1);
@@ -212,8 +212,8 @@ fn a_snapshot_whose_answer_was_lost() {
     }
     trace.deliver((1, 2), MessageKind::Snapshot, 1, 3);
     trace.append(2, 3);
-    let answer = trace.send((2, 1), MessageKind::AppendResponse, 1, 3);
-    trace.lose(answer, MessageKind::AppendResponse);
+    let respond = trace.send((2, 1), MessageKind::AppendResponse, 1, 3);
+    trace.lose(respond, MessageKind::AppendResponse);
     for _ in 0..2_100 {
         trace.deliver((1, 2), MessageKind::Heartbeat, 1, 0);
         trace.deliver((2, 1), MessageKind::HeartbeatResponse, 1, 0);

@@ -1,11 +1,11 @@
-//! The whole text, as a terminal shows it.
+//! Golden tests for the formatted output of explanations.
 
 use squall_history::OpId;
 use squall_report::why::{ExplainTarget, why};
 use squall_system::{EffectKind, HaltReason, MessageKind, NodeSet, Op, RaftEvent, ReadPath, Role};
 use squall_trace::{CrashKind, EventKind};
 
-use crate::why::made::{TraceBuilder, request};
+use crate::why::builder::{TraceBuilder, request};
 
 fn forgotten_vote() -> TraceBuilder {
     let mut trace = TraceBuilder::cluster(2);
@@ -22,23 +22,25 @@ fn forgotten_vote() -> TraceBuilder {
 }
 
 #[test]
-fn a_tree_is_newest_first_with_causes_below() {
+fn renders_forgotten_vote() {
     let trace = forgotten_vote();
-    check(&trace, include_str!("golden/a_forgotten_vote.txt"));
-    let why = why(&trace.events, &ExplainTarget::Violation(None)).expect("a violation");
+    check(&trace, include_str!("golden/forgotten_vote.txt"));
+    let why =
+        why(&trace.events, &ExplainTarget::Violation(None)).expect("the trace has a violation");
     let short = why.render(3);
     assert!(short.ends_with("earlier causes are not shown\n"), "{short}");
 }
 
-/// The text of a violation, as it is recorded in `golden/`.
+/// Asserts that the formatted explanation of the first violation equals `expected`.
 fn check(trace: &TraceBuilder, expected: &str) {
-    let why = why(&trace.events, &ExplainTarget::Violation(None)).expect("a violation");
+    let why =
+        why(&trace.events, &ExplainTarget::Violation(None)).expect("the trace has a violation");
     let text = why.render(30);
     assert_eq!(text, expected, "\n{text}");
 }
 
 #[test]
-fn an_early_acknowledgement() {
+fn renders_early_ack() {
     let mut trace = TraceBuilder::cluster(3);
     trace.role(1, Role::Leader, 1);
     for node in [1, 2, 3] {
@@ -49,11 +51,11 @@ fn an_early_acknowledgement() {
     let commit = trace.note(1, RaftEvent::Commit { index: 1 });
     trace.persisted(2, 1, 1);
     trace.violation("commit-quorum", "not-durable", &[commit], &[]);
-    check(&trace, include_str!("golden/an_early_acknowledgement.txt"));
+    check(&trace, include_str!("golden/early_ack.txt"));
 }
 
 #[test]
-fn a_lease_after_a_transfer() {
+fn renders_lease_read_after_transfer() {
     let op = OpId { client: 1, number: 1 };
     let mut trace = TraceBuilder::cluster(3);
     trace.role(1, Role::Leader, 1);
@@ -61,26 +63,26 @@ fn a_lease_after_a_transfer() {
     trace.note(3, RaftEvent::Vote { term: 2, candidate: 3 });
     trace.deliver((2, 3), MessageKind::VoteResponse, 2, 0);
     let leads = trace.role(3, Role::Leader, 2);
-    trace.ask(op, Op::Get { key: "x".into() }, 1);
+    trace.invoke(op, Op::Get { key: "x".into() }, 1);
     let (request, path) = (request(op, 1), ReadPath::Lease);
     let read = trace.note(1, RaftEvent::Read { request, path, index: 1 });
     trace.violation("lease", "deposed", &[leads, read], &[op]);
-    check(&trace, include_str!("golden/a_lease_after_a_transfer.txt"));
+    check(&trace, include_str!("golden/lease_read_after_transfer.txt"));
 }
 
 #[test]
-fn a_snapshot_that_holds_more_than_it_says() {
+fn renders_mislabeled_snapshot() {
     let mut trace = TraceBuilder::cluster(1);
     for index in 1..=3 {
         trace.note(1, RaftEvent::Apply { index, term: 1, digest: index });
     }
     let taken = trace.note(1, RaftEvent::SnapshotTaken { index: 2, term: 1, digest: 3 });
     trace.violation("snapshot-prefix", "differs", &[taken], &[]);
-    check(&trace, include_str!("golden/a_snapshot_that_holds_more_than_it_says.txt"));
+    check(&trace, include_str!("golden/mislabeled_snapshot.txt"));
 }
 
 #[test]
-fn a_segment_that_was_never_synced() {
+fn renders_unsynced_segment() {
     let mut trace = TraceBuilder::cluster(1);
     trace.append(1, 1);
     trace.disk(1, EffectKind::Append, "wal/1.wal");
@@ -90,11 +92,11 @@ fn a_segment_that_was_never_synced() {
     let detail = "wal/1.wal at byte 0: damage".into();
     let halt = trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
     trace.violation("sut", "halt#corrupt", &[halt], &[]);
-    check(&trace, include_str!("golden/a_segment_that_was_never_synced.txt"));
+    check(&trace, include_str!("golden/unsynced_segment.txt"));
 }
 
 #[test]
-fn a_voter_that_does_not_know_that_it_is_one() {
+fn renders_unaware_voter() {
     let mut trace = TraceBuilder::cluster(1);
     trace.role(1, Role::Leader, 1);
     trace.start(2, 0);
@@ -105,7 +107,7 @@ fn a_voter_that_does_not_know_that_it_is_one() {
     let detail = "removed by entry 5".into();
     trace.add(EventKind::Halt { node: 1, reason: HaltReason::Removed, detail });
     trace.violation("liveness", "no-leader", &[], &[]);
-    check(&trace, include_str!("golden/a_voter_that_does_not_know_that_it_is_one.txt"));
+    check(&trace, include_str!("golden/unaware_voter.txt"));
 }
 
 #[test]
@@ -115,7 +117,7 @@ fn lanes_are_drawn_side_by_side() {
     let message = trace.send((2, 1), MessageKind::Append, 1, 1);
     trace.lose(message, MessageKind::Append);
     trace.crash(3, CrashKind::Kill);
-    let query = squall_trace::Query::parse("seq:>11").expect("a query");
+    let query = squall_trace::Query::parse("seq:>11").expect("the filter is valid");
     let expected = "            n1     n2     n3
    0.012s    |     L1      |    n2 is leader in term 1
    0.013s    |  x---o      |    n2 sends Append to n1: term 1, index 1, 1 entr..

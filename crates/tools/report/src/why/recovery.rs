@@ -1,4 +1,4 @@
-//! Why does a node refuse to start on its own disk?
+//! Explains why a node refuses to start from its own disk.
 
 use std::collections::BTreeSet;
 
@@ -6,63 +6,63 @@ use squall_system::{EffectKind, NodeId, RaftEvent};
 use squall_trace::{Event, EventKind};
 
 use super::disk;
+use super::index::{TraceIndex, fault};
 use super::loss;
-use super::past::{TraceIndex, fault};
 use super::reason::{Explanation, Reason};
 
-/// Explains a refusal at an event, for which the node gave the reason `detail`.
+/// Explains a failed recovery. `detail` is the node's error message.
 pub(crate) fn refused(
-    past: &TraceIndex<'_>,
+    trace: &TraceIndex<'_>,
     node: NodeId,
     event: &Event,
     detail: &str,
 ) -> Explanation {
-    let start = moment(past, node, event);
-    let found = mistake(past, node, event, detail)
-        .or_else(|| damaged(past, node, start))
-        .or_else(|| torn(past, node, start));
-    found.unwrap_or_else(|| nothing_lost(past, node, start, detail))
+    let start = moment(trace, node, event);
+    let found = write_path_bug(trace, node, event, detail)
+        .or_else(|| damaged(trace, node, start))
+        .or_else(|| torn(trace, node, start));
+    found.unwrap_or_else(|| intact_disk_rejected(trace, node, start, detail))
 }
 
-/// What the node itself did wrong before its disk was as it is, if the events show it.
-pub(crate) fn mistake(
-    past: &TraceIndex<'_>,
+/// Looks for a bug in the node's own write path that left its disk inconsistent.
+pub(crate) fn write_path_bug(
+    trace: &TraceIndex<'_>,
     node: NodeId,
     event: &Event,
     detail: &str,
 ) -> Option<Explanation> {
-    let start = moment(past, node, event);
-    loss::ignored(past, node, start)
-        .or_else(|| loss::never_synced(past, node, 0, start))
-        .or_else(|| ahead(past, node, start, detail))
-        .or_else(|| removed(past, node, start, detail))
+    let start = moment(trace, node, event);
+    loss::ignored(trace, node, start)
+        .or_else(|| loss::never_synced(trace, node, 0, start))
+        .or_else(|| ahead(trace, node, start, detail))
+        .or_else(|| removed(trace, node, start, detail))
 }
 
-/// Until when the disk was written that is refused: to the start that failed, or, if the disk was
-/// read without its node, to the end.
-fn moment(past: &TraceIndex<'_>, node: NodeId, event: &Event) -> u64 {
+/// Returns the sequence number at which the disk was read: the failed start, or the final
+/// durability check.
+fn moment(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> u64 {
     match event.kind {
         EventKind::DiskContents { .. } => event.seq,
-        _ => past.start(node, event.seq).map_or(event.seq, |event| event.seq),
+        _ => trace.start(node, event.seq).map_or(event.seq, |event| event.seq),
     }
 }
 
-/// Two numbers that the text of a refusal compares.
+/// Extracts all numbers from an error message.
 fn numbers(detail: &str) -> Vec<u64> {
     let words = detail.split(|c: char| !c.is_ascii_digit()).filter(|word| !word.is_empty());
     words.filter_map(|word| word.parse().ok()).collect()
 }
 
-/// The commit index on the disk and the log on the disk do not fit.
-fn ahead(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Option<Explanation> {
+/// Explains a persisted commit index that lies outside the log on disk.
+fn ahead(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Option<Explanation> {
     let text = &detail[detail.find("commit ")?..];
     let &[commit, first, ..] = &numbers(text)[..] else {
         return None;
     };
-    let end = past.end(node, start)?;
-    let notes = || past.notes(node, 0..end.seq).rev();
-    let when = loss::ended_by(past, node, start);
-    let ended = Reason::of(end).because(loss::cause_of(past, end));
+    let end = trace.end(node, start)?;
+    let notes = || trace.notes(node, 0..end.seq).rev();
+    let when = loss::ended_by(trace, node, start);
+    let ended = Reason::of(end).because(loss::cause_of(trace, end));
     if commit < first {
         let (taken, index) = notes().find_map(|(event, note)| match note {
             RaftEvent::SnapshotTaken { index, .. } if *index > commit => Some((event, *index)),
@@ -83,7 +83,7 @@ fn ahead(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Optio
         RaftEvent::Append { index, .. } if *index == commit => Some((event, "the entry")),
         _ => None,
     })?;
-    let write = past.at_node(node, first_report.seq..end.seq).find(|event| is_write(event));
+    let write = trace.at_node(node, first_report.seq..end.seq).find(|event| is_write(event));
     let sentence = format!(
         "n{node} wrote commit index {commit} to disk before writing {what} for index {commit}, \
          so the log on disk ends at index {first}. {when} between the two writes."
@@ -99,27 +99,27 @@ fn is_write(event: &Event) -> bool {
     matches!(&event.kind, EventKind::Disk { act, error: None, .. } if writes.contains(act))
 }
 
-/// The log begins after an index that no snapshot on the disk reaches.
-fn removed(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Option<Explanation> {
+/// Explains a gap between the snapshot and the start of the log.
+fn removed(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Option<Explanation> {
     if !detail.contains("no snapshot reaches") {
         return None;
     }
-    let end = past.end(node, start)?;
-    let ended = Reason::of(end).because(loss::cause_of(past, end));
-    let when = loss::ended_by(past, node, start);
+    let end = trace.end(node, start)?;
+    let ended = Reason::of(end).because(loss::cause_of(trace, end));
+    let when = loss::ended_by(trace, node, start);
     let who = format!("n{node}");
     let acts = |wanted: EffectKind| {
-        past.at_node(node, 0..end.seq).rev().filter_map(move |event| match &event.kind {
+        trace.at_node(node, 0..end.seq).rev().filter_map(move |event| match &event.kind {
             EventKind::Disk { act, path, error: None, .. } if *act == wanted => {
                 Some((event, &**path))
             }
             _ => None,
         })
     };
-    let named: BTreeSet<&str> = acts(EffectKind::Rename).map(|(_, path)| path).collect();
+    let involved: BTreeSet<&str> = acts(EffectKind::Rename).map(|(_, path)| path).collect();
     let gone: BTreeSet<&str> = acts(EffectKind::Remove).map(|(_, path)| path).collect();
-    if let Some((event, path)) = acts(EffectKind::Remove).find(|(_, path)| named.contains(path))
-        && named.difference(&gone).next().is_none()
+    if let Some((event, path)) = acts(EffectKind::Remove).find(|(_, path)| involved.contains(path))
+        && involved.difference(&gone).next().is_none()
     {
         let sentence = format!(
             "n{node} deleted {path}, its only snapshot, before the next snapshot was complete. \
@@ -128,7 +128,7 @@ fn removed(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Opt
         let absent = Reason::absent(who, "no other complete snapshot is on disk");
         return Some(Explanation::new(sentence, vec![ended, absent, Reason::of(event)]));
     }
-    let installed = past.notes(node, 0..end.seq).rev().find_map(|(event, note)| match note {
+    let installed = trace.notes(node, 0..end.seq).rev().find_map(|(event, note)| match note {
         RaftEvent::SnapshotInstalled { index, .. } => Some((event, *index)),
         _ => None,
     });
@@ -152,60 +152,65 @@ fn removed(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Opt
              covers them was durable. {when} in between."
         );
         let absent = Reason::absent(who, "no snapshot is ever completed on this disk");
-        let reasons = vec![ended, absent, Reason::of(event).and_others(others)];
+        let reasons = vec![ended, absent, Reason::of(event).with_similar(others)];
         return Some(Explanation::new(sentence, reasons));
     }
     None
 }
 
-/// The index after which the log begins.
+/// Extracts the index just before the start of the log from an error message.
 fn detail_index(detail: &str) -> Option<u64> {
     let rest = detail.split("begins behind ").nth(1).or(detail.split("begins after ").nth(1))?;
     numbers(rest).first().copied()
 }
 
-/// A fault took what was durable.
-fn damaged(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
-    let (event, what) = disk::damage(past, node, start)?;
+/// Detects a disk fault that destroyed durable data.
+fn damaged(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
+    let (event, what) = disk::corruption(trace, node, start)?;
     let by = fault(event).map_or("random error".into(), |fault| format!("fault {fault}"));
     let sentence = format!(
         "The disk of n{node} was corrupted ({}, {by}), and n{node} refuses to start.",
         what.name()
     );
-    Some(Explanation::new(sentence, vec![Reason::of(event).because(loss::cause_of(past, event))]))
+    Some(Explanation::new(sentence, vec![Reason::of(event).because(loss::cause_of(trace, event))]))
 }
 
-/// Only what was never promised is gone.
-fn torn(past: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
-    let end = past.end(node, start)?;
+/// Detects a node that treats a torn, unsynced write as corruption.
+fn torn(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
+    let end = trace.end(node, start)?;
     let EventKind::Crash { lost_bytes, torn_writes, .. } = end.kind else {
         return None;
     };
     if lost_bytes == 0 && torn_writes == 0 {
         return None;
     }
-    let last = disk::unsynced(past, node, end.seq).into_iter().next_back()?;
+    let last = disk::unsynced(trace, node, end.seq).into_iter().next_back()?;
     let sentence = format!(
         "{} in the middle of a write to {} that had not been reported as durable. Recovery \
          should discard such a torn tail, but n{node} treats it as corruption and refuses to \
          start.",
-        loss::ended_by(past, node, start),
+        loss::ended_by(trace, node, start),
         last.path,
     );
     let reasons = vec![
-        Reason::of(end).because(loss::cause_of(past, end)),
+        Reason::of(end).because(loss::cause_of(trace, end)),
         Reason::absent(format!("n{node}"), "none of the lost data had been reported as durable"),
         Reason::of(last.write),
     ];
     Some(Explanation::new(sentence, reasons))
 }
 
-/// The disk holds all that was written.
-fn nothing_lost(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Explanation {
+/// Explains a failed recovery from a disk that lost no data.
+fn intact_disk_rejected(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    start: u64,
+    detail: &str,
+) -> Explanation {
     let who = format!("n{node}");
-    let end = loss::end(past, node, start);
+    let end = loss::end(trace, node, start);
     let absent = Reason::absent(&*who, "no disk fault and no lost data");
-    let taken = past.notes(node, 0..start).rev().find_map(|(event, note)| match note {
+    let taken = trace.notes(node, 0..start).rev().find_map(|(event, note)| match note {
         RaftEvent::SnapshotTaken { index, .. } | RaftEvent::SnapshotInstalled { index, .. } => {
             Some((event, *index))
         }
@@ -219,7 +224,7 @@ fn nothing_lost(past: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -
         let reasons = end.into_iter().chain([absent, Reason::of(event)]).collect();
         return Explanation::new(sentence, reasons);
     }
-    let writes = past.at_node(node, 0..start).rev().filter_map(|event| match &event.kind {
+    let writes = trace.at_node(node, 0..start).rev().filter_map(|event| match &event.kind {
         EventKind::Disk {
             act: EffectKind::Append | EffectKind::Write,
             bytes,

@@ -1,4 +1,4 @@
-//! A trace is a file, and may be wrong in every number. An explanation ends all the same.
+//! Tests that explanations terminate without panicking on corrupt and truncated traces.
 
 use proptest::prelude::*;
 use squall_history::OpId;
@@ -8,9 +8,9 @@ use squall_system::{
 };
 use squall_trace::{CrashKind, Event, EventKind};
 
-use crate::why::made::{TraceBuilder, request};
+use crate::why::builder::{TraceBuilder, request};
 
-/// Some of everything that rules look at.
+/// Returns a trace with the kinds of event that the rules look at, followed by many violations.
 fn everything() -> Vec<Event> {
     let mut trace = TraceBuilder::cluster(3);
     let op = OpId { client: 1, number: 1 };
@@ -21,12 +21,12 @@ fn everything() -> Vec<Event> {
     trace.deliver((1, 2), MessageKind::Append, 1, 0);
     trace.deliver((2, 1), MessageKind::AppendResponse, 1, 1);
     trace.note(1, RaftEvent::Commit { index: 1 });
-    trace.ask(op, Op::Get { key: "x".into() }, 2);
+    trace.invoke(op, Op::Get { key: "x".into() }, 2);
     trace.note(2, RaftEvent::Proposed { request: request(op, 1), forwarded: true });
     trace.deliver((1, 2), MessageKind::ReadIndexResponse, 1, 1);
     let path = ReadPath::FollowerReadIndex;
     trace.note(2, RaftEvent::Read { request: request(op, 1), path, index: 0 });
-    trace.answer(op, 2, path, 0);
+    trace.respond(op, 2, path, 0);
     for act in [EffectKind::Append, EffectKind::Rename, EffectKind::Remove] {
         trace.disk(1, act, "snap/1.snap");
     }
@@ -34,7 +34,7 @@ fn everything() -> Vec<Event> {
     trace.persisted(1, 1, 1);
     trace.note(1, RaftEvent::SnapshotTaken { index: 1, term: 1, digest: 7 });
     trace.note(2, RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 8 });
-    trace.struck(1, DiskFault::BitRot);
+    trace.disk_fault(1, DiskFault::BitRot);
     trace.crash(1, CrashKind::Power);
     trace.start(1, 1);
     let detail = "commit 9 is beyond the last index 1".into();
@@ -43,7 +43,7 @@ fn everything() -> Vec<Event> {
     trace.lose(lost, MessageKind::Snapshot);
     let all: Vec<u64> = (0..trace.events.len() as u64).collect();
     for check in CHECKS {
-        let (check, kind) = check.split_once('/').expect("a signature");
+        let (check, kind) = check.split_once('/').expect("signatures contain a slash");
         trace.violation(check, kind, &all, &[op]);
         trace.violation(check, kind, &[], &[]);
     }
@@ -76,7 +76,7 @@ const CHECKS: [&str; 23] = [
     "apply-order/gap",
 ];
 
-/// All that can be asked of a trace.
+/// Returns every target that occurs in `events`.
 fn targets(events: &[Event]) -> Vec<ExplainTarget> {
     let mut targets =
         vec![ExplainTarget::Violation(None), ExplainTarget::Entry(1, 1), ExplainTarget::Fault(0)];
@@ -93,8 +93,8 @@ fn targets(events: &[Event]) -> Vec<ExplainTarget> {
     targets
 }
 
-/// Asks everything, and shows it.
-fn ask(events: &[Event]) {
+/// Explains and formats every target in `events`.
+fn explain_all(events: &[Event]) {
     for target in targets(events) {
         if let Ok(why) = why(events, &target) {
             assert!(why.render(10).lines().count() < 20, "{target}");
@@ -103,7 +103,7 @@ fn ask(events: &[Event]) {
 }
 
 #[test]
-fn every_event_has_an_answer() {
+fn every_target_can_be_explained() {
     let events = everything();
     for target in targets(&events) {
         let found = why(&events, &target);
@@ -115,7 +115,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_damaged_trace_has_answers_that_end(
+    fn explaining_corrupt_trace_terminates(
         damage in prop::collection::vec((any::<prop::sample::Index>(), 0..5_u8, any::<u64>()), 1..12),
     ) {
         let mut events = everything();
@@ -133,13 +133,13 @@ proptest! {
                 _ => events.swap(place, other),
             }
         }
-        ask(&events);
+        explain_all(&events);
     }
 
     #[test]
-    fn a_trace_may_be_cut_anywhere(from in 0..60_usize, to in 0..120_usize) {
+    fn explaining_truncated_trace_terminates(from in 0..60_usize, to in 0..120_usize) {
         let events = everything();
         let to = to.min(events.len());
-        ask(&events[from.min(to)..to]);
+        explain_all(&events[from.min(to)..to]);
     }
 }

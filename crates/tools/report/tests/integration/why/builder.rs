@@ -1,4 +1,4 @@
-//! Traces that are made by hand, a few events long.
+//! A builder for short handwritten traces.
 
 use squall_history::{OpId, Outcome};
 use squall_system::{
@@ -7,17 +7,17 @@ use squall_system::{
 };
 use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId};
 
-/// A trace that grows. Each event happens a millisecond after the one before it.
+/// Builds a trace in which events are one millisecond apart.
 #[derive(Debug, Default)]
 pub(crate) struct TraceBuilder {
     pub(crate) events: Vec<Event>,
-    /// What brings about the next events.
+    /// The cause to assign to new events.
     cause: Option<u64>,
     messages: u64,
 }
 
 impl TraceBuilder {
-    /// Nodes 1 to `count`, started and members of one cluster.
+    /// Creates a trace in which nodes 1 to `count` have started as followers in one cluster.
     pub(crate) fn cluster(count: u64) -> TraceBuilder {
         let mut trace = TraceBuilder::default();
         for node in 1..=count {
@@ -30,7 +30,7 @@ impl TraceBuilder {
         trace
     }
 
-    /// Adds an event, and returns its number.
+    /// Appends an event and returns its sequence number.
     pub(crate) fn add(&mut self, kind: EventKind) -> u64 {
         let seq = self.events.len() as u64;
         let cause = self.cause.unwrap_or(Event::NO_CAUSE);
@@ -38,7 +38,7 @@ impl TraceBuilder {
         seq
     }
 
-    /// What follows is brought about by this event.
+    /// Makes the event `seq` the cause of all following events.
     pub(crate) fn because(&mut self, seq: u64) {
         self.cause = Some(seq);
     }
@@ -51,7 +51,7 @@ impl TraceBuilder {
         self.add(EventKind::Note { node, note })
     }
 
-    /// A node has read its disk.
+    /// Reports that a node has recovered with an empty log.
     pub(crate) fn recovered(&mut self, node: NodeId, term: u64, vote: NodeId) -> u64 {
         self.note(
             node,
@@ -83,18 +83,18 @@ impl TraceBuilder {
         self.note(node, RaftEvent::Persisted { term, vote: 0, commit: 0, last_index })
     }
 
-    /// A file effect that succeeds.
+    /// Appends a successful disk operation.
     pub(crate) fn disk(&mut self, node: NodeId, act: EffectKind, path: &str) -> u64 {
         self.add(EventKind::Disk { node, act, path: path.into(), bytes: 40, error: None })
     }
 
-    /// A file effect that fails.
+    /// Appends a failed disk operation.
     pub(crate) fn failed(&mut self, node: NodeId, act: EffectKind, path: &str) -> u64 {
         let error = Some(DiskError::Io);
         self.add(EventKind::Disk { node, act, path: path.into(), bytes: 40, error })
     }
 
-    pub(crate) fn struck(&mut self, node: NodeId, what: DiskFault) -> u64 {
+    pub(crate) fn disk_fault(&mut self, node: NodeId, what: DiskFault) -> u64 {
         self.add(EventKind::DiskFault { node, what, fault: 0, path: "wal/1.wal".into(), bytes: 1 })
     }
 
@@ -109,7 +109,7 @@ impl TraceBuilder {
         })
     }
 
-    /// A message leaves; `index` is the one that it is about.
+    /// Sends a message with the given term and log index.
     pub(crate) fn send(
         &mut self,
         (from, to): (NodeId, NodeId),
@@ -131,7 +131,7 @@ impl TraceBuilder {
         self.add(EventKind::Receive { message, kind })
     }
 
-    /// A message arrives at once.
+    /// Sends a message and delivers it immediately.
     pub(crate) fn deliver(
         &mut self,
         link: (NodeId, NodeId),
@@ -147,25 +147,25 @@ impl TraceBuilder {
         self.add(EventKind::Drop { message, kind, why: DropReason::Loss, fault: 0 })
     }
 
-    /// A client asks a node for the first time.
-    pub(crate) fn ask(&mut self, id: OpId, op: Op, node: NodeId) -> u64 {
+    /// Invokes an operation and delivers its first attempt to `node`.
+    pub(crate) fn invoke(&mut self, id: OpId, op: Op, node: NodeId) -> u64 {
         self.add(EventKind::Invoke { id, op: Box::new(op) });
         self.attempt(id, node, 1)
     }
 
-    /// A client asks a node.
+    /// Delivers one attempt of an operation to `node`.
     pub(crate) fn attempt(&mut self, id: OpId, node: NodeId, attempt: u32) -> u64 {
         let attempt = self.add(EventKind::Attempt { id, to: node, attempt });
         self.because(attempt);
         self.add(EventKind::Request { node, id })
     }
 
-    pub(crate) fn answer(&mut self, id: OpId, node: NodeId, path: ReadPath, index: u64) -> u64 {
+    pub(crate) fn respond(&mut self, id: OpId, node: NodeId, path: ReadPath, index: u64) -> u64 {
         let outcome = Box::new(Outcome::Ok { output: Output::Done, path, index });
         self.add(EventKind::Return { node, id, outcome })
     }
 
-    /// A violation, read as a trace has it.
+    /// Appends a violation by parsing its trace line.
     pub(crate) fn violation(&mut self, check: &str, kind: &str, core: &[u64], ops: &[OpId]) {
         let (seq, at) = (self.events.len(), self.events.len() * 1_000_000);
         let ops: Vec<String> = ops.iter().map(|op| format!("\"{op}\"")).collect();
@@ -173,21 +173,23 @@ impl TraceBuilder {
         let line = format!(
             r#"{{"seq":{seq},"t":{at},"k":"check.violation","check":"{check}","sig":"{check}/{kind}","msg":"a check failed","at":{at},"ops":[{ops}],"nodes":[],"indexes":[],"core":{core:?}}}"#
         );
-        let event = squall_trace::parse_line(&line).expect("a line").expect("a known kind");
+        let event = squall_trace::parse_line(&line)
+            .expect("the line is valid")
+            .expect("the event kind is known");
         self.events.push(event);
     }
 
-    /// The sentence of the explanation.
+    /// Returns the summary of the explanation for the first violation.
     pub(crate) fn sentence(&self) -> String {
         let why = squall_report::why::why(
             &self.events,
             &squall_report::why::ExplainTarget::Violation(None),
         );
-        why.expect("there is a violation").sentence
+        why.expect("the trace has a violation").sentence
     }
 }
 
-/// The id of a request, as clients make it.
+/// Returns the request ID for an attempt of an operation.
 pub(crate) fn request(op: OpId, attempt: u64) -> u64 {
     op.client << 40 | op.number << 12 | attempt
 }

@@ -1,5 +1,5 @@
-//! Did a request take effect twice? A client that gets no answer sends it again, and a session has to
-//! recognise that (*thesis §6.3*).
+//! Detects requests that took effect twice. A client retries when it gets no response, and its
+//! session must deduplicate the retry (thesis §6.3).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,10 +8,10 @@ use squall_history::{OpId, Outcome};
 use squall_system::{Key, MessageKind, NodeId, RaftEvent, ReadPath};
 use squall_trace::{Event, EventKind};
 
-use super::past::{TraceIndex, listed, nodes};
+use super::index::{TraceIndex, english_list, nodes};
 use super::reason::{Explanation, Reason};
 
-/// A request that a node handed to the log, and the entry that it became.
+/// A proposal, and the log index that it was assigned.
 #[derive(Clone, Copy, Debug)]
 struct Proposed<'a> {
     event: &'a Event,
@@ -19,21 +19,21 @@ struct Proposed<'a> {
     index: u64,
 }
 
-/// An operation, its requests, and the entry that the answer came from.
+/// An operation with its proposals and the log index in its response.
 struct RetriedOp<'a> {
     key: &'a Key,
     requests: Vec<(&'a Event, NodeId)>,
     answered_at: Option<u64>,
 }
 
-/// An operation on the keys of `ops` of which two requests took effect. Those of `ops` come first, then
-/// the latest.
+/// Finds an operation that took effect twice on one of the keys of `ops`. Operations in `ops` are
+/// preferred, and then the most recent ones.
 ///
-/// A session answers a repeated request with what it remembers. So an answer that comes from a later
-/// entry than the first one shows that no session remembered the request.
-pub(crate) fn twice(past: &TraceIndex<'_>, ops: &[OpId]) -> Option<Explanation> {
+/// A session answers a retry with the result of the first entry, so a response with a later index
+/// shows that the retry was not deduplicated.
+pub(crate) fn twice(trace: &TraceIndex<'_>, ops: &[OpId]) -> Option<Explanation> {
     let mut asked: BTreeMap<OpId, RetriedOp<'_>> = BTreeMap::new();
-    for event in past.events() {
+    for event in trace.events() {
         match &event.kind {
             EventKind::Invoke { id, op } => {
                 let (key, requests) = (op.key(), Vec::new());
@@ -63,33 +63,33 @@ pub(crate) fn twice(past: &TraceIndex<'_>, ops: &[OpId]) -> Option<Explanation> 
     candidates.into_iter().find_map(|(op, asked)| {
         let requests = asked.requests.into_iter();
         let entries: Vec<Proposed<'_>> = requests
-            .filter_map(|(event, node)| Some(Proposed { event, node, index: entry(past, event)? }))
+            .filter_map(|(event, node)| Some(Proposed { event, node, index: entry(trace, event)? }))
             .collect();
         let first = entries.iter().map(|entry| entry.index).min()?;
-        (asked.answered_at? > first).then(|| explain(past, op, &entries))
+        (asked.answered_at? > first).then(|| explain(trace, op, &entries))
     })
 }
 
-fn explain(past: &TraceIndex<'_>, op: OpId, entries: &[Proposed<'_>]) -> Explanation {
+fn explain(trace: &TraceIndex<'_>, op: OpId, entries: &[Proposed<'_>]) -> Explanation {
     let who = nodes(entries.iter().map(|entry| entry.node).collect::<BTreeSet<_>>());
-    let places: BTreeSet<u64> = entries.iter().map(|entry| entry.index).collect();
-    let places = listed(places.iter().map(u64::to_string));
+    let positions: BTreeSet<u64> = entries.iter().map(|entry| entry.index).collect();
+    let positions = english_list(positions.iter().map(u64::to_string));
     let sentence = format!(
         "The client got no response to op {op} and retried it. {who} appended it to the log each \
-         time, as entries {places}. The retry was not deduplicated, and the response came from \
+         time, as entries {positions}. The retry was not deduplicated, and the response came from \
          the last entry."
     );
     let reasons = entries.iter().rev().map(|entry| {
         let what = format!("proposes op {op}, which becomes entry {}", entry.index);
-        Reason::described(entry.event, what).because(past.event(entry.event.cause).map(Reason::of))
+        Reason::described(entry.event, what).because(trace.event(entry.event.cause).map(Reason::of))
     });
     let absent = Reason::absent("--", format!("no session deduplicates the retry of op {op}"));
     Explanation::new(sentence, [absent].into_iter().chain(reasons).collect())
 }
 
-/// The index that a request got in the log.
-fn entry(past: &TraceIndex<'_>, proposed: &Event) -> Option<u64> {
-    let after = past.range(proposed.seq..proposed.seq.saturating_add(5_000));
+/// Returns the log index that a proposal was assigned.
+fn entry(trace: &TraceIndex<'_>, proposed: &Event) -> Option<u64> {
+    let after = trace.range(proposed.seq..proposed.seq.saturating_add(5_000));
     let forwarded = after.iter().take(100).find_map(|event| match &event.kind {
         EventKind::Send { message, summary }
             if summary.kind == MessageKind::Propose && event.cause == proposed.cause =>
@@ -99,7 +99,7 @@ fn entry(past: &TraceIndex<'_>, proposed: &Event) -> Option<u64> {
         _ => None,
     });
     let cause = match forwarded {
-        Some(message) => past.fate(message)?.seq,
+        Some(message) => trace.fate(message)?.seq,
         None => proposed.cause,
     };
     after.iter().find_map(|event| match event.kind {

@@ -1,8 +1,7 @@
-//! What had happened before a moment? The events of a trace, found by node, by message and by
-//! number.
+//! An index over the events of a trace, for lookups by sequence number, node and message.
 //!
-//! A trace is a file: its causes, names and numbers may be wrong. Nothing here relies on them;
-//! what is not found is `None`.
+//! The trace is untrusted, and its sequence numbers, causes and IDs may be inconsistent. Lookups
+//! return `None` instead of panicking.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,82 +9,82 @@ use std::ops::Range;
 use squall_system::{MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::{Event, EventKind, MessageId, NodeState, StateTable};
 
-/// The events of a trace, with an index.
+/// The events of a trace, indexed by node and by message.
 #[derive(Debug)]
 pub(crate) struct TraceIndex<'a> {
     events: &'a [Event],
-    /// The places of the events of each node.
+    /// The positions in `events` of each node's events.
     nodes: BTreeMap<NodeId, Vec<usize>>,
-    /// Where each message was sent.
+    /// The position in `events` of each message's send event.
     sent: BTreeMap<MessageId, usize>,
 }
 
-/// The members of the cluster as a node knows them.
+/// A configuration that a node has reported.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Members<'a> {
-    /// The event that reported them.
+    /// The event that reported the configuration.
     pub(crate) event: &'a Event,
-    /// The index of the entry that made them so.
+    /// The log index of the configuration entry.
     pub(crate) index: u64,
     pub(crate) voters: NodeSet,
-    /// The voters of the configuration that is being left.
+    /// The outgoing voters, if the configuration is joint.
     pub(crate) outgoing: NodeSet,
     pub(crate) learners: NodeSet,
 }
 
 impl<'a> TraceIndex<'a> {
-    /// Reads the events once.
+    /// Builds the index in a single pass.
     pub(crate) fn new(events: &'a [Event]) -> TraceIndex<'a> {
         let mut nodes: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
         let mut sent = BTreeMap::new();
-        for (place, event) in events.iter().enumerate() {
+        for (position, event) in events.iter().enumerate() {
             if let Some(node) = event.kind.subject().node {
-                nodes.entry(node).or_default().push(place);
+                nodes.entry(node).or_default().push(position);
             }
             if let EventKind::Send { message, .. } = &event.kind {
-                sent.insert(*message, place);
+                sent.insert(*message, position);
             }
         }
         TraceIndex { events, nodes, sent }
     }
 
-    /// All events, in their order.
+    /// Returns all events in order.
     pub(crate) fn events(&self) -> &'a [Event] {
         self.events
     }
 
-    /// The events with numbers in a range.
+    /// Returns the events whose sequence numbers are in `seqs`.
     pub(crate) fn range(&self, seqs: Range<u64>) -> &'a [Event] {
         let from = self.events.partition_point(|event| event.seq < seqs.start);
         let to = self.events.partition_point(|event| event.seq < seqs.end);
         self.events.get(from..to).unwrap_or_default()
     }
 
-    /// The event with a number.
+    /// Returns the event with the sequence number `seq`.
     pub(crate) fn event(&self, seq: u64) -> Option<&'a Event> {
-        let place = self.events.binary_search_by_key(&seq, |event| event.seq).ok()?;
-        self.events.get(place)
+        let position = self.events.binary_search_by_key(&seq, |event| event.seq).ok()?;
+        self.events.get(position)
     }
 
-    /// The nodes that have events.
+    /// Returns every node that has at least one event.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.keys().copied()
     }
 
-    /// What happened at a node, by number.
+    /// Returns the events at `node` whose sequence numbers are in `seqs`.
     pub(crate) fn at_node(
         &self,
         node: NodeId,
         seqs: Range<u64>,
     ) -> impl DoubleEndedIterator<Item = &'a Event> + use<'a, '_> {
-        let places = self.nodes.get(&node).map_or(&[][..], Vec::as_slice);
-        let seq = |place: &usize| self.events[*place].seq;
-        let from = places.partition_point(|place| seq(place) < seqs.start);
-        let to = places.partition_point(|place| seq(place) < seqs.end);
-        places.get(from..to).unwrap_or_default().iter().map(|place| &self.events[*place])
+        let positions = self.nodes.get(&node).map_or(&[][..], Vec::as_slice);
+        let seq = |position: &usize| self.events[*position].seq;
+        let from = positions.partition_point(|position| seq(position) < seqs.start);
+        let to = positions.partition_point(|position| seq(position) < seqs.end);
+        positions.get(from..to).unwrap_or_default().iter().map(|position| &self.events[*position])
     }
 
-    /// The notes of a node, by number.
+    /// Returns the Raft events of `node` whose sequence numbers are in `seqs`.
     pub(crate) fn notes(
         &self,
         node: NodeId,
@@ -97,14 +96,14 @@ impl<'a> TraceIndex<'a> {
         })
     }
 
-    /// The last start of a node before a moment, or at it.
+    /// Returns the node's last start event at or before `seq`.
     pub(crate) fn start(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
         let mut before = self.at_node(node, 0..seq.saturating_add(1)).rev();
         before.find(|event| matches!(event.kind, EventKind::Start { .. }))
     }
 
-    /// How the last life of a node ended in which it had read its disk; the event at `seq` itself if
-    /// the node ran until then.
+    /// Returns the crash, halt or panic that followed the node's last recovery before `seq`. If
+    /// there is none, returns the event `seq` itself.
     pub(crate) fn end(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
         let mut notes = self.notes(node, 0..seq).rev();
         let began = notes.find(|(_, note)| matches!(note, RaftEvent::Recovered { .. }));
@@ -118,7 +117,7 @@ impl<'a> TraceIndex<'a> {
         end.or_else(|| self.event(seq))
     }
 
-    /// How a node was, just after an event.
+    /// Returns the state of a node just after the event `seq`.
     pub(crate) fn state(&self, node: NodeId, seq: u64) -> NodeState {
         let from = self.start(node, seq).map_or(0, |event| event.seq);
         let mut table = StateTable::new();
@@ -128,7 +127,7 @@ impl<'a> TraceIndex<'a> {
         table.node(node).cloned().unwrap_or_default()
     }
 
-    /// The last index of a node's log, just after an event.
+    /// Returns the node's last log index just after the event `seq`.
     pub(crate) fn last_index(&self, node: NodeId, seq: u64) -> u64 {
         let from = self.start(node, seq).map_or(0, |event| event.seq);
         let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
@@ -145,7 +144,8 @@ impl<'a> TraceIndex<'a> {
         last.unwrap_or_default()
     }
 
-    /// Term and index of the last entry of a node's log, and where it was added.
+    /// Returns the term and index of the node's last entry at `seq`, and the event that appended
+    /// it.
     pub(crate) fn last_entry(&self, node: NodeId, seq: u64) -> Option<(u64, u64, &'a Event)> {
         let last = self.last_index(node, seq);
         let mut notes = self.notes(node, 0..seq).rev();
@@ -155,7 +155,7 @@ impl<'a> TraceIndex<'a> {
         })
     }
 
-    /// `leader of term 4`.
+    /// Describes the node's role at `seq`, as in `leader in term 4`.
     pub(crate) fn role(&self, node: NodeId, seq: u64) -> String {
         let from = self.start(node, seq).map_or(0, |event| event.seq);
         let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
@@ -169,13 +169,14 @@ impl<'a> TraceIndex<'a> {
             .unwrap_or_else(|| "role unknown".into())
     }
 
-    /// The members that a node knew just after an event, in the life that it had then.
+    /// Returns the node's configuration just after the event `seq`, if it has reported one in that
+    /// incarnation.
     pub(crate) fn members(&self, node: NodeId, seq: u64) -> Option<Members<'a>> {
         let from = self.start(node, seq).map_or(0, |event| event.seq);
         self.notes(node, from..seq.saturating_add(1)).rev().find_map(members)
     }
 
-    /// Where a message was sent, and its summary.
+    /// Returns the send event and the summary of a message.
     pub(crate) fn sent(&self, message: MessageId) -> Option<(&'a Event, &'a MessageSummary)> {
         let event = self.events.get(*self.sent.get(&message)?)?;
         match &event.kind {
@@ -184,7 +185,7 @@ impl<'a> TraceIndex<'a> {
         }
     }
 
-    /// The fate of a message: the first event that shows it.
+    /// Returns the first event that delivers or drops a message.
     pub(crate) fn fate(&self, message: MessageId) -> Option<&'a Event> {
         let sent = self.sent.get(&message)?;
         self.events.get(sent + 1..)?.iter().find(|event| match &event.kind {
@@ -195,8 +196,7 @@ impl<'a> TraceIndex<'a> {
         })
     }
 
-    /// The messages of one kind that a node received: where, where they were sent, and their
-    /// summaries.
+    /// Returns the messages of one type that `node` received within `seqs`.
     pub(crate) fn received(
         &self,
         node: NodeId,
@@ -212,7 +212,7 @@ impl<'a> TraceIndex<'a> {
         })
     }
 
-    /// The last node that became leader before a moment.
+    /// Returns the node, term and event of the last election before `seq`.
     pub(crate) fn leader(&self, seq: u64) -> Option<(NodeId, u64, &'a Event)> {
         self.range(0..seq).iter().rev().find_map(|event| match event.kind {
             EventKind::Note { node, note: RaftEvent::Role { role: Role::Leader, term, .. } } => {
@@ -223,18 +223,18 @@ impl<'a> TraceIndex<'a> {
     }
 }
 
-/// A message that arrived.
+/// A delivered message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Received<'a> {
-    /// The arrival.
+    /// The delivery event.
     pub(crate) event: &'a Event,
     pub(crate) from: NodeId,
-    /// The sending.
+    /// The send event.
     pub(crate) sent: &'a Event,
     pub(crate) summary: &'a MessageSummary,
 }
 
-/// The configuration that a note reports.
+/// Returns the configuration that a Raft event reports, if any.
 pub(crate) fn members<'a>((event, note): (&'a Event, &'a RaftEvent)) -> Option<Members<'a>> {
     match *note {
         RaftEvent::Conf { index, voters, outgoing, learners } => {
@@ -244,18 +244,18 @@ pub(crate) fn members<'a>((event, note): (&'a Event, &'a RaftEvent)) -> Option<M
     }
 }
 
-/// `f17`, or "a fault" if it has no number.
+/// Returns the ID of the fault that an event refers to, such as `f17`.
 pub(crate) fn fault(event: &Event) -> Option<String> {
     event.kind.subject().fault.filter(|fault| *fault != 0).map(|fault| format!("f{fault}"))
 }
 
-/// `n1`, `n1 and n2`, `n1, n2 and n3`.
+/// Formats nodes as an English list: `n1, n2 and n3`.
 pub(crate) fn nodes(nodes: impl IntoIterator<Item = NodeId>) -> String {
-    listed(nodes.into_iter().map(|node| format!("n{node}")))
+    english_list(nodes.into_iter().map(|node| format!("n{node}")))
 }
 
-/// `a`, `a and b`, `a, b and c`.
-pub(crate) fn listed(names: impl IntoIterator<Item = String>) -> String {
+/// Joins names into an English list: `a, b and c`.
+pub(crate) fn english_list(names: impl IntoIterator<Item = String>) -> String {
     let names: Vec<String> = names.into_iter().collect();
     match names.split_last() {
         None => "no node".into(),
