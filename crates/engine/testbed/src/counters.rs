@@ -10,6 +10,7 @@ macro_rules! counters {
     )*) => {
         /// Counts of the notable events in a run.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
+        #[non_exhaustive]
         pub struct Counters { $($(#[$doc])* pub $field: u64,)* }
 
         impl Counters {

@@ -3,12 +3,12 @@
 
 use bytes::{Buf, Bytes};
 use raft::eraftpb::MessageType;
+use squall::InjectedBug;
 use squall_node::semantics::{AckMode, ApplyMode, ReadWait};
 use squall_node::{RaftNode, Semantics};
 
 use crate::InjectionPoint;
 use crate::filter::Input;
-use squall::InjectedBug;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
@@ -90,13 +90,7 @@ fn skip_key_values(mut state: Bytes) -> Option<Bytes> {
 
 /// Reads a LEB128 varint from the front of `bytes`.
 fn read_varint(bytes: &mut Bytes) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = bytes.try_get_u8().ok()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+    let (value, len) = squall_kit::codec::read_u64(bytes)?;
+    bytes.advance(len);
+    Some(value)
 }

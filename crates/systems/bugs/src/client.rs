@@ -1,12 +1,12 @@
 //! Bugs in client replies and in the deduplication of retries (*thesis §6.3*).
 
+use squall::InjectedBug;
+use squall_node::RaftNode;
+use squall_node::semantics::AckMode;
 use squall_system::{Request, Role, System};
 
 use crate::InjectionPoint;
 use crate::filter::Input;
-use squall::InjectedBug;
-use squall_node::RaftNode;
-use squall_node::semantics::AckMode;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {

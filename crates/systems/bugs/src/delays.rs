@@ -1,14 +1,16 @@
 //! Bugs that slow down recovery without violating safety (*Raft §5.2, §5.3 and §9.3*). They don't
 //! fail any single run, and are detected by the recovery times across many seeds.
 
+use std::collections::BTreeMap;
+
 use raft::eraftpb::MessageType;
+use squall::InjectedBug;
+use squall_node::RaftNode;
+use squall_scenario::RecoveryBounds;
 use squall_system::{Boot, Nanos, NodeId, Random, System};
 
 use crate::InjectionPoint;
 use crate::filter::{Effect, Effects, Filter, Input};
-use squall::InjectedBug;
-use squall_node::RaftNode;
-use squall_scenario::RecoveryBounds;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
@@ -61,8 +63,8 @@ struct FixedSeedRng {
 
 impl Random for FixedSeedRng {
     fn next_u64(&mut self) -> u64 {
-        if let Some(mut own) = self.real.take() {
-            return own.next_u64();
+        if let Some(mut real) = self.real.take() {
+            return real.next_u64();
         }
         // Knuth's MMIX linear congruential generator, whose high bits are good enough for timeouts.
         self.state = self
@@ -98,11 +100,11 @@ const MAX_DOUBLINGS: u32 = 3;
 #[derive(Default)]
 struct ReconnectBackoff {
     now: Nanos,
-    peers: Vec<Connection>,
+    peers: BTreeMap<NodeId, Connection>,
 }
 
 /// The backoff state for one peer.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Connection {
     /// The time of the first message sent since the peer was last heard from.
     silent_since: Option<Nanos>,
@@ -110,16 +112,6 @@ struct Connection {
     failures: u32,
     /// The time at which the current backoff ends.
     backoff_until: Nanos,
-}
-
-impl ReconnectBackoff {
-    fn peer(&mut self, id: NodeId) -> &mut Connection {
-        let index = id as usize;
-        if self.peers.len() <= index {
-            self.peers.resize(index + 1, Connection::default());
-        }
-        &mut self.peers[index]
-    }
 }
 
 impl Connection {
@@ -163,7 +155,7 @@ impl Filter for ReconnectBackoff {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
         self.now = now;
         if let Input::Message { from, .. } = &input {
-            self.peer(*from).on_message(now);
+            self.peers.entry(*from).or_default().on_message(now);
         }
         node.handle(now, input, effects);
     }
@@ -172,7 +164,8 @@ impl Filter for ReconnectBackoff {
         let now = self.now;
         effects.retain(|effect| match effect {
             Effect::Send { to, message, .. } => {
-                is_response(message.get_msg_type()) || self.peer(*to).may_send(now)
+                is_response(message.get_msg_type())
+                    || self.peers.entry(*to).or_default().may_send(now)
             }
             _ => true,
         });

@@ -1,13 +1,13 @@
 //! Bugs in handling disk errors and in making files durable (*Protocol-Aware Recovery, FAST '18;
 //! PostgreSQL's "fsyncgate", 2018*).
 
+use squall::InjectedBug;
+use squall_node::{Config, RaftNode};
 use squall_system::{Boot, EffectKind, Halt, HaltReason, Nanos, RaftEvent, System};
 
 use crate::InjectionPoint;
 use crate::filter::{Effect, Effects, Filter, Input};
 use crate::order::move_before_disk;
-use squall::InjectedBug;
-use squall_node::{Config, RaftNode};
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
@@ -39,7 +39,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["sut/halt", "liveness"],
         scenario: "crashes",
         max_seeds: 5,
-        injection: InjectionPoint::Filter(|| Box::new(RejectsTornTail)),
+        injection: InjectionPoint::Startup(reject_torn_tail),
     },
     InjectedBug {
         id: "release-before-sync",
@@ -114,26 +114,22 @@ impl Filter for IgnoresFailure {
 }
 
 /// Refuses to start if recovery had to truncate a torn record.
-struct RejectsTornTail;
-
-impl Filter for RejectsTornTail {
-    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
-        let node = RaftNode::boot(config, boot, effects)?;
-        let mut torn = None;
-        effects.rewrite(0, |list| {
-            torn = list.iter().find_map(|effect| match effect {
-                Effect::RaftEvent(RaftEvent::TailCut { bytes }) => Some(*bytes),
-                _ => None,
-            });
-            list
+fn reject_torn_tail(config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+    let node = RaftNode::boot(config, boot, effects)?;
+    let mut torn = None;
+    effects.rewrite(0, |list| {
+        torn = list.iter().find_map(|effect| match effect {
+            Effect::RaftEvent(RaftEvent::TailCut { bytes }) => Some(*bytes),
+            _ => None,
         });
-        match torn {
-            None => Ok(node),
-            Some(bytes) => {
-                let detail =
-                    format!("unexpected end of log: {bytes} trailing bytes are not a valid record");
-                Err(Halt { reason: HaltReason::Corrupt, detail })
-            }
+        list
+    });
+    match torn {
+        None => Ok(node),
+        Some(bytes) => {
+            let detail =
+                format!("unexpected end of log: {bytes} trailing bytes are not a valid record");
+            Err(Halt { reason: HaltReason::Corrupt, detail })
         }
     }
 }

@@ -67,6 +67,7 @@ impl Filter for InjectionPoint {
         match self {
             InjectionPoint::Options(change) => change(&mut config),
             InjectionPoint::Boot(change) => boot = change(boot),
+            InjectionPoint::Startup(start) => return start(&config, boot, effects),
             _ => {}
         }
         RaftNode::boot(&config, boot, effects)

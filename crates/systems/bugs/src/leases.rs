@@ -1,6 +1,7 @@
 //! Bugs in leader leases (*thesis §6.4.1*).
 
 use raft::eraftpb::MessageType;
+use squall::InjectedBug;
 use squall_node::semantics::LeaseScope;
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, Halt, Nanos, ReadMode, Role, System};
@@ -8,7 +9,6 @@ use squall_system::{Boot, Halt, Nanos, ReadMode, Role, System};
 use crate::InjectionPoint;
 use crate::filter::{Effects, Filter, Input};
 use crate::reads::force_read_mode;
-use squall::InjectedBug;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {

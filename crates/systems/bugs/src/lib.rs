@@ -32,7 +32,7 @@ mod values;
 use squall::{InjectedBug, Sut};
 use squall_node::{Config, RaftNode};
 use squall_scenario::{Plan, Scenario};
-use squall_system::Boot;
+use squall_system::{Boot, Halt};
 use squall_testbed::RunReport;
 use squall_trace::Event;
 
@@ -48,6 +48,8 @@ pub enum InjectionPoint {
     Scenario(fn(&mut Scenario)),
     /// Modifies the startup information that a node receives.
     Boot(fn(Boot) -> Boot),
+    /// Replaces the node's startup, for bugs in crash recovery.
+    Startup(fn(&Config, Boot, &Effects) -> Result<RaftNode, Halt>),
     /// Modifies each input before the node handles it.
     Input(fn(&RaftNode, &mut Input)),
     /// Modifies the effects of each step before they are performed.

@@ -1,11 +1,11 @@
 //! Bugs in elections and membership changes (*Raft §5.2 and §6; thesis §4*).
 
-use squall_system::{Boot, Halt, HaltReason, NodeId, NodeSet, StartMode, System};
+use squall::InjectedBug;
+use squall_node::RaftNode;
+use squall_system::{Boot, Halt, HaltReason, NodeSet, StartMode, System};
 
 use crate::InjectionPoint;
-use crate::filter::{Effect, Effects, Filter};
-use squall::InjectedBug;
-use squall_node::{Config, RaftNode};
+use crate::filter::Effect;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
@@ -32,7 +32,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["liveness"],
         scenario: "membership-storm",
         max_seeds: 20,
-        injection: InjectionPoint::Filter(|| Box::<StopsEarly>::default()),
+        injection: InjectionPoint::Effects(halt_on_removal),
     },
     InjectedBug {
         id: "no-prevote-no-checkquorum",
@@ -77,30 +77,18 @@ fn bootstrap_instead_of_join(boot: Boot) -> Boot {
         StartMode::Join => {
             StartMode::Bootstrap { voters: NodeSet::first_n(boot.id), learners: NodeSet::EMPTY }
         }
-        founder => founder,
+        bootstrap => bootstrap,
     };
     Boot { start, ..boot }
 }
 
 /// Halts the node as soon as it learns of its removal, and drops the messages from that step.
-#[derive(Default)]
-struct StopsEarly {
-    id: NodeId,
-}
-
-impl Filter for StopsEarly {
-    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
-        self.id = boot.id;
-        RaftNode::boot(config, boot, effects)
-    }
-
-    fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
-        let view = node.status();
-        let members = view.voters.union(view.outgoing).union(view.learners);
-        if !members.is_empty() && !members.contains(self.id) {
-            effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Halt(_)));
-            let detail = "removed from the cluster".to_owned();
-            effects.push(Effect::Halt(Halt { reason: HaltReason::Removed, detail }));
-        }
+fn halt_on_removal(node: &RaftNode, effects: &mut Vec<Effect>) {
+    let status = node.status();
+    let members = status.voters.union(status.outgoing).union(status.learners);
+    if !members.is_empty() && !members.contains(node.id()) {
+        effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Halt(_)));
+        let detail = "removed from the cluster".to_owned();
+        effects.push(Effect::Halt(Halt { reason: HaltReason::Removed, detail }));
     }
 }

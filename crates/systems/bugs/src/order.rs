@@ -2,12 +2,12 @@
 //! "updated on stable storage before responding to RPCs" (*Raft, figure 2*).
 
 use raft::eraftpb::MessageType;
+use squall::InjectedBug;
+use squall_node::{Config, RaftNode};
 use squall_system::{Boot, Halt, MessageKind, Nanos, NodeId, RaftEvent, System};
 
 use crate::InjectionPoint;
 use crate::filter::{Effect, Effects, Filter, Input};
-use squall::InjectedBug;
-use squall_node::{Config, RaftNode};
 
 /// The messages that must wait until the term and vote are durable.
 const VOTES: &[MessageKind] = &[MessageKind::Vote, MessageKind::VoteResponse];
@@ -75,7 +75,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["vote-kept", "term-monotonic", "election-safety", "sut"],
         scenario: "crashes",
         max_seeds: 50,
-        injection: InjectionPoint::Filter(|| Box::<SkipsOwnVoteSync>::default()),
+        injection: InjectionPoint::Effects(skip_own_vote_sync),
     },
     InjectedBug {
         id: "entries-not-synced",
@@ -105,7 +105,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["durability", "linearizable", "admin-answers"],
         scenario: "single-node",
         max_seeds: 50,
-        injection: InjectionPoint::Filter(|| Box::<RepliesEarly>::default()),
+        injection: InjectionPoint::Effects(reply_before_disk),
     },
     InjectedBug {
         id: "blocked-ready-loop",
@@ -194,25 +194,13 @@ fn last_submission(effects: &Effects) -> Option<u64> {
 }
 
 /// Skips the WAL fsync in any step in which the node votes for itself.
-#[derive(Default)]
-struct SkipsOwnVoteSync {
-    id: NodeId,
-}
-
-impl Filter for SkipsOwnVoteSync {
-    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
-        self.id = boot.id;
-        RaftNode::boot(config, boot, effects)
-    }
-
-    fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<Effect>) {
-        let is_own_vote = |effect: &Effect| match effect {
-            Effect::RaftEvent(RaftEvent::Vote { candidate, .. }) => *candidate == self.id,
-            _ => false,
-        };
-        if effects.iter().any(is_own_vote) {
-            remove_wal_syncs(effects);
-        }
+fn skip_own_vote_sync(node: &RaftNode, effects: &mut Vec<Effect>) {
+    let is_own_vote = |effect: &Effect| match effect {
+        Effect::RaftEvent(RaftEvent::Vote { candidate, .. }) => *candidate == node.id(),
+        _ => false,
+    };
+    if effects.iter().any(is_own_vote) {
+        remove_wal_syncs(effects);
     }
 }
 
@@ -224,8 +212,8 @@ struct SyncsHardStateOnly {
 
 impl Filter for SyncsHardStateOnly {
     fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
-        let view = node.status();
-        let state = (view.term, view.vote);
+        let status = node.status();
+        let state = (status.term, status.vote);
         if self.synced.replace(state) == Some(state) {
             remove_wal_syncs(effects);
         }
@@ -233,22 +221,10 @@ impl Filter for SyncsHardStateOnly {
 }
 
 /// Moves client replies ahead of disk writes when the node is the only voter.
-#[derive(Default)]
-struct RepliesEarly {
-    id: NodeId,
-}
-
-impl Filter for RepliesEarly {
-    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
-        self.id = boot.id;
-        RaftNode::boot(config, boot, effects)
-    }
-
-    fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
-        let view = node.status();
-        if view.voters.len() == 1 && view.voters.contains(self.id) && view.outgoing.is_empty() {
-            move_before_disk(effects, |effect| matches!(effect, Effect::Reply { .. }));
-        }
+fn reply_before_disk(node: &RaftNode, effects: &mut Vec<Effect>) {
+    let status = node.status();
+    if status.voters.len() == 1 && status.voters.contains(node.id()) && status.outgoing.is_empty() {
+        move_before_disk(effects, |effect| matches!(effect, Effect::Reply { .. }));
     }
 }
 

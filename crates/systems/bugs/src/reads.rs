@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
+use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 use squall_system::{
     Boot, Halt, MemoryUsage, Nanos, Op, ReadMode, Refusal, Reply, Request, RequestId, Role, System,
@@ -9,7 +10,6 @@ use squall_system::{
 
 use crate::InjectionPoint;
 use crate::filter::{Effect, Effects, Filter, Input};
-use squall::InjectedBug;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
@@ -66,7 +66,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "membership-storm",
         max_seeds: 100,
-        injection: InjectionPoint::Filter(|| Box::new(CountsLearners)),
+        injection: InjectionPoint::Input(count_learner_as_voter),
     },
     InjectedBug {
         id: "half-confirms-reads",
@@ -103,19 +103,14 @@ fn read_confirmation(input: &Input) -> Option<&Message> {
 }
 
 /// Attributes a learner's read confirmation to a voter.
-struct CountsLearners;
-
-impl Filter for CountsLearners {
-    fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
-        let view = node.status();
-        let index = read_confirmation(&input)
-            .and_then(|message| view.learners.iter().position(|id| id == message.from));
-        let voter =
-            index.and_then(|index| view.voters.iter().filter(|id| *id != view.leader).nth(index));
-        if let (Some(voter), Input::Message { message, .. }) = (voter, &mut input) {
-            message.from = voter;
-        }
-        node.handle(now, input, effects);
+fn count_learner_as_voter(node: &RaftNode, input: &mut Input) {
+    let status = node.status();
+    let index = read_confirmation(input)
+        .and_then(|message| status.learners.iter().position(|id| id == message.from));
+    let voter =
+        index.and_then(|index| status.voters.iter().filter(|id| *id != status.leader).nth(index));
+    if let (Some(voter), Input::Message { message, .. }) = (voter, input) {
+        message.from = voter;
     }
 }
 
@@ -124,10 +119,10 @@ struct IgnoresOutgoingVoters;
 
 impl Filter for IgnoresOutgoingVoters {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
-        let view = node.status();
-        let old = view.outgoing.iter().filter(|id| *id != view.leader);
+        let status = node.status();
+        let old = status.outgoing.iter().filter(|id| *id != status.leader);
         if let Some(message) = read_confirmation(&input)
-            && view.voters.contains(message.from)
+            && status.voters.contains(message.from)
         {
             for from in old {
                 let copy = Box::new(Message { from, ..message.clone() });

@@ -1,14 +1,14 @@
 //! Bugs in what a node persists and in how it recovers after a restart (*Raft §5.1 and §7;
 //! Protocol-Aware Recovery, FAST '18*).
 
+use squall::InjectedBug;
 use squall_node::semantics::{ApplyMode, CommitPersistence, SnapshotIndex};
 use squall_node::store::Store;
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, FilePath, Halt, HaltReason, System};
 
 use crate::InjectionPoint;
-use crate::filter::{Effect, Effects, Filter};
-use squall::InjectedBug;
+use crate::filter::{Effect, Effects};
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
@@ -74,7 +74,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["sut"],
         scenario: "snapshots",
         max_seeds: 10,
-        injection: InjectionPoint::Filter(|| Box::new(IgnoresSnapshots)),
+        injection: InjectionPoint::Startup(ignore_snapshots),
     },
     InjectedBug {
         id: "big-entry-unreadable",
@@ -104,7 +104,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         ],
         scenario: "disk-storm",
         max_seeds: 50,
-        injection: InjectionPoint::Filter(|| Box::new(TruncatesCorruption)),
+        injection: InjectionPoint::Startup(truncate_corruption),
     },
     InjectedBug {
         id: "commit-not-saved",
@@ -141,7 +141,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["log-kept", "durability", "vote-kept", "leader-completeness", "sut"],
         scenario: "disk-storm",
         max_seeds: 100,
-        injection: InjectionPoint::Filter(|| Box::new(TrustsTail)),
+        injection: InjectionPoint::Startup(trust_tail),
     },
     InjectedBug {
         id: "blank-disk-accepted",
@@ -156,36 +156,28 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
 ];
 
 /// Hides the snapshot files from recovery.
-struct IgnoresSnapshots;
-
-impl Filter for IgnoresSnapshots {
-    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
-        let hidden = effects.list("snap").unwrap_or_default();
-        for path in &hidden {
-            effects.push(Effect::Remove { path: path.clone() });
-        }
-        let node = RaftNode::boot(config, boot, effects)?;
-        effects.rewrite(0, |mut list| list.split_off(hidden.len()));
-        Ok(node)
+fn ignore_snapshots(config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+    let hidden = effects.list("snap").unwrap_or_default();
+    for path in &hidden {
+        effects.push(Effect::Remove { path: path.clone() });
     }
+    let node = RaftNode::boot(config, boot, effects)?;
+    effects.rewrite(0, |mut list| list.split_off(hidden.len()));
+    Ok(node)
 }
 
 /// Truncates the log at each point of corruption until recovery succeeds.
-struct TruncatesCorruption;
-
-impl Filter for TruncatesCorruption {
-    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
-        loop {
-            let repaired = effects.len();
-            let opened = Store::open(config, effects);
-            effects.rewrite(repaired, |_| Vec::new());
-            let Err(halt) = opened else { break };
-            if !truncate_at_corruption(&halt, effects) {
-                break;
-            }
+fn truncate_corruption(config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+    loop {
+        let repaired = effects.len();
+        let opened = Store::open(config, effects);
+        effects.rewrite(repaired, |_| Vec::new());
+        let Err(halt) = opened else { break };
+        if !truncate_at_corruption(&halt, effects) {
+            break;
         }
-        RaftNode::boot(config, boot, effects)
     }
+    RaftNode::boot(config, boot, effects)
 }
 
 /// Truncates the log at the corruption reported in `halt`, and deletes all later segments. Returns
@@ -210,21 +202,17 @@ fn corruption_location(halt: &Halt) -> Option<(FilePath, u64)> {
     if halt.reason != HaltReason::Corrupt {
         return None;
     }
-    let (index, _) = halt.detail.split_once(": ")?;
-    let (path, byte) = index.split_once(" at byte ")?;
+    let (location, _) = halt.detail.split_once(": ")?;
+    let (path, byte) = location.split_once(" at byte ")?;
     Some((path.into(), byte.parse().ok()?))
 }
 
 /// Drops the writes with which recovery rewrites the tail of the log.
-struct TrustsTail;
-
-impl Filter for TrustsTail {
-    fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
-        let node = RaftNode::boot(config, boot, effects)?;
-        effects.rewrite(0, |mut list| {
-            list.retain(|effect| !matches!(effect, Effect::Write { .. }));
-            list
-        });
-        Ok(node)
-    }
+fn trust_tail(config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+    let node = RaftNode::boot(config, boot, effects)?;
+    effects.rewrite(0, |mut list| {
+        list.retain(|effect| !matches!(effect, Effect::Write { .. }));
+        list
+    });
+    Ok(node)
 }

@@ -1,12 +1,12 @@
 //! Bugs in writing, sending and installing snapshots (*Raft §7*).
 
 use raft::eraftpb::{ConfState, MessageType};
+use squall::InjectedBug;
+use squall_node::RaftNode;
 use squall_system::{Nanos, NodeSet, RaftEvent, System};
 
 use crate::InjectionPoint;
 use crate::filter::{Effect, Effects, Filter, Input};
-use squall::InjectedBug;
-use squall_node::RaftNode;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {

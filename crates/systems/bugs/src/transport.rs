@@ -1,11 +1,11 @@
 //! Bugs in the transport between nodes.
 
+use squall::InjectedBug;
 use squall_node::{Config, RaftNode};
 use squall_system::{Boot, Halt, Nanos, System};
 
 use crate::InjectionPoint;
 use crate::filter::{Effects, Filter, Input};
-use squall::InjectedBug;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {

@@ -1,10 +1,10 @@
 //! Bugs that only appear with boundary values, such as empty values or very long keys.
 
+use squall::InjectedBug;
 use squall_system::{Op, Request};
 
 use crate::InjectionPoint;
 use crate::filter::Input;
-use squall::InjectedBug;
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {

@@ -242,6 +242,12 @@ impl System for RaftNode {
 }
 
 impl RaftNode {
+    /// Returns this node's ID.
+    #[must_use]
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+
     /// Returns the total size of this leader's uncommitted proposals, excluding the oldest. The
     /// library accepts one proposal of any size when none are pending.
     fn uncommitted_bytes(&self) -> u64 {
