@@ -427,38 +427,6 @@ impl File {
         let path = path.ok_or_else(|| to_io_error(DiskError::NotFound))?;
         run(&mount, &path).map_err(to_io_error)
     }
-
-    fn read_next(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        let at = self.cursor.load(Ordering::Relaxed);
-        let read = self.read_at(buffer, at)?;
-        self.cursor.store(at + read as u64, Ordering::Relaxed);
-        Ok(read)
-    }
-
-    fn write_next(&self, data: &[u8]) -> io::Result<usize> {
-        if data.is_empty() {
-            return Ok(0);
-        }
-        if self.appends {
-            self.seek_to(SeekFrom::End(0))?;
-        }
-        let at = self.cursor.load(Ordering::Relaxed);
-        self.write_at(data, at)?;
-        self.cursor.store(at + data.len() as u64, Ordering::Relaxed);
-        Ok(data.len())
-    }
-
-    fn seek_to(&self, to: SeekFrom) -> io::Result<u64> {
-        let (from, by) = match to {
-            SeekFrom::Start(at) => (at, 0),
-            SeekFrom::End(by) => (self.metadata()?.len(), by),
-            SeekFrom::Current(by) => (self.cursor.load(Ordering::Relaxed), by),
-        };
-        let at = from.checked_add_signed(by);
-        let at = at.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
-        self.cursor.store(at, Ordering::Relaxed);
-        Ok(at)
-    }
 }
 
 impl Drop for File {
@@ -487,19 +455,31 @@ impl FileExt for File {
 
 impl Read for &File {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.read_next(buffer)
+        let at = self.cursor.load(Ordering::Relaxed);
+        let read = self.read_at(buffer, at)?;
+        self.cursor.store(at + read as u64, Ordering::Relaxed);
+        Ok(read)
     }
 }
 
 impl Read for File {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.read_next(buffer)
+        (&*self).read(buffer)
     }
 }
 
 impl Write for &File {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.write_next(data)
+        if data.is_empty() {
+            return Ok(0);
+        }
+        if self.appends {
+            self.seek(SeekFrom::End(0))?;
+        }
+        let at = self.cursor.load(Ordering::Relaxed);
+        self.write_at(data, at)?;
+        self.cursor.store(at + data.len() as u64, Ordering::Relaxed);
+        Ok(data.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -509,7 +489,7 @@ impl Write for &File {
 
 impl Write for File {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.write_next(data)
+        (&*self).write(data)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -519,13 +499,21 @@ impl Write for File {
 
 impl Seek for &File {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        self.seek_to(to)
+        let (from, by) = match to {
+            SeekFrom::Start(at) => (at, 0),
+            SeekFrom::End(by) => (self.metadata()?.len(), by),
+            SeekFrom::Current(by) => (self.cursor.load(Ordering::Relaxed), by),
+        };
+        let at = from.checked_add_signed(by);
+        let at = at.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
+        self.cursor.store(at, Ordering::Relaxed);
+        Ok(at)
     }
 }
 
 impl Seek for File {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        self.seek_to(to)
+        (&*self).seek(to)
     }
 }
 

@@ -7,6 +7,7 @@ use raft::eraftpb::{
 use squall_system::{ConfChange, NodeId, NodeSet, RaftEvent, Refusal, Transition};
 
 use crate::store::sorted;
+use squall_kit::ClusterConfig;
 use squall_kit::codec::{Reader, put_u64};
 use squall_kit::command::ProposalId;
 
@@ -100,7 +101,6 @@ impl Conf {
     /// Validates a membership change: each step must have an effect, no node may appear twice, and
     /// at least one voter must remain.
     pub(crate) fn check(&self, changes: &[ConfChange]) -> Result<(), Refusal> {
-        let [mut voters, mut learners] = [self.voters, self.learners];
         let mut named = NodeSet::EMPTY;
         for change in changes {
             let id = change.node();
@@ -108,20 +108,12 @@ impl Conf {
                 return Err(Refusal::InvalidChange);
             }
             named.insert(id);
-            let before = (voters, learners);
-            voters.remove(id);
-            learners.remove(id);
-            match change {
-                ConfChange::AddVoter(_) => voters.insert(id),
-                ConfChange::AddLearner(_) => learners.insert(id),
-                ConfChange::Remove(_) => {}
-            }
-            if (voters, learners) == before {
-                return Err(Refusal::InvalidChange);
-            }
         }
-        let is_valid = !changes.is_empty() && !voters.is_empty();
-        if is_valid { Ok(()) } else { Err(Refusal::InvalidChange) }
+        if changes.is_empty() {
+            return Err(Refusal::InvalidChange);
+        }
+        let Conf { voters, outgoing, learners, .. } = *self;
+        ClusterConfig { voters, outgoing, learners }.with_changes(changes).map(drop)
     }
 }
 

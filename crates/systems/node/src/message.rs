@@ -1,6 +1,5 @@
-//! Validation, summaries and serialization of Raft messages and entries.
+//! Validation and summaries of Raft messages and entries.
 
-use protobuf::Message as _;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use squall_system::{
     Digest, EntryFingerprint, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent,
@@ -126,18 +125,12 @@ fn message_kind(kind: MessageType) -> MessageKind {
     }
 }
 
-/// Appends the protobuf encoding of `message` to `out`.
-pub(crate) fn encode(message: &Message, out: &mut Vec<u8>) {
-    message.write_to_vec(out).expect("writing to a Vec cannot fail");
-}
-
-pub(crate) fn decode(bytes: &[u8]) -> Result<Message, String> {
-    Message::parse_from_bytes(bytes).map_err(|error| error.to_string())
-}
-
 #[cfg(test)]
 mod tests {
+    use squall_system::System as _;
+
     use super::*;
+    use crate::RaftNode;
 
     #[test]
     fn malformed_and_local_messages_are_rejected() {
@@ -171,8 +164,9 @@ mod tests {
         message.set_msg_type(MessageType::MsgAppend);
         message.entries.push(Entry { data: "data".into(), ..Entry::default() });
         let mut out = vec![7];
-        encode(&message, &mut out);
-        assert_eq!(decode(&out[1..]), Ok(message));
-        assert!(decode(&[0xff]).is_err());
+        let message = Box::new(message);
+        RaftNode::encode(&message, &mut out);
+        assert_eq!(RaftNode::decode(&out[1..]), Ok(message));
+        assert!(RaftNode::decode(&[0xff]).is_err());
     }
 }

@@ -7,6 +7,7 @@ mod forced;
 mod ready;
 mod snapshots;
 
+use protobuf::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{Error, Raft, RawNode, SnapshotStatus, StateRole, Storage};
 use slog::{Discard, Logger, o};
@@ -233,11 +234,11 @@ impl System for RaftNode {
     }
 
     fn encode(message: &Box<Message>, out: &mut Vec<u8>) {
-        message::encode(message, out);
+        message.write_to_vec(out).expect("writing to a Vec cannot fail");
     }
 
     fn decode(bytes: &[u8]) -> Result<Box<Message>, String> {
-        message::decode(bytes).map(Box::new)
+        Message::parse_from_bytes(bytes).map(Box::new).map_err(|error| error.to_string())
     }
 }
 
@@ -364,7 +365,7 @@ impl RaftNode {
     fn request(&mut self, now: Nanos, id: RequestId, request: Request, effects: &Effects) {
         let result = match request {
             Request::Op { op: Op::Get { key }, read, .. } if read != ReadMode::Log => {
-                let pending = PendingRead { request: id, key, deadline: self.read_deadline() };
+                let pending = PendingRead { request: id, key, deadline: self.after_timeouts(4) };
                 self.read(now, pending, read, effects);
                 Ok(())
             }
@@ -454,12 +455,13 @@ impl RaftNode {
         Refusal::NotLeader { hint: self.raw.raft.leader_id }
     }
 
-    fn read_deadline(&self) -> u64 {
-        self.ticks + 4 * u64::from(self.config.election_ticks)
+    /// Returns the tick that is `count` election timeouts from now.
+    fn after_timeouts(&self, count: u64) -> u64 {
+        self.ticks + count * u64::from(self.config.election_ticks)
     }
 
     fn proposal_deadline(&self) -> u64 {
-        self.ticks + 20 * u64::from(self.config.election_ticks)
+        self.after_timeouts(20)
     }
 
     fn read(&mut self, now: Nanos, read: PendingRead, mode: ReadMode, effects: &Effects) {
@@ -496,7 +498,7 @@ impl RaftNode {
     /// Starts a read index round for the new reads, if the library can serve it now.
     fn begin_reads(&mut self, now: Nanos) {
         if self.reads.has_new() && self.can_confirm_reads() {
-            let retry = self.ticks + self.read_retry_ticks();
+            let retry = self.ticks + u64::from(self.config.read_retry_ticks);
             let context = self.reads.begin(retry, now, self.raw.raft.term, self.is_leader());
             self.raw.read_index(context);
         }
@@ -519,15 +521,11 @@ impl RaftNode {
         }
     }
 
-    fn read_retry_ticks(&self) -> u64 {
-        u64::from(self.config.read_retry_ticks)
-    }
-
     fn retry_reads(&mut self, now: Nanos) {
         if !self.can_confirm_reads() {
             return;
         }
-        let next = self.ticks + self.read_retry_ticks();
+        let next = self.ticks + u64::from(self.config.read_retry_ticks);
         let attempt_info = (now, self.raw.raft.term, self.is_leader());
         while let Some(context) = self.reads.retry(self.ticks, next, attempt_info) {
             self.raw.read_index(context);
@@ -608,7 +606,7 @@ impl RaftNode {
             return Ok(());
         }
         let term = self.raw.raft.term;
-        let deadline = self.ticks + 2 * u64::from(self.config.election_ticks);
+        let deadline = self.after_timeouts(2);
         self.transfer = Some(Transfer { request, to, term, deadline });
         self.lease.disable_for_term(term);
         effects.emit(RaftEvent::Transfer { to });
@@ -619,7 +617,7 @@ impl RaftNode {
     /// Picks the best target for a leadership transfer: the voter among `candidates` whose log is
     /// most up to date. Returns `None` if there is none or if this node is not the leader.
     #[must_use]
-    pub fn successor(&self, candidates: squall_system::NodeSet) -> Option<NodeId> {
+    pub fn successor(&self, candidates: NodeSet) -> Option<NodeId> {
         let others = self.conf.voters.intersection(candidates).iter().filter(|&id| id != self.id);
         let matched = |id: &NodeId| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
         others.max_by_key(matched).filter(|_| self.is_leader())
@@ -656,8 +654,8 @@ impl RaftNode {
         }
         self.refuse_all(effects);
         if self.is_leader() || self.ticks == 0 {
-            let step_down_at = self.ticks + u64::from(self.config.election_ticks);
-            let halt_at = self.ticks + 20 * u64::from(self.config.election_ticks);
+            let step_down_at = self.after_timeouts(1);
+            let halt_at = self.after_timeouts(20);
             self.lifecycle = Lifecycle::Leaving { step_down_at, halt_at };
         } else {
             let detail = format!("removed by entry {}", self.conf.index);
@@ -755,14 +753,14 @@ pub(crate) fn boot(
     report_recovered(&store, &recovered, &machine, applied, effects)?;
 
     let reported = Reported {
-        role: (squall_system::Role::Follower, u64::MAX, 0),
+        role: (Role::Follower, u64::MAX, 0),
         vote: (store.hard_state().term, store.hard_state().vote),
         commit: store.hard_state().commit,
         last_index: store.last_index(),
     };
     let logger = Logger::root(Discard, o!());
     let raw = RawNode::new(&config.raft(boot.id, applied), store, &logger)
-        .map_err(|error| Halt { reason: HaltReason::Library, detail: error.to_string() })?;
+        .map_err(|error| Halt::library(&error))?;
     let mut random = boot.random;
     let nonce = random.next_u64();
     let election_timeout = ElectionTimeout::new(random, config.election_ticks);

@@ -20,9 +20,9 @@ use std::collections::VecDeque;
 use protobuf::Message as _;
 use raft::Ready;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
-use squall_kit::command::Command;
+use squall_kit::command::{Command, CommandAction};
 use squall_system::{
-    Effect, Nanos, NodeId, Output, RaftEvent, ReadPath, Refusal, Reply, RequestId, Response, Role,
+    Effect, Nanos, NodeId, Output, RaftEvent, Refusal, Reply, RequestId, Response, Role,
 };
 
 use super::snapshots::Halted;
@@ -661,10 +661,8 @@ fn has_conf_change(entries: &[Entry]) -> bool {
 }
 
 fn reply_to_command(request: RequestId, command: &Command, reply: Reply, effects: &Effects) {
-    let is_read =
-        matches!(&command.action, squall_kit::command::CommandAction::Op(op) if op.is_read());
-    if let (true, Reply::Ok { index, path, .. }) = (is_read, &reply) {
-        let (index, path): (u64, ReadPath) = (*index, *path);
+    let is_read = matches!(&command.action, CommandAction::Op(op) if op.is_read());
+    if is_read && let Reply::Ok { index, path, .. } = reply {
         effects.emit(RaftEvent::Read { request, path, index });
     }
     effects.reply(request, reply);

@@ -224,7 +224,7 @@ impl RaftNode {
     pub(super) fn snapshot_deadline(&self) -> u64 {
         match u64::from(self.config.snapshot_patience) {
             0 => u64::MAX,
-            timeouts => self.ticks + timeouts * u64::from(self.config.election_ticks),
+            timeouts => self.after_timeouts(timeouts),
         }
     }
 
