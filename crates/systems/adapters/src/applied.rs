@@ -114,7 +114,7 @@ impl AppliedState {
         self.index as usize
     }
 
-    pub(crate) fn view(&self) -> NodeStatus {
+    pub(crate) fn status(&self) -> NodeStatus {
         let digest = self.machine.digest();
         let AppliedState { role, term, index, .. } = *self;
         let [commit, applied, last_index] = [index; 3];

@@ -29,9 +29,9 @@ impl<V: Copy> AdapterConfig<V> {
         AdapterConfig { variant, settings: settings.portable, read_mode: settings.read_mode }
     }
 
-    /// Returns the configuration after a restart with `setup`.
-    pub(crate) fn with(mut self, setup: &ConfigOverrides) -> Self {
-        setup.apply(&mut self.settings);
+    /// Returns the configuration after a restart with `overrides`.
+    pub(crate) fn with(mut self, overrides: &ConfigOverrides) -> Self {
+        overrides.apply(&mut self.settings);
         self
     }
 

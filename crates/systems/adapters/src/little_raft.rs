@@ -62,7 +62,7 @@ pub(crate) struct Node {
     store: Arc<Mutex<Store>>,
     /// The channels that notify the library of new messages (index 0) and new proposals (index 1).
     signals: [crossbeam_channel::Sender<()>; 2],
-    heard: [crossbeam_channel::Receiver<()>; 2],
+    receivers: [crossbeam_channel::Receiver<()>; 2],
     random: Box<dyn Random>,
     applied: AppliedState,
 }
@@ -86,8 +86,8 @@ impl System for Node {
         }
     }
 
-    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
-        config.with(setup)
+    fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
+        config.with(overrides)
     }
 
     fn boot(
@@ -100,8 +100,8 @@ impl System for Node {
         };
         let peers = voters.iter().filter(|peer| *peer != boot.id).map(|peer| peer as usize);
         let (network, store) = (Arc::default(), Arc::default());
-        let (messages, messages_heard) = crossbeam_channel::unbounded();
-        let (proposals, proposals_heard) = crossbeam_channel::unbounded();
+        let (messages, message_receiver) = crossbeam_channel::unbounded();
+        let (proposals, proposal_receiver) = crossbeam_channel::unbounded();
         let raft = Replica::new(
             boot.id as usize,
             peers.collect(),
@@ -121,7 +121,7 @@ impl System for Node {
             network,
             store,
             signals: [messages, proposals],
-            heard: [messages_heard, proposals_heard],
+            receivers: [message_receiver, proposal_receiver],
             random: boot.random,
             applied,
         };
@@ -130,16 +130,16 @@ impl System for Node {
     }
 
     fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
-        let leads = self.status().role == Role::Leader;
+        let is_leader = self.status().role == Role::Leader;
         // Incoming messages and requests must not postpone a leader's heartbeat.
-        let keeps_timer = leads && !matches!(input, Input::Timer(_));
+        let keeps_timer = is_leader && !matches!(input, Input::Timer(_));
         match input {
-            Input::Timer(_) => self.turn(leads.then_some(1), effects),
+            Input::Timer(_) => self.turn(is_leader.then_some(1), effects),
             Input::Message { message, .. } => {
                 lock(&self.network).inbox.push(message);
                 self.turn(Some(0), effects);
             }
-            Input::Request { id, .. } if !leads => {
+            Input::Request { id, .. } if !is_leader => {
                 let hint = lock(&self.network).leader.unwrap_or(0) as u64;
                 return effects.reply(id, Reply::Failed(Refusal::NotLeader { hint }));
             }
@@ -159,7 +159,7 @@ impl System for Node {
     }
 
     fn status(&self) -> NodeStatus {
-        NodeStatus { voters: self.voters, ..self.applied.view() }
+        NodeStatus { voters: self.voters, ..self.applied.status() }
     }
 
     fn summary(message: &Packet) -> MessageSummary {
@@ -187,15 +187,15 @@ impl Node {
             self.signals[signal].send(()).expect("the node owns the receiver");
         }
         lock(&self.network).turns.set(1);
-        let [messages, proposals] = self.heard.clone();
+        let [messages, proposals] = self.receivers.clone();
         self.raft.start(messages, proposals);
         let (mut network, mut term) = (lock(&self.network), self.status().term);
         for (to, message) in std::mem::take(&mut network.outbox) {
             term = Self::summary(&message).term;
             effects.send(to as u64, message);
         }
-        let leads = network.leader == Some(self.id as usize);
-        let role = if leads { Role::Leader } else { Role::Follower };
+        let is_leader = network.leader == Some(self.id as usize);
+        let role = if is_leader { Role::Leader } else { Role::Follower };
         drop(network);
         self.applied.set_role(role, term, effects);
         self.apply(effects);

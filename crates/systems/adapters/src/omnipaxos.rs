@@ -48,7 +48,7 @@ pub(crate) struct Node {
     /// The current instance, or `None` if this node isn't a member of it.
     paxos: Option<OmniPaxos<Proposal, SharedStorage>>,
     storage: SharedStorage,
-    journal: Wal,
+    wal: Wal,
     records: u64,
     applied: AppliedState,
     /// The target voters and the request ID of a pending membership change.
@@ -77,8 +77,8 @@ impl System for Node {
         Contract { link, capabilities, settings, min_voters: 2, ..Replica::CONTRACT }
     }
 
-    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
-        config.with(setup)
+    fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
+        config.with(overrides)
     }
 
     fn boot(
@@ -88,7 +88,7 @@ impl System for Node {
     ) -> Result<Self, Halt> {
         HAS_SNAPSHOTS.set(config.variant);
         let settings = config.settings;
-        let (journal, durable) = Wal::open(effects)?;
+        let (wal, durable) = Wal::open(effects)?;
         if durable.is_none() && boot.has_prior_state {
             let detail = "the disk is empty, but this node has run before".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
@@ -111,7 +111,7 @@ impl System for Node {
             origin,
             paxos: None,
             storage: held,
-            journal,
+            wal,
             records,
             applied,
             change: None,
@@ -153,7 +153,7 @@ impl System for Node {
     }
 
     fn status(&self) -> NodeStatus {
-        NodeStatus { voters: self.voters(), ..self.applied.view() }
+        NodeStatus { voters: self.voters(), ..self.applied.status() }
     }
 
     fn summary(_: &Packet) -> MessageSummary {
@@ -186,8 +186,8 @@ impl Node {
         if let Some(data) = self.storage.0.borrow_mut().record() {
             self.records += 1;
             let record = WalEntry { term: 0, kind: EntryKind::Command, data };
-            self.journal.write_entries(self.records, &[record], effects);
-            self.journal.sync(effects);
+            self.wal.write_entries(self.records, &[record], effects);
+            self.wal.sync(effects);
         }
         let mut messages = Vec::new();
         paxos.take_outgoing_messages(&mut messages);
@@ -198,8 +198,8 @@ impl Node {
         // their order.
         let ballot = paxos.get_promise();
         let term = (self.origin.term * 100_000 + u64::from(ballot.n)) * 100 + ballot.pid;
-        let leads = paxos.get_current_leader() == Some((self.id, true));
-        self.applied.set_role(if leads { Role::Leader } else { Role::Follower }, term, effects);
+        let is_leader = paxos.get_current_leader() == Some((self.id, true));
+        self.applied.set_role(if is_leader { Role::Leader } else { Role::Follower }, term, effects);
         let done = self.applied.len() - self.origin.index as usize;
         let since_snapshot = done.saturating_sub(paxos.get_compacted_idx()) as u64;
         if HAS_SNAPSHOTS.get() && is_snapshot_due(&self.settings, since_snapshot) {
@@ -241,7 +241,7 @@ impl Node {
             return;
         }
         let now = DurableState { snapshot: origin.clone(), ..DurableState::default() };
-        self.journal = Wal::rewrite(&now, effects);
+        self.wal = Wal::rewrite(&now, effects);
         self.applied.set_role(Role::Follower, self.status().term, effects);
         self.applied.install(&origin, effects);
         (self.records, self.origin, self.storage) =

@@ -94,8 +94,8 @@ impl AsyncSystem for Openraft {
         Contract { link, capabilities, settings, ..squall_kit::Replica::CONTRACT }
     }
 
-    fn configured(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
-        config.with(setup)
+    fn configured(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
+        config.with(overrides)
     }
 
     async fn run(config: Self::Config, host: Host<Message>) -> Halt {

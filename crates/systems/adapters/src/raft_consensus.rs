@@ -61,8 +61,8 @@ impl System for Node {
         Contract { link: LinkContract::STREAMS, settings, ..Replica::CONTRACT }
     }
 
-    fn apply_overrides(config: &AdapterConfig, setup: &ConfigOverrides) -> AdapterConfig {
-        config.with(setup)
+    fn apply_overrides(config: &AdapterConfig, overrides: &ConfigOverrides) -> AdapterConfig {
+        config.with(overrides)
     }
 
     fn boot(
@@ -72,16 +72,16 @@ impl System for Node {
     ) -> Result<Self, Halt> {
         let (replica, durable) = Replica::open(&mut boot, effects)?;
         let durable = durable.unwrap_or_default();
-        let held = SharedStorage(Rc::new(RefCell::new((durable.log.len(), durable))));
+        let stored = SharedStorage(Rc::new(RefCell::new((durable.log.len(), durable))));
         let (machine, applied) = ChannelStateMachine::new();
         let peers = replica.membership().voters.iter().filter(|peer| *peer != boot.id);
         let peers = peers.map(ServerId).collect();
-        let raft = Consensus::new(ServerId(boot.id), peers, held.clone(), machine);
+        let raft = Consensus::new(ServerId(boot.id), peers, stored.clone(), machine);
         let raft = raft.map_err(|error| Halt::library(&error))?;
         let (deadlines, settings) = (BTreeMap::new(), config.settings);
         let mut node = Node {
             raft,
-            storage: held,
+            storage: stored,
             applied,
             deadlines,
             replica,
@@ -182,16 +182,16 @@ impl Node {
             ConsensusState::Candidate => Role::Candidate,
             ConsensusState::Follower => Role::Follower,
         };
-        let (kept, held) = &mut *self.storage.0.borrow_mut();
+        let (kept, stored) = &mut *self.storage.0.borrow_mut();
         // The library often rewrites entries that the log already has, so skip those.
         let is_same = |kept: &usize| {
-            let entry = held.log.get(*kept).map(WalEntry::fingerprint);
+            let entry = stored.log.get(*kept).map(WalEntry::fingerprint);
             entry.is_some() && self.replica.entry(*kept as u64 + 1) == entry
         };
         *kept = (*kept..).find(|kept| !is_same(kept)).expect("the log is finite");
-        let raft_state = RaftState { role, term: held.term, vote: held.vote, leader: 0 };
-        self.replica.save(raft_state, *kept as u64, held.log[*kept..].to_vec(), effects);
-        *kept = held.log.len();
+        let raft_state = RaftState { role, term: stored.term, vote: stored.vote, leader: 0 };
+        self.replica.save(raft_state, *kept as u64, stored.log[*kept..].to_vec(), effects);
+        *kept = stored.log.len();
         for (to, message) in actions.messages {
             effects.send(to, message);
         }
@@ -250,8 +250,8 @@ impl Log for SharedStorage {
     }
 
     fn set_current_term(&mut self, term: Term) -> Result<(), Error> {
-        let held = &mut self.0.borrow_mut().1;
-        (held.term, held.vote) = (term.0, 0);
+        let stored = &mut self.0.borrow_mut().1;
+        (stored.term, stored.vote) = (term.0, 0);
         Ok(())
     }
 
@@ -278,8 +278,8 @@ impl Log for SharedStorage {
     }
 
     fn entry<W: Write>(&self, index: LogIndex, buffer: Option<W>) -> Result<Term, Error> {
-        let held = self.0.borrow();
-        let entry = held.1.log.get(index.0 as usize - 1).ok_or(Error::BadIndex)?;
+        let stored = self.0.borrow();
+        let entry = stored.1.log.get(index.0 as usize - 1).ok_or(Error::BadIndex)?;
         buffer.map_or(Ok(()), |mut buffer| buffer.write_all(&entry.data))?;
         Ok(Term(entry.term))
     }

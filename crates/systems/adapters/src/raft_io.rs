@@ -46,8 +46,8 @@ impl System for Node {
         Contract { capabilities, settings, ..Replica::CONTRACT }
     }
 
-    fn apply_overrides(config: &AdapterConfig, setup: &ConfigOverrides) -> AdapterConfig {
-        config.with(setup)
+    fn apply_overrides(config: &AdapterConfig, overrides: &ConfigOverrides) -> AdapterConfig {
+        config.with(overrides)
     }
 
     fn boot(
@@ -205,8 +205,8 @@ impl Node {
         if wants_snapshot {
             let (index, data) = (self.raft.commit_index(), self.replica.snapshot_data().into());
             self.step(Event::Snapshot { index, data }, effects);
-            let held = self.raft.log().snapshot().expect("a snapshot was just taken");
-            self.replica.take_snapshot(bytes(&held.config), effects);
+            let stored = self.raft.log().snapshot().expect("a snapshot was just taken");
+            self.replica.take_snapshot(bytes(&stored.config), effects);
         }
     }
 
@@ -227,7 +227,7 @@ impl Node {
     fn entries(&self, after: u64) -> Vec<WalEntry> {
         let log = self.raft.log();
         let base = log.snapshot_index();
-        let mut members = bytes(&log.snapshot().map(|held| held.config).unwrap_or_default());
+        let mut members = bytes(&log.snapshot().map(|stored| stored.config).unwrap_or_default());
         let stored = |LogEntry { term, kind, command, .. }: LogEntry| {
             let data = Bytes::from(command);
             let kind = match kind {

@@ -96,8 +96,8 @@ impl System for Node {
         Contract { capabilities, settings, ..Replica::CONTRACT }
     }
 
-    fn apply_overrides(config: &Self::Config, setup: &ConfigOverrides) -> Self::Config {
-        config.with(setup)
+    fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
+        config.with(overrides)
     }
 
     fn boot(
@@ -121,7 +121,7 @@ impl System for Node {
         let raft = RawNode::new(&config, storage, &Logger::root(Discard, o!()));
         let raft = raft.map_err(|error| Halt::library(&error))?;
         effects.set_timer(TICK, settings.tick, true);
-        let (random, saving) = (boot.random, VecDeque::new());
+        let (random, unpersisted) = (boot.random, VecDeque::new());
         let mut node = Node {
             mode,
             settings,
@@ -130,7 +130,7 @@ impl System for Node {
             random,
             timeout: 0,
             ticks_since_removal: 0,
-            unpersisted: saving,
+            unpersisted: unpersisted,
         };
         node.report_snapshot_membership(effects);
         node.learn_commit(effects);
@@ -236,8 +236,8 @@ impl Node {
         if !self.is_leader() {
             let raft = &self.raft.raft;
             // A learner that doesn't know it was removed would remember its last leader forever.
-            let is_heard = raft.election_elapsed <= raft.election_timeout();
-            let hint = if is_heard { raft.leader_id } else { 0 };
+            let has_recent_leader = raft.election_elapsed <= raft.election_timeout();
+            let hint = if has_recent_leader { raft.leader_id } else { 0 };
             return Err(Refusal::NotLeader { hint });
         }
         match request {

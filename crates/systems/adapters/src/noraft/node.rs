@@ -34,7 +34,7 @@ pub(crate) struct Node {
     settings: PortableSettings,
     random: Box<dyn Random>,
     /// The term and sender of the most recent AppendEntries call.
-    heard: (u64, u64),
+    last_leader: (u64, u64),
 }
 
 impl System for Node {
@@ -48,8 +48,8 @@ impl System for Node {
         Contract { link, capabilities, settings: BASIC_RAFT, ..Replica::CONTRACT }
     }
 
-    fn apply_overrides(config: &AdapterConfig, setup: &ConfigOverrides) -> AdapterConfig {
-        config.with(setup)
+    fn apply_overrides(config: &AdapterConfig, overrides: &ConfigOverrides) -> AdapterConfig {
+        config.with(overrides)
     }
 
     fn boot(
@@ -82,7 +82,7 @@ impl System for Node {
             (None, _) => library::Node::start(id),
         };
         let settings = config.settings;
-        let mut node = Node { raft, replica, settings, random: boot.random, heard: (0, 0) };
+        let mut node = Node { raft, replica, settings, random: boot.random, last_leader: (0, 0) };
         node.process_actions(&[], effects);
         Ok(node)
     }
@@ -92,7 +92,7 @@ impl System for Node {
             Input::Timer(_) => self.raft.handle_election_timeout(),
             Input::Message { message: Packet::Message(message, commands), .. } => {
                 if let Message::AppendEntriesCall { term, from, .. } = message {
-                    self.heard = self.heard.max((term.get(), from.get()));
+                    self.last_leader = self.last_leader.max((term.get(), from.get()));
                 }
                 return match super::step(&mut self.raft, &message) {
                     Ok(()) => self.process_actions(&commands, effects),
@@ -299,7 +299,7 @@ impl Node {
         };
         // Version 0.7 overwrites the vote with the leader's ID. Don't report that as a second vote.
         let (term, before) = (self.raft.current_term().get(), self.status());
-        let is_kept = (term, vote) == self.heard && before.term == term && before.vote != 0;
+        let is_kept = (term, vote) == self.last_leader && before.term == term && before.vote != 0;
         RaftState { role, term, vote: if is_kept { before.vote } else { vote }, leader }
     }
 }

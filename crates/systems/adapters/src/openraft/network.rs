@@ -79,20 +79,20 @@ impl Network {
             reject: !is_ok,
             ..MessageSummary::new(kind, term)
         };
-        let answer = match kind {
+        let response = match kind {
             MessageKind::Vote => {
-                let answer = raft.vote(message.body()).await;
-                let is_ok = answer.as_ref().is_ok_and(|answer| answer.vote_granted);
-                Message::new(call, summary(MessageKind::VoteResponse, is_ok), answer)
+                let response = raft.vote(message.body()).await;
+                let is_ok = response.as_ref().is_ok_and(|response| response.vote_granted);
+                Message::new(call, summary(MessageKind::VoteResponse, is_ok), response)
             }
             MessageKind::Append => {
-                let answer = raft.append_entries(message.body()).await;
-                let is_ok = answer.as_ref().is_ok_and(AppendEntriesResponse::is_success);
-                Message::new(call, summary(MessageKind::AppendResponse, is_ok), answer)
+                let response = raft.append_entries(message.body()).await;
+                let is_ok = response.as_ref().is_ok_and(AppendEntriesResponse::is_success);
+                Message::new(call, summary(MessageKind::AppendResponse, is_ok), response)
             }
             MessageKind::Snapshot => {
-                let answer = raft.install_snapshot(message.body()).await;
-                Message::new(call, summary(MessageKind::Other, answer.is_ok()), answer)
+                let response = raft.install_snapshot(message.body()).await;
+                Message::new(call, summary(MessageKind::Other, response.is_ok()), response)
             }
             _ => {
                 if let Some(caller) = self.callers.borrow_mut().remove(&(from, call)) {
@@ -101,7 +101,7 @@ impl Network {
                 return;
             }
         };
-        self.store.host.send(from, answer);
+        self.store.host.send(from, response);
     }
 
     async fn call<T: Any, E>(&self, summary: MessageSummary, request: impl Any) -> RpcResult<T, E>
@@ -109,12 +109,12 @@ impl Network {
         E: Any + std::error::Error,
     {
         let call = self.next.replace(self.next.get() + 1);
-        let (caller, answer) = oneshot::channel();
+        let (caller, response) = oneshot::channel();
         self.callers.borrow_mut().insert((self.peer, call), caller);
         self.store.host.send(self.peer, Message::new(call, summary, request));
         let broken = |_| Unreachable::from(AnyError::error("the connection broke"));
-        let answer: Result<T, RaftError<NodeId, E>> = answer.await.map_err(broken)?.body();
-        answer.map_err(|error| RemoteError::new(self.peer, error).into())
+        let response: Result<T, RaftError<NodeId, E>> = response.await.map_err(broken)?.body();
+        response.map_err(|error| RemoteError::new(self.peer, error).into())
     }
 }
 

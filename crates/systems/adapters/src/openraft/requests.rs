@@ -40,9 +40,9 @@ impl Handler {
     }
 
     async fn dispatch(&self, request: Request) -> Result<Reply, Reply> {
-        let view = self.store.state().view(self.store.host.id());
+        let status = self.store.state().status(self.store.host.id());
         match request {
-            _ if view.role != Role::Leader => Err(not_leader(Some(view.leader))),
+            _ if status.role != Role::Leader => Err(not_leader(Some(status.leader))),
             Request::Op { op, read: ReadMode::ReadIndex, .. } if op.is_read() => {
                 self.read(op.key()).await
             }
@@ -136,10 +136,12 @@ impl Handler {
 pub(super) async fn leave_joint(raft: Raft, store: Store) {
     loop {
         sleep(Duration::from_millis(100)).await;
-        let view = store.state().view(store.host.id());
-        let is_due = view.role == Role::Leader && !view.outgoing.is_empty();
+        let status = store.state().status(store.host.id());
+        let is_due = status.role == Role::Leader && !status.outgoing.is_empty();
         if is_due && let Ok(_guard) = store.change.try_lock() {
-            drop(timeout(REQUEST_TIMEOUT, raft.change_membership(view.voters.iter(), true)).await);
+            drop(
+                timeout(REQUEST_TIMEOUT, raft.change_membership(status.voters.iter(), true)).await,
+            );
         }
     }
 }

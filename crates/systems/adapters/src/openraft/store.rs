@@ -72,7 +72,7 @@ pub(crate) struct Store {
 }
 
 pub(super) struct State {
-    pub(super) journal: Wal,
+    pub(super) wal: Wal,
     /// The term, vote and log. Its snapshot field only marks where the log starts, and has no data.
     pub(super) log: DurableState,
     pub(super) machine: ReplicatedState,
@@ -89,13 +89,13 @@ pub(super) struct State {
 impl Store {
     /// Recovers the store from disk.
     pub(super) fn open(host: &Host<Message>, workarounds: Workarounds) -> Result<Store, Halt> {
-        let (journal, log) = Wal::open(host.effects())?;
+        let (wal, log) = Wal::open(host.effects())?;
         if log.is_none() && host.has_prior_state() {
             let detail = "the disk is empty, but this node has run before".to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
         let mut state = State {
-            journal,
+            wal,
             log: log.unwrap_or_default(),
             machine: ReplicatedState::new(SESSIONS_MAX),
             applied: None,
@@ -110,8 +110,8 @@ impl Store {
         let (progress, change, state) = (Rc::default(), Rc::default(), Rc::new(state.into()));
         let store = Store { host: host.clone(), workarounds, progress, change, state };
         store.report_recovery();
-        let shown = Rc::clone(&store.state);
-        host.show_entries(move |index| shown.borrow().entry(index));
+        let shared = Rc::clone(&store.state);
+        host.show_entries(move |index| shared.borrow().entry(index));
         store.publish_status();
         Ok(store)
     }
@@ -140,12 +140,12 @@ impl Store {
 
     /// Publishes the node's current status to the simulator.
     pub(super) fn publish_status(&self) {
-        let view = self.state().view(self.host.id());
-        self.host.set_status(view);
+        let status = self.state().status(self.host.id());
+        self.host.set_status(status);
     }
 
     pub(super) fn report_role(&self) {
-        let NodeStatus { role, term, leader, .. } = self.state().view(self.host.id());
+        let NodeStatus { role, term, leader, .. } = self.state().status(self.host.id());
         self.host.emit(RaftEvent::Role { role, term, leader });
         self.publish_status();
     }
@@ -177,7 +177,7 @@ impl Store {
 
     fn report_recovery(&self) {
         let state = self.state();
-        let NodeStatus { term, vote, commit, applied, digest, .. } = state.view(self.host.id());
+        let NodeStatus { term, vote, commit, applied, digest, .. } = state.status(self.host.id());
         // A snapshot from the leader that is ahead of the log replaces the whole log, which the
         // library purges next.
         let (base, base_term) = match applied > state.last_index() {
@@ -202,9 +202,9 @@ impl Store {
     async fn write(&self, push: impl FnOnce(&mut Wal, &Effects<Message>)) -> Result<(), Failure> {
         self.publish_status();
         self.save(|effects| {
-            let journal = &mut self.state().journal;
-            push(journal, effects);
-            journal.sync(effects);
+            let wal = &mut self.state().wal;
+            push(wal, effects);
+            wal.sync(effects);
         })
         .await?;
         let state = self.state();
@@ -217,7 +217,7 @@ impl Store {
     /// Saves a snapshot durably. Returns `false` without saving if a newer one already exists.
     async fn save_snapshot(&self, snapshot: Snapshot) -> Result<bool, Failure> {
         let last = |of: &Snapshot| of.meta.last_log_id;
-        if self.state().snapshot.as_ref().is_some_and(|held| last(held) > last(&snapshot)) {
+        if self.state().snapshot.as_ref().is_some_and(|stored| last(stored) > last(&snapshot)) {
             return Ok(false);
         }
         self.state().snapshot = Some(snapshot.clone());
@@ -283,7 +283,7 @@ impl State {
         self.log.log.get(usize::try_from(offset).ok()?).map(squall_kit::WalEntry::fingerprint)
     }
 
-    pub(super) fn view(&self, id: NodeId) -> NodeStatus {
+    pub(super) fn status(&self, id: NodeId) -> NodeStatus {
         let Vote { leader_id, committed } = self.vote();
         let is_used = self.abandoned_vote != Some(self.vote());
         let squall_kit::ClusterConfig { voters, outgoing, learners } = self.current_config.1;
@@ -389,7 +389,7 @@ impl RaftLogStorage<Types> for Store {
             self.host.emit(RaftEvent::Vote { term, candidate: node });
         }
         self.report_role();
-        self.write(|journal, effects| journal.write_vote(term, kind, effects)).await
+        self.write(|wal, effects| wal.write_vote(term, kind, effects)).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote<NodeId>>, Failure> {
@@ -401,7 +401,7 @@ impl RaftLogStorage<Types> for Store {
     /// restarted leader serves reads that miss acknowledged writes.
     async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> Result<(), Failure> {
         let index = index(committed);
-        self.write(|journal, effects| journal.write_commit(index, effects)).await?;
+        self.write(|wal, effects| wal.write_commit(index, effects)).await?;
         // Report the commit only now, because no client can observe it earlier.
         self.state().log.commit = index;
         self.host.emit(RaftEvent::Commit { index });
@@ -422,10 +422,10 @@ impl RaftLogStorage<Types> for Store {
     ) -> Result<(), Failure> {
         let first = self.state().last_index() + 1;
         let entries = (first..).zip(entries).map(|(next, entry)| {
-            let given = index(Some(entry.log_id));
-            if given != next {
+            let actual = index(Some(entry.log_id));
+            if actual != next {
                 let detail =
-                    format!("the library appended entry {given}, but the next index is {next}");
+                    format!("the library appended entry {actual}, but the next index is {next}");
                 self.host.effects().halt(Halt { reason: HaltReason::Inconsistent, detail });
             }
             to_disk(&entry)
@@ -433,7 +433,7 @@ impl RaftLogStorage<Types> for Store {
         let entries: Vec<_> = entries.collect();
         self.state().log.log.extend(entries.iter().cloned());
         self.report_entries(first - 1);
-        self.write(|journal, effects| journal.write_entries(first, &entries, effects)).await?;
+        self.write(|wal, effects| wal.write_entries(first, &entries, effects)).await?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
@@ -444,7 +444,7 @@ impl RaftLogStorage<Types> for Store {
         let kept = from - self.state().log.snapshot.index - 1;
         self.state().log.log.truncate(kept as usize);
         self.report_membership(0);
-        self.write(|journal, effects| journal.write_entries(from, &[], effects)).await
+        self.write(|wal, effects| wal.write_entries(from, &[], effects)).await
     }
 
     async fn purge(&mut self, upto: LogId<NodeId>) -> Result<(), Failure> {
@@ -454,8 +454,8 @@ impl RaftLogStorage<Types> for Store {
         }
         {
             let state = &mut *self.state();
-            let gone = (last - state.log.snapshot.index).min(state.log.log.len() as u64);
-            state.log.log.drain(..gone as usize);
+            let purged = (last - state.log.snapshot.index).min(state.log.log.len() as u64);
+            state.log.log.drain(..purged as usize);
             state.log.snapshot =
                 squall_kit::Snapshot { index: last, term, ..squall_kit::Snapshot::default() };
         }
@@ -463,7 +463,7 @@ impl RaftLogStorage<Types> for Store {
         self.publish_status();
         self.save(|effects| {
             let state = &mut *self.state();
-            state.journal = Wal::rewrite(&state.log, effects);
+            state.wal = Wal::rewrite(&state.log, effects);
         })
         .await
     }

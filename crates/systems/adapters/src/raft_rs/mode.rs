@@ -93,7 +93,7 @@ impl DriverMode {
         // With such a large range, the library's own random timeout practically never equals the
         // adapter's, so the adapter can detect each new one and replace it.
         let max_election_tick = usize::MAX / 2;
-        let usual = Config {
+        let base = Config {
             id,
             applied,
             max_election_tick,
@@ -104,11 +104,11 @@ impl DriverMode {
             ..Config::default()
         };
         match self {
-            DriverMode::AllWorkarounds | DriverMode::Without(_) | DriverMode::AsDocumented => usual,
-            DriverMode::Async | DriverMode::GroupCommit => usual,
-            DriverMode::Leases => Config { read_only_option: ReadOnlyOption::LeaseBased, ..usual },
+            DriverMode::AllWorkarounds | DriverMode::Without(_) | DriverMode::AsDocumented => base,
+            DriverMode::Async | DriverMode::GroupCommit => base,
+            DriverMode::Leases => Config { read_only_option: ReadOnlyOption::LeaseBased, ..base },
             DriverMode::BatchAppend => {
-                Config { batch_append: true, max_size_per_msg: 1 << 20, ..usual }
+                Config { batch_append: true, max_size_per_msg: 1 << 20, ..base }
             }
             DriverMode::RandomOptions => Config {
                 skip_bcast_commit: random.below(2) == 0,
@@ -116,7 +116,7 @@ impl DriverMode {
                 max_inflight_msgs: [1, 2, 256][random.below(3) as usize],
                 max_size_per_msg: [0, 200, 1 << 20][random.below(3) as usize],
                 max_committed_size_per_ready: [0, 200, raft::NO_LIMIT][random.below(3) as usize],
-                ..usual
+                ..base
             },
         }
     }

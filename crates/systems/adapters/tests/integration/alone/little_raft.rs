@@ -122,10 +122,10 @@ fn run_with(
         Duration::MAX,
         (timeout, timeout),
     );
-    let (signal, heard) = crossbeam_channel::unbounded();
+    let (signal, receiver) = crossbeam_channel::unbounded();
     for turn in turns {
         network.lock().unwrap().inbox.extend(turn.inspect(|_| signal.send(()).unwrap()));
-        node.start(heard.clone(), crossbeam_channel::never());
+        node.start(receiver.clone(), crossbeam_channel::never());
     }
     (std::mem::take(&mut network.lock().unwrap()), store.lock().unwrap().0.clone())
 }

@@ -14,7 +14,7 @@ use raft_consensus::{Consensus, Log, LogIndex, ServerId, Term};
 /// Node 1 of a three-node cluster.
 struct Node {
     raft: Consensus<MemLog, ChannelStateMachine>,
-    asked: CollectHandler,
+    handler: CollectHandler,
     applied: Receiver<Vec<u8>>,
 }
 
@@ -29,18 +29,18 @@ impl Node {
         let (machine, applied) = ChannelStateMachine::new();
         let peers = vec![ServerId(2), ServerId(3)];
         let raft = Consensus::new(ServerId(1), peers, log, machine).unwrap();
-        Node { raft, asked: CollectHandler::new(), applied }
+        Node { raft, handler: CollectHandler::new(), applied }
     }
 
     fn elect(&mut self) {
-        self.raft.apply_timeout(&mut self.asked, ConsensusTimeout::Election).unwrap();
+        self.raft.apply_timeout(&mut self.handler, ConsensusTimeout::Election).unwrap();
     }
 
     /// Delivers a message, and returns the node's replies to the sender.
     fn deliver(&mut self, from: u64, message: impl Into<PeerMessage>) -> Vec<PeerMessage> {
-        self.asked.clear();
-        self.raft.apply_peer_message(&mut self.asked, ServerId(from), message.into()).unwrap();
-        self.asked.peer_messages.remove(&ServerId(from)).unwrap_or_default()
+        self.handler.clear();
+        self.raft.apply_peer_message(&mut self.handler, ServerId(from), message.into()).unwrap();
+        self.handler.peer_messages.remove(&ServerId(from)).unwrap_or_default()
     }
 }
 
@@ -60,8 +60,8 @@ fn leader_commits_entry_from_earlier_term() {
 #[test]
 fn follower_acknowledges_unmatched_entries() {
     let mut node = Node::with_log(&[1]);
-    let answer = node.deliver(2, heartbeat(2, 0));
-    assert_eq!(answer, [AppendEntriesResponse::Success(Term(2), LogIndex(1)).into()]);
+    let response = node.deliver(2, heartbeat(2, 0));
+    assert_eq!(response, [AppendEntriesResponse::Success(Term(2), LogIndex(1)).into()]);
 }
 
 /// A node must vote at most once per term (*Raft §5.2*).
@@ -71,8 +71,8 @@ fn former_candidate_votes_twice_in_one_term() {
     node.elect();
     node.deliver(2, heartbeat(1, 0));
     let (term, last_log_index, last_log_term) = (Term(1), LogIndex(0), Term(0));
-    let answer = node.deliver(3, RequestVoteRequest { term, last_log_index, last_log_term });
-    assert_eq!(answer, [RequestVoteResponse::Granted(Term(1)).into()]);
+    let response = node.deliver(3, RequestVoteRequest { term, last_log_index, last_log_term });
+    assert_eq!(response, [RequestVoteResponse::Granted(Term(1)).into()]);
 }
 
 /// The log with the later last term is more up to date, regardless of length (*Raft §5.4.1*).
@@ -83,8 +83,8 @@ fn longer_and_newer_logs_reject_each_other() {
         let (last_log_index, last_log_term) =
             (LogIndex(candidate.len() as u64), Term(candidate[0]));
         let request = RequestVoteRequest { term: Term(3), last_log_index, last_log_term };
-        let answer = Node::with_log(voter).deliver(2, request);
-        assert_eq!(answer, [RequestVoteResponse::InconsistentLog(Term(3)).into()]);
+        let response = Node::with_log(voter).deliver(2, request);
+        assert_eq!(response, [RequestVoteResponse::InconsistentLog(Term(3)).into()]);
     }
 }
 
@@ -103,8 +103,8 @@ fn single_node_panics_after_restart() {
 #[test]
 fn heartbeat_does_not_advance_commit_index() {
     let mut node = Node::with_log(&[1]);
-    let answer = node.deliver(2, heartbeat(1, 1));
-    assert_eq!(answer, [AppendEntriesResponse::Success(Term(1), LogIndex(1)).into()]);
+    let response = node.deliver(2, heartbeat(1, 1));
+    assert_eq!(response, [AppendEntriesResponse::Success(Term(1), LogIndex(1)).into()]);
     assert_eq!(node.applied.try_iter().count(), 0);
 }
 

@@ -79,8 +79,8 @@ fn tick(node: &mut Node, times: usize) {
 /// Delivers node 2's acknowledgment of the leader's entire log.
 fn acknowledge(node: &mut Node) {
     let index = node.raft.raft_log.last_index();
-    let answer = message(MessageType::MsgAppendResponse, 2, 1);
-    node.step(Message { index, ..answer }).unwrap();
+    let response = message(MessageType::MsgAppendResponse, 2, 1);
+    node.step(Message { index, ..response }).unwrap();
 }
 
 /// A server must reject a request from an old term and report its own term, so that the leader
@@ -147,8 +147,8 @@ fn batch_append_sends_noncontiguous_entries() {
     proceed(&mut node);
     // Node 3 acknowledges the entry, so the leader queues an empty append to tell node 2 about the
     // commit.
-    let answer = message(MessageType::MsgAppendResponse, 3, 1);
-    node.step(Message { index: held + 1, ..answer }).unwrap();
+    let response = message(MessageType::MsgAppendResponse, 3, 1);
+    node.step(Message { index: held + 1, ..response }).unwrap();
     // Node 2 missed the entry, and rejects it.
     let refusal = message(MessageType::MsgAppendResponse, 2, 1);
     let refusal = Message { index: held + 1, reject: true, reject_hint: held, ..refusal };
@@ -167,16 +167,16 @@ fn duplicate_read_index_confirms_later_reads() {
     let entry = Entry { data: name(b"old").into(), ..Entry::default() };
     let request = message(MessageType::MsgReadIndex, 2, 0);
     let request = Message { entries: vec![entry].into(), ..request };
-    let answer = message(MessageType::MsgHeartbeatResponse, 2, 1);
-    let answer = Message { context: name(b"old").into(), ..answer };
-    for message in [&request, &answer] {
+    let response = message(MessageType::MsgHeartbeatResponse, 2, 1);
+    let response = Message { context: name(b"old").into(), ..response };
+    for message in [&request, &response] {
         node.step(message.clone()).unwrap();
     }
     proceed(&mut node);
     // The heartbeats for this read are lost.
     node.read_index(name(b"new"));
     assert!(proceed(&mut node).len() == 2 && !node.has_ready());
-    for message in [request, answer] {
+    for message in [request, response] {
         node.step(message).unwrap();
     }
     let ready = node.ready();
