@@ -1,4 +1,5 @@
-//! The systems under test that this binary knows, and which of them a scenario means.
+//! The registry of systems under test in this binary, and the lookup of the system that a scenario
+//! selects.
 
 use std::borrow::Cow;
 use std::io;
@@ -17,7 +18,7 @@ use crate::{InjectedBug, Sut, demo};
 
 mod behind_pipes;
 
-/// What a binary is called that does not know its name.
+/// The command name to print if the name of the executable is unknown.
 const COMMAND: &str = "squall";
 
 /// The demo system, which every binary includes as the default canary of a sweep.
@@ -28,20 +29,20 @@ pub(crate) fn declared_options() -> &'static [OptionSpec] {
     contract(&Scenario::default()).settings.options
 }
 
-/// Set once, first of all: which systems a binary tests is as fixed as its version.
+/// The registered systems. `main` sets them once, before any command runs.
 static PROGRAMS: OnceLock<Vec<Sut>> = OnceLock::new();
 
 pub(crate) fn set(programs: Vec<Sut>) {
-    assert!(!programs.is_empty(), "there is a system to test");
-    for (place, program) in programs.iter().enumerate() {
-        let is_new = programs[..place].iter().all(|other| other.name() != program.name());
-        assert!(is_new, "two systems are called {}", program.name());
+    assert!(!programs.is_empty(), "at least one system must be registered");
+    for (index, program) in programs.iter().enumerate() {
+        let is_new = programs[..index].iter().all(|other| other.name() != program.name());
+        assert!(is_new, "two systems have the name `{}`", program.name());
     }
-    assert!(PROGRAMS.set(programs).is_ok(), "the systems of a binary are set once");
+    assert!(PROGRAMS.set(programs).is_ok(), "systems can only be registered once");
 }
 
 fn all() -> &'static [Sut] {
-    PROGRAMS.get().expect("main begins with the systems")
+    PROGRAMS.get().expect("`main` registers the systems first")
 }
 
 /// Returns the system that is tested unless `--sut` selects another.
@@ -69,8 +70,7 @@ pub(crate) fn injected_bugs() -> impl Iterator<Item = (&'static InjectedBug, Str
     })
 }
 
-/// The system that a scenario means.
-/// Fails if there is none of this name.
+/// Returns the system that a scenario selects, or an error with a suggestion if there is none.
 fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
     let Some(name) = &scenario.sut else { return Ok(&all()[0]) };
     if let Some(command) = name.strip_prefix(behind_pipes::PREFIX) {
@@ -80,25 +80,26 @@ fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
         let names: Vec<&str> = all().iter().map(|program| program.name()).collect();
         let hint = match squall_trace::closest_match(name, &names) {
             Some(near) => format!("did you mean `{near}`?"),
-            None => format!("this program knows {}", names.join(", ")),
+            None => format!("available systems: {}", names.join(", ")),
         };
         format!("no system `{name}`; {hint}")
     })
 }
 
-/// As [`find`], for a scenario that was checked.
+/// Like [`find`], but panics unless the scenario has passed [`check`].
 pub(crate) fn of(scenario: &Scenario) -> &'static Sut {
-    find(scenario).expect("the scenario was checked")
+    find(scenario).expect("the scenario has been validated")
 }
 
-/// The name and version of each system; the first is tested by default.
+/// Returns the name and version of each system, starting with the default.
 pub(crate) fn names() -> impl Iterator<Item = (&'static str, &'static str)> {
     all().iter().map(|program| (program.name(), program.version()))
 }
 
-/// Makes a recorded scenario mean the system that was tested, also where that was the only one of
-/// its program.
-/// Fails if this program does not know it.
+/// Makes a recorded scenario select the system named `recorded`. A scenario omits `sut` if it ran
+/// on the default system of its binary, which may differ from the default of this one.
+///
+/// Returns an error if this binary doesn't have that system.
 pub(crate) fn select(scenario: &mut Scenario, recorded: &str) -> Result<(), String> {
     if scenario.sut.is_none() && all()[0].name() != recorded {
         scenario.sut = Some(recorded.to_owned());
@@ -107,57 +108,56 @@ pub(crate) fn select(scenario: &mut Scenario, recorded: &str) -> Result<(), Stri
     Ok(())
 }
 
-/// The options that the system has in a scenario, in its own words.
+/// Returns the system's configuration for a scenario as text, which is part of a sweep's identity.
 pub(crate) fn options(scenario: &Scenario) -> String {
     of(scenario).config_text(scenario)
 }
 
-/// What the system demands of its world in a scenario, and offers.
+/// Returns the contract of the system that a scenario selects.
 pub(crate) fn contract(scenario: &Scenario) -> Contract {
     of(scenario).contract(scenario)
 }
 
-/// The plan with as many voters as its system needs; the same run.
+/// Returns the plan with the voter count raised to the system's minimum. The resulting run is the
+/// same.
 pub(crate) fn founded(plan: &Plan) -> Cow<'_, Plan> {
     of(&plan.scenario).with_minimum_voters(plan)
 }
 
-/// Checks that a scenario means a system that there is, and that the flaw which it plants, if it
-/// does, is one that the system can have.
-/// Fails if there is no such system or flaw.
+/// Checks that the scenario selects a known system and is valid for it, including its injected bug.
 pub(crate) fn check(scenario: &Scenario) -> Result<(), CommandError> {
     let program = find(scenario).map_err(CommandError::bad_input)?;
     Ok(program.validate(scenario)?)
 }
 
-/// The flaw that a scenario plants, if it does.
+/// Returns the bug that a scenario injects, if any.
 pub(crate) fn flaw(scenario: &Scenario) -> Option<&'static InjectedBug> {
     of(scenario).injected_bug(scenario.flaw.as_ref()?).ok()
 }
 
-/// What people type to start this binary.
+/// Returns the name under which this binary was invoked, for printing commands.
 pub(crate) fn command() -> String {
     format::invoked_as().unwrap_or_else(|| COMMAND.to_owned())
 }
 
-/// The command that runs a seed again.
+/// Returns the command line that reproduces a run.
 pub(crate) fn reproduce(scenario: &str, seed: u64, overrides: &[(String, String)]) -> String {
     squall_sweep::text::run_command(&command(), scenario, seed, overrides)
 }
 
-/// The file that this process runs. On Linux not its path but the file itself, which may have been
-/// replaced by a newer build meanwhile.
+/// Returns the path of the running executable. On Linux, this is `/proc/self/exe`, which still
+/// refers to this build if a newer one has replaced the file.
 pub(crate) fn path() -> io::Result<PathBuf> {
     let itself = PathBuf::from("/proc/self/exe");
     if itself.exists() { Ok(itself) } else { std::env::current_exe() }
 }
 
-/// The same program once more, as a process of its own.
+/// Returns a command that starts another instance of this executable.
 pub(crate) fn again() -> io::Result<Command> {
     path().map(Command::new)
 }
 
-/// Runs a plan with the system that it means; every event is shown to `observer` as it happens.
+/// Runs a plan on the system that it selects, and passes each event to `observer`.
 pub(crate) fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
     of(&plan.scenario).run(plan, &mut |event| {
         progress::observe(event);

@@ -39,7 +39,7 @@ const LINE_MAX: usize = 67;
 pub(crate) enum Verification {
     /// The run was not repeated.
     Skipped,
-    /// It did.
+    /// A second run in a new process produced the same events.
     FreshProcess,
     /// The second run produced different events.
     Diverged(TraceDifference),

@@ -1,8 +1,9 @@
-//! A Raft as a system under test of Squall.
+//! A template for testing a Raft library with Squall.
 //!
-//! There is no Raft here yet: a node that is alone needs none. What is marked with a number is what your
-//! library does instead; then set `nodes = 3` in `scenarios/storm.toml`. `replica` keeps the rest: the log
-//! on the disk, the store, the requests that wait, and the notes for the checks.
+//! As generated, this is a single node that commits every entry by itself. Follow the numbered
+//! steps to plug in your library, then set `nodes = 3` in `scenarios/storm.toml`. [`Replica`]
+//! provides the rest: the write-ahead log, the key-value store, pending requests, and the events
+//! that the checkers need.
 
 use squall::system::{
     Boot, Contract, Effects, EntryFingerprint, EntryKind, Halt, Input, LinkContract, MessageKind,
@@ -10,26 +11,26 @@ use squall::system::{
 };
 use squall_kit::{RaftState, Replica, WalEntry};
 
-/// This system, for `squall::main` and `squall::test`.
+/// Returns the system under test, for `squall::main` and `squall::test`.
 pub fn sut() -> squall::Sut {
     squall::Sut::new::<Node>("my-raft", "0.1.0", |_| ()).with_command("cargo run --release --")
 }
 
-/// A node: your library, and all around it.
+/// One node: an instance of your library and the code that drives it.
 pub struct Node {
     replica: Replica,
-    /// 1. Your library's node takes the place of these.
+    /// 1. Replace these two fields with your library's node.
     id: NodeId,
     term: u64,
 }
 
 impl System for Node {
     type Config = ();
-    /// 2. The messages of your library.
+    /// 2. Use your library's message type.
     type Message = ();
 
-    /// 3. What your library promises: a network that loses, doubles and reorders messages, and nodes
-    ///    that come back with what they made durable.
+    /// 3. Declare the faults that your library tolerates. This contract allows lost, duplicated and
+    ///    reordered messages, and restarts that preserve all synced data.
     fn contract(_: &()) -> Contract {
         Contract {
             link: LinkContract::DATAGRAMS,
@@ -40,11 +41,11 @@ impl System for Node {
     }
 
     fn boot(_: &(), mut boot: Boot, effects: &Effects<()>) -> Result<Self, Halt> {
-        // 4. `past` has the term, the vote and the log of an earlier life: your library starts with
-        //    them, and with the voters in `boot.start`. It gets its random numbers from `boot.random`,
-        //    and time from `effects.set_timer`.
-        let (replica, past) = Replica::open(&mut boot, effects)?;
-        let term = past.map_or(0, |past| past.term) + 1;
+        // 4. Start your library with the term, vote and log in `recovered`, or with the voters in
+        //    `boot.start` on the first boot. Take random numbers from `boot.random`, and schedule
+        //    ticks with `effects.set_timer`.
+        let (replica, recovered) = Replica::open(&mut boot, effects)?;
+        let term = recovered.map_or(0, |state| state.term) + 1;
         let mut node = Node { replica, id: boot.id, term };
         node.append(EntryKind::Empty, Value::new(), effects);
         Ok(node)
@@ -52,17 +53,17 @@ impl System for Node {
 
     fn handle(&mut self, _: Nanos, input: Input<()>, effects: &Effects<()>) {
         match input {
-            // 5. A node that does not lead replies `Refusal::NotLeader`, with the leader that it
-            //    knows.
+            // 5. If this node is not the leader, reply with `Refusal::NotLeader` and a leader hint.
             Input::Request { id, request } => match self.replica.command(request) {
                 Ok(command) => {
-                    // 6. Your library proposes the command, and says at which index.
+                    // 6. Propose the command to your library, and pass on the index that it
+                    //    assigns.
                     self.replica.track_proposal(self.replica.last_index() + 1, id);
                     self.append(EntryKind::Command, command, effects);
                 }
                 Err(refusal) => effects.reply(id, Reply::Failed(refusal)),
             },
-            // 7. Your library takes the message, or its tick. Then comes what it asks for: see `act`.
+            // 7. Pass the message or tick to your library, then call `process_output`.
             Input::Message { .. } | Input::Timer(_) => {}
             Input::DiskFailed(failure) => effects.halt(Halt::disk_failed(&failure)),
             Input::Stop => effects.halt(Halt::stopped()),
@@ -78,7 +79,7 @@ impl System for Node {
         self.replica.entry(index)
     }
 
-    /// 8. A few numbers about a message, for people.
+    /// 8. Summarize a message for traces and reports.
     fn summary(_: &()) -> MessageSummary {
         MessageSummary::new(MessageKind::Other, 0)
     }
@@ -87,18 +88,18 @@ impl System for Node {
 impl Node {
     fn append(&mut self, kind: EntryKind, data: Value, effects: &Effects<()>) {
         let entry = WalEntry { term: self.term, kind, data };
-        self.act(self.replica.last_index(), vec![entry], effects);
+        self.process_output(self.replica.last_index(), vec![entry], effects);
     }
 
-    /// Does what the library asks for after a call: first what must be durable, then messages, then
-    /// what is committed. The log is now its first `kept` entries and then `entries`.
-    fn act(&mut self, kept: u64, entries: Vec<WalEntry>, effects: &Effects<()>) {
-        // 9. The role, term, vote and leader of your library's node.
+    /// Handles the library's output in a safe order: persist, send, then apply. The log now
+    /// consists of its first `prefix_len` entries, followed by `entries`.
+    fn process_output(&mut self, prefix_len: u64, entries: Vec<WalEntry>, effects: &Effects<()>) {
+        // 9. Read the role, term, vote and leader from your library.
         let Node { id, term, .. } = *self;
         let raft_state = RaftState { role: Role::Leader, term, vote: id, leader: id };
-        self.replica.save(raft_state, kept, entries, effects);
-        // 10. `effects.send(to, message)` for each message.
-        // 11. The commit index of your library.
+        self.replica.save(raft_state, prefix_len, entries, effects);
+        // 10. Call `effects.send(to, message)` for each outgoing message.
+        // 11. Use your library's commit index.
         self.replica.commit(self.replica.last_index(), effects);
     }
 }

@@ -1,4 +1,4 @@
-//! All of `squall` for this system: `cargo run --release -- run storm --seed 1`.
+//! The `squall` command line for this system. Try `cargo run --release -- run storm --seed 1`.
 
 fn main() -> std::process::ExitCode {
     squall::main(my_raft::sut())

@@ -1,4 +1,5 @@
-//! Seeds of a storm, as a test. `SQUALL_SEEDS=1000 cargo test --release` runs more of them.
+//! Runs 20 seeds of the `storm` scenario. To run more, use `SQUALL_SEEDS=1000 cargo test
+//! --release`.
 
 #[test]
 fn storm() {
