@@ -30,7 +30,7 @@ pub(crate) struct Administrator<'a> {
     pub(crate) request_count: AtomicU64,
 }
 
-impl Administrator<'_> {
+impl<'a> Administrator<'a> {
     /// Performs `steps` in order, stopping at the first failure. `lasts` is the time limit for all
     /// of them together.
     pub(crate) fn run_steps(
@@ -70,11 +70,10 @@ impl Administrator<'_> {
                 {
                     break None;
                 }
-                RequestOutcome::Refused { why, .. }
-                    if matches!(why, "invalid-change" | "unsupported" | "bad-request") =>
-                {
-                    break Some(why);
-                }
+                RequestOutcome::Refused {
+                    why: why @ ("invalid-change" | "unsupported" | "bad-request"),
+                    ..
+                } => break Some(why),
                 _ => std::thread::sleep(RETRY_DELAY.min(remaining)),
             }
         };
@@ -90,8 +89,7 @@ impl Administrator<'_> {
     /// Starts any node that the request adds.
     fn attempt(&self, admin: &AdminRequest, within: Duration) -> RequestOutcome<()> {
         let mut cluster = self.cluster();
-        let leader = cluster.roster().map_or(0, |roster| roster.leader);
-        let Some(target) = Some(leader).filter(|id| *id > 0).or(cluster.up().iter().next()) else {
+        let Some(target) = cluster.leader().or(cluster.up().iter().next()) else {
             return RequestOutcome::Unknown("no node is up");
         };
         for id in joiners(admin) {
@@ -114,7 +112,7 @@ impl Administrator<'_> {
         outcome
     }
 
-    fn cluster(&self) -> MutexGuard<'_, Cluster> {
+    pub(crate) fn cluster(&self) -> MutexGuard<'a, Cluster> {
         self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

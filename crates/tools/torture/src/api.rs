@@ -5,15 +5,19 @@
 //! counts as unknown.
 
 use std::io;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use serde_json::Value as Json;
-use squall_system::{AdminRequest, ConfChange, Op, Output, ReadMode, ReadPath, SessionSeq, Value};
-use ureq::http::{Response, StatusCode, Uri};
-use ureq::{Agent, Body, Error};
+use squall_system::{
+    AdminRequest, ConfChange, Op, Output, OutputKind, ReadMode, ReadPath, SessionSeq, Value,
+};
+use ureq::http::response::Parts;
+use ureq::http::{StatusCode, Uri};
+use ureq::{Agent, Error};
 
+use crate::binary::ServerInterface;
 use crate::credentials::Credentials;
 use crate::spec::{ServerSpec, StatusMeaning};
 
@@ -43,26 +47,38 @@ pub(crate) enum RequestOutcome<T> {
     Unknown(&'static str),
 }
 
-/// The HTTP API that the servers implement.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Protocol {
-    /// raftkv's `/v1` API.
-    #[default]
-    Raftkv,
-    /// An API described by a [`ServerSpec`], without sessions or leader hints.
-    Spec(Arc<ServerSpec>),
+impl<T> RequestOutcome<T> {
+    fn refused(why: &'static str) -> Self {
+        RequestOutcome::Refused { why, leader: None }
+    }
+}
+
+/// A complete response. The body is always read, so that the connection can be reused.
+struct HttpResponse {
+    head: Parts,
+    body: Result<Vec<u8>, Error>,
+}
+
+impl HttpResponse {
+    fn header(&self, name: &str) -> Option<&str> {
+        self.head.headers.get(name)?.to_str().ok()
+    }
+
+    fn json(&self) -> Option<Json> {
+        serde_json::from_slice(self.body.as_ref().ok()?).ok()
+    }
 }
 
 /// An HTTP client that keeps its connections to the servers alive between requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Api {
     agent: Agent,
-    protocol: Protocol,
+    protocol: ServerInterface,
     token: Option<String>,
 }
 
 impl Api {
-    pub(crate) fn new(protocol: &Protocol, credentials: Option<&Credentials>) -> Self {
+    pub(crate) fn new(protocol: &ServerInterface, credentials: Option<&Credentials>) -> Self {
         let mut config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
@@ -85,15 +101,15 @@ impl Api {
         session: Option<SessionSeq>,
         within: Duration,
     ) -> RequestOutcome<OpResult> {
-        if let Protocol::Spec(spec) = &self.protocol {
+        if let ServerInterface::Spec(spec) = &self.protocol {
             return self.execute_with_spec(spec, server, op, within);
         }
         let uri = format!("{server}/v1/kv/{}{}", escaped(op.key()), query(op, read));
-        let headers = session.map(|at| (at.session.to_string(), at.seq.to_string()));
+
         let method =
             op.kind().http_method().expect("torture workloads use only key-value operations");
-        match self.send(method, &uri, op.value(), headers, within) {
-            Ok(response) => read_output(op, response),
+        match self.send(method, &uri, op.value(), session, within) {
+            Ok(response) => read_output(op, &response),
             Err(error) => classify_transport_error(&error),
         }
     }
@@ -107,25 +123,20 @@ impl Api {
         within: Duration,
     ) -> RequestOutcome<OpResult> {
         let Some(template) = spec.operation(op) else {
-            return RequestOutcome::Refused { why: "unsupported", leader: None };
+            return RequestOutcome::refused("unsupported");
         };
         let uri = template.uri(server, &[("{key}", &escaped(op.key()))]);
         let value = op.value().map(|value| template.body("{value}", value).into());
-        let mut response = match self.send(template.method(), &uri, value.as_ref(), None, within) {
+        let response = match self.send(template.method(), &uri, value.as_ref(), None, within) {
             Ok(response) => response,
             Err(error) => return classify_transport_error(&error),
         };
-        let meaning = template.meaning(response.status());
-        if meaning == StatusMeaning::Unknown {
-            return classify_error_response(response);
-        }
-        let output = match (response.body_mut().read_to_vec(), meaning) {
-            (_, StatusMeaning::Refused) => {
-                return RequestOutcome::Refused { why: "unavailable", leader: None };
-            }
-            (_, StatusMeaning::Absent) => Output::Value(None),
-            (Ok(value), _) if op.is_read() => Output::Value(Some(value.into())),
-            (Err(error), _) if op.is_read() => return classify_transport_error(&error),
+        let output = match (template.meaning(response.head.status), &response.body) {
+            (StatusMeaning::Unknown, _) => return classify_error_response(&response),
+            (StatusMeaning::Refused, _) => return RequestOutcome::refused("unavailable"),
+            (StatusMeaning::Absent, _) => Output::Value(None),
+            (_, Ok(value)) if op.is_read() => Output::Value(Some(value.clone().into())),
+            (_, Err(error)) if op.is_read() => return classify_transport_error(error),
             _ => Output::Done,
         };
         RequestOutcome::Succeeded(OpResult { output, index: 0, path: None })
@@ -135,12 +146,12 @@ impl Api {
     pub(crate) fn open_session(&self, server: &str, within: Duration) -> RequestOutcome<u64> {
         let uri = format!("{server}/v1/session");
         match self.send("POST", &uri, None, None, within) {
-            Ok(mut response) if response.status().is_success() => {
-                let session = json(&mut response).and_then(|body| body["session"].as_u64());
+            Ok(response) if response.head.status.is_success() => {
+                let session = response.json().and_then(|body| body["session"].as_u64());
                 session
                     .map_or(RequestOutcome::Unknown("malformed-answer"), RequestOutcome::Succeeded)
             }
-            Ok(response) => classify_error_response(response),
+            Ok(response) => classify_error_response(&response),
             Err(error) => classify_transport_error(&error),
         }
     }
@@ -154,16 +165,16 @@ impl Api {
         address: impl Fn(u64) -> String,
         within: Duration,
     ) -> RequestOutcome<()> {
-        let mut sent = RequestOutcome::Refused { why: "unsupported", leader: None };
+        let mut sent = RequestOutcome::refused("unsupported");
         let requests = match &self.protocol {
-            Protocol::Raftkv => Some(raftkv_admin_requests(server, admin, address)),
-            Protocol::Spec(spec) => spec_admin_requests(spec, server, admin, address),
+            ServerInterface::Raftkv => Some(raftkv_admin_requests(server, admin, address)),
+            ServerInterface::Spec(spec) => spec_admin_requests(spec, server, admin, address),
         };
         let Some(requests) = requests else { return sent };
         for (method, uri, body) in requests {
             sent = match self.send(&method, &uri, body.as_ref(), None, within) {
-                Ok(response) if response.status().is_success() => RequestOutcome::Succeeded(()),
-                Ok(response) => classify_error_response(response),
+                Ok(response) if response.head.status.is_success() => RequestOutcome::Succeeded(()),
+                Ok(response) => classify_error_response(&response),
                 Err(error) => classify_transport_error(&error),
             };
             if !matches!(sent, RequestOutcome::Succeeded(())) {
@@ -175,8 +186,8 @@ impl Api {
 
     /// Fetches a JSON document, or returns `None` on any error.
     pub(crate) fn get_json(&self, server: &str, path: &str, within: Duration) -> Option<Json> {
-        let mut response = self.send("GET", &format!("{server}{path}"), None, None, within).ok()?;
-        response.status().is_success().then(|| json(&mut response)).flatten()
+        let response = self.send("GET", &format!("{server}{path}"), None, None, within).ok()?;
+        response.json().filter(|_| response.head.status.is_success())
     }
 
     fn send(
@@ -184,28 +195,25 @@ impl Api {
         method: &str,
         uri: &str,
         body: Option<&Value>,
-        session: Option<(String, String)>,
+        session: Option<SessionSeq>,
         within: Duration,
-    ) -> Result<Response<Body>, Error> {
+    ) -> Result<HttpResponse, Error> {
         let uri: Uri = uri.parse().map_err(|_| Error::BadUri(uri.to_owned()))?;
         let mut request = ureq::http::Request::builder().method(method).uri(uri);
         if let Some(token) = &self.token {
             request = request.header("Authorization", format!("Bearer {token}"));
         }
-        if let Some((session, sequence)) = session {
-            request = request.header("Raftkv-Session", session);
-            request = request.header("Raftkv-Sequence", sequence);
+        if let Some(SessionSeq { session, seq }) = session {
+            request = request.header("Raftkv-Session", session).header("Raftkv-Sequence", seq);
         }
-        let body = body.map_or(&[][..], |value| &value[..]).to_vec();
-        let takes_body = matches!(method, "PUT" | "POST");
-        if takes_body {
-            let request = request.body(body)?;
-            let configured = self.agent.configure_request(request);
-            return self.agent.run(configured.timeout_global(Some(within)).build());
-        }
-        let request = request.body(())?;
-        let configured = self.agent.configure_request(request);
-        self.agent.run(configured.timeout_global(Some(within)).build())
+        let request = self.agent.configure_request(request.body(())?);
+        let request = request.timeout_global(Some(within)).build();
+        let response = match method {
+            "PUT" | "POST" => self.agent.run(request.map(|()| body.map_or(&[][..], |value| value))),
+            _ => self.agent.run(request),
+        };
+        let (head, mut body) = response?.into_parts();
+        Ok(HttpResponse { head, body: body.read_to_vec() })
     }
 }
 
@@ -271,96 +279,58 @@ fn escaped(bytes: &[u8]) -> String {
     percent_encode(bytes, ESCAPED).to_string()
 }
 
-fn read_output(op: &Op, mut response: Response<Body>) -> RequestOutcome<OpResult> {
-    let done = result_builder(&response);
-    let output = match (op.output_kind(), response.status()) {
-        (squall_system::OutputKind::Value, StatusCode::OK) => match response
-            .body_mut()
-            .read_to_vec()
-        {
-            Ok(value) => return RequestOutcome::Succeeded(done(Output::Value(Some(value.into())))),
-            Err(error) => return classify_transport_error(&error),
+fn read_output(op: &Op, response: &HttpResponse) -> RequestOutcome<OpResult> {
+    use ReadPath::{FollowerReadIndex, Lease, Local, Log, ReadIndex, Session};
+    let output = match (op.output_kind(), response.head.status) {
+        (OutputKind::Value, StatusCode::OK) => match &response.body {
+            Ok(value) => Output::Value(Some(value.clone().into())),
+            Err(error) => return classify_transport_error(error),
         },
-        (squall_system::OutputKind::Value, StatusCode::NOT_FOUND) => Output::Value(None),
-        (squall_system::OutputKind::Swapped, StatusCode::PRECONDITION_FAILED) => {
-            Output::Swapped(false)
-        }
-        (squall_system::OutputKind::Swapped, status) if status.is_success() => {
-            Output::Swapped(true)
-        }
-        (squall_system::OutputKind::Done, status) if status.is_success() => Output::Done,
+        (OutputKind::Value, StatusCode::NOT_FOUND) => Output::Value(None),
+        (OutputKind::Swapped, StatusCode::PRECONDITION_FAILED) => Output::Swapped(false),
+        (OutputKind::Swapped, status) if status.is_success() => Output::Swapped(true),
+        (OutputKind::Done, status) if status.is_success() => Output::Done,
         _ => return classify_error_response(response),
     };
-    drained(response, done(output))
-}
-
-/// Reads the index and read path from the response headers, and returns a function that attaches
-/// them to an output.
-fn result_builder(response: &Response<Body>) -> impl Fn(Output) -> OpResult + use<> {
-    let header = |name| response.headers().get(name)?.to_str().ok();
-    let index = header("Raftkv-Index").and_then(|text| text.parse().ok()).unwrap_or(0);
-    let path = header("Raftkv-Path").and_then(path_named);
-    move |output| OpResult { output, index, path }
-}
-
-fn path_named(name: &str) -> Option<ReadPath> {
-    use ReadPath::{FollowerReadIndex, Lease, Local, Log, ReadIndex, Session};
-    let all = [Log, Session, ReadIndex, FollowerReadIndex, Lease, Local];
-    all.into_iter().find(|path| path.name() == name)
-}
-
-/// Returns `value` after reading the rest of the body, so that the connection can be reused.
-fn drained<T>(mut response: Response<Body>, value: T) -> RequestOutcome<T> {
-    // The status has already determined the outcome, so errors don't matter here.
-    let _ = response.body_mut().read_to_vec();
-    RequestOutcome::Succeeded(value)
+    let index = response.header("Raftkv-Index").and_then(|text| text.parse().ok()).unwrap_or(0);
+    let mut paths = [Log, Session, ReadIndex, FollowerReadIndex, Lease, Local].into_iter();
+    let path = paths.find(|path| Some(path.name()) == response.header("Raftkv-Path"));
+    RequestOutcome::Succeeded(OpResult { output, index, path })
 }
 
 /// Classifies an error response. It counts as a definite failure only if the `Raftkv-Outcome`
 /// header says so.
-fn classify_error_response<T>(mut response: Response<Body>) -> RequestOutcome<T> {
-    let header = |name| response.headers().get(name)?.to_str().ok().map(str::to_owned);
-    let outcome = header("Raftkv-Outcome");
-    let leader = header("Raftkv-Leader").map(|url| url.trim_end_matches('/').to_owned());
-    let why = match response.status() {
+fn classify_error_response<T>(response: &HttpResponse) -> RequestOutcome<T> {
+    if response.header("Raftkv-Outcome") != Some("failed") {
+        return RequestOutcome::Unknown("not-known");
+    }
+    let text = String::from_utf8_lossy(response.body.as_deref().unwrap_or_default());
+    let why = match response.head.status {
         StatusCode::GONE => "session-expired",
-        StatusCode::CONFLICT if is_superseded(&mut response) => "superseded",
+        StatusCode::CONFLICT if text.contains("session") => "superseded",
         StatusCode::CONFLICT => "invalid-change",
         StatusCode::PAYLOAD_TOO_LARGE => "too-large",
         StatusCode::NOT_IMPLEMENTED => "unsupported",
         status if status.is_client_error() => "bad-request",
         _ => "unavailable",
     };
-    let _ = response.body_mut().read_to_vec();
-    match outcome.as_deref() {
-        Some("failed") => RequestOutcome::Refused { why, leader },
-        _ => RequestOutcome::Unknown("not-known"),
-    }
-}
-
-/// Tells a superseded session request from an invalid membership change, since both have status
-/// 409.
-fn is_superseded(response: &mut Response<Body>) -> bool {
-    response.body_mut().read_to_string().is_ok_and(|text| text.contains("session"))
+    let leader = response.header("Raftkv-Leader").map(|url| url.trim_end_matches('/').to_owned());
+    RequestOutcome::Refused { why, leader }
 }
 
 /// Classifies a transport error. The request definitely failed only if no connection was
 /// established.
 fn classify_transport_error<T>(error: &Error) -> RequestOutcome<T> {
-    let never_sent = match error {
-        Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,
-        Error::Timeout(ureq::Timeout::Connect) | Error::ConnectionFailed => true,
-        _ => false,
-    };
     match error {
-        _ if never_sent => RequestOutcome::Refused { why: "unreachable", leader: None },
+        Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            RequestOutcome::refused("unreachable")
+        }
+        Error::Timeout(ureq::Timeout::Connect) | Error::ConnectionFailed => {
+            RequestOutcome::refused("unreachable")
+        }
         Error::Timeout(_) => RequestOutcome::Unknown("timeout"),
         _ => RequestOutcome::Unknown("connection-lost"),
     }
-}
-
-fn json(response: &mut Response<Body>) -> Option<Json> {
-    serde_json::from_str(&response.body_mut().read_to_string().ok()?).ok()
 }
 
 #[cfg(test)]
@@ -379,7 +349,7 @@ mod tests {
         let server = format!("http://{}", listener.local_addr().expect("bound"));
         let op = Op::Put { key: "x".into(), value: "1".into() };
         let ask = |within| {
-            Api::new(&Protocol::Raftkv, None).execute(
+            Api::new(&ServerInterface::Raftkv, None).execute(
                 &server,
                 &op,
                 ReadMode::ReadIndex,

@@ -8,7 +8,7 @@ use squall_scenario::{Profile, Scenario};
 use squall_system::NodeSettings;
 use squall_system::options::OptionValue;
 
-use crate::api::{Api, Protocol};
+use crate::api::Api;
 use crate::credentials::Credentials;
 use crate::process::Process;
 use crate::spec::ServerSpec;
@@ -40,7 +40,8 @@ pub struct ServerBinary {
     interface: ServerInterface,
     flags: Vec<String>,
     settings: NodeSettings,
-    protocol: Protocol,
+    /// The API that clients use, which differs from `interface` in raftexample compatibility mode.
+    protocol: ServerInterface,
     /// If set, clients use TLS and a token.
     pub(crate) credentials: Option<Credentials>,
 }
@@ -59,12 +60,9 @@ impl ServerBinary {
             // Make the server exit if the harness dies.
             "--stop-with-stdin".to_owned(),
         ];
-        let mut protocol = match &interface {
-            ServerInterface::Raftkv => Protocol::Raftkv,
-            ServerInterface::Spec(spec) => Protocol::Spec(Arc::clone(spec)),
-        };
+        let mut protocol = interface.clone();
         if scenario.profile == Profile::Raftexample && interface == ServerInterface::Raftkv {
-            protocol = Protocol::Spec(Arc::new(ServerSpec::raftexample()));
+            protocol = ServerInterface::Spec(Arc::new(ServerSpec::raftexample()));
             flags.extend(["--compat".to_owned(), "raftexample".to_owned()]);
         }
         ServerBinary {
@@ -144,9 +142,7 @@ impl ServerBinary {
         }
         command
     }
-}
 
-impl ServerBinary {
     /// Builds the command for a server described by a spec file.
     ///
     /// Such a server has no flag for overriding peer addresses. Its `{cluster}` list therefore

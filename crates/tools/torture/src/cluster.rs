@@ -188,10 +188,25 @@ impl Cluster {
 
     /// Returns the processes that are running, not paused and not shutting down.
     pub(crate) fn up(&self) -> NodeSet {
-        let is_awake =
-            |process: &&Process| process.is_up() && process.paused_by == 0 && !process.is_stopping;
-        let awake = self.processes.iter().filter(is_awake);
-        awake.map(|process| process.id).collect()
+        self.select(|process| process.is_up() && process.paused_by == 0 && !process.is_stopping)
+    }
+
+    /// Returns the ids of the processes that satisfy `filter`.
+    pub(crate) fn select(&self, filter: impl Fn(&Process) -> bool) -> NodeSet {
+        self.processes.iter().filter(|process| filter(process)).map(|process| process.id).collect()
+    }
+
+    /// Returns the processes that exited as removed but are members again, because they were re-added
+    /// before they learned of their removal.
+    pub(crate) fn readded(&self) -> NodeSet {
+        let removed = self.select(|process| process.state == ProcessState::Removed);
+        let roster = if removed.is_empty() { None } else { self.roster() };
+        roster.map_or(NodeSet::EMPTY, |r| removed.intersection(r.voters.union(r.learners)))
+    }
+
+    /// Returns the leader according to [`Cluster::roster`].
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        Some(self.roster()?.leader).filter(|&id| id != 0)
     }
 
     /// Returns the membership according to the leader with the highest term or, without a leader,
@@ -221,17 +236,16 @@ impl Cluster {
 
     /// Returns the processes that have not failed or been rejected.
     fn usable(&self) -> NodeSet {
-        let usable = self.processes.iter().filter(|process| {
+        self.select(|process| {
             !matches!(process.state, ProcessState::Failed | ProcessState::Rejected)
-        });
-        usable.map(|process| process.id).collect()
+        })
     }
 
     /// Returns whether the cluster has a leader or, for servers that do not report one, replicates
     /// a probe write.
     pub(crate) fn has_leader(&self) -> bool {
         match self.program.reports_status() {
-            true => self.roster().is_some_and(|roster| roster.leader != 0),
+            true => self.leader().is_some(),
             false => self.probe_replication().is_none(),
         }
     }

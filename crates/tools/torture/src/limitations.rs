@@ -15,77 +15,86 @@ pub fn limitations(plan: &Plan) -> Vec<String> {
     let scenario = &plan.scenario;
     let mut found: Vec<String> =
         unsupported_faults(plan).into_iter().map(skipped_message).collect();
-    let mut note = |condition: bool, message: &str| {
-        if condition {
-            found.push(message.to_owned());
-        }
-    };
     let faults = || plan.faults.iter().map(|scripted| &scripted.fault);
-    let is_power = |fault: &Fault| match fault {
+    let at_effect =
+        |f: &Fault| matches!(f, Fault::Crash(Crash { point: CrashPoint::Effect { .. }, .. }));
+    let net = &scenario.net;
+    let has_lossy_network =
+        [net.loss, net.duplicate, net.reorder, net.corrupt].iter().any(|p| *p > 0);
+    let approximations = [
+        (
+            faults().any(is_power_failure),
+            "power failures are replaced by kill -9, so unsynced data survives in the page cache",
+        ),
+        (
+            faults().any(at_effect),
+            "crashes happen at their scheduled time, not during a specific I/O operation",
+        ),
+        (
+            faults().any(has_unsupported_override),
+            "a restart can change only snapshot-every, catch-up-entries and segment-bytes",
+        ),
+        (
+            faults().any(is_joint),
+            "members are changed one at a time, not jointly, because the HTTP API has no joint \
+             changes",
+        ),
+        (
+            has_lossy_network || faults().any(changes_single_messages),
+            "TCP hides message loss, duplication, reordering and corruption; only delay and \
+             bandwidth are applied",
+        ),
+        (
+            faults().any(|fault| matches!(fault, Fault::Disk(_)) && is_supported(fault)),
+            "a wipe affects one raftkv voter at a time, and only while a spare is available to \
+             replace it",
+        ),
+        (!scenario.links.is_empty(), "[[net.link]] is ignored: all links have the same conditions"),
+        (
+            scenario.disk != DiskOptions::default(),
+            "[disk] is ignored: the nodes use this machine's disk",
+        ),
+        (scenario.cluster.learners > 0, "learners are not members until a fault adds them"),
+        (
+            scenario.limits.heal == Heal::Quorum,
+            "healing restores all nodes and links, not only a quorum",
+        ),
+        (scenario.limits.stop_on_violation, "the history is checked only at the end of the run"),
+        (
+            !scenario.required_coverage.is_empty(),
+            "[require] is ignored: coverage points are not recorded",
+        ),
+    ];
+    let applicable = approximations.into_iter().filter(|(applies, _)| *applies);
+    found.extend(applicable.map(|(_, message)| message.to_owned()));
+    found
+}
+
+fn is_power_failure(fault: &Fault) -> bool {
+    match fault {
         Fault::Crash(Crash { how, .. })
         | Fault::CrashLoop(CrashLoop { how, .. })
         | Fault::Restart(Restart { how, .. }) => *how == CrashMode::Power,
         _ => false,
-    };
-    note(
-        faults().any(is_power),
-        "power failures are replaced by kill -9, so unsynced data survives in the page cache",
-    );
-    let at_effect =
-        |f: &Fault| matches!(f, Fault::Crash(Crash { point: CrashPoint::Effect { .. }, .. }));
-    note(
-        faults().any(at_effect),
-        "crashes happen at their scheduled time, not during a specific I/O operation",
-    );
-    let has_switch = |fault: &Fault| match fault {
+    }
+}
+
+fn has_unsupported_override(fault: &Fault) -> bool {
+    match fault {
         Fault::Restart(Restart { setup, .. }) => {
             setup.0.iter().any(|(key, _)| !RESTART_KEYS.contains(&key.as_ref()))
         }
         _ => false,
-    };
-    note(
-        faults().any(has_switch),
-        "a restart can change only snapshot-every, catch-up-entries and segment-bytes",
-    );
-    note(
-        faults().any(is_joint),
-        "members are changed one at a time, not jointly, because the HTTP API has no joint \
-             changes",
-    );
-    let has_more = |fault: &Fault| match fault {
+    }
+}
+
+fn changes_single_messages(fault: &Fault) -> bool {
+    match fault {
         Fault::Links(Links { quality: links, .. }) => {
             [links.loss, links.duplicate, links.reorder, links.corrupt].iter().any(Option::is_some)
         }
         _ => false,
-    };
-    let net = &scenario.net;
-    let net_has_more = [net.loss, net.duplicate, net.reorder, net.corrupt].iter().any(|p| *p > 0);
-    note(
-        net_has_more || faults().any(has_more),
-        "TCP hides message loss, duplication, reordering and corruption; only delay and \
-             bandwidth are applied",
-    );
-    note(
-        faults().any(|fault| matches!(fault, Fault::Disk(_)) && is_supported(fault)),
-        "a wipe affects one raftkv voter at a time, and only while a spare is available to \
-             replace it",
-    );
-    note(!scenario.links.is_empty(), "[[net.link]] is ignored: all links have the same conditions");
-    note(
-        scenario.disk != DiskOptions::default(),
-        "[disk] is ignored: the nodes use this machine's disk",
-    );
-    note(scenario.cluster.learners > 0, "learners are not members until a fault adds them");
-    note(
-        scenario.limits.heal == Heal::Quorum,
-        "healing restores all nodes and links, not only a quorum",
-    );
-    note(scenario.limits.stop_on_violation, "the history is checked only at the end of the run");
-    note(
-        !scenario.required_coverage.is_empty(),
-        "[require] is ignored: coverage points are not recorded",
-    );
-    found
+    }
 }
 
 fn skipped_message((kind, count): (&str, usize)) -> String {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use squall_history::{History, HistoryBuilder, OpId, Violation};
 use squall_scenario::Plan;
 use squall_sim::KeyedRng;
-use squall_system::{Key, NodeSet, Op, Output, ReadMode, Value};
+use squall_system::{Key, Op, Output, ReadMode, Value};
 use squall_trace::{Event, EventKind, Phase};
 
 use crate::admin::Administrator;
@@ -191,19 +191,13 @@ impl Run<'_> {
             phase_ended: self.phase_ended,
             request_count: AtomicU64::new(0),
         };
-        let mut nemesis = Nemesis::new(
-            self.plan,
-            &self.cluster,
-            self.links,
-            self.recorder,
-            &administrator,
-            self.phase_ended,
-        );
+        let (plan, links) = (self.plan, self.links);
         std::thread::scope(|scope| {
             for client in clients {
                 scope.spawn(move || client.run_workload(started_at));
             }
-            let nemesis = scope.spawn(|| nemesis.run(scope, started_at));
+            let nemesis = Nemesis::new(plan, links, &administrator, scope);
+            let nemesis = scope.spawn(move || nemesis.run(started_at));
             let mut result = Ok(());
             while result.is_ok() && Instant::now() < end && !nemesis.is_finished() {
                 result =
@@ -308,14 +302,8 @@ impl Run<'_> {
         let mut cluster = self.cluster();
         cluster.reap();
         cluster.replace_wiped();
-        let removed =
-            cluster.processes.iter().filter(|p| p.state == ProcessState::Removed).map(|p| p.id);
-        let removed: NodeSet = removed.collect();
-        let members = if removed.is_empty() { None } else { cluster.roster() };
-        let members = members.map_or(NodeSet::EMPTY, |r| r.voters.union(r.learners));
-        let down = cluster.processes.iter().filter(|p| p.state == ProcessState::Down).map(|p| p.id);
-        let down: NodeSet = down.collect();
-        for id in down.union(removed.intersection(members)).iter() {
+        let down = cluster.select(|process| process.state == ProcessState::Down);
+        for id in down.union(cluster.readded()).iter() {
             if let Err(error) = cluster.start(id) {
                 (self.log)(&format!("cannot start n{id}: {error}"));
             }
@@ -367,8 +355,8 @@ impl Run<'_> {
         let started_at = Instant::now();
         self.sleep(Duration::ZERO)?;
         while started_at.elapsed() < TIMEOUT {
-            let leader = self.cluster().roster().map_or(0, |roster| roster.leader);
-            if leader != 0 {
+            let leader = self.cluster().leader();
+            if let Some(leader) = leader {
                 let server = self.cluster().process(leader).url();
                 let response =
                     self.api.execute(&server, op, ReadMode::ReadIndex, None, FILLER_TIMEOUT);
@@ -489,7 +477,8 @@ fn write_all(clients: &mut [Client<'_>], within: Duration) -> Vec<OpId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{Api, Protocol};
+    use squall_system::NodeSet;
+
     use crate::client::ClientContext;
     use crate::recorder::Recorder;
     use squall_sim::KeyedRng;
@@ -502,7 +491,7 @@ mod tests {
         let learners = NodeSet::EMPTY;
         ServerStatus {
             id,
-            is_leader: is_leader,
+            is_leader,
             term: 2,
             commit: 9,
             applied,
@@ -575,7 +564,7 @@ mod tests {
             phase_ended: &never,
             stop: &never,
         };
-        let api = Api::new(&Protocol::Raftkv, None);
+        let api = Api::new(&ServerInterface::Raftkv, None);
         let client = |id| Client::new(&context, id, &KeyedRng::new(1), api.clone());
         write_all(&mut [client(1), client(2)], Duration::from_millis(200)).len()
     }
