@@ -21,7 +21,7 @@ use crate::url::Url;
 /// * `--force-new-cluster` picks a random id, because from then on its log can conflict with the
 ///   logs of the former members.
 /// * A directory from before cluster ids existed gets [`ClusterId::LEGACY`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct ClusterId(NonZeroU64);
 
 impl ClusterId {
@@ -45,7 +45,7 @@ impl ClusterId {
         Self::avoiding_reserved(OsRandom::new().next_u64())
     }
 
-    /// Converts from the wire and disk representation, in which 0 means that there is no id yet.
+    /// Converts from the representation on disk, in which 0 means that there is no id yet.
     pub(crate) fn from_bits(bits: u64) -> Option<Self> {
         NonZeroU64::new(bits).map(ClusterId)
     }

@@ -46,7 +46,7 @@ pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
 fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let settings = Settings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
-    let tls = settings.tls.as_ref().map(Tls::read).transpose()?;
+    let tls = Tls::read(args)?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
     // A wiped majority may have accepted writes before it was detected. Forcing salvages them.
     if !(args.force_new_cluster && directory.meta().state == DirState::Wiped) {

@@ -11,7 +11,7 @@ use crate::access::Access;
 use crate::args::{Compat, ServeArgs};
 use crate::cluster_id::ClusterId;
 use crate::credentials;
-use crate::peers::TlsFiles;
+
 use crate::service::Service;
 use crate::url::Url;
 
@@ -41,7 +41,8 @@ pub(crate) struct Settings {
     pub(crate) listen_peers: (String, u16),
     /// The shared peer token, or empty if there is none.
     pub(crate) token: Vec<u8>,
-    pub(crate) tls: Option<TlsFiles>,
+    /// Whether peer connections use TLS.
+    pub(crate) has_tls: bool,
     /// Whether non-loopback peers are allowed without a token or TLS.
     pub(crate) insecure_peers: bool,
     pub(crate) compat: Option<Compat>,
@@ -108,7 +109,7 @@ impl Settings {
             listen_peers,
             access,
             token: token.transpose()?.unwrap_or_default(),
-            tls: tls(args),
+            has_tls: args.tls_cert.is_some(),
             insecure_peers: args.insecure_peers,
             compat: args.compat,
             config: config(args)?,
@@ -140,10 +141,10 @@ impl Settings {
     /// Fails if the scheme does not match the TLS settings, or if a non-loopback connection would
     /// be unauthenticated.
     pub(crate) fn check_dialable(&self, url: &Url) -> Result<(), String> {
-        if url.tls && self.tls.is_none() {
+        if url.tls && !self.has_tls {
             return Err(format!("{url} requires --tls-cert, --tls-key and --tls-ca"));
         }
-        if !url.tls && self.tls.is_some() {
+        if !url.tls && self.has_tls {
             return Err(format!("{url}: peer URLs must use https:// when --tls-cert is given"));
         }
         if url.is_loopback() || self.peers_authenticate() || self.insecure_peers {
@@ -156,7 +157,7 @@ impl Settings {
     }
 
     fn peers_authenticate(&self) -> bool {
-        !self.token.is_empty() || self.tls.is_some()
+        !self.token.is_empty() || self.has_tls
     }
 
     fn check_addresses(&self) -> Result<(), String> {
@@ -167,7 +168,7 @@ impl Settings {
             self.check_dialable(url).map_err(|reason| format!("--peer {reason}"))?;
         }
         let (host, port) = &self.listen_peers;
-        let listen = Url { tls: self.tls.is_some(), host: host.clone(), port: *port };
+        let listen = Url { tls: self.has_tls, host: host.clone(), port: *port };
         self.check_dialable(&listen).map_err(|reason| format!("--listen-peers {reason}"))?;
         Ok(())
     }
@@ -204,14 +205,6 @@ pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
     } else {
         Err("expected 1 to 64 printable characters without spaces".to_owned())
     }
-}
-
-fn tls(args: &ServeArgs) -> Option<TlsFiles> {
-    Some(TlsFiles {
-        certificate: args.tls_cert.clone()?,
-        key: args.tls_key.clone()?,
-        authority: args.tls_ca.clone()?,
-    })
 }
 
 fn config(args: &ServeArgs) -> Result<Config, String> {

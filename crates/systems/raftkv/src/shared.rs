@@ -63,7 +63,7 @@ pub(crate) enum Event {
 }
 
 /// The reason that a former member is no longer accepted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Expulsion {
     /// The node was removed from the cluster.
     Removed,

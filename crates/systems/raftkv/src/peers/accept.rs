@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use squall_system::NodeId;
-use tokio::io::{ReadHalf, WriteHalf};
+
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
-use super::wire::{self, ConnectionError, Frame, FrameReader};
-use super::{Stream, Tls};
+use super::wire::{self, ConnectionError, Frame};
+use super::{Connection, Stream, Tls};
 use crate::metrics::DropReason;
 use crate::shared::{Event, Shared};
 
@@ -54,7 +54,7 @@ pub(crate) async fn listen(shared: Arc<Shared>, tls: Option<Tls>, listener: TcpL
 async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream, authenticated: &AtomicBool) {
     let from = stream.peer_addr();
     let address = from.map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
-    let (peer, reader, writer) =
+    let (peer, connection) =
         match timeout(HANDSHAKE_TIMEOUT, authenticate(shared, tls, stream)).await {
             Ok(Ok(accepted)) => accepted,
             Ok(Err(failure)) => {
@@ -66,7 +66,7 @@ async fn serve(shared: &Shared, tls: Option<Tls>, stream: TcpStream, authenticat
             Err(_) => return refuse(shared, &address, "handshake timed out"),
         };
     authenticated.store(true, Ordering::Relaxed);
-    if let Err(ConnectionError::Bad(why)) = receive(shared, peer, reader, writer).await {
+    if let Err(ConnectionError::Bad(why)) = receive(shared, peer, connection).await {
         shared.metrics.drop_frame(why);
         slog::warn!(shared.log, "disconnected node {}: invalid frame ({})", peer.0, why.name());
     }
@@ -78,33 +78,24 @@ fn refuse(shared: &Shared, address: &str, reason: &str) {
     shared.log_rejection(format_args!("a peer from {address}: {reason}"));
 }
 
-/// An authenticated peer's node id and disk id, and both halves of its connection.
-type AcceptedPeer = ((NodeId, u64), FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
-
 async fn authenticate(
     shared: &Shared,
     tls: Option<Tls>,
     stream: TcpStream,
-) -> Result<AcceptedPeer, HandshakeError> {
-    let closed = |error| HandshakeError::Connection(ConnectionError::Closed(error));
-    stream.set_nodelay(true).map_err(closed)?;
+) -> Result<((NodeId, u64), Connection), HandshakeError> {
+    stream.set_nodelay(true)?;
     let stream: Stream = match tls {
-        Some(tls) => tls.accept(stream).await.map_err(closed)?,
+        Some(tls) => tls.accept(stream).await?,
         None => Box::pin(stream),
     };
-    let (reader, mut writer) = tokio::io::split(stream);
-    let mut reader = FrameReader::new(reader);
-    let hello = handshake::accept(shared, &mut reader, &mut writer).await?;
-    shared.update_book(|book| book.record_hello(hello.from, &hello.peer, &hello.client));
-    Ok(((hello.from, hello.disk), reader, writer))
+    handshake::accept(shared, stream).await
 }
 
 /// Passes a peer's frames to the driver until the connection closes.
 async fn receive(
     shared: &Shared,
     (peer, disk): (NodeId, u64),
-    mut reader: FrameReader<ReadHalf<Stream>>,
-    mut writer: WriteHalf<Stream>,
+    (mut reader, mut writer): Connection,
 ) -> Result<(), ConnectionError> {
     let mut out = Vec::new();
     let mut book = shared.watch_book();
@@ -147,7 +138,7 @@ async fn receive(
             }
         }
         if !out.is_empty() {
-            wire::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
+            wire::write(&mut writer, &out).await?;
             out.clear();
         }
     }

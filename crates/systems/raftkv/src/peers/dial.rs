@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use squall_system::NodeId;
-use tokio::io::{ReadHalf, WriteHalf};
+
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
-use super::wire::{self, ConnectionError, Frame, FrameReader};
-use super::{Stream, Tls};
+use super::wire::{self, ConnectionError, Frame};
+use super::{Connection, Stream, Tls};
 use crate::metrics::DropReason;
 use crate::shared::{Event, Outbox, QUEUE_BYTES, QueuedFrame, Shared};
 use crate::url::Url;
@@ -44,8 +44,6 @@ pub(super) struct Link {
     pub(super) url: Url,
     pub(super) up: Arc<AtomicBool>,
 }
-
-type Connection = (FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
 
 /// Keeps the link connected until the queue's sender is dropped.
 pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
@@ -100,18 +98,13 @@ pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
 
 impl Link {
     async fn connect(&self) -> Result<Connection, HandshakeError> {
-        let closed = |error| HandshakeError::Connection(ConnectionError::Closed(error));
-        let stream = TcpStream::connect(self.url.socket()).await.map_err(closed)?;
-        stream.set_nodelay(true).map_err(closed)?;
+        let stream = TcpStream::connect(self.url.socket()).await?;
+        stream.set_nodelay(true)?;
         let stream: Stream = match &self.tls {
-            Some(tls) => tls.connect(&self.url.host, stream).await.map_err(closed)?,
+            Some(tls) => tls.connect(&self.url.host, stream).await?,
             None => Box::pin(stream),
         };
-        let (reader, mut writer) = tokio::io::split(stream);
-        let mut reader = FrameReader::new(reader);
-        let client = handshake::dial(&self.shared, self.peer, &mut reader, &mut writer).await?;
-        self.shared.update_book(|book| book.record_client_url(self.peer, client));
-        Ok((reader, writer))
+        handshake::dial(&self.shared, self.peer, stream).await
     }
 
     fn set_up(&self, up: bool) {
@@ -157,7 +150,7 @@ impl Link {
             }
             if !out.is_empty() {
                 let start = Instant::now();
-                wire::write(&mut writer, &out).await.map_err(ConnectionError::Closed)?;
+                wire::write(&mut writer, &out).await?;
                 if start.elapsed() > PING_INTERVAL {
                     // A slow write that completed shows that the peer is alive, although no pong
                     // was read meanwhile.

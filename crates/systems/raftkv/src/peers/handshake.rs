@@ -4,13 +4,15 @@
 //! acceptor                                                                    dialer
 //!    | CHALLENGE  version, nonce A                                              |
 //!    | -----------------------------------------------------------------------> |
-//!    | HELLO  version, from, to, nonce D, disk id, cluster id, cluster name,    |
+//!    | HELLO  from, to, nonce D, disk id, cluster id, cluster name,             |
 //!    |        peer URL, client URL, proof                                       |
 //!    | <----------------------------------------------------------------------- |
 //!    | RESPONSE  admission, disk id, cluster id, client URL, proof              |
 //!    | or REFUSAL  reason                                                       |
 //!    | -----------------------------------------------------------------------> |
 //! ```
+//!
+//! `HELLO` and `RESPONSE` are JSON objects followed by the proof.
 //!
 //! A proof is an HMAC-SHA-256, keyed with the shared token, of both nonces and the rest of the
 //! frame. The token is never transmitted, proofs cannot be replayed, and each side learns that the
@@ -21,15 +23,16 @@
 //!
 //! Later frames are not authenticated, so use TLS if an attacker can tamper with the traffic.
 
-use bytes::Buf;
 use ring::hmac;
 use ring::rand::SecureRandom;
+use serde::{Deserialize, Serialize};
 use squall_system::NodeId;
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::io::WriteHalf;
 
-use super::wire;
+use super::wire::{self, ConnectionError};
+use super::{Connection, Stream};
 use crate::cluster_id::ClusterId;
-use crate::peers::wire::{ConnectionError, FrameReader};
+
 use crate::shared::{Expulsion, Shared};
 use crate::url::Url;
 
@@ -37,52 +40,40 @@ use crate::url::Url;
 const VERSION: u8 = 3;
 const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
-/// The maximum length of a string in a handshake frame, in bytes.
-const TEXT_BYTES_MAX: usize = 512;
 
 type Nonce = [u8; NONCE_BYTES];
 
 /// The reason that a handshake failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum HandshakeError {
     /// The connection failed, or the peer sent an invalid frame.
-    Connection(ConnectionError),
+    #[error(transparent)]
+    Connection(#[from] ConnectionError),
     /// This node rejected the peer, for example because it lacks the token.
+    #[error("{0}")]
     Rejected(String),
     /// The peer rejected this node, for the given reason.
+    #[error("rejected by the peer: {0}")]
     Refused(String),
     /// The peer no longer accepts this node as a member.
+    #[error("rejected by the peer: {}", match .0 {
+        Expulsion::Removed => "this node was removed from the cluster",
+        Expulsion::LostDisk => "it recorded a different disk id for this node",
+    })]
     Expelled(Expulsion),
     /// The peer belongs to a different cluster. The message explains the remedy.
+    #[error("{0}")]
     Foreign(String),
 }
 
-impl std::fmt::Display for HandshakeError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            HandshakeError::Connection(broken) => write!(f, "{broken}"),
-            HandshakeError::Rejected(reason) | HandshakeError::Foreign(reason) => {
-                write!(f, "{reason}")
-            }
-            HandshakeError::Refused(reason) => write!(f, "rejected by the peer: {reason}"),
-            HandshakeError::Expelled(Expulsion::Removed) => {
-                write!(f, "rejected by the peer: this node was removed from the cluster")
-            }
-            HandshakeError::Expelled(Expulsion::LostDisk) => {
-                write!(f, "rejected by the peer: it recorded a different disk id for this node")
-            }
-        }
-    }
-}
-
-impl From<ConnectionError> for HandshakeError {
-    fn from(broken: ConnectionError) -> Self {
-        HandshakeError::Connection(broken)
+impl From<std::io::Error> for HandshakeError {
+    fn from(error: std::io::Error) -> Self {
+        HandshakeError::Connection(error.into())
     }
 }
 
 /// The acceptor's decision about a dialer that has the token and the right cluster name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 enum Admission {
     Accepted,
     Expelled(Expulsion),
@@ -93,69 +84,27 @@ enum Admission {
     NotJoined,
 }
 
-/// All admissions, indexed by their wire code.
-const ADMISSIONS: [Admission; 5] = [
-    Admission::Accepted,
-    Admission::Expelled(Expulsion::Removed),
-    Admission::Expelled(Expulsion::LostDisk),
-    Admission::Foreign,
-    Admission::NotJoined,
-];
-
 /// The dialer's first frame.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Hello {
-    pub(super) from: NodeId,
-    pub(super) to: NodeId,
+#[derive(Serialize, Deserialize)]
+struct Hello {
+    from: NodeId,
+    to: NodeId,
+    nonce: Nonce,
     /// The sender's disk id.
-    pub(super) disk: u64,
-    pub(super) cluster_id: Option<ClusterId>,
-    pub(super) cluster: String,
-    pub(super) peer: Url,
-    pub(super) client: String,
+    disk: u64,
+    cluster_id: Option<ClusterId>,
+    cluster: String,
+    peer: String,
+    client: String,
 }
 
-impl Hello {
-    fn content(&self, nonce: &Nonce) -> Vec<u8> {
-        let mut out = vec![VERSION, self.from as u8, self.to as u8];
-        out.extend_from_slice(nonce);
-        out.extend_from_slice(&self.disk.to_le_bytes());
-        out.extend_from_slice(&ClusterId::to_bits(self.cluster_id).to_le_bytes());
-        put_text(&mut out, &self.cluster);
-        put_text(&mut out, &self.peer.to_string());
-        put_text(&mut out, &self.client);
-        out
-    }
-
-    fn parse(mut bytes: &[u8]) -> Option<(Hello, Nonce)> {
-        let (&[VERSION, from, to], rest) = bytes.split_first_chunk()? else { return None };
-        bytes = rest;
-        let (nonce, rest) = bytes.split_first_chunk::<NONCE_BYTES>()?;
-        let (disk, rest) = rest.split_first_chunk::<8>()?;
-        let (cluster_id, rest) = rest.split_first_chunk::<8>()?;
-        bytes = rest;
-        let cluster = take_text(&mut bytes)?;
-        let peer = Url::parse(&take_text(&mut bytes)?).ok()?;
-        let client = take_text(&mut bytes)?;
-        let disk = u64::from_le_bytes(*disk);
-        let cluster_id = ClusterId::from_bits(u64::from_le_bytes(*cluster_id));
-        let hello =
-            Hello { from: from.into(), to: to.into(), disk, cluster_id, cluster, peer, client };
-        bytes.is_empty().then_some((hello, *nonce))
-    }
-}
-
-/// Performs the dialer's side of the handshake. Returns the peer's client URL.
-pub(super) async fn dial<R, W>(
+/// Performs the dialer's side of the handshake, and records the peer's client URL.
+pub(super) async fn dial(
     shared: &Shared,
     to: NodeId,
-    reader: &mut FrameReader<R>,
-    writer: &mut W,
-) -> Result<String, HandshakeError>
-where
-    R: tokio::io::AsyncRead + Unpin,
-    W: AsyncWrite + Unpin,
-{
+    stream: Stream,
+) -> Result<Connection, HandshakeError> {
+    let (mut reader, mut writer) = super::split(stream);
     let settings = &shared.settings;
     let (kind, challenge) = reader.next().await?;
     let malformed = || {
@@ -177,17 +126,15 @@ where
     let hello = Hello {
         from: settings.id,
         to,
+        nonce: nonce(),
         disk: shared.disk,
         cluster_id: shared.cluster_id.get().copied(),
         cluster: settings.cluster_name.clone(),
-        peer: settings.own_url().clone(),
+        peer: settings.own_url().to_string(),
         client: settings.client_url.clone(),
     };
-    let ours = nonce();
-    let mut content = hello.content(&ours);
-    let proofs = Proofs::new(&settings.token, theirs, ours);
-    proofs.sign(b"dial", &mut content);
-    send(writer, wire::HELLO, &content).await?;
+    let proofs = Proofs::new(&settings.token, theirs, hello.nonce);
+    send(&mut writer, wire::HELLO, &proofs.sign(b"dial", &hello)).await?;
     let (kind, response) = reader.next().await?;
     if kind == wire::REFUSAL {
         return Err(HandshakeError::Refused(String::from_utf8_lossy(&response).into_owned()));
@@ -197,7 +144,7 @@ where
     if !proofs.verify(b"accept", content, proof) {
         return Err(HandshakeError::Rejected("the peer's token is wrong or missing".into()));
     }
-    let response = Response::parse(content).ok_or_else(malformed)?;
+    let response: Response = serde_json::from_slice(content).map_err(|_| malformed())?;
     match response.admission {
         Admission::Foreign => {
             Err(HandshakeError::Foreign(foreign(shared, to, response.cluster_id)))
@@ -215,12 +162,14 @@ where
         )),
         Admission::Accepted => {
             reader.trust();
-            Ok(response.client)
+            shared.update_book(|book| book.record_client_url(to, response.client));
+            Ok((reader, writer))
         }
     }
 }
 
 /// The acceptor's authenticated response to a [`Hello`].
+#[derive(Serialize, Deserialize)]
 struct Response {
     admission: Admission,
     disk: u64,
@@ -228,64 +177,34 @@ struct Response {
     client: String,
 }
 
-impl Response {
-    fn content(&self) -> Vec<u8> {
-        let code = ADMISSIONS.iter().position(|known| *known == self.admission);
-        let mut out = vec![code.expect("every admission has a wire code") as u8];
-        out.extend_from_slice(&self.disk.to_le_bytes());
-        out.extend_from_slice(&ClusterId::to_bits(self.cluster_id).to_le_bytes());
-        put_text(&mut out, &self.client);
-        out
-    }
-
-    fn parse(mut bytes: &[u8]) -> Option<Response> {
-        let admission = *ADMISSIONS.get(usize::from(bytes.try_get_u8().ok()?))?;
-        let disk = bytes.try_get_u64_le().ok()?;
-        let cluster_id = ClusterId::from_bits(bytes.try_get_u64_le().ok()?);
-        Some(Response { admission, disk, cluster_id, client: take_text(&mut bytes)? })
-    }
-}
-
-/// Performs the acceptor's side of the handshake. Returns the peer's hello.
-pub(super) async fn accept<R, W>(
+/// Performs the acceptor's side of the handshake, and records the peer's addresses. Returns the
+/// peer's node id and disk id.
+pub(super) async fn accept(
     shared: &Shared,
-    reader: &mut FrameReader<R>,
-    writer: &mut W,
-) -> Result<Hello, HandshakeError>
-where
-    R: tokio::io::AsyncRead + Unpin,
-    W: AsyncWrite + Unpin,
-{
+    stream: Stream,
+) -> Result<((NodeId, u64), Connection), HandshakeError> {
+    let (mut reader, mut writer) = super::split(stream);
     let settings = &shared.settings;
     let ours = nonce();
-    let mut challenge = vec![VERSION];
-    challenge.extend_from_slice(&ours);
-    send(writer, wire::CHALLENGE, &challenge).await?;
+    send(&mut writer, wire::CHALLENGE, &[&[VERSION], &ours[..]].concat()).await?;
     let (kind, message) = reader.next().await?;
-    let (content, proof) = match message.split_last_chunk::<PROOF_BYTES>() {
-        Some(parts) if kind == wire::HELLO => parts,
-        _ => return Err(refuse(writer, "invalid or incompatible handshake".into()).await),
+    let (hello, url, proofs) = match authenticate(shared, ours, kind, &message) {
+        Ok(authenticated) => authenticated,
+        Err(reason) => {
+            send(&mut writer, wire::REFUSAL, reason.as_bytes()).await?;
+            return Err(HandshakeError::Rejected(reason));
+        }
     };
-    let Some((hello, theirs)) = Hello::parse(content) else {
-        return Err(refuse(writer, "invalid or incompatible handshake".into()).await);
-    };
-    let proofs = Proofs::new(&settings.token, ours, theirs);
-    if !proofs.verify(b"dial", content, proof) {
-        return Err(refuse(writer, "wrong or missing token".into()).await);
-    }
-    if let Some(reason) = refusal(shared, &hello) {
-        return Err(refuse(writer, reason).await);
-    }
     let admission = admit(shared, &hello);
     let (cluster_id, client) = (shared.cluster_id.get().copied(), settings.client_url.clone());
-    let mut response = Response { admission, disk: shared.disk, cluster_id, client }.content();
-    proofs.sign(b"accept", &mut response);
-    send(writer, wire::RESPONSE, &response).await?;
+    let response = Response { admission, disk: shared.disk, cluster_id, client };
+    send(&mut writer, wire::RESPONSE, &proofs.sign(b"accept", &response)).await?;
     let from = hello.from;
     Err(HandshakeError::Rejected(match admission {
         Admission::Accepted => {
             reader.trust();
-            return Ok(hello);
+            shared.update_book(|book| book.record_hello(from, &url, &hello.client));
+            return Ok(((from, hello.disk), (reader, writer)));
         }
         Admission::Expelled(Expulsion::Removed) => {
             format!("node {from} was removed from the cluster")
@@ -324,44 +243,46 @@ fn foreign(shared: &Shared, peer: NodeId, theirs: Option<ClusterId>) -> String {
     )
 }
 
-/// Returns the reason, if any, for rejecting a peer that has the correct token.
-fn refusal(shared: &Shared, hello: &Hello) -> Option<String> {
+/// Parses a hello and its peer URL, and checks the proof, the cluster name and the node ids.
+fn authenticate(
+    shared: &Shared,
+    ours: Nonce,
+    kind: u8,
+    message: &[u8],
+) -> Result<(Hello, Url, Proofs), String> {
+    const INVALID: &str = "invalid or incompatible handshake";
     let settings = &shared.settings;
+    let parts = message.split_last_chunk::<PROOF_BYTES>().filter(|_| kind == wire::HELLO);
+    let (content, proof) = parts.ok_or(INVALID)?;
+    let hello: Hello = serde_json::from_slice(content).map_err(|_| INVALID)?;
+    let url = Url::parse(&hello.peer).map_err(|_| INVALID)?;
+    let proofs = Proofs::new(&settings.token, ours, hello.nonce);
+    if !proofs.verify(b"dial", content, proof) {
+        return Err("wrong or missing token".into());
+    }
     if hello.cluster != settings.cluster_name {
         let ours = &settings.cluster_name;
-        return Some(format!("this is cluster \"{ours}\", not \"{}\"", hello.cluster));
+        return Err(format!("this is cluster \"{ours}\", not \"{}\"", hello.cluster));
     }
     if hello.to != settings.id {
-        return Some(format!("this is node {}, not {}", settings.id, hello.to));
+        return Err(format!("this is node {}, not {}", settings.id, hello.to));
     }
     if hello.from == settings.id || !(1..=squall_system::NodeSet::MAX).contains(&hello.from) {
-        return Some(format!("node {} cannot be a peer of node {}", hello.from, settings.id));
+        return Err(format!("node {} cannot be a peer of node {}", hello.from, settings.id));
     }
-    None
+    Ok((hello, url, proofs))
 }
 
 fn lost_disk(id: NodeId) -> String {
     format!("node {id} has a different disk id than before, so it has lost its vote and log")
 }
 
-async fn refuse<W: AsyncWrite + Unpin>(writer: &mut W, reason: String) -> HandshakeError {
-    match send(writer, wire::REFUSAL, reason.as_bytes()).await {
-        Ok(()) => HandshakeError::Rejected(reason),
-        Err(failure) => failure,
-    }
-}
-
-async fn send<W>(writer: &mut W, kind: u8, content: &[u8]) -> Result<(), HandshakeError>
-where
-    W: AsyncWrite + Unpin,
-{
+async fn send(writer: &mut WriteHalf<Stream>, kind: u8, content: &[u8]) -> std::io::Result<()> {
     let mut out = Vec::with_capacity(content.len() + 16);
     wire::begin(&mut out, kind);
     out.extend_from_slice(content);
     wire::seal(&mut out, 0);
-    let closed = |error| HandshakeError::Connection(ConnectionError::Closed(error));
-    writer.write_all(&out).await.map_err(closed)?;
-    writer.flush().await.map_err(closed)
+    wire::write(writer, &out).await
 }
 
 fn nonce() -> Nonce {
@@ -388,26 +309,13 @@ impl Proofs {
         [role, b"\0", &self.nonces[0], &self.nonces[1], content].concat()
     }
 
-    /// Appends the proof of `message` to it.
-    fn sign(&self, role: &[u8], message: &mut Vec<u8>) {
-        let proof = hmac::sign(&self.key, &self.signed(role, message));
-        message.extend_from_slice(proof.as_ref());
+    /// Encodes `message` and appends its proof.
+    fn sign(&self, role: &[u8], message: &impl Serialize) -> Vec<u8> {
+        let content = serde_json::to_vec(message).expect("handshake messages are valid JSON");
+        [&content, hmac::sign(&self.key, &self.signed(role, &content)).as_ref()].concat()
     }
 
     fn verify(&self, role: &[u8], content: &[u8], proof: &[u8]) -> bool {
         hmac::verify(&self.key, &self.signed(role, content), proof).is_ok()
     }
-}
-
-fn put_text(out: &mut Vec<u8>, text: &str) {
-    assert!(text.len() <= TEXT_BYTES_MAX, "handshake strings are validated at startup");
-    out.extend_from_slice(&(text.len() as u16).to_le_bytes());
-    out.extend_from_slice(text.as_bytes());
-}
-
-fn take_text(bytes: &mut &[u8]) -> Option<String> {
-    let (length, rest) = bytes.split_first_chunk::<2>()?;
-    let (text, rest) = rest.split_at_checked(u16::from_le_bytes(*length).into())?;
-    *bytes = rest;
-    (text.len() <= TEXT_BYTES_MAX).then(|| String::from_utf8(text.to_vec()).ok())?
 }

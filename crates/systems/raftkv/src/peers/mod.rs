@@ -14,14 +14,14 @@ pub(crate) mod dial;
 mod handshake;
 mod wire;
 
-use std::path::PathBuf;
 use std::pin::Pin;
 
 use rustls_pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use crate::args::ServeArgs;
 use crate::credentials;
 
 pub(crate) use wire::Frame;
@@ -33,12 +33,12 @@ impl<T: AsyncRead + AsyncWrite + Send> Io for T {}
 
 pub(crate) type Stream = Pin<Box<dyn Io>>;
 
-/// The PEM files given by `--tls-cert`, `--tls-key` and `--tls-ca`.
-#[derive(Clone, Debug)]
-pub(crate) struct TlsFiles {
-    pub(crate) certificate: PathBuf,
-    pub(crate) key: PathBuf,
-    pub(crate) authority: PathBuf,
+/// Both halves of a peer connection.
+type Connection = (wire::FrameReader<ReadHalf<Stream>>, WriteHalf<Stream>);
+
+fn split(stream: Stream) -> Connection {
+    let (reader, writer) = tokio::io::split(stream);
+    (wire::FrameReader::new(reader), writer)
 }
 
 /// A node's mutual TLS configuration for incoming and outgoing connections.
@@ -53,17 +53,21 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Loads the certificates and the private key.
+    /// Loads the files given by `--tls-cert`, `--tls-key` and `--tls-ca`, if any.
     ///
     /// # Errors
     ///
     /// Fails if a file is unreadable or invalid.
-    pub(crate) fn read(files: &TlsFiles) -> Result<Tls, String> {
-        let TlsFiles { certificate, key, authority } = files;
-        Ok(Tls {
+    pub(crate) fn read(args: &ServeArgs) -> Result<Option<Tls>, String> {
+        let (Some(certificate), Some(key), Some(authority)) =
+            (&args.tls_cert, &args.tls_key, &args.tls_ca)
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Tls {
             acceptor: credentials::server((certificate, key), Some(authority))?.into(),
             connector: credentials::client(authority, Some((certificate, key)))?.into(),
-        })
+        }))
     }
 
     async fn accept(&self, stream: TcpStream) -> std::io::Result<Stream> {

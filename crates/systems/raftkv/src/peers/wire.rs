@@ -177,21 +177,14 @@ pub(super) fn checksum(length: &[u8], body: &[u8]) -> u32 {
 }
 
 /// The reason that a connection ended.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectionError {
     /// The connection was closed, timed out or failed.
-    Closed(io::Error),
+    #[error(transparent)]
+    Closed(#[from] io::Error),
     /// The peer sent an invalid frame.
+    #[error("invalid frame ({})", .0.name())]
     Bad(DropReason),
-}
-
-impl std::fmt::Display for ConnectionError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            ConnectionError::Closed(error) => write!(f, "{error}"),
-            ConnectionError::Bad(why) => write!(f, "invalid frame ({})", why.name()),
-        }
-    }
 }
 
 /// Reads frames from a stream. Partial frames stay buffered, so reading is cancellation safe.
@@ -229,15 +222,12 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             self.buffer.reserve(16 << 10);
             let deadline = self.last_seen + IDLE_TIMEOUT;
             let read = timeout_at(deadline, self.stream.read_buf(&mut self.buffer)).await;
-            let count =
-                read.unwrap_or_else(|_| Err(timed_out())).map_err(ConnectionError::Closed)?;
+            let count = read.unwrap_or_else(|_| Err(timed_out()))?;
             self.last_seen = Instant::now();
             if count == 0 {
-                let closed = ErrorKind::UnexpectedEof;
-                return Err(ConnectionError::Closed(io::Error::new(
-                    closed,
-                    "the peer closed the connection",
-                )));
+                let closed =
+                    io::Error::new(ErrorKind::UnexpectedEof, "the peer closed the connection");
+                return Err(closed.into());
             }
         }
     }
