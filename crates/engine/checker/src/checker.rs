@@ -39,8 +39,8 @@ use crate::invariants::sut::HaltCheck;
 use crate::invariants::term_monotonic::TermMonotonic;
 use crate::invariants::vote_kept::VoteKept;
 use crate::invariants::{
-    apply_order, convergence, destroys_durable_data, exactly_once, leader_append_only, lease,
-    lost_writes, read_freshness, snapshot_prefix, state_machine_safety, sut,
+    apply_order, convergence, exactly_once, leader_append_only, lease, lost_writes, read_freshness,
+    snapshot_prefix, state_machine_safety, sut,
 };
 use crate::per_node::PerNode;
 use crate::replica::LogEntry;
@@ -138,7 +138,7 @@ impl Checker {
                 if *what == DiskFault::KeptOut {
                     self.replicas[*node].stop();
                 }
-                if destroys_durable_data(*what) {
+                if what.destroys_durable_data() {
                     self.sut.damaged(*node);
                     self.log_kept.damaged(*node);
                 }
@@ -272,7 +272,9 @@ impl Checker {
         }
         self.log_kept.observe(event, replica, findings);
         match event.note {
-            RaftEvent::Append { .. } => self.log_matching.observe(event, replica, findings),
+            &RaftEvent::Append { index, term, digest, .. } if index > 0 => {
+                self.log_matching.append(event, replica, (index, term, digest), findings)
+            }
             RaftEvent::Recovered { term, .. } => {
                 self.log_matching.recovered(event, *term, self.log_kept.durable_index(event.node));
             }

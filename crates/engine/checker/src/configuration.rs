@@ -45,9 +45,14 @@ impl Configuration {
         }
     }
 
+    /// Returns the voters together with the outgoing voters.
+    pub(crate) fn all_voters(&self) -> NodeSet {
+        self.voters.union(self.outgoing)
+    }
+
     /// Returns all voters, outgoing voters and learners.
     pub(crate) fn members(&self) -> NodeSet {
-        self.voters.union(self.outgoing).union(self.learners)
+        self.all_voters().union(self.learners)
     }
 
     /// Returns `true` if an entry that is stored on exactly the nodes in `holders` is safe from

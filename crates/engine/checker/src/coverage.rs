@@ -14,7 +14,7 @@ use squall_system::{
 };
 use squall_trace::{CoveragePoint, DropReason, Event, EventKind, Phase, fault};
 
-use crate::configuration::InitialMembers;
+use crate::configuration::{Configuration, InitialMembers};
 use crate::per_node::PerNode;
 
 /// A promoted learner counts as lagging if its log ends at least this many entries before the
@@ -118,11 +118,8 @@ struct Cluster {
     candidate_term: u64,
     /// The most recent leader if it has crashed, and otherwise 0.
     crashed_leader: NodeId,
-    /// The index of the latest configuration. The next three fields are its members.
-    conf_index: u64,
-    voters: NodeSet,
-    outgoing: NodeSet,
-    learners: NodeSet,
+    /// The configuration with the highest index that any node has reported.
+    configuration: Configuration,
     /// A leader has crashed or stepped down during the current joint configuration.
     lost_leader_while_joint: bool,
 }
@@ -171,8 +168,7 @@ impl CoverageTracker {
             fault_masks: [0; CoveragePoint::COUNT],
             faults: ActiveFaults::new(),
         };
-        let InitialMembers { voters, learners } = members;
-        let cluster = Cluster { voters, learners, ..Cluster::default() };
+        let cluster = Cluster { configuration: members.into(), ..Cluster::default() };
         CoverageTracker {
             nodes: PerNode::default(),
             cluster,
@@ -271,7 +267,7 @@ impl CoverageTracker {
             }
             RaftEvent::TailCut { .. } => counts.hit(CoveragePoint::TornTailCut),
             RaftEvent::Conf { index, voters, outgoing, learners } => {
-                let conf = Conf { index, voters, outgoing, learners };
+                let conf = Configuration { index, voters, outgoing, learners };
                 on_configuration(id, conf, nodes, cluster, counts);
             }
             RaftEvent::SnapshotSent { to, .. } => {
@@ -371,8 +367,8 @@ fn on_role(
 
 fn on_step_down(id: NodeId, is_deposed: bool, cluster: &mut Cluster, counts: &mut HitCounts) {
     cluster.leaders.remove(id);
-    cluster.lost_leader_while_joint |= !cluster.outgoing.is_empty();
-    let is_voter = cluster.voters.union(cluster.outgoing).contains(id);
+    cluster.lost_leader_while_joint |= !cluster.configuration.outgoing.is_empty();
+    let is_voter = cluster.configuration.all_voters().contains(id);
     if is_deposed {
         counts.hit(CoveragePoint::LeaderDeposed);
     } else {
@@ -510,11 +506,10 @@ fn on_crash(
         on_leader_crash(id, nodes, cluster, counts);
     }
     on_stop(id, &mut nodes[id], cluster);
-    let is_voter = cluster.voters.union(cluster.outgoing).contains(id);
-    let [up, voters, outgoing] = [cluster.live, cluster.voters, cluster.outgoing];
-    let has_quorum = voters.has_majority_in(up) && outgoing.has_majority_in(up);
+    let is_voter = cluster.configuration.all_voters().contains(id);
+    let has_quorum = cluster.configuration.has_quorum(cluster.live);
     counts.hit_if(is_voter && !has_quorum, CoveragePoint::QuorumDown);
-    let somebody = !voters.union(outgoing).intersection(up).is_empty();
+    let somebody = !cluster.configuration.all_voters().intersection(cluster.live).is_empty();
     counts.hit_if(is_voter && !somebody, CoveragePoint::AllDown);
 }
 
@@ -539,7 +534,7 @@ fn on_leader_crash(
 /// Resets the state of a node that has crashed, halted or panicked.
 fn on_stop(id: NodeId, node: &mut NodeProgress, cluster: &mut Cluster) {
     if node.role == Role::Leader {
-        cluster.lost_leader_while_joint |= !cluster.outgoing.is_empty();
+        cluster.lost_leader_while_joint |= !cluster.configuration.outgoing.is_empty();
     }
     for set in [&mut cluster.live, &mut cluster.leaders, &mut cluster.candidates] {
         set.remove(id);
@@ -637,19 +632,10 @@ fn current_op(op: OpId, last_ops: &mut [LastOperation]) -> Option<&mut LastOpera
     (last.number == op.number).then_some(last)
 }
 
-/// A configuration that a node has reported.
-#[derive(Clone, Copy)]
-struct Conf {
-    index: u64,
-    voters: NodeSet,
-    outgoing: NodeSet,
-    learners: NodeSet,
-}
-
 /// Handles a node adopting a configuration.
 fn on_configuration(
     id: NodeId,
-    conf: Conf,
+    conf: Configuration,
     nodes: &PerNode<NodeProgress>,
     cluster: &mut Cluster,
     counts: &mut HitCounts,
@@ -658,22 +644,22 @@ fn on_configuration(
         return;
     }
     let leads = nodes[id].role == Role::Leader;
-    let is_voter = conf.voters.union(conf.outgoing).contains(id);
+    let is_voter = conf.all_voters().contains(id);
     counts.hit_if(leads && !is_voter, CoveragePoint::LeaderRemoved);
-    if conf.index > cluster.conf_index {
+    if conf.index > cluster.configuration.index {
         on_new_configuration(conf, nodes, cluster, counts);
     }
 }
 
 /// Handles the first report of a configuration by any node.
 fn on_new_configuration(
-    conf: Conf,
+    conf: Configuration,
     nodes: &PerNode<NodeProgress>,
     cluster: &mut Cluster,
     counts: &mut HitCounts,
 ) {
     counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::ChangeInPartition);
-    let was_joint = !cluster.outgoing.is_empty();
+    let was_joint = !cluster.configuration.outgoing.is_empty();
     if conf.outgoing.is_empty() {
         counts.hit_if(was_joint, CoveragePoint::JointLeft);
         counts.hit_if(
@@ -684,14 +670,12 @@ fn on_new_configuration(
     } else {
         counts.hit_if(!was_joint, CoveragePoint::JointEntered);
     }
-    for promoted in cluster.learners.intersection(conf.voters).iter() {
+    for promoted in cluster.configuration.learners.intersection(conf.voters).iter() {
         counts.hit(CoveragePoint::LearnerPromoted);
         let lags = nodes[promoted].last + MIN_LEARNER_LAG <= conf.index;
         counts.hit_if(lags, CoveragePoint::LaggingLearnerPromoted);
     }
-    cluster.conf_index = conf.index;
-    (cluster.voters, cluster.outgoing) = (conf.voters, conf.outgoing);
-    cluster.learners = conf.learners;
+    cluster.configuration = conf;
 }
 
 /// Tracks which kinds of fault are active. Each kind is assigned a bit when it first occurs.

@@ -234,17 +234,6 @@ impl ExercisedChecks {
         self.seen |= what as u32;
     }
 
-    /// Returns `true` if all prerequisites of `check` occurred.
-    ///
-    /// # Panics
-    ///
-    /// Panics if `check` is not the name of one of [`crate::checks`].
-    #[must_use]
-    pub fn was_exercised(&self, check: &str) -> bool {
-        let (_, is_fed) = self.iter().find(|(name, _)| *name == check).expect("the check exists");
-        is_fed
-    }
-
     /// Returns the name of every check and whether it was exercised.
     pub fn iter(self) -> impl Iterator<Item = (&'static str, bool)> {
         let has_seen = move |need: &Prerequisite| self.seen & *need as u32 != 0;
@@ -301,6 +290,12 @@ mod tests {
         let nothing = ExercisedChecks::default();
         assert!(nothing.is_vacuous());
         assert!(nothing.iter().all(|(_, fed)| !fed));
+    }
+
+    impl ExercisedChecks {
+        fn was_exercised(self, check: &str) -> bool {
+            self.iter().find(|(name, _)| *name == check).expect("the check exists").1
+        }
     }
 
     fn event(kind: EventKind) -> Event {

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use squall_system::{EntryKind, NodeId, NodeSet, NodeStatus, RaftEvent, Role};
+use squall_system::{EntryKind, NodeId, NodeStatus, RaftEvent, Role};
 
 use crate::configuration::Configuration;
 use crate::violation_log::NodeEvent;
@@ -127,12 +127,8 @@ impl Replica {
 
     /// Returns the node's status. The state digest is 0 if the node has never reported one.
     pub(crate) fn view(&self) -> NodeStatus {
-        let (voters, outgoing, learners) = match self.configuration {
-            Some(configuration) => {
-                (configuration.voters, configuration.outgoing, configuration.learners)
-            }
-            None => (NodeSet::EMPTY, NodeSet::EMPTY, NodeSet::EMPTY),
-        };
+        let Configuration { voters, outgoing, learners, .. } =
+            self.configuration.unwrap_or_default();
         NodeStatus {
             role: self.role,
             term: self.term,

@@ -105,18 +105,6 @@ impl StateTable {
         nodes.chain(faults)
     }
 
-    /// Loads a checkpoint into this table.
-    ///
-    /// Restoring a group of consecutive checkpoints into an empty table yields the cluster state at
-    /// that point in the trace.
-    pub fn restore(&mut self, checkpoint: Checkpoint) {
-        match checkpoint {
-            Checkpoint::Node { node, state, .. } => self.set_node(node, *state),
-            Checkpoint::Fault { fault, name, detail, .. } => self.set_fault(fault, name, *detail),
-            Checkpoint::Mark { .. } | Checkpoint::End { .. } => {}
-        }
-    }
-
     /// Returns `true` if `checkpoint` is consistent with this table.
     pub(crate) fn agrees_with(&self, checkpoint: &Checkpoint) -> bool {
         match checkpoint {

@@ -59,6 +59,18 @@ impl EventKind {
         })
     }
 
+    /// Returns the violation that this event reports, if any.
+    #[must_use]
+    pub fn violation(&self) -> Option<&Violation> {
+        if let EventKind::Violation { found } = self { Some(found) } else { None }
+    }
+
+    /// Returns `true` if this event is a node crashing, halting or panicking.
+    #[must_use]
+    pub fn stops_node(&self) -> bool {
+        matches!(self, EventKind::Crash { .. } | EventKind::Halt { .. } | EventKind::Panic { .. })
+    }
+
     /// Returns the node, message, operation and other entities that this event refers to.
     #[must_use]
     pub fn subject(&self) -> EventSubject {

@@ -114,12 +114,6 @@ impl<R: BufRead> TraceReader<R> {
         self.footer.as_ref()
     }
 
-    /// Returns the cluster state after the events that have been read so far.
-    #[must_use]
-    pub fn state(&self) -> &StateTable {
-        &self.state
-    }
-
     /// Returns `true` if the trace ended without a footer. The result is only meaningful after the
     /// iterator has returned `None`.
     #[must_use]
@@ -339,40 +333,30 @@ fn json_error_message(error: &serde_json::Error) -> String {
 /// Parses the header line. Also returns whether the trace has a newer minor version than this
 /// build.
 fn header(bytes: &[u8]) -> Result<(TraceHeader, bool), TraceError> {
-    if bytes.is_empty() {
-        return Err(error_at(1, "expected a trace, but the file is empty"));
-    }
-    if bytes.starts_with(&[0x1f, 0x8b]) {
-        return Err(error_at(
-            1,
-            "the file is compressed with gzip, but only zstd is supported; decompress it first",
-        ));
-    }
-    let Ok(text) = std::str::from_utf8(bytes) else {
-        return Err(error_at(1, "this is a binary file, not a trace"));
+    const NOT_A_TRACE: &str =
+        "this file is not a trace: expected it to start with {\"squall\":\"trace\"";
+    const GZIP: &str =
+        "the file is compressed with gzip, but only zstd is supported; decompress it first";
+    let text = match std::str::from_utf8(bytes) {
+        Ok("") => return Err(error_at(1, "expected a trace, but the file is empty")),
+        Ok(text) if !text.contains('\0') => text,
+        _ if bytes.starts_with(&[0x1f, 0x8b]) => return Err(error_at(1, GZIP)),
+        _ => return Err(error_at(1, "this is a binary file, not a trace")),
     };
-    if text.contains('\0') {
-        return Err(error_at(1, "this is a binary file, not a trace"));
-    }
-    let whole = text.ends_with('\n');
     let fields: Map<String, Value> = serde_json::from_str(text.trim_end()).map_err(|error| {
-        if text.starts_with("{\"squall\":\"trace\"") {
-            let problem = format!("expected a JSON object: {}", json_error_message(&error));
-            let message = if whole { &problem } else { TRUNCATED_HEADER };
-            return TraceError { column: Some(error.column() as u64), ..error_at(1, message) };
+        if !text.starts_with("{\"squall\":\"trace\"") {
+            return error_at(1, NOT_A_TRACE);
         }
-        error_at(1, "this file is not a trace: expected it to start with {\"squall\":\"trace\"")
+        let invalid = format!("expected a JSON object: {}", json_error_message(&error));
+        let message = if text.ends_with('\n') { &invalid } else { TRUNCATED_HEADER };
+        TraceError { column: Some(error.column() as u64), ..error_at(1, message) }
     })?;
-    let line = JsonFields(&fields);
     if fields.get("squall").and_then(Value::as_str) != Some("trace") {
-        return Err(error_at(
-            1,
-            "this file is not a trace: expected it to start with {\"squall\":\"trace\"",
-        ));
+        return Err(error_at(1, NOT_A_TRACE));
     }
+    let line = JsonFields(&fields);
     let newer = version(line).map_err(|message| error_at(1, message))?;
-    let header = TraceHeader::parse(line).map_err(|message| error_at(1, message))?;
-    Ok((header, newer))
+    Ok((TraceHeader::parse(line).map_err(|message| error_at(1, message))?, newer))
 }
 
 /// Checks that the major version is supported, and returns `true` if the minor version is newer
@@ -406,26 +390,12 @@ pub fn reader<'a, R: Read + 'a>(
     let mut first = Vec::with_capacity(4);
     input.by_ref().take(4).read_to_end(&mut first).map_err(|error| io_error(1, &error))?;
     let compressed = first == ZSTD;
-    open_reader(Cursor::new(first).chain(input), compressed)
-}
-
-/// Opens a trace, decompressing it with zstd if `compressed` is true.
-///
-/// # Errors
-///
-/// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
-/// header.
-pub fn open_reader<'a, R: Read + 'a>(
-    input: R,
-    compressed: bool,
-) -> Result<TraceReader<Box<dyn BufRead + 'a>>, TraceError> {
-    let input: Box<dyn BufRead + 'a> = if compressed {
-        let decoder = zstd::Decoder::new(input).map_err(|error| io_error(1, &error))?;
-        Box::new(BufReader::new(decoder))
+    let input = Cursor::new(first).chain(input);
+    TraceReader::new(if compressed {
+        Box::new(BufReader::new(zstd::Decoder::new(input).map_err(|error| io_error(1, &error))?))
     } else {
         Box::new(BufReader::new(input))
-    };
-    TraceReader::new(input)
+    })
 }
 
 #[cfg(test)]

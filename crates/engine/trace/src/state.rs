@@ -136,16 +136,6 @@ impl StateTable {
         self.faults.iter().map(|(id, (name, detail))| (*id, name, detail))
     }
 
-    /// Replaces the state of `node`, for restoring from a checkpoint.
-    pub fn set_node(&mut self, node: NodeId, state: NodeState) {
-        self.nodes.insert(node, state);
-    }
-
-    /// Marks a fault as active, for restoring from a checkpoint.
-    pub fn set_fault(&mut self, fault: FaultId, name: CowStr, detail: FaultDetail) {
-        self.faults.insert(fault, (name, detail));
-    }
-
     /// Returns the node groups of the active partition with the highest fault ID. The result is
     /// empty if there is no partition or it isn't defined by groups.
     fn groups(&self) -> &[NodeSet] {
@@ -425,6 +415,17 @@ fault f1 (partition): {n1 n2}|{n3}
         assert_eq!(state.node(1).expect("the node has started").last(), (0, 0));
     }
 
+    /// Loads a checkpoint, as a reader that starts in the middle of a trace would.
+    fn restore(table: &mut StateTable, checkpoint: Checkpoint) {
+        match checkpoint {
+            Checkpoint::Node { node, state, .. } => drop(table.nodes.insert(node, *state)),
+            Checkpoint::Fault { fault, name, detail, .. } => {
+                table.faults.insert(fault, (name, *detail));
+            }
+            Checkpoint::Mark { .. } | Checkpoint::End { .. } => {}
+        }
+    }
+
     /// Applies `events` to `table` and returns the result.
     fn fold(mut table: StateTable, events: &[Event]) -> StateTable {
         events.iter().for_each(|event| table.observe(event));
@@ -451,7 +452,7 @@ fault f1 (partition): {n1 n2}|{n3}
                 let fields = serde_json::from_str(&line).expect("the line is valid JSON");
                 let read = Checkpoint::parse_fields(JsonFields(&fields)).expect("the checkpoint is valid");
                 prop_assert_eq!(read.as_ref(), Some(&checkpoint), "{}", line);
-                restored.restore(checkpoint);
+                restore(&mut restored, checkpoint);
             }
             prop_assert_eq!(fold(restored, after), fold(StateTable::new(), &events));
         }

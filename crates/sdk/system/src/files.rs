@@ -138,6 +138,15 @@ crate::named! {
     }
 }
 
+impl DiskFault {
+    /// Returns `true` if this fault can destroy data that was already synced.
+    #[must_use]
+    pub fn destroys_durable_data(self) -> bool {
+        use DiskFault::{BitRot, LyingSync, Misdirect, Restore, Unreadable, Wipe};
+        matches!(self, BitRot | Unreadable | Misdirect | LyingSync | Wipe | Restore)
+    }
+}
+
 /// The details of a failed file effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskFailure {

@@ -14,9 +14,14 @@ use squall_trace::{Event, EventKind};
 
 /// Returns `true` for timers, heartbeats and disk operations, which would clutter a diagram.
 fn is_routine(event: &Event) -> bool {
-    let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
-    matches!(event.kind, EventKind::Timer { .. } | EventKind::Disk { .. })
-        || event.kind.subject().message_kind.is_some_and(|kind| beat.contains(&kind))
+    is_tick(event) || matches!(event.kind, EventKind::Disk { .. })
+}
+
+/// Returns `true` for timers, heartbeats and heartbeat responses.
+pub(crate) fn is_tick(event: &Event) -> bool {
+    let message = event.kind.subject().message_kind;
+    matches!(event.kind, EventKind::Timer { .. })
+        || matches!(message, Some(MessageKind::Heartbeat | MessageKind::HeartbeatResponse))
 }
 
 /// Returns the participant at which an event occurs: a node, a client, or `nemesis` for

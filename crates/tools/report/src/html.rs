@@ -6,6 +6,7 @@
 
 use std::io::{self, Write};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use squall_system::Digest;
@@ -43,9 +44,6 @@ const SCRIPT: [&str; 19] = [
     include_str!("../page/input.js"),
     include_str!("../page/main.js"),
 ];
-
-/// The base64 alphabet (RFC 4648 §4).
-const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Writes the HTML report for a run or a history.
 ///
@@ -104,20 +102,7 @@ fn escape_html(text: &str) -> String {
 pub(crate) fn pack(text: &str) -> String {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(text.as_bytes()).expect("writing to a Vec cannot fail");
-    base64(&encoder.finish().expect("writing to a Vec cannot fail"))
-}
-
-fn base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for digit in 0..4 {
-            let index = (bits >> (18 - 6 * digit) & 63) as usize;
-            text.push(if digit <= chunk.len() { char::from(DIGITS[index]) } else { '=' });
-        }
-    }
-    text
+    BASE64_STANDARD.encode(encoder.finish().expect("writing to a Vec cannot fail"))
 }
 
 #[cfg(test)]
@@ -129,21 +114,5 @@ mod tests {
         let bytes =
             TEMPLATE.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
         assert!(bytes < 120_000, "the template, style sheet and script total {bytes} bytes");
-    }
-
-    #[test]
-    fn base64_matches_rfc_test_vectors() {
-        let pairs = [
-            ("", ""),
-            ("f", "Zg=="),
-            ("fo", "Zm8="),
-            ("foo", "Zm9v"),
-            ("foob", "Zm9vYg=="),
-            ("fooba", "Zm9vYmE="),
-            ("foobar", "Zm9vYmFy"),
-        ];
-        for (text, expected) in pairs {
-            assert_eq!(base64(text.as_bytes()), expected);
-        }
     }
 }

@@ -48,11 +48,8 @@ impl ReportInput {
     #[must_use]
     pub fn from_trace(recording: Recording, commands: SuggestedCommands) -> ReportInput {
         let Recording { header, events, footer } = recording;
-        let found = events.iter().filter_map(|event| match &event.kind {
-            EventKind::Violation { found } => Some((**found).clone()),
-            _ => None,
-        });
-        let violations: Vec<Violation> = found.collect();
+        let violations =
+            events.iter().filter_map(|event| event.kind.violation()).cloned().collect();
         let cut = "the trace is truncated, so its verdict is missing";
         let (verdict, reason) = footer
             .as_ref()

@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_system::{NodeId, RaftEvent, Role};
 use squall_trace::{Event, EventKind, MessageId, Query, text};
 
+use crate::why::truncate;
+
 /// The default limit on the number of rows.
 pub const DEFAULT_MAX_ROWS: usize = 60;
 
@@ -63,11 +65,9 @@ pub fn lanes(events: &[Event], query: Option<&Query>, rows_max: usize) -> String
 
 /// Returns the evidence of the violation whose evidence was complete first.
 fn evidence(events: &[Event]) -> Vec<u64> {
-    let found = events.iter().filter_map(|event| match &event.kind {
-        EventKind::Violation { found } if !found.core.is_empty() => Some(&found.core),
-        _ => None,
-    });
-    found.min_by_key(|core| core.last().copied()).cloned().unwrap_or_default()
+    let violations = events.iter().filter_map(|event| event.kind.violation());
+    let evidence = violations.map(|violation| &violation.core).filter(|core| !core.is_empty());
+    evidence.min_by_key(|core| core.last().copied()).cloned().unwrap_or_default()
 }
 
 /// Returns `true` if an event is significant enough to be drawn by default.
@@ -167,10 +167,7 @@ impl Lanes {
         let mark = if is_evidence { '!' } else { ' ' };
         let row = format!("{:>9}{mark}{lanes} ", text::time(event.at));
         let room = ROW_WIDTH.saturating_sub(row.len()).max(MIN_TEXT_WIDTH);
-        let description = match description.chars().count() > room {
-            true => description.chars().take(room - 2).chain("..".chars()).collect(),
-            false => description,
-        };
+        let description = truncate(&description, room);
         format!("{row}{description}\n")
     }
 

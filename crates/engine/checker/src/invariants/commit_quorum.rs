@@ -82,7 +82,7 @@ impl CommitQuorum {
             let same = term.is_none() || there.is_none() || there == term;
             same && other.durable >= index
         };
-        let voters = configuration.voters.union(configuration.outgoing);
+        let voters = configuration.all_voters();
         let holders: NodeSet = voters.iter().filter(holds).collect();
         if !configuration.has_quorum(holders) {
             let others = voters.difference(holders);

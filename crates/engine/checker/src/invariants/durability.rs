@@ -168,7 +168,7 @@ impl Durability {
             let unknown = index > committed.last_index() && states.digest_at(index).is_none();
             return unknown.then(|| (Kind::AckedNotCommitted, never_committed(index)));
         };
-        let voters = configuration.voters.union(configuration.outgoing);
+        let voters = configuration.all_voters();
         let holders: NodeSet =
             voters.iter().filter(|&node| self.holds(node, entry, states)).collect();
         if configuration.is_durable_on(holders) {

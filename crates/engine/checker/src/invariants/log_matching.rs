@@ -9,7 +9,7 @@
 //! A sole voter may then win the same term again and append something else at that index. If the
 //! crash also lost the term, another node may do so.
 
-use squall_system::{NodeId, RaftEvent};
+use squall_system::NodeId;
 
 use crate::index_table::IndexTable;
 use crate::per_node::PerNode;
@@ -83,21 +83,7 @@ impl LogMatching {
     }
 
     /// Checks an append against the state of `replica` before the event.
-    pub(crate) fn observe(
-        &mut self,
-        event: NodeEvent<'_>,
-        replica: &Replica,
-        findings: &mut ViolationLog,
-    ) {
-        match *event.note {
-            RaftEvent::Append { index, term, digest, .. } if index > 0 => {
-                self.append(event, replica, (index, term, digest), findings);
-            }
-            _ => {}
-        }
-    }
-
-    fn append(
+    pub(crate) fn append(
         &mut self,
         event: NodeEvent<'_>,
         replica: &Replica,

@@ -139,7 +139,7 @@ mod tests {
         read
     }
 
-    fn judge(operations: Vec<Operation>) -> Vec<Violation> {
+    fn check(operations: Vec<Operation>) -> Vec<Violation> {
         let mut findings = ViolationLog::default();
         find(&History { initial: None, operations }, &mut findings);
         findings.into_sorted()
@@ -148,20 +148,20 @@ mod tests {
     #[test]
     fn lost_acknowledged_write_is_detected() {
         let found =
-            judge(vec![put(1, "a", (0, 1)), put(2, "b", (2, 3)), read(3, Some("a"), (4, 5))]);
+            check(vec![put(1, "a", (0, 1)), put(2, "b", (2, 3)), read(3, Some("a"), (4, 5))]);
         assert_eq!(found[0].signature(), "durability/acked-write-lost");
         assert!(found[0].message.contains("the put of x (op c1.2)"), "{}", found[0].message);
-        let found = judge(vec![put(1, "a", (0, 1)), read(2, None, (4, 5))]);
+        let found = check(vec![put(1, "a", (0, 1)), read(2, None, (4, 5))]);
         assert_eq!(found.len(), 1);
     }
 
     #[test]
     fn possibly_overwritten_write_is_not_reported() {
         let overlap = vec![put(1, "a", (0, 3)), put(2, "b", (2, 4)), read(3, Some("a"), (5, 6))];
-        assert_eq!(judge(overlap), []);
+        assert_eq!(check(overlap), []);
         let early = vec![put(1, "a", (0, 1)), put(2, "b", (2, 6)), read(3, Some("a"), (4, 5))];
-        assert_eq!(judge(early), []);
+        assert_eq!(check(early), []);
         let removed = operation(2, Op::Delete { key: Bytes::from("x") }, (1, u64::MAX));
-        assert_eq!(judge(vec![put(1, "a", (0, 2)), removed, read(3, None, (4, 5))]), []);
+        assert_eq!(check(vec![put(1, "a", (0, 2)), removed, read(3, None, (4, 5))]), []);
     }
 }

@@ -42,7 +42,6 @@ pub(crate) mod vote_kept;
 
 use squall_history::linearizability;
 use squall_history::violation::{Check, ViolationKind};
-use squall_system::DiskFault;
 
 use crate::exercised::Prerequisite;
 
@@ -80,9 +79,3 @@ pub(crate) const CHECKS: &[(Check, &[Prerequisite])] = checks![
     sut,
     event_order,
 ];
-
-/// Returns `true` if a disk fault can destroy data that was already synced.
-pub(crate) fn destroys_durable_data(what: DiskFault) -> bool {
-    use DiskFault::{BitRot, LyingSync, Misdirect, Restore, Unreadable, Wipe};
-    matches!(what, BitRot | Unreadable | Misdirect | LyingSync | Wipe | Restore)
-}

@@ -66,7 +66,7 @@ impl ReadQuorum {
             return;
         }
         let heard = &self.heard[event.node].0;
-        let voters = configuration.voters.union(configuration.outgoing);
+        let voters = configuration.all_voters();
         let confirms = |id: &u64| *id == event.node || heard[*id as usize] > request.seq;
         let confirmed: NodeSet = voters.iter().filter(confirms).collect();
         if !configuration.has_quorum(confirmed) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use squall_history::OpId;
 use squall_system::{RaftEvent, Role};
 use squall_trace::{Event, EventKind, text};
 
@@ -57,27 +58,17 @@ fn line(event: &Event) -> Option<(Vec<String>, String)> {
         other => text::describe(other),
     };
     let what = plain(&format!("{} {what}", text::time(event.at)));
+    let node = |id| format!("n{id}");
+    let client = |id: &OpId| format!("c{}", id.client);
+    let arrow = |from: String, head: &str, to: String| {
+        let line = format!("{from}{head}{to}: {what}");
+        Some((vec![from, to], line))
+    };
     match &event.kind {
-        EventKind::Receive { message, .. } => {
-            let [from, to] = [format!("n{}", message.from), format!("n{}", message.to)];
-            let line = format!("{from}->>{to}: {what}");
-            Some((vec![from, to], line))
-        }
-        EventKind::Drop { message, .. } => {
-            let [from, to] = [format!("n{}", message.from), format!("n{}", message.to)];
-            let line = format!("{from}-x{to}: {what}");
-            Some((vec![from, to], line))
-        }
-        EventKind::Attempt { id, to, .. } => {
-            let [from, to] = [format!("c{}", id.client), format!("n{to}")];
-            let line = format!("{from}->>{to}: {what}");
-            Some((vec![from, to], line))
-        }
-        EventKind::Return { id, node, .. } if *node > 0 => {
-            let [from, to] = [format!("n{node}"), format!("c{}", id.client)];
-            let line = format!("{from}-->>{to}: {what}");
-            Some((vec![from, to], line))
-        }
+        EventKind::Receive { message, .. } => arrow(node(message.from), "->>", node(message.to)),
+        EventKind::Drop { message, .. } => arrow(node(message.from), "-x", node(message.to)),
+        EventKind::Attempt { id, to, .. } => arrow(client(id), "->>", node(*to)),
+        EventKind::Return { id, node: from @ 1.., .. } => arrow(node(*from), "-->>", client(id)),
         EventKind::Note { note: RaftEvent::Role { role: Role::Leader, .. }, .. }
         | EventKind::Start { .. }
         | EventKind::Crash { .. }

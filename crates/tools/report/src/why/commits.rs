@@ -44,7 +44,7 @@ fn committed_without_acks(
     node: NodeId,
     index: u64,
 ) -> Explanation {
-    let start = trace.start(node, commit.seq).map_or(0, |event| event.seq);
+    let start = trace.start_seq(node, commit.seq);
     let known: Vec<_> = trace.notes(node, start..commit.seq).filter_map(index::members).collect();
     let description =
         |members: &index::Members<'_>| format!("{} (index {})", members.voters, members.index);
@@ -54,7 +54,7 @@ fn committed_without_acks(
          it counted against an outdated set.",
         index::english_list(known.iter().map(description))
     );
-    let absent = Reason::absent(format!("n{node}"), format!("no other node has entry {index}"));
+    let absent = Reason::missing(node, format!("no other node has entry {index}"));
     let reasons = known.iter().rev().map(|members| Reason::of(members.event));
     Explanation::new(sentence, [Reason::of(commit), absent].into_iter().chain(reasons).collect())
 }
@@ -68,7 +68,7 @@ fn acknowledged<'a>(
     index: u64,
     until: u64,
 ) -> Option<Received<'a>> {
-    let from = trace.start(leader, until).map_or(0, |event| event.seq);
+    let from = trace.start_seq(leader, until);
     let mut acks = trace.received(leader, MessageKind::AppendResponse, from..until);
     acks.find(|ack| ack.from == voter && !ack.summary.reject && ack.summary.index >= index)
 }
@@ -96,10 +96,7 @@ fn acknowledged_early(
             Some((event, _)) => {
                 Reason::described(event, format!("persists entry {index} only now"))
             }
-            None => Reason::absent(
-                format!("n{}", ack.from),
-                format!("entry {index} is never persisted"),
-            ),
+            None => Reason::missing(ack.from, format!("entry {index} is never persisted")),
         };
         let description = format!("acknowledges entry {index}, but has only synced up to {synced}");
         let appended = trace
@@ -120,7 +117,7 @@ fn follower_committed_early(
     node: NodeId,
     index: u64,
 ) -> Option<Explanation> {
-    let from = trace.start(node, commit.seq).map_or(0, |event| event.seq);
+    let from = trace.start_seq(node, commit.seq);
     let spread = [MessageKind::Append, MessageKind::Heartbeat, MessageKind::Snapshot];
     let received = spread.into_iter().flat_map(|kind| trace.received(node, kind, from..commit.seq));
     let received = received.max_by_key(|message| (message.summary.commit, message.event.seq));
@@ -138,12 +135,8 @@ fn follower_committed_early(
         .find(|(_, note)| matches!(note, RaftEvent::Append { index: of, .. } if *of == index));
     let reasons = [
         Some(Reason::of(commit)),
-        Some(Reason::absent(
-            format!("n{node}"),
-            format!("no message with a commit index of at least {index}"),
-        )),
-        appended
-            .map(|(event, _)| Reason::of(event).because(trace.event(event.cause).map(Reason::of))),
+        Some(Reason::missing(node, format!("no message with a commit index of at least {index}"))),
+        appended.map(|(event, _)| trace.reason_with_cause(event)),
         received.map(|message| Reason::of(message.sent)),
     ];
     Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))

@@ -153,18 +153,7 @@ pub(crate) fn corruption<'a>(
     seq: u64,
 ) -> Option<(&'a Event, DiskFault)> {
     trace.at_node(node, 0..seq).rev().find_map(|event| match event.kind {
-        EventKind::DiskFault { what, .. } => {
-            let takes = matches!(
-                what,
-                DiskFault::LyingSync
-                    | DiskFault::BitRot
-                    | DiskFault::Unreadable
-                    | DiskFault::Misdirect
-                    | DiskFault::Wipe
-                    | DiskFault::Restore
-            );
-            takes.then_some((event, what))
-        }
+        EventKind::DiskFault { what, .. } if what.destroys_durable_data() => Some((event, what)),
         _ => None,
     })
 }

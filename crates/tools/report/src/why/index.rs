@@ -9,6 +9,8 @@ use std::ops::Range;
 use squall_system::{MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::{Event, EventKind, MessageId, NodeState, StateTable};
 
+use super::reason::Reason;
+
 /// The events of a trace, indexed by node and by message.
 #[derive(Debug)]
 pub(crate) struct TraceIndex<'a> {
@@ -30,6 +32,13 @@ pub(crate) struct Members<'a> {
     /// The outgoing voters, if the configuration is joint.
     pub(crate) outgoing: NodeSet,
     pub(crate) learners: NodeSet,
+}
+
+impl Members<'_> {
+    /// Returns all voters, outgoing voters and learners.
+    pub(crate) fn all(&self) -> NodeSet {
+        self.voters.union(self.outgoing).union(self.learners)
+    }
 }
 
 impl<'a> TraceIndex<'a> {
@@ -102,24 +111,41 @@ impl<'a> TraceIndex<'a> {
         before.find(|event| matches!(event.kind, EventKind::Start { .. }))
     }
 
+    /// Returns the sequence number of [`start`](Self::start), or 0 if there is none.
+    pub(crate) fn start_seq(&self, node: NodeId, seq: u64) -> u64 {
+        self.start(node, seq).map_or(0, |event| event.seq)
+    }
+
+    /// Returns `event` as a reason, with its direct cause below it.
+    pub(crate) fn reason_with_cause(&self, event: &Event) -> Reason {
+        Reason::of(event).because(self.event(event.cause).map(Reason::of))
+    }
+
+    /// Returns `event` as a reason, with the start of the fault that caused it below it.
+    pub(crate) fn reason_with_fault(&self, event: &Event) -> Reason {
+        let id = event.kind.subject().fault;
+        let mut before = self.range(0..event.seq.saturating_add(1)).iter().rev();
+        let start = id.and_then(|id| {
+            before.find(
+                |start| matches!(start.kind, EventKind::FaultStart { fault, .. } if fault == id),
+            )
+        });
+        Reason::of(event).because(start.map(Reason::of))
+    }
+
     /// Returns the crash, halt or panic that followed the node's last recovery before `seq`. If
     /// there is none, returns the event `seq` itself.
     pub(crate) fn end(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
         let mut notes = self.notes(node, 0..seq).rev();
         let began = notes.find(|(_, note)| matches!(note, RaftEvent::Recovered { .. }));
         let mut life = self.at_node(node, began.map_or(0, |(event, _)| event.seq)..seq);
-        let end = life.find(|event| {
-            matches!(
-                event.kind,
-                EventKind::Crash { .. } | EventKind::Halt { .. } | EventKind::Panic { .. }
-            )
-        });
+        let end = life.find(|event| event.kind.stops_node());
         end.or_else(|| self.event(seq))
     }
 
     /// Returns the state of a node just after the event `seq`.
     pub(crate) fn state(&self, node: NodeId, seq: u64) -> NodeState {
-        let from = self.start(node, seq).map_or(0, |event| event.seq);
+        let from = self.start_seq(node, seq);
         let mut table = StateTable::new();
         let life = self.at_node(node, from..seq.saturating_add(1));
         life.filter(|event| !matches!(event.kind, EventKind::Disk { .. }))
@@ -129,7 +155,7 @@ impl<'a> TraceIndex<'a> {
 
     /// Returns the node's last log index just after the event `seq`.
     pub(crate) fn last_index(&self, node: NodeId, seq: u64) -> u64 {
-        let from = self.start(node, seq).map_or(0, |event| event.seq);
+        let from = self.start_seq(node, seq);
         let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
         let last = notes.find_map(|(_, note)| match *note {
             RaftEvent::Append { index, .. } | RaftEvent::SnapshotInstalled { index, .. } => {
@@ -157,7 +183,7 @@ impl<'a> TraceIndex<'a> {
 
     /// Describes the node's role at `seq`, as in `leader in term 4`.
     pub(crate) fn role(&self, node: NodeId, seq: u64) -> String {
-        let from = self.start(node, seq).map_or(0, |event| event.seq);
+        let from = self.start_seq(node, seq);
         let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
         notes
             .find_map(|(_, note)| match note {
@@ -172,7 +198,7 @@ impl<'a> TraceIndex<'a> {
     /// Returns the node's configuration just after the event `seq`, if it has reported one in that
     /// incarnation.
     pub(crate) fn members(&self, node: NodeId, seq: u64) -> Option<Members<'a>> {
-        let from = self.start(node, seq).map_or(0, |event| event.seq);
+        let from = self.start_seq(node, seq);
         self.notes(node, from..seq.saturating_add(1)).rev().find_map(members)
     }
 

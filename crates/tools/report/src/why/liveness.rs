@@ -7,10 +7,10 @@ use squall_system::{
 };
 use squall_trace::{Event, EventKind, NodeState};
 
+use super::index;
 use super::index::{Members, TraceIndex, nodes};
 use super::reason::{Explanation, Reason};
 use super::recovery::refused;
-use super::{index, loss};
 
 /// How far back to look for messages. This is longer than any election.
 const WINDOW: Nanos = 2_000_000_000;
@@ -75,10 +75,7 @@ impl ClusterState<'_, '_> {
         );
         let reasons = [
             decided.map(Reason::of),
-            Some(Reason::absent(
-                format!("n{node}"),
-                "no message sent until the next client request",
-            )),
+            Some(Reason::missing(node, "no message sent until the next client request")),
             Some(Reason::of(sent).because(self.trace.event(sent.cause).map(Reason::of))),
         ];
         Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
@@ -108,7 +105,7 @@ impl ClusterState<'_, '_> {
             "n{node} started an election but has not sent any message since. Neither has any \
              other running node, so no votes are requested."
         );
-        let absent = Reason::absent(format!("n{node}"), "no vote request is sent afterwards");
+        let absent = Reason::missing(node, "no vote request is sent afterwards");
         let reasons = elections.iter().map(|(_, event)| Reason::of(event)).chain([absent]);
         Some(Explanation::new(sentence, reasons.collect()))
     }
@@ -127,7 +124,7 @@ impl ClusterState<'_, '_> {
         }
         let (leader, _) = self.leader()?;
         let members = self.trace.members(leader, self.seq)?;
-        let all = members.voters.union(members.outgoing).union(members.learners);
+        let all = members.all();
         if node > NodeSet::MAX || !all.contains(node) {
             return None;
         }
@@ -140,7 +137,7 @@ impl ClusterState<'_, '_> {
         let starts = state.incarnation;
         let reasons = vec![
             Reason::of(halt).with_similar(usize::try_from(starts).unwrap_or_default()),
-            Reason::absent(format!("n{node}"), "no entry after its removal is replicated to it"),
+            Reason::missing(node, "no entry after its removal is replicated to it"),
             Reason::of(members.event),
         ];
         Some(Explanation::new(sentence, reasons))
@@ -161,7 +158,7 @@ impl ClusterState<'_, '_> {
         );
         let others = usize::try_from(waiting - 1).unwrap_or_default();
         let reasons = [
-            Some(Reason::absent(format!("n{node}"), "no request is rejected because of overload")),
+            Some(Reason::missing(node, "no request is rejected because of overload")),
             Some(Reason::of(last.0).with_similar(others)),
             commit.map(|(event, _)| Reason::of(event)),
         ];
@@ -263,10 +260,7 @@ impl ClusterState<'_, '_> {
         );
         let reasons = [
             self.sent(leader, node).next().map(|(event, _)| Reason::of(event)),
-            Some(Reason::absent(
-                format!("n{leader}"),
-                format!("no entries sent to n{node} since then"),
-            )),
+            Some(Reason::missing(leader, format!("no entries sent to n{node} since then"))),
             answer.map(|(event, fate)| Reason::of(fate).because([Reason::of(event)])),
             fate.map(Reason::of),
             Some(Reason::of(event)),
@@ -286,7 +280,7 @@ impl ClusterState<'_, '_> {
             .find(|(_, note)| matches!(note, RaftEvent::SnapshotTaken { .. }));
         let members = taken.and_then(|(event, _)| self.trace.members(leader, event.seq));
         let then = members.filter(|members| {
-            let all = members.voters.union(members.outgoing).union(members.learners);
+            let all = members.all();
             node <= NodeSet::MAX && !all.contains(node)
         });
         let why = match then {
@@ -302,7 +296,7 @@ impl ClusterState<'_, '_> {
         );
         let reasons = [
             Some(Reason::of(last.event).with_similar(snapshots.len() - 1)),
-            Some(Reason::absent(format!("n{node}"), "no snapshot installed")),
+            Some(Reason::missing(node, "no snapshot installed")),
             taken.map(|(event, _)| Reason::of(event)),
             then.map(|members| Reason::of(members.event)),
         ];
@@ -345,7 +339,7 @@ impl ClusterState<'_, '_> {
         let reasons = [
             own,
             Some(Reason::of(halt)),
-            Some(Reason::absent(format!("n{node}"), absent)),
+            Some(Reason::missing(node, absent)),
             Some(Reason::of(left.event)),
             last_sent,
         ];
@@ -370,7 +364,7 @@ impl ClusterState<'_, '_> {
         let reasons = [
             own,
             Some(Reason::of(halt)),
-            Some(Reason::absent(format!("n{voter}"), absent)),
+            Some(Reason::missing(voter, absent)),
             Some(Reason::of(left.event)),
         ];
         Explanation::new(sentence, reasons.into_iter().flatten().collect())
@@ -403,7 +397,7 @@ impl ClusterState<'_, '_> {
             ends.len()
         );
         let reasons = vec![
-            Reason::absent(format!("n{leader}"), "no new configuration after that entry"),
+            Reason::missing(leader, "no new configuration after that entry"),
             Reason::of(last).with_similar(ends.len() - 1),
             Reason::of(members.event),
         ];
@@ -439,7 +433,7 @@ impl ClusterState<'_, '_> {
             let ignored = self.sent(leader, first).next();
             let reasons = [
                 ignored.map(|(event, _)| Reason::of(event)),
-                Some(Reason::absent(format!("n{first}"), format!("no response to n{leader}"))),
+                Some(Reason::missing(first, format!("no response to n{leader}"))),
                 raised.map(|(event, _)| Reason::of(event)),
             ];
             return Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()));
@@ -469,11 +463,8 @@ impl ClusterState<'_, '_> {
         let beat = self.sent(leader, voter).next().map(|(event, _)| Reason::of(event));
         let reasons = [
             beat,
-            Some(Reason::absent(
-                format!("n{leader}"),
-                "does not step down after losing its quorum",
-            )),
-            lost.map(|event| Reason::of(event).because(loss::cause_of(self.trace, event))),
+            Some(Reason::missing(leader, "does not step down after losing its quorum")),
+            lost.map(|event| self.trace.reason_with_fault(event)),
         ];
         Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }

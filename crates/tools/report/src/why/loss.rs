@@ -28,15 +28,7 @@ pub(crate) fn forgotten(
 
 /// Returns the event that ended the incarnation before `start`, with the fault that caused it.
 pub(crate) fn end(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Reason> {
-    trace.end(node, start).map(|event| Reason::of(event).because(cause_of(trace, event)))
-}
-
-/// Returns the start of the fault that caused `event`, if any.
-pub(crate) fn cause_of(trace: &TraceIndex<'_>, event: &Event) -> Option<Reason> {
-    let id = event.kind.subject().fault.filter(|fault| *fault != 0)?;
-    let before = trace.range(0..event.seq.saturating_add(1)).iter().rev();
-    let mut starts = before.filter(|event| matches!(event.kind, EventKind::FaultStart { .. }));
-    starts.find(|event| event.kind.subject().fault == Some(id)).map(Reason::of)
+    trace.end(node, start).map(|event| trace.reason_with_fault(event))
 }
 
 /// Describes how the incarnation before `start` ended, as in `Fault f20 cut its power`.
@@ -71,7 +63,7 @@ pub(crate) fn wiped(
         "{who} wiped the disk of n{node}. n{node} then restarted under its old ID as if it were \
          a new node, without its vote or its log."
     );
-    Some(Explanation::new(sentence, vec![Reason::of(wipe).because(cause_of(trace, wipe))]))
+    Some(Explanation::new(sentence, vec![trace.reason_with_fault(wipe)]))
 }
 
 /// Detects a failed write or sync that the node treated as successful.
@@ -91,17 +83,13 @@ pub(crate) fn ignored(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Optio
             ),
             vec![
                 Reason::described(sync, format!("syncs {path} again, successfully")),
-                Reason::absent(format!("n{node}"), format!("no write to {path} in between")),
+                Reason::missing(node, format!("no write to {path} in between")),
                 failed,
             ],
         ),
         (None, Some(next)) => Explanation::new(
             format!("{what}, but n{node} continued as if it had succeeded."),
-            vec![
-                Reason::of(next),
-                Reason::absent(format!("n{node}"), "neither halts nor retries"),
-                failed,
-            ],
+            vec![Reason::of(next), Reason::missing(node, "neither halts nor retries"), failed],
         ),
         (None, None) => return None,
     })
@@ -144,8 +132,8 @@ pub(crate) fn never_synced(
          was lost when {by}."
     );
     let reasons = [
-        Some(Reason::of(cut).because(cause_of(trace, cut))),
-        Some(Reason::absent(format!("n{node}"), format!("no sync of {path} before that"))),
+        Some(trace.reason_with_fault(cut)),
+        Some(Reason::missing(node, format!("no sync of {path} before that"))),
         Some(Reason::of(note)),
         Some(Reason::of(write)),
         synced.map(|event| Reason::described(event, format!("last sync of {path}"))),
@@ -239,8 +227,8 @@ fn sent_before_sync(
         ended_by(trace, node, next),
     );
     let reasons = vec![
-        Reason::of(end).because(cause_of(trace, end)),
-        Reason::absent(format!("n{node}"), "no sync between the decision and the message"),
+        trace.reason_with_fault(end),
+        Reason::missing(node, "no sync between the decision and the message"),
         Reason::of(promise),
         Reason::of(decided),
     ];
@@ -269,8 +257,6 @@ pub(crate) fn cut(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Ex
         "The disk of n{node} was corrupted ({what}, {by}). n{node} {how} and rejoined the \
          cluster without data that it had acknowledged."
     );
-    let reasons = cut
-        .into_iter()
-        .chain([Reason::of(preceding_disk_fault).because(cause_of(trace, preceding_disk_fault))]);
+    let reasons = cut.into_iter().chain([trace.reason_with_fault(preceding_disk_fault)]);
     Some(Explanation::new(sentence, reasons.collect()))
 }

@@ -26,8 +26,8 @@ pub(crate) fn stale(trace: &TraceIndex<'_>, node: NodeId, seq: u64) -> Option<Ex
     );
     let reasons = vec![
         Reason::of(now.event),
-        Reason::absent(
-            format!("n{node}"),
+        Reason::missing(
+            node,
             format!("the membership change at index {} is not applied on restart", known.index),
         ),
         Reason::of(start).because(loss::end(trace, node, start.seq)),
@@ -59,7 +59,7 @@ pub(crate) fn diverged(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
     if let Some(installed) = installed {
         let from = trace.event(installed.cause).and_then(|event| event.kind.subject().message);
         let from = from.map_or("the leader".to_owned(), |message| format!("n{}", message.from));
-        reasons.push(Reason::of(installed).because(trace.event(installed.cause).map(Reason::of)));
+        reasons.push(trace.reason_with_cause(installed));
         reasons.extend(reported);
         let sentence = format!(
             "The snapshot at index {} that n{node} received from {from} lists the voters {}, \
@@ -83,7 +83,7 @@ pub(crate) fn diverged(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
             now.voters, now.index
         ),
     };
-    reasons.push(Reason::of(start).because(trace.event(start.cause).map(Reason::of)));
+    reasons.push(trace.reason_with_cause(start));
     reasons.extend(before(trace, node, now).map(|known| Reason::of(known.event)));
     Some(Explanation::new(how, reasons))
 }
@@ -112,8 +112,7 @@ pub(crate) fn two_at_once(trace: &TraceIndex<'_>, violation: &Violation) -> Opti
             if matches!(**admin, AdminRequest::Reconfigure { .. }))
     });
     let absent = format!("index {} is not committed in between", index(first));
-    let mut reasons =
-        vec![Reason::of(second), Reason::absent(format!("n{node}"), absent), Reason::of(first)];
+    let mut reasons = vec![Reason::of(second), Reason::missing(node, absent), Reason::of(first)];
     reasons.extend(asked.take(2).map(Reason::of));
     Some(Explanation::new(sentence, reasons))
 }
@@ -145,7 +144,7 @@ pub(crate) fn answered(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
     let synced = trace.notes(node, entry.seq..done.seq).any(
         |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if last_index >= index),
     );
-    reasons.extend(end.map(|event| Reason::of(event).because(loss::cause_of(trace, event))));
+    reasons.extend(end.map(|event| trace.reason_with_fault(event)));
     let voters = trace.members(node, entry.seq).map_or(NodeSet::EMPTY, |members| members.voters);
     let what = if synced { "committed" } else { "persisted locally" };
     let sentence = format!(
@@ -154,7 +153,7 @@ pub(crate) fn answered(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
         nodes(voters.iter())
     );
     let absent = format!("entry {index} is not {what} before the response");
-    reasons.push(Reason::absent(format!("n{node}"), absent));
+    reasons.push(Reason::missing(node, absent));
     reasons.extend([Reason::of(entry), Reason::of(taken), Reason::of(asked)]);
     Some(Explanation::new(sentence, reasons))
 }

@@ -27,10 +27,11 @@ use std::collections::BTreeSet;
 
 use squall_history::Violation;
 use squall_history::violation::without_location;
-use squall_trace::{Event, EventKind};
+use squall_trace::Event;
 
 use index::TraceIndex;
 pub use reason::LINES_MAX;
+pub(crate) use reason::truncate;
 pub use reason::{Explanation, Reason};
 pub use target::ExplainTarget;
 
@@ -72,10 +73,7 @@ fn violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
 ) -> Result<(&'a Event, &'a Violation), String> {
-    let found = events.iter().filter_map(|event| match &event.kind {
-        EventKind::Violation { found } => Some((event, &**found)),
-        _ => None,
-    });
+    let found = events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
     let all: Vec<(&Event, &Violation)> = found.collect();
     let Some(signature) = signature else {
         let first =

@@ -8,7 +8,6 @@ use squall_system::{MessageKind, NodeId, RaftEvent, ReadPath};
 use squall_trace::{Event, EventKind};
 
 use super::index::TraceIndex;
-use super::loss;
 use super::reads::{self, Read};
 use super::reason::{Explanation, Reason};
 use super::retries;
@@ -122,10 +121,8 @@ fn early(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
         true => "the entry is not applied",
         false => "the entry is not committed",
     };
-    let mut reasons = vec![
-        Reason::of(end),
-        Reason::absent(format!("n{node}"), format!("{missing} before the response")),
-    ];
+    let mut reasons =
+        vec![Reason::of(end), Reason::missing(node, format!("{missing} before the response"))];
     reasons.extend(proposed.map(|(event, _)| proposal_reason(trace, node, event)));
     reasons.push(Reason::of(taken));
     let lost = trace
@@ -134,7 +131,7 @@ fn early(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
         .filter(|event| event.at <= end.at + 1_000_000_000);
     let sentence = match lost {
         Some(event) if index > state.synced => {
-            reasons.insert(0, Reason::of(event).because(loss::cause_of(trace, event)));
+            reasons.insert(0, trace.reason_with_fault(event));
             format!("{sentence} n{node} then went down, and the entry was lost.")
         }
         _ => sentence,

@@ -99,7 +99,7 @@ fn local(trace: &TraceIndex<'_>, read: &Read<'_>, committed: u64) -> Explanation
          that this state was current.{newer}"
     );
     let absent = "no ReadIndex request or heartbeat round before the response";
-    Explanation::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
+    Explanation::new(sentence, vec![Reason::missing(node, absent)])
 }
 
 /// Explains a stale follower read.
@@ -115,7 +115,7 @@ fn follower(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
             answer.from, answer.from
         );
         let absent = format!("no ReadIndex response for op {op} itself");
-        let reasons = vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)];
+        let reasons = vec![Reason::missing(node, absent), arrived(&answer)];
         return Some(Explanation::new(sentence, reasons));
     }
     (confirmed > index).then(|| {
@@ -126,10 +126,7 @@ fn follower(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
             answer.from
         );
         let absent = format!("index {confirmed} is not applied before the response");
-        Explanation::new(
-            sentence,
-            vec![Reason::absent(format!("n{node}"), absent), arrived(&answer)],
-        )
+        Explanation::new(sentence, vec![Reason::missing(node, absent), arrived(&answer)])
     })
 }
 
@@ -148,7 +145,7 @@ fn leader(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
             state.commit
         );
         let absent = format!("index {} is not applied before the response", state.commit);
-        Explanation::new(sentence, vec![Reason::absent(format!("n{node}"), absent)])
+        Explanation::new(sentence, vec![Reason::missing(node, absent)])
     })
 }
 
@@ -181,7 +178,7 @@ pub(crate) fn unconfirmed(trace: &TraceIndex<'_>, violation: &Violation) -> Opti
          nothing from {silent} after the request arrived.{other}"
     );
     let absent = format!("no message from {silent} that was sent after the request arrived");
-    let mut reasons = vec![read.reason(), Reason::absent(format!("n{node}"), absent)];
+    let mut reasons = vec![read.reason(), Reason::missing(node, absent)];
     reasons.push(Reason::of(members.event));
     reasons.extend(learner.map(|(_, event)| Reason::of(event)));
     Some(Explanation::new(sentence, reasons))
@@ -192,7 +189,7 @@ fn lease(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, .. } = *read;
     let (other, term, elected) =
         trace.leader(read.event.seq).filter(|(other, ..)| *other != node)?;
-    let start = trace.start(node, read.event.seq).map_or(0, |event| event.seq);
+    let start = trace.start_seq(node, read.event.seq);
     let elected_at = trace
         .notes(node, start..read.event.seq)
         .rev()
@@ -249,7 +246,7 @@ fn lease(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
         gap(since, read.event)
     );
     let absent = "no heartbeat responses from a quorum since then";
-    let mut reasons = vec![leads, Reason::absent(format!("n{node}"), absent), Reason::of(since)];
+    let mut reasons = vec![leads, Reason::missing(node, absent), Reason::of(since)];
     reasons.extend(clocks.into_iter().map(Reason::of));
     Some(Explanation::new(sentence, reasons))
 }

@@ -1,6 +1,6 @@
 //! The structure of an explanation.
 
-use squall_system::Nanos;
+use squall_system::{Nanos, NodeId};
 use squall_trace::{Event, text};
 
 /// The default limit on the number of events in a formatted explanation.
@@ -134,6 +134,11 @@ impl Reason {
         Reason { actor: who.into(), description: what.into(), ..Reason::default() }
     }
 
+    /// Like [`absent`](Self::absent), for an event that should have occurred at `node`.
+    pub(crate) fn missing(node: NodeId, what: impl Into<String>) -> Reason {
+        Reason::absent(format!("n{node}"), what)
+    }
+
     /// Adds causes to this reason.
     pub(crate) fn because(mut self, reasons: impl IntoIterator<Item = Reason>) -> Reason {
         self.because.extend(reasons);
@@ -189,16 +194,19 @@ fn add(reason: &Reason, indent: usize, depth: usize, lines: &mut Vec<Line>) {
     lines.push(Line {
         time: reason.at.map_or("never".into(), squall_trace::text::time),
         who: reason.actor.clone(),
-        what: cut(&format!("{}{}{more}", "  ".repeat(indent), reason.description)),
+        what: truncate(
+            &format!("{}{}{more}", "  ".repeat(indent), reason.description),
+            MAX_DESCRIPTION_WIDTH,
+        ),
         seq: reason.seq,
     });
     reason.because.iter().for_each(|reason| add(reason, indent + 1, depth - 1, lines));
 }
 
-/// Truncates a description to the width of its column.
-fn cut(what: &str) -> String {
-    if what.chars().count() <= MAX_DESCRIPTION_WIDTH {
-        return what.to_owned();
+/// Shortens `text` to `width` characters, ending in `..` if it was longer.
+pub(crate) fn truncate(text: &str, width: usize) -> String {
+    if text.chars().count() <= width {
+        return text.to_owned();
     }
-    what.chars().take(MAX_DESCRIPTION_WIDTH - 2).chain("..".chars()).collect()
+    text.chars().take(width - 2).chain("..".chars()).collect()
 }

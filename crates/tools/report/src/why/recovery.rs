@@ -62,7 +62,7 @@ fn ahead(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Opti
     let end = trace.end(node, start)?;
     let notes = || trace.notes(node, 0..end.seq).rev();
     let when = loss::ended_by(trace, node, start);
-    let ended = Reason::of(end).because(loss::cause_of(trace, end));
+    let ended = trace.reason_with_fault(end);
     if commit < first {
         let (taken, index) = notes().find_map(|(event, note)| match note {
             RaftEvent::SnapshotTaken { index, .. } if *index > commit => Some((event, *index)),
@@ -73,7 +73,7 @@ fn ahead(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Opti
              still {commit}. {when}, leaving the two inconsistent."
         );
         let absent = format!("no commit index of at least {index} is written before that");
-        let reasons = vec![ended, Reason::absent(format!("n{node}"), absent), Reason::of(taken)];
+        let reasons = vec![ended, Reason::missing(node, absent), Reason::of(taken)];
         return Some(Explanation::new(sentence, reasons));
     }
     let (first_report, what) = notes().find_map(|(event, note)| match note {
@@ -88,7 +88,7 @@ fn ahead(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Opti
         "n{node} wrote commit index {commit} to disk before writing {what} for index {commit}, \
          so the log on disk ends at index {first}. {when} between the two writes."
     );
-    let absent = Reason::absent(format!("n{node}"), format!("{what} is not written before that"));
+    let absent = Reason::missing(node, format!("{what} is not written before that"));
     let reasons =
         [Some(ended), Some(absent), write.map(Reason::of), Some(Reason::of(first_report))];
     Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
@@ -105,7 +105,7 @@ fn removed(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Op
         return None;
     }
     let end = trace.end(node, start)?;
-    let ended = Reason::of(end).because(loss::cause_of(trace, end));
+    let ended = trace.reason_with_fault(end);
     let when = loss::ended_by(trace, node, start);
     let who = format!("n{node}");
     let acts = |wanted: EffectKind| {
@@ -172,7 +172,7 @@ fn damaged(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanati
         "The disk of n{node} was corrupted ({}, {by}), and n{node} refuses to start.",
         what.name()
     );
-    Some(Explanation::new(sentence, vec![Reason::of(event).because(loss::cause_of(trace, event))]))
+    Some(Explanation::new(sentence, vec![trace.reason_with_fault(event)]))
 }
 
 /// Detects a node that treats a torn, unsynced write as corruption.
@@ -193,8 +193,8 @@ fn torn(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation>
         last.path,
     );
     let reasons = vec![
-        Reason::of(end).because(loss::cause_of(trace, end)),
-        Reason::absent(format!("n{node}"), "none of the lost data had been reported as durable"),
+        trace.reason_with_fault(end),
+        Reason::missing(node, "none of the lost data had been reported as durable"),
         Reason::of(last.write),
     ];
     Some(Explanation::new(sentence, reasons))

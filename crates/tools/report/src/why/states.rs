@@ -75,7 +75,7 @@ fn base<'a>(
     trace: &TraceIndex<'a>,
     state: &ReportedState<'_>,
 ) -> Option<(&'a Event, u64, &'static str)> {
-    let from = trace.start(state.node, state.event.seq).map_or(0, |event| event.seq);
+    let from = trace.start_seq(state.node, state.event.seq);
     trace.notes(state.node, from..state.event.seq).rev().find_map(|(event, note)| match *note {
         RaftEvent::SnapshotInstalled { index, .. } => {
             Some((event, index, "installed a snapshot at index"))
@@ -243,7 +243,7 @@ pub(crate) fn accepted_damage(trace: &TraceIndex<'_>, until: u64) -> Option<Expl
     let sent = trace.sent(message).map(|(event, _)| Reason::of(event));
     let reasons = vec![
         Reason::described(event, format!("accepts the corrupted message [{}]", message)),
-        Reason::absent(format!("n{}", message.to), "no checksum is verified"),
+        Reason::missing(message.to, "no checksum is verified"),
         Reason::of(corruption).because(sent),
     ];
     Some(Explanation::new(sentence, reasons))

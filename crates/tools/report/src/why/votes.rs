@@ -119,7 +119,7 @@ impl<'a> Election<'a> {
         let EventKind::Note { node, note: RaftEvent::Role { term, .. } } = leads.kind else {
             return None;
         };
-        let from = trace.start(node, leads.seq).map_or(0, |event| event.seq);
+        let from = trace.start_seq(node, leads.seq);
         let mut votes = BTreeMap::new();
         for (event, note) in trace.notes(node, from..leads.seq) {
             if matches!(*note, RaftEvent::Vote { term: of, candidate } if of == term && candidate == node)

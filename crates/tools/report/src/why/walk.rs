@@ -3,27 +3,20 @@
 use std::collections::BTreeMap;
 
 use squall_history::{OpId, Violation};
-use squall_system::{MessageKind, NodeId, RaftEvent, Role};
+use squall_system::{NodeId, RaftEvent, Role};
 use squall_trace::{Event, EventKind, FaultId, MessageId};
 
 use super::index::{TraceIndex, nodes};
-use super::loss;
 use super::operations;
 use super::reason::{Explanation, Reason};
 use super::recovery::refused;
 use super::votes::Election;
+use crate::export::is_tick;
 
 /// The maximum number of causes to follow.
 const MAX_CHAIN_LENGTH: usize = 40;
 /// The maximum number of causes to show.
 const MAX_SHOWN: usize = 16;
-
-/// Returns `true` for timers and heartbeats, which rarely explain anything.
-fn is_routine(event: &Event) -> bool {
-    let beat = [MessageKind::Heartbeat, MessageKind::HeartbeatResponse];
-    matches!(event.kind, EventKind::Timer { .. })
-        || event.kind.subject().message_kind.is_some_and(|kind| beat.contains(&kind))
-}
 
 /// Returns an event and its causes, newest first. The walk stops at a cause that doesn't precede
 /// its effect, so it terminates on corrupt traces.
@@ -34,7 +27,7 @@ fn chain(trace: &TraceIndex<'_>, event: &Event) -> Vec<Reason> {
         let Some(cause) = trace.event(last.cause).filter(|cause| cause.seq < last.seq) else {
             break;
         };
-        if !is_routine(cause) {
+        if !is_tick(cause) {
             reasons.push(with_detail(trace, cause));
         }
         last = cause;
@@ -51,7 +44,7 @@ fn with_detail(trace: &TraceIndex<'_>, event: &Event) -> Reason {
             Election::of(trace, event).map_or(Reason::of(event), |won| won.reason(trace, event))
         }
         EventKind::FaultStart { .. } => Reason::of(event),
-        _ => Reason::of(event).because(loss::cause_of(trace, event)),
+        _ => trace.reason_with_fault(event),
     }
 }
 
@@ -175,7 +168,7 @@ pub(crate) fn message(trace: &TraceIndex<'_>, message: MessageId) -> Option<Expl
     };
     let effects = fate.into_iter().flat_map(|event| effects(trace, event)).take(8).map(Reason::of);
     let mut reasons: Vec<Reason> = effects.collect();
-    reasons.extend(fate.map(|event| Reason::of(event).because(loss::cause_of(trace, event))));
+    reasons.extend(fate.map(|event| trace.reason_with_fault(event)));
     reasons.extend(chain(trace, sent));
     Some(Explanation::new(sentence, reasons))
 }
