@@ -7,7 +7,7 @@
 //! `Hex` all encode a `u64`, but `Hex` writes a string and the other two make the value available
 //! to filters.
 //!
-//! A codec writes to a [`Sink`], which is either a JSON object or the run hash. Using the same code
+//! A codec writes to a [`FieldSink`], which is either a JSON object or the run hash. Using the same code
 //! for both ensures that the hash covers everything that a trace shows.
 
 use std::collections::BTreeMap;
@@ -82,7 +82,7 @@ pub(crate) fn field(key: &'static str, of: &str, about: &'static str) -> FieldSc
     FieldSchema { key, about, schema, is_required: !of.ends_with('?') }
 }
 
-/// Declares codecs that delegate to methods of the same name on [`Sink`] and [`Fields`].
+/// Declares codecs that delegate to methods of the same name on [`FieldSink`] and [`JsonFields`].
 macro_rules! simple_codecs {
     ($($(#[$doc:meta])* $Codec:ident: $T:ty = $of:literal, $method:ident
         $(, |$value:ident, $about:ident| $add:expr)?;)*) => {$(

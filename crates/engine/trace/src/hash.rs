@@ -52,7 +52,7 @@ pub fn format_hash(value: u64) -> String {
     format!("{:012x}", value >> 16)
 }
 
-/// A [`Sink`] that hashes the fields of one event. It buffers words in pairs, because mixing two
+/// A [`FieldSink`] that hashes the fields of one event. It buffers words in pairs, because mixing two
 /// words costs the same as mixing one.
 struct WordHasher {
     digest: Digest,
