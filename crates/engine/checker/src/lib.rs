@@ -7,6 +7,7 @@
 //! * [`Checker`] rebuilds each node's log, term and role from the events, and evaluates the
 //!   invariants as each event arrives. When the run ends, it checks durability and linearizability
 //!   and returns a [`Verdict`](squall_trace::Verdict). [`checks`] lists all checks.
+//! * [`liveness`] detects a cluster that stalls although a healthy quorum is available.
 //! * [`ExercisedChecks`] records which checks had anything to examine, so that a check that passed
 //!   only for lack of data is reported as such.
 //! * [`CoverageTracker`] counts the [coverage points](squall_trace::CoveragePoint) that the run
@@ -42,6 +43,7 @@ pub mod coverage;
 pub mod exercised;
 mod index_table;
 mod invariants;
+pub mod liveness;
 mod per_node;
 mod replica;
 mod requests;

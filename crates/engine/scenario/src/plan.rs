@@ -76,7 +76,7 @@ impl Plan {
             name: self.scenario.name.clone(),
             scenario: self.scenario.to_document(),
             injected_bug: self.scenario.flaw.clone(),
-            nodes: cluster.nodes + cluster.learners + cluster.spares,
+            nodes: cluster.total_nodes(),
             clients: cluster.clients,
             seed: self.seed,
             faults: self.faults.iter().map(fault_document).collect(),

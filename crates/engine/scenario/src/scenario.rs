@@ -96,6 +96,14 @@ section! {
     }
 }
 
+impl ClusterOptions {
+    /// Returns the number of nodes, including learners and spares.
+    #[must_use]
+    pub fn total_nodes(&self) -> u64 {
+        self.nodes + self.learners + self.spares
+    }
+}
+
 options! {
     /// Limits on the combined damage that faults can cause. A fault that would exceed a limit is
     /// skipped.

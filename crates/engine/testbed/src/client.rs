@@ -13,6 +13,7 @@
 
 use std::collections::VecDeque;
 
+use squall_checker::liveness::{Liveness, LivenessFailure, is_permanent_refusal};
 use squall_history::{CowStr, OpId, Outcome};
 use squall_scenario::{Pace, PaceOverride, ScriptedOp, Workload};
 use squall_sim::KeyedRng;
@@ -21,9 +22,6 @@ use squall_system::{
 };
 use squall_trace::{Event, EventKind, FaultId};
 
-use crate::checks::Liveness;
-use crate::liveness::LivenessFailure;
-use crate::liveness::is_permanent_refusal;
 use crate::phase::Phase;
 use crate::workload::WorkloadGenerator;
 use crate::world::{ScheduledEvent, World, request_id, split_request_id};
@@ -158,7 +156,7 @@ impl Client {
     fn schedule_next_op<M>(&mut self, world: &mut World<'_, M>) {
         let now = world.now();
         let workload = &world.scenario().workload;
-        let at = match world.phases().phase() {
+        let at = match world.phases.phase() {
             Phase::Faults => match (&self.script, workload.pace) {
                 (Some(script), _) => match script.front() {
                     Some(next) => next.at.max(now),
@@ -167,7 +165,7 @@ impl Client {
                 (None, pace) => {
                     let pause = self.generator.pause(workload, self.number + 1);
                     let pause =
-                        self.load_override.map_or(pause, |order| order.scale_pause(pause, pace));
+                        self.load_override.map_or(pause, |load| load.scale_pause(pause, pace));
                     let at = match pace {
                         Pace::Closed { .. } => now + pause,
                         Pace::Open { .. } => {
@@ -175,7 +173,7 @@ impl Client {
                             self.pace_at.max(now)
                         }
                     };
-                    at.max(self.load_override.map_or(0, |order| order.earliest()))
+                    at.max(self.load_override.map_or(0, |load| load.earliest()))
                 }
             },
             Phase::FinalWrites if self.needs_final_write && self.write_failed.is_some() => {
@@ -216,14 +214,14 @@ impl Client {
     ) -> Option<(Op, Option<usize>, Option<NodeId>)> {
         let workload = &world.scenario().workload;
         let nodes = world.nodes();
-        match world.phases().phase() {
+        match world.phases.phase() {
             Phase::Faults => match &mut self.script {
                 Some(script) => script.pop_front().map(|next| (next.op, None, next.to)),
                 None => {
-                    let drawn = self.generator.generate(workload, self.number + 1);
-                    let ordered = self.load_override.and_then(|order| order.to);
-                    let to = ordered.or(drawn.roams.map(|word| 1 + word % nodes));
-                    Some((drawn.op, Some(drawn.key), to))
+                    let generated = self.generator.generate(workload, self.number + 1);
+                    let forced = self.load_override.and_then(|load| load.to);
+                    let to = forced.or(generated.roams.map(|word| 1 + word % nodes));
+                    Some((generated.op, Some(generated.key), to))
                 }
             },
             Phase::FinalWrites if !self.needs_final_write => None,
@@ -283,8 +281,8 @@ impl Client {
         let (id, attempt, cause) = (operation.id, operation.attempt, operation.cause);
         let wake = (world.now() + workload.attempt_timeout).min(operation.deadline);
         let cause = world.record(cause, EventKind::Attempt { id, to, attempt });
-        let name = request_id(id.client, id.number, attempt);
-        world.send_request(id.client, to, name, request, cause);
+        let request_id = request_id(id.client, id.number, attempt);
+        world.send_request(id.client, to, request_id, request, cause);
         self.sleep_until(world, wake);
     }
 
@@ -292,13 +290,13 @@ impl Client {
     /// next node in order.
     fn choose_next_node<M>(&mut self, world: &World<'_, M>, hint: NodeId) {
         let nodes = world.nodes();
-        let prefer = &mut self.preferred_node;
-        let has_changed = hint > 0 && hint <= nodes && hint != *prefer;
-        *prefer = if has_changed { hint } else { 1 + *prefer % nodes };
+        let preferred = &mut self.preferred_node;
+        let is_usable = hint > 0 && hint <= nodes && hint != *preferred;
+        *preferred = if is_usable { hint } else { 1 + *preferred % nodes };
         // After the fault phase, skip the nodes that were not healed.
         for _ in 0..nodes {
-            if !world.phases().includes(*prefer) {
-                *prefer = 1 + *prefer % nodes;
+            if !world.phases.includes(*preferred) {
+                *preferred = 1 + *preferred % nodes;
             }
         }
     }
@@ -326,12 +324,12 @@ impl Client {
                     self.attempt(world);
                 }
             }
-            Reply::Ok { response: Response::Output(output), index: at, path } => {
+            Reply::Ok { response: Response::Output(output), index, path } => {
                 if let Some(key) = operation.key {
                     self.generator.observe(key, &operation.op, &output);
                 }
                 self.preferred_node = from;
-                self.end_operation(world, from, Outcome::Ok { output, path, index: at }, cause);
+                self.end_operation(world, from, Outcome::Ok { output, path, index }, cause);
             }
             Reply::Ok { response: Response::Changed, .. } => {}
             Reply::Failed(refusal) if is_latest => self.handle_refusal(world, from, refusal, cause),
@@ -368,7 +366,7 @@ impl Client {
         let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
         match refusal {
             Refusal::NotLeader { hint } => {
-                let has_settled = !matches!(world.phases().phase(), Phase::Faults | Phase::Settle);
+                let has_settled = !matches!(world.phases.phase(), Phase::Faults | Phase::Settle);
                 operation.redirects += u32::from(has_settled && hint != 0);
                 let is_trusted = operation.redirects <= MAX_REDIRECTS;
                 self.choose_next_node(world, if is_trusted { hint } else { 0 });
@@ -424,7 +422,7 @@ impl Client {
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
         }
-        self.observe_end(world.phases().phase(), (id, op), &outcome);
+        self.observe_end(world.phases.phase(), (id, op), &outcome);
         world.record(cause, EventKind::Return { id, outcome: Box::new(outcome), node: from });
         self.schedule_next_op(world);
     }
@@ -445,7 +443,7 @@ impl Client {
             return None;
         }
         let last = self.write_failed.as_ref().map_or(String::new(), |(id, reason)| {
-            format!(" (last attempt: operation c{}.{}, {reason})", id.client, id.number)
+            format!(" (last attempt: operation {id}, {reason})")
         });
         let message = format!("client c{} did not complete its final write{last}", self.id);
         let last = self.write_failed.as_ref().map(|(id, _)| *id);
@@ -500,15 +498,15 @@ impl Client {
 
     /// Resumes the client in a new phase, steering it away from nodes that were not healed.
     fn begin_phase<M>(&mut self, world: &mut World<'_, M>) {
-        if !world.phases().healed().contains(self.preferred_node) {
+        if !world.phases.healed.contains(self.preferred_node) {
             self.choose_next_node(world, 0);
         }
         self.schedule_next_op(world);
     }
 
     /// Applies a load override, starting with the next operation.
-    pub(crate) fn apply_override<M>(&mut self, world: &mut World<'_, M>, order: LoadOverride) {
-        self.load_override = Some(order);
+    pub(crate) fn apply_override<M>(&mut self, world: &mut World<'_, M>, load: LoadOverride) {
+        self.load_override = Some(load);
         if self.is_idle() {
             self.schedule_next_op(world);
         }
@@ -516,7 +514,7 @@ impl Client {
 
     /// Removes the load override if the predicate says that its fault has ended.
     pub(crate) fn end_override(&mut self, has_ended: impl FnOnce(FaultId) -> bool) {
-        self.load_override.take_if(|order| has_ended(order.fault));
+        self.load_override.take_if(|load| has_ended(load.fault));
     }
 }
 

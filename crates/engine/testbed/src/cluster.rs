@@ -32,7 +32,7 @@ pub(crate) struct Cluster<S: System> {
 impl<S: System> Cluster<S> {
     /// Creates the scenario's nodes with empty disks. None of them is started.
     pub(crate) fn new(world: &World<'_, S::Message>, config: S::Config) -> Self {
-        let disk = |id| Disk::new(world.scenario().disk, id, world.rng().original());
+        let disk = |id| Disk::new(world.scenario().disk, id, &world.rng.original);
         Cluster {
             config,
             nodes: (1..=world.nodes()).map(|id| SimNode::new(id, disk(id))).collect(),
@@ -73,7 +73,7 @@ impl<S: System> Cluster<S> {
     }
 
     /// Returns a node's view of its Raft state, or the default view if it is not running.
-    pub(crate) fn view(&self, id: NodeId) -> NodeStatus {
+    pub(crate) fn status(&self, id: NodeId) -> NodeStatus {
         self[id].system.as_ref().map(System::status).unwrap_or_default()
     }
 
@@ -111,7 +111,7 @@ impl<S: System> Cluster<S> {
             Ok(Ok(system)) => {
                 let node = &mut self[id];
                 node.system = Some(system);
-                node.status = NodeLifecycle::Up;
+                node.lifecycle = NodeLifecycle::Up;
                 self[id].run_until_blocked(world);
             }
             Ok(Err(halt)) => self[id].halt(world, halt),
@@ -127,9 +127,9 @@ impl<S: System> Cluster<S> {
         incarnation: u64,
     ) {
         let node = &self[id];
-        if node.status == NodeLifecycle::Down
+        if node.lifecycle == NodeLifecycle::Down
             && node.incarnation == incarnation
-            && world.phases().includes(id)
+            && world.phases.includes(id)
         {
             let cause = node.cause;
             self[id].prepare_loop(world);
@@ -147,15 +147,15 @@ impl<S: System> Cluster<S> {
         incarnation: u64,
     ) {
         let node = &self[id];
-        if node.status != NodeLifecycle::Removed
+        if node.lifecycle != NodeLifecycle::Removed
             || node.incarnation != incarnation
-            || !world.phases().includes(id)
+            || !world.phases.includes(id)
         {
             return;
         }
         let is_member = self.iter().any(|node| {
-            let view = self.view(node.id);
-            view.voters.union(view.outgoing).union(view.learners).contains(id)
+            let status = self.status(node.id);
+            status.voters.union(status.outgoing).union(status.learners).contains(id)
         });
         if is_member {
             let cause = self[id].cause;
@@ -177,16 +177,16 @@ impl<S: System> Cluster<S> {
         let incarnation = self[id].incarnation;
         let stream = StreamKey::Node { id, incarnation };
         let random =
-            Rc::new(RefCell::new(world.rng().for_source(RandomSource::Timers).stream(stream)));
+            Rc::new(RefCell::new(world.rng.for_source(RandomSource::Timers).stream(stream)));
         self[id].random = Some(Rc::clone(&random));
         let node = &self[id];
-        let (voters, learners) = (voters(world.plan()), learners(world.plan()));
-        let is_founder = voters.union(learners).contains(id);
+        let (voters, learners) = (voters(world.plan), learners(world.plan));
+        let is_initial_member = voters.union(learners).contains(id);
         let boot = Boot {
             id,
             incarnation,
             now: node.clock.read(world.now()),
-            start: if is_founder {
+            start: if is_initial_member {
                 StartMode::Bootstrap { voters, learners }
             } else {
                 StartMode::Join
@@ -218,12 +218,12 @@ impl<S: System> Cluster<S> {
     /// Returns `true` if the logs can be inspected directly after recovery. This requires nodes
     /// that report recovery and expose their log entries.
     pub(crate) fn exposes_logs(&self) -> bool {
-        let programs = || self.iter().filter_map(|node| node.system.as_ref());
+        let systems = || self.iter().filter_map(|node| node.system.as_ref());
         let last = |system: &S| {
-            let view = system.status();
-            (view.last_index >= view.first_index.max(1)).then_some(view.last_index)
+            let status = system.status();
+            (status.last_index >= status.first_index.max(1)).then_some(status.last_index)
         };
-        let mut logs = programs().filter_map(|system| Some((system, last(system)?))).peekable();
+        let mut logs = systems().filter_map(|system| Some((system, last(system)?))).peekable();
         let is_hidden =
             logs.peek().is_some() && !logs.any(|(system, index)| system.entry(index).is_some());
         self.iter().any(|node| node.reported.recovery) && !is_hidden
@@ -232,10 +232,10 @@ impl<S: System> Cluster<S> {
     /// Cuts the power of every node that has ever started, runs its recovery, and records the
     /// recovered state.
     pub(crate) fn read_disks(&mut self, world: &mut World<'_, S::Message>) {
-        for id in self.ids(|node| node.status != NodeLifecycle::New).iter() {
+        for id in self.ids(|node| node.lifecycle != NodeLifecycle::New).iter() {
             let node = &mut self[id];
             node.clear();
-            node.status = NodeLifecycle::Down;
+            node.lifecycle = NodeLifecycle::Down;
             node.disk_mut().power_loss();
             let found = Box::new(self.read_disk(world, id));
             world.record(Event::NO_CAUSE, EventKind::DiskContents { node: id, found });
@@ -294,11 +294,11 @@ impl<S: System> Cluster<S> {
         mut arrival: Arrival<S::Message>,
     ) {
         let MessageId { from, to, .. } = arrival.message;
-        let may_lose = world.effective_plan().contract.link.loss;
-        if let Some(fault) = world.transport_mut().cut_by(from, to) {
+        let may_lose = world.effective_plan.contract.link.loss;
+        if let Some(fault) = world.transport.cut_by(from, to) {
             match may_lose {
                 true => self.drop_message(world, &arrival, DropReason::Partition, fault),
-                false => world.transport_mut().hold(arrival),
+                false => world.transport.hold(arrival),
             }
             return;
         }
@@ -328,7 +328,7 @@ impl<S: System> Cluster<S> {
     /// Retries the delivery of the messages that cut links are holding, in their original order.
     /// Messages still in flight were sent later, so the order on each link is preserved.
     pub(crate) fn release_held(&mut self, world: &mut World<'_, S::Message>) {
-        for arrival in world.transport_mut().take_held() {
+        for arrival in world.transport.take_held() {
             self.deliver(world, arrival);
         }
     }

@@ -13,193 +13,36 @@ use std::collections::BTreeMap;
 
 use squall_scenario::{
     Disk, DiskFaultKind, DiskOptions, Fault, Links, MemberChange, MemberChangeKind, Membership,
-    Mix, ModelRef, Plan, Reconfigure, Restart, Scenario, ScriptedOp,
+    Mix, ModelRef, Plan, Reconfigure, Restart, Scenario, ScriptedOp, Workload,
 };
 use squall_sim::LinkConditions;
+use squall_system::options::OptionValue;
 use squall_system::{
     CallSupport, Capabilities, ConfChange, ConfigOverrides, Contract, LinkContract, Nanos, OpKind,
     ReadMode, RestartContract, Transition,
 };
 use squall_trace::FaultId;
 
+/// The minimum liveness bound, in election timeouts.
+const MIN_ELECTION_TIMEOUTS: u64 = 12;
+
+// Reasons for skipping a fault or setting. Each is a clause about the system that can follow
+// "because".
 const UNSUPPORTED_SETTING: &str = "the system does not support these settings";
-
-/// Reasons for skipping a fault or setting. Each is a clause about the system that can follow
-/// "because".
 const LOSS: &str = "it requires lossless links";
-
 const DUPLICATES: &str = "it does not tolerate duplicated messages";
-
 const ORDER: &str = "it requires in-order delivery";
-
 const LINK_CONDITIONS: &str = "it requires more reliable links";
-
 const VOLATILE: &str = "it does not persist state across restarts";
-
 const OPERATION: &str = "it does not support this operation";
-
 const SESSIONS: &str = "it does not support client sessions";
-
 const LEASES: &str = "it does not support lease reads";
-
 const LEARNERS: &str = "it does not support learners";
-
 const MEMBERS: &str = "it does not support membership changes";
-
 const JOINT: &str = "it does not support joint consensus";
-
 const FORCE: &str = "it does not support forced membership changes";
-
 const RELEASES: &str = "it has only one release";
-
 const TRANSFER: &str = "it does not support leadership transfer";
-
-const SETTINGS: &[SettingRule] = &[
-    SettingRule {
-        key: "workload.model",
-        reason: OPERATION,
-        is_unsupported: |scenario, contract| match contract.capabilities.calls {
-            CallSupport::None => scenario.workload.model.is_some(),
-            CallSupport::All => false,
-            CallSupport::Only(name) => {
-                scenario.workload.model.as_ref().map(ModelRef::name) != Some(name)
-            }
-        },
-        replace: |scenario, contract| {
-            scenario.workload.model = match contract.capabilities.calls {
-                CallSupport::Only(name) => Some(ModelRef::named(name)),
-                _ => None,
-            };
-        },
-    },
-    SettingRule {
-        key: "net.loss",
-        reason: LOSS,
-        is_unsupported: |scenario, contract| scenario.net.loss > 0 && !contract.link.loss,
-        replace: |scenario, _| scenario.net.loss = 0,
-    },
-    SettingRule {
-        // The checksum turns corruption into message loss.
-        key: "net.corrupt",
-        reason: LOSS,
-        is_unsupported: |scenario, contract| {
-            scenario.net.corrupt > 0 && scenario.net.checksum && !contract.link.loss
-        },
-        replace: |scenario, _| scenario.net.corrupt = 0,
-    },
-    SettingRule {
-        // A bandwidth limit loses messages when the send buffer fills up.
-        key: "net.bandwidth",
-        reason: LOSS,
-        is_unsupported: |scenario, contract| {
-            scenario.net.bandwidth.is_some() && !contract.link.loss
-        },
-        replace: |scenario, _| scenario.net.bandwidth = None,
-    },
-    SettingRule {
-        key: "net.duplicate",
-        reason: DUPLICATES,
-        is_unsupported: |scenario, contract| {
-            scenario.net.duplicate > 0 && !contract.link.duplicates
-        },
-        replace: |scenario, _| scenario.net.duplicate = 0,
-    },
-    SettingRule {
-        key: "net.in-order = false",
-        reason: ORDER,
-        is_unsupported: |scenario, contract| !scenario.net.in_order && !contract.link.reordering,
-        replace: |scenario, _| scenario.net.in_order = true,
-    },
-    SettingRule {
-        key: "net.link",
-        reason: LINK_CONDITIONS,
-        is_unsupported: |scenario, contract| {
-            scenario
-                .links
-                .iter()
-                .any(|link| tolerated_conditions(link.quality, contract.link).1.is_some())
-        },
-        replace: |scenario, contract| {
-            for link in &mut scenario.links {
-                link.quality = tolerated_conditions(link.quality, contract.link).0;
-            }
-        },
-    },
-    SettingRule {
-        key: "disk",
-        reason: VOLATILE,
-        is_unsupported: |scenario, contract| {
-            contract.restart == RestartContract::Volatile
-                && scenario.disk != fault_free_disk(scenario)
-        },
-        replace: |scenario, _| scenario.disk = fault_free_disk(scenario),
-    },
-    SettingRule {
-        key: "workload.mix.delete",
-        reason: OPERATION,
-        is_unsupported: |scenario, contract| lacks(scenario, contract, OpKind::Delete),
-        replace: |scenario, _| remove_from_mix(scenario, |mix| &mut mix.delete),
-    },
-    SettingRule {
-        key: "workload.mix.cas",
-        reason: OPERATION,
-        is_unsupported: |scenario, contract| lacks(scenario, contract, OpKind::Cas),
-        replace: |scenario, _| remove_from_mix(scenario, |mix| &mut mix.cas),
-    },
-    SettingRule {
-        key: "workload.mix.append",
-        reason: OPERATION,
-        is_unsupported: |scenario, contract| lacks(scenario, contract, OpKind::Append),
-        replace: |scenario, _| remove_from_mix(scenario, |mix| &mut mix.append),
-    },
-    SettingRule {
-        key: "workload.script",
-        reason: OPERATION,
-        is_unsupported: |scenario, contract| {
-            scenario.workload.script.iter().any(|op| !is_supported(op, contract))
-        },
-        replace: |scenario, contract| {
-            scenario.workload.script.retain(|op| is_supported(op, contract));
-            if scenario.workload.script.is_empty() {
-                // An empty script would enable the random workload.
-                scenario.cluster.clients = 0;
-            }
-        },
-    },
-    SettingRule {
-        key: "workload.sessions",
-        reason: SESSIONS,
-        is_unsupported: |scenario, contract| {
-            scenario.workload.sessions && !contract.capabilities.sessions
-        },
-        replace: |scenario, _| scenario.workload.sessions = false,
-    },
-    SettingRule {
-        key: "workload.read = lease",
-        reason: LEASES,
-        is_unsupported: |scenario, contract| {
-            scenario.workload.read == ReadMode::Lease && !contract.capabilities.lease_reads
-        },
-        replace: |scenario, _| scenario.workload.read = ReadMode::ReadIndex,
-    },
-    SettingRule {
-        key: "cluster.nodes",
-        reason: "it requires more voters",
-        is_unsupported: |scenario, contract| scenario.cluster.nodes < contract.min_voters,
-        replace: |scenario, contract| scenario.cluster.nodes = contract.min_voters,
-    },
-    SettingRule {
-        key: "cluster.learners",
-        reason: LEARNERS,
-        is_unsupported: |scenario, contract| {
-            scenario.cluster.learners > 0 && !contract.capabilities.learners
-        },
-        // Turning the learners into spares preserves all node ids.
-        replace: |scenario, _| {
-            scenario.cluster.spares += std::mem::take(&mut scenario.cluster.learners);
-        },
-    },
-];
 
 /// A setting or kind of fault that was skipped because the system under test doesn't support it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -226,38 +69,136 @@ impl<'a> EffectivePlan<'a> {
     /// Restricts `plan` to the faults and features that `contract` allows.
     #[must_use]
     pub fn new(plan: &'a Plan, contract: Contract) -> Self {
-        let mut scope = EffectivePlan {
+        let mut effective = EffectivePlan {
             plan: Cow::Borrowed(plan),
             unsupported: BTreeMap::new(),
             contract,
             skipped_faults: BTreeMap::new(),
         };
-        for setting in unsupported_settings(&plan.scenario, &contract) {
-            (setting.replace)(&mut scope.plan.to_mut().scenario, &contract);
-            scope.record_unsupported(setting.key, setting.reason);
-        }
-        for key in contract.settings.unsupported(&scope.plan.scenario.node_settings()) {
-            scope.record_unsupported(key, UNSUPPORTED_SETTING);
+        effective.restrict_environment(&plan.scenario);
+        effective.restrict_workload(&plan.scenario.workload);
+        for key in contract.settings.unsupported(&effective.plan.scenario.node_settings()) {
+            effective.record_unsupported(key, UNSUPPORTED_SETTING);
         }
         for (index, planned) in plan.faults.iter().enumerate() {
             match fault_support(&planned.fault, &contract) {
-                FaultSupport::Full => scope.drop_unsupported_changes(index),
+                FaultSupport::Full => effective.drop_unsupported_changes(index),
                 FaultSupport::Partial(fault, reason) => {
-                    scope.plan.to_mut().faults[index].fault = fault;
-                    scope.record_unsupported(planned.fault.kind(), reason);
+                    effective.plan.to_mut().faults[index].fault = fault;
+                    effective.record_unsupported(planned.fault.kind(), reason);
                 }
                 FaultSupport::Skipped(reason) => {
-                    scope.skipped_faults.insert(index as FaultId + 1, reason);
-                    scope.record_unsupported(planned.fault.kind(), reason);
+                    effective.skipped_faults.insert(index as FaultId + 1, reason);
+                    effective.record_unsupported(planned.fault.kind(), reason);
                 }
             }
         }
-        assert_eq!(scope.plan.faults.len(), plan.faults.len(), "fault numbers must not change");
-        scope
+        assert_eq!(effective.plan.faults.len(), plan.faults.len(), "fault numbers must not change");
+        effective
     }
 
-    fn record_unsupported(&mut self, what: impl Into<Cow<'static, str>>, reason: &'static str) {
-        *self.unsupported.entry(Unsupported { item: what.into(), reason }).or_default() += 1;
+    /// Replaces the network, disk and cluster settings that the contract excludes.
+    fn restrict_environment(&mut self, original: &Scenario) {
+        let Scenario { net, links, disk, cluster, .. } = original;
+        let Contract { link, capabilities, min_voters, .. } = self.contract;
+        if net.loss > 0 && !link.loss {
+            self.replace("net.loss", LOSS).net.loss = 0;
+        }
+        // The checksum turns corruption into message loss.
+        if net.corrupt > 0 && net.checksum && !link.loss {
+            self.replace("net.corrupt", LOSS).net.corrupt = 0;
+        }
+        // A bandwidth limit loses messages when the send buffer fills up.
+        if net.bandwidth.is_some() && !link.loss {
+            self.replace("net.bandwidth", LOSS).net.bandwidth = None;
+        }
+        if net.duplicate > 0 && !link.duplicates {
+            self.replace("net.duplicate", DUPLICATES).net.duplicate = 0;
+        }
+        if !net.in_order && !link.reordering {
+            self.replace("net.in-order = false", ORDER).net.in_order = true;
+        }
+        if links.iter().any(|entry| tolerated_conditions(entry.quality, link).1.is_some()) {
+            for entry in &mut self.replace("net.link", LINK_CONDITIONS).links {
+                entry.quality = tolerated_conditions(entry.quality, link).0;
+            }
+        }
+        let DiskOptions { write, sync, sector_bytes, survive, tear, .. } = *disk;
+        let fault_free = DiskOptions::fault_free(write, sync, sector_bytes, survive, tear);
+        if !self.allows_restarts() && *disk != fault_free {
+            self.replace("disk", VOLATILE).disk = fault_free;
+        }
+        if cluster.nodes < min_voters {
+            self.replace("cluster.nodes", "it requires more voters").cluster.nodes = min_voters;
+        }
+        if cluster.learners > 0 && !capabilities.learners {
+            // Turning the learners into spares preserves all node ids.
+            let cluster = &mut self.replace("cluster.learners", LEARNERS).cluster;
+            cluster.spares += std::mem::take(&mut cluster.learners);
+        }
+    }
+
+    /// Replaces the workload settings that the contract excludes.
+    fn restrict_workload(&mut self, original: &Workload) {
+        let capabilities = self.contract.capabilities;
+        match (capabilities.calls, original.model.as_ref().map(ModelRef::name)) {
+            (CallSupport::None, Some(_)) => {
+                self.replace("workload.model", OPERATION).workload.model = None
+            }
+            (CallSupport::Only(name), model) if model != Some(name) => {
+                self.replace("workload.model", OPERATION).workload.model =
+                    Some(ModelRef::named(name));
+            }
+            (CallSupport::None | CallSupport::All, None) if original.script.is_empty() => {
+                self.restrict_mix(original.mix)
+            }
+            _ => {}
+        }
+        let is_supported = |scripted: &ScriptedOp| capabilities.supports(scripted.op.kind());
+        if !original.script.iter().all(is_supported) {
+            let scenario = self.replace("workload.script", OPERATION);
+            scenario.workload.script.retain(is_supported);
+            if scenario.workload.script.is_empty() {
+                // An empty script would enable the random workload.
+                scenario.cluster.clients = 0;
+            }
+        }
+        if original.sessions && !capabilities.sessions {
+            self.replace("workload.sessions", SESSIONS).workload.sessions = false;
+        }
+        if original.read == ReadMode::Lease && !capabilities.lease_reads {
+            self.replace("workload.read = lease", LEASES).workload.read = ReadMode::ReadIndex;
+        }
+    }
+
+    /// Removes the unsupported operations from the mix. Falls back to `put` if none remains.
+    fn restrict_mix(&mut self, mut mix: Mix) {
+        let original = mix;
+        for (key, kind, weight) in [
+            ("workload.mix.delete", OpKind::Delete, &mut mix.delete),
+            ("workload.mix.cas", OpKind::Cas, &mut mix.cas),
+            ("workload.mix.append", OpKind::Append, &mut mix.append),
+        ] {
+            if !self.contract.capabilities.supports(kind) && std::mem::take(weight) > 0 {
+                self.record_unsupported(key, OPERATION);
+            }
+        }
+        if mix != original {
+            if OpKind::ALL.into_iter().all(|kind| mix.share(kind) == 0) {
+                mix.put = 1;
+            }
+            self.plan.to_mut().scenario.workload.mix = mix;
+        }
+    }
+
+    /// Records a setting as unsupported, and returns the scenario so that the caller can replace it.
+    fn replace(&mut self, key: &'static str, reason: &'static str) -> &mut Scenario {
+        self.record_unsupported(key, reason);
+        &mut self.plan.to_mut().scenario
+    }
+
+    fn record_unsupported(&mut self, item: impl Into<Cow<'static, str>>, reason: &'static str) {
+        *self.unsupported.entry(Unsupported { item: item.into(), reason }).or_default() += 1;
     }
 
     /// If the fault at `index` is a restart, removes the settings that the system cannot change.
@@ -282,6 +223,25 @@ impl<'a> EffectivePlan<'a> {
     pub(crate) fn election_timeout(&self) -> Nanos {
         let requested = self.plan.scenario.node.election_timeout();
         self.contract.settings.election_timeout.effective(requested).unwrap_or(requested)
+    }
+
+    /// Returns the time within which a healthy quorum must respond during the fault phase, or `None`
+    /// if the plan disables that requirement.
+    pub(crate) fn liveness_bound(&self) -> Option<Nanos> {
+        let Scenario { node, limits, .. } = &self.plan.scenario;
+        let mut election_timeout = self.election_timeout();
+        for planned in &self.plan.faults {
+            let Fault::Restart(Restart { setup, .. }) = &planned.fault else { continue };
+            let disables = |key| setup.get(key) == Some(OptionValue::Flag(false));
+            if disables("pre-vote") || disables("check-quorum") {
+                return None;
+            }
+            if let Some(OptionValue::Int(ticks)) = setup.get("election-ticks") {
+                election_timeout = election_timeout.max(node.tick.saturating_mul(ticks));
+            }
+        }
+        let minimum = election_timeout.saturating_mul(MIN_ELECTION_TIMEOUTS);
+        (limits.available_within > 0).then_some(limits.available_within.max(minimum))
     }
 
     /// Returns an estimate of how many compacted entries may still be on a node's disk.
@@ -316,11 +276,11 @@ enum FaultSupport {
 
 /// Determines how much of a fault the contract allows.
 fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
-    let forgets = contract.restart == RestartContract::Volatile;
+    let is_volatile = contract.restart == RestartContract::Volatile;
     let capabilities = &contract.capabilities;
-    let ruled_out = match fault {
-        Fault::Crash(_) | Fault::CrashLoop(_) => forgets.then_some(VOLATILE),
-        Fault::Restart(_) if forgets => Some(VOLATILE),
+    let skip_reason = match fault {
+        Fault::Crash(_) | Fault::CrashLoop(_) => is_volatile.then_some(VOLATILE),
+        Fault::Restart(_) if is_volatile => Some(VOLATILE),
         Fault::Restart(Restart { setup, .. }) => {
             let is_unknown = |key| setup.get(key).is_some() && !contract.overrides.contains(&key);
             let unknown = [(ConfigOverrides::MEMBERS, FORCE), (ConfigOverrides::RELEASE, RELEASES)];
@@ -329,14 +289,15 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
         // Slow and stalled disks never force a restart, so every system can tolerate them.
         Fault::Disk(Disk { fault, .. }) => {
             let takes_time = matches!(fault.kind, DiskFaultKind::Stall | DiskFaultKind::Slow);
-            (forgets && !takes_time).then_some(VOLATILE)
+            (is_volatile && !takes_time).then_some(VOLATILE)
         }
         Fault::Links(fault) => return links(fault, contract.link),
         Fault::Transfer(_) => (!capabilities.transfer).then_some(TRANSFER),
         Fault::Reconfigure(Reconfigure { changes, transition }) => {
-            let learns = changes.iter().any(|change| matches!(change, ConfChange::AddLearner(_)));
+            let adds_learner =
+                changes.iter().any(|change| matches!(change, ConfChange::AddLearner(_)));
             let is_joint = changes.len() > 1 || *transition == Transition::Joint;
-            missing_feature(capabilities, true, is_joint, learns)
+            missing_feature(capabilities, is_joint, adds_learner)
         }
         Fault::Membership(Membership { change }) => return membership(*change, contract),
         // Always allowed. For a system that requires lossless links, a cut link holds its messages
@@ -345,18 +306,18 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
         Fault::Pause(_) | Fault::Drift(_) | Fault::Jump(_) | Fault::TickStall(_) => None,
         Fault::Load(_) => None,
     };
-    ruled_out.map_or(FaultSupport::Full, FaultSupport::Skipped)
+    skip_reason.map_or(FaultSupport::Full, FaultSupport::Skipped)
 }
 
-/// Returns the reason if the system lacks one of the required membership features.
+/// Returns the reason if the system lacks membership changes or a required extension of them.
 fn missing_feature(
     capabilities: &Capabilities,
-    members: bool,
+
     joint: bool,
     learners: bool,
 ) -> Option<&'static str> {
     let needs = [
-        (members && !capabilities.membership, MEMBERS),
+        (!capabilities.membership, MEMBERS),
         (joint && !capabilities.joint, JOINT),
         (learners && !capabilities.learners, LEARNERS),
     ];
@@ -369,18 +330,18 @@ fn membership(change: MemberChange, contract: &Contract) -> FaultSupport {
     let reason = match change.kind {
         MemberChangeKind::Transfer => (!capabilities.transfer).then_some(TRANSFER),
         MemberChangeKind::Add | MemberChangeKind::Remove | MemberChangeKind::RemoveLeader => {
-            missing_feature(capabilities, true, false, false)
+            missing_feature(capabilities, false, false)
         }
         // Rejoining restarts the node under its old id.
         MemberChangeKind::Rejoin if contract.restart == RestartContract::Volatile => Some(VOLATILE),
-        MemberChangeKind::Rejoin => missing_feature(capabilities, true, false, false),
+        MemberChangeKind::Rejoin => missing_feature(capabilities, false, false),
         MemberChangeKind::AddLearner | MemberChangeKind::Promote | MemberChangeKind::Demote => {
-            missing_feature(capabilities, true, false, true)
+            missing_feature(capabilities, false, true)
         }
         MemberChangeKind::Replace | MemberChangeKind::Grow | MemberChangeKind::Shrink => {
-            missing_feature(capabilities, true, true, false)
+            missing_feature(capabilities, true, false)
         }
-        MemberChangeKind::Reshape => missing_feature(capabilities, true, true, true),
+        MemberChangeKind::Reshape => missing_feature(capabilities, true, true),
     };
     match reason {
         Some(reason) => FaultSupport::Skipped(reason),
@@ -396,7 +357,9 @@ fn membership(change: MemberChange, contract: &Contract) -> FaultSupport {
 fn links(fault: &Links, link: LinkContract) -> FaultSupport {
     match tolerated_conditions(fault.quality, link) {
         (_, None) => FaultSupport::Full,
-        (left, Some(reason)) if left == LinkConditions::default() => FaultSupport::Skipped(reason),
+        (allowed, Some(reason)) if allowed == LinkConditions::default() => {
+            FaultSupport::Skipped(reason)
+        }
         (conditions, Some(reason)) => FaultSupport::Partial(
             Fault::Links(Links { quality: conditions, ..fault.clone() }),
             reason,
@@ -409,69 +372,23 @@ fn tolerated_conditions(
     conditions: LinkConditions,
     link: LinkContract,
 ) -> (LinkConditions, Option<&'static str>) {
-    let (mut left, mut reason) = (conditions, None);
+    let (mut allowed, mut reason) = (conditions, None);
     if !link.loss {
         // Corruption and bandwidth limits also lose messages, through checksum failures and full
         // send buffers.
-        (left.loss, left.corrupt, left.bandwidth) = (None, None, None);
-        reason = (left != conditions).then_some(LOSS);
+        (allowed.loss, allowed.corrupt, allowed.bandwidth) = (None, None, None);
+        reason = (allowed != conditions).then_some(LOSS);
     }
-    if !link.duplicates && left.duplicate.take().is_some() {
+    if !link.duplicates && allowed.duplicate.take().is_some() {
         reason = reason.or(Some(DUPLICATES));
     }
     if !link.reordering {
-        let before = left;
-        left.reorder = None;
-        left.in_order = left.in_order.filter(|in_order| *in_order);
-        reason = reason.or((left != before).then_some(ORDER));
+        let before = allowed;
+        allowed.reorder = None;
+        allowed.in_order = allowed.in_order.filter(|in_order| *in_order);
+        reason = reason.or((allowed != before).then_some(ORDER));
     }
-    (left, reason)
-}
-
-/// A rule that replaces a scenario setting if the contract excludes it.
-struct SettingRule {
-    /// The setting's key.
-    key: &'static str,
-    /// The reason to report when the rule applies.
-    reason: &'static str,
-    /// Returns `true` if the contract excludes the setting's value.
-    is_unsupported: fn(&Scenario, &Contract) -> bool,
-    /// Replaces the value with one that the contract allows.
-    replace: fn(&mut Scenario, &Contract),
-}
-
-/// Returns the rules that apply to this scenario and contract.
-fn unsupported_settings<'a>(
-    scenario: &'a Scenario,
-    contract: &'a Contract,
-) -> impl Iterator<Item = &'static SettingRule> + use<'a> {
-    SETTINGS.iter().filter(|setting| (setting.is_unsupported)(scenario, contract))
-}
-
-/// Removes an operation type from the mix. Falls back to `put` if no other type remains.
-fn remove_from_mix(scenario: &mut Scenario, share: fn(&mut Mix) -> &mut u32) {
-    let mix = &mut scenario.workload.mix;
-    *share(mix) = 0;
-    if OpKind::ALL.into_iter().all(|kind| mix.share(kind) == 0) {
-        mix.put = 1;
-    }
-}
-
-fn lacks(scenario: &Scenario, contract: &Contract, kind: OpKind) -> bool {
-    let workload = &scenario.workload;
-    let has_store = !matches!(contract.capabilities.calls, CallSupport::Only(_));
-    let is_drawn = workload.script.is_empty() && workload.model.is_none() && has_store;
-    is_drawn && scenario.workload.mix.share(kind) > 0 && !contract.capabilities.supports(kind)
-}
-
-fn is_supported(scripted: &ScriptedOp, contract: &Contract) -> bool {
-    contract.capabilities.supports(scripted.op.kind())
-}
-
-/// Returns the scenario's disk options with all failure rates removed.
-fn fault_free_disk(scenario: &Scenario) -> DiskOptions {
-    let DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
-    DiskOptions::fault_free(write, sync, sector_bytes, survive, tear)
+    (allowed, reason)
 }
 
 #[cfg(test)]
@@ -486,8 +403,8 @@ mod tests {
         let whole = LinkContract::DATAGRAMS;
         assert_eq!(links(&bad, whole), FaultSupport::Full);
         let once = links(&bad, LinkContract { duplicates: false, ..whole });
-        let left = of(LinkConditions { loss: Some(1), ..LinkConditions::default() });
-        assert_eq!(once, FaultSupport::Partial(Fault::Links(left), DUPLICATES));
+        let allowed = of(LinkConditions { loss: Some(1), ..LinkConditions::default() });
+        assert_eq!(once, FaultSupport::Partial(Fault::Links(allowed), DUPLICATES));
         assert_eq!(links(&bad, LinkContract::STREAMS), FaultSupport::Skipped(LOSS));
         let late = of(LinkConditions { in_order: Some(true), ..LinkConditions::default() });
         assert_eq!(links(&late, LinkContract::STREAMS), FaultSupport::Full);

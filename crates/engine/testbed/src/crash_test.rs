@@ -164,8 +164,8 @@ pub fn crash_test(
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(u64) -> bool,
 ) -> CrashTestReport {
-    let found = CrashTestReport::default();
-    let mut search = Search { plan, options, run, on_progress, report: found };
+    let report = CrashTestReport::default();
+    let mut search = Search { plan, options, run, on_progress, report };
     let members = initial_members(plan);
     for node in 1..=members + plan.scenario.cluster.spares {
         let effects = search.cover_node(node);
@@ -216,7 +216,7 @@ struct CrashSite {
 impl Search<'_, '_> {
     /// Covers this shard's effects on a node, and returns the number of the last one.
     fn cover_node(&mut self, node: NodeId) -> u64 {
-        let (mut effect, parts) = self.options.shard;
+        let (mut effect, shards) = self.options.shard;
         let mut known = None;
         while !self.report.is_cancelled {
             let first = CrashSpec {
@@ -227,10 +227,10 @@ impl Search<'_, '_> {
                 outcome: 0,
             };
             let Some(next) = self.cover_effect(first, known) else { break };
-            known = next.filter(|_| parts == 1);
-            effect += parts;
+            known = next.filter(|_| shards == 1);
+            effect += shards;
         }
-        effect.saturating_sub(parts)
+        effect.saturating_sub(shards)
     }
 
     /// Covers all crash points of one effect. `known` is set if the moment before it was already
@@ -244,7 +244,7 @@ impl Search<'_, '_> {
         known: Option<CrashState>,
     ) -> Option<Option<CrashState>> {
         let before = match known {
-            Some(moment) => moment,
+            Some(state) => state,
             None => {
                 let before = self.crash(&[first])?.before;
                 self.cover_outcomes(first, 1..before.outcomes, before.outcomes);
@@ -300,17 +300,17 @@ impl Search<'_, '_> {
 
     /// Returns how many of `all` outcomes are tested, and counts the rest as skipped.
     fn count_tested(&mut self, all: u64) -> u64 {
-        let taken = all.clamp(1, self.options.max_outcomes.max(1));
-        self.report.skipped_outcomes += all.max(1) - taken;
-        taken
+        let tested = all.clamp(1, self.options.max_outcomes.max(1));
+        self.report.skipped_outcomes += all.max(1) - tested;
+        tested
     }
 
     /// Runs those of the sampled outcomes whose index lies in `outcomes`.
     fn cover_outcomes(&mut self, point: CrashSpec, outcomes: Range<u64>, all: u64) {
-        let taken = all.clamp(1, self.options.max_outcomes.max(1));
-        for number in 0..taken {
+        let tested = all.clamp(1, self.options.max_outcomes.max(1));
+        for number in 0..tested {
             // The product can overflow a `u64`.
-            let outcome = (u128::from(number) * u128::from(all) / u128::from(taken)) as u64;
+            let outcome = (u128::from(number) * u128::from(all) / u128::from(tested)) as u64;
             if outcomes.contains(&outcome) {
                 self.crash(&[CrashSpec { outcome, ..point }]);
             }
@@ -351,11 +351,8 @@ impl Search<'_, '_> {
             _ => {}
         }
         self.report.is_cancelled = !(self.on_progress)(self.report.runs());
-        let moment = |effect| CrashState { effect, outcomes: report.crash_outcomes };
-        site.map(|effect| CrashSite {
-            before: moment(effect),
-            next: report.next_effect.map(moment),
-        })
+        let state = |effect| CrashState { effect, outcomes: report.crash_outcomes };
+        site.map(|effect| CrashSite { before: state(effect), next: report.next_effect.map(state) })
     }
 
     /// Runs this shard's random pairs of crash points, each on two different nodes.
@@ -363,15 +360,15 @@ impl Search<'_, '_> {
         let mut stream = KeyedRng::new(self.plan.seed).stream(PAIRS);
         let nodes: Vec<(NodeId, u64)> = self.report.effects.clone().into_iter().collect();
         let nodes: Vec<_> = nodes.into_iter().filter(|(_, effects)| *effects > 0).collect();
-        let (part, parts) = self.options.shard;
+        let (shard, shards) = self.options.shard;
         for number in 0..self.options.pairs {
             if nodes.len() < 2 || self.report.is_cancelled {
                 return;
             }
             let first = stream.below(nodes.len() as u64) as usize;
             let second = (first + 1 + stream.below(nodes.len() as u64 - 1) as usize) % nodes.len();
-            let points = [first, second].map(|stage| CrashSpec::random(nodes[stage], &mut stream));
-            if number % parts == part - 1 {
+            let points = [first, second].map(|index| CrashSpec::random(nodes[index], &mut stream));
+            if number % shards == shard - 1 {
                 self.crash(&points);
                 self.report.pairs += 1;
             }
@@ -387,10 +384,10 @@ impl CrashSpec {
         CrashSpec { node, effect, stage, how: CrashMode::Power, outcome }
     }
 
-    fn fault(self, plan: &Plan, number: u32, down: Nanos) -> ScriptedFault {
+    fn fault(self, plan: &Plan, number: u32, downtime: Nanos) -> ScriptedFault {
         let CrashSpec { node, effect: n, stage, how, outcome } = self;
-        let (of, outcome) = (EffectClass::Any, (how == CrashMode::Power).then_some(outcome));
-        let point = CrashPoint::Effect { n, class: of, stage, outcome };
+        let (class, outcome) = (EffectClass::Any, (how == CrashMode::Power).then_some(outcome));
+        let point = CrashPoint::Effect { n, class, stage, outcome };
         let fault = Fault::Crash(Crash { target: Target::Node(node), how, point });
         // A crash can only be armed on a running node, and a spare doesn't run until it is added.
         let when = (node > initial_members(plan)).then(|| {
@@ -400,7 +397,7 @@ impl CrashSpec {
         ScriptedFault {
             id: format!("crash{number}"),
             at: 0,
-            duration: down,
+            duration: downtime,
             when,
             optional: true,
             fault,

@@ -56,10 +56,10 @@ impl FailureRate {
         const Z: u64 = 19_600;
         const Z2: u64 = 38_416;
         const ONE: u64 = 10_000;
-        let FailureRate { failed, total: of } = self;
-        let wide = of * ONE + Z2;
+        let FailureRate { failed, total } = self;
+        let wide = total * ONE + Z2;
         let middle = (failed * ONE + Z2 / 2) * 100 * ONE / wide;
-        let variance = failed * (of - failed) * ONE * ONE / of.max(1) + Z2 * ONE / 4;
+        let variance = failed * (total - failed) * ONE * ONE / total.max(1) + Z2 * ONE / 4;
         let half = Z * variance.isqrt() * 100 / wide;
         let [low, high] = [middle.saturating_sub(half), middle + half];
         ((low + ONE / 2) / ONE, ((high + ONE / 2) / ONE).min(100))
@@ -120,7 +120,7 @@ pub fn explore(
     }
     // Cut off branches that run much longer than the original did before it failed.
     plan.scenario.limits.steps_max = plan.scenario.limits.steps_max.min(3 * first.steps + 10_000);
-    let mut share = |at, only| {
+    let mut rate = |at, only| {
         let fails = |seed: &u64| {
             let reseed = Some(Reseed { at, seed: *seed, only });
             let report = run(&Plan { reseed, ..plan.clone() }, &mut |_| {});
@@ -128,21 +128,17 @@ pub fn explore(
         };
         FailureRate { failed: (1..=branches).filter(fails).count() as u64, total: branches }
     };
-    let mut moments: BTreeMap<Nanos, FailureRate> = BTreeMap::new();
+    let mut rates: BTreeMap<Nanos, FailureRate> = BTreeMap::new();
     let mut next = Some(0);
     while let Some(at) = next {
-        moments.insert(at, share(at, None));
-        if !on_progress(moments.len()) || moments.len() == MAX_BRANCH_TIMES {
+        rates.insert(at, rate(at, None));
+        if !on_progress(rates.len()) || rates.len() == MAX_BRANCH_TIMES {
             break;
         }
-        next = next_branch_time(&moments, first.end_time);
+        next = next_branch_time(&rates, first.end_time);
     }
-    let parts = RandomSource::ALL.map(|(source, name)| (name, share(0, Some(source)))).to_vec();
-    Ok(Exploration {
-        by_time: moments.into_iter().collect(),
-        by_source: parts,
-        fails_at: first.end_time,
-    })
+    let by_source = RandomSource::ALL.map(|(source, name)| (name, rate(0, Some(source)))).to_vec();
+    Ok(Exploration { by_time: rates.into_iter().collect(), by_source, fails_at: first.end_time })
 }
 
 /// Returns the next time to sample: an unvisited grid point, or else the midpoint of the largest
@@ -168,7 +164,7 @@ mod tests {
 
     #[test]
     fn wilson_intervals_match_reference_values() {
-        let interval = |failed, of| FailureRate { failed, total: of }.interval();
+        let interval = |failed, total| FailureRate { failed, total }.interval();
         assert_eq!(interval(0, 64), (0, 6));
         assert_eq!(interval(20, 64), (21, 43));
         assert_eq!(interval(32, 64), (38, 62));

@@ -1,15 +1,27 @@
-//! Where world, program, clients and judge meet: a run.
+//! The simulation engine: runs a cluster, its clients and a nemesis in virtual time, and checks the
+//! result.
 //!
 //! ```text
-//! scenario + seed --plan()--> plan --run()--> events --> observer, hash, judge, history, counters
+//! scenario + seed --plan()--> Plan --run_system()--> events --+--> hash, counters, coverage
+//!                                                             +--> checkers --> RunReport
+//!                                                             +--> the caller's observer
 //! ```
 //!
-//! A run is one loop ([`run_system`]): take what is due next, hand it to a node, a client or the
-//! nemesis, perform the node's effects, record. One function records ([`record`]); everything
-//! that judges, hashes, counts or writes sees what it records and nothing else.
+//! [`plan()`] resolves a scenario's random choices for one seed. [`run_system`] then executes the
+//! plan as a single-threaded discrete-event simulation. It repeatedly takes the next scheduled
+//! event from a queue, dispatches it to a node, a client or the nemesis, and performs the effects
+//! that the node requests. Everything that happens is recorded as an event, and events are the only
+//! input to the checkers.
 //!
-//! **Not done here:** printing, files, threads, processes. A caller that wants a trace writes the
-//! events that the observer is given.
+//! The same plan and the same build always produce the same events. Three tools build on this by
+//! rerunning variations of a plan:
+//!
+//! * [`shrink`] minimizes a failing run.
+//! * [`explore`] finds the moments at which a failure became likely.
+//! * [`crash_test`] crashes each node at every effect of a short run.
+//!
+//! The crate prints nothing, opens no files and starts no threads. To save a trace, write out the
+//! events that the observer receives.
 
 mod checks;
 mod client;
@@ -18,7 +30,6 @@ mod contract;
 mod counters;
 pub mod crash_test;
 pub mod explore;
-mod liveness;
 mod nemesis;
 mod panics;
 mod phase;
@@ -32,15 +43,12 @@ mod world;
 pub use checks::{checks, signatures};
 pub use contract::{EffectivePlan, Unsupported};
 pub use counters::Counters;
-pub use liveness::is_permanent_refusal;
-pub use nemesis::describe_admin;
 pub use nemesis::members::{ClusterMembers, steps as membership_steps};
 pub use nemesis::missed::MissedFault;
 pub use nemesis::network::resolve_shape;
-pub use nemesis::resolve_target;
-pub use nemesis::unavailable;
+pub use nemesis::{describe_admin, resolve_target, unavailable};
 pub use plan::{PlannedOp, operations, plan};
-pub use run::run_system;
-pub use run::{Divergence, run_twice};
+pub use run::{Divergence, run_system, run_twice};
+pub use squall_checker::liveness::is_permanent_refusal;
 pub use workload::{GeneratedOp, WorkloadGenerator, final_reads, key_name};
 pub use world::RunReport;

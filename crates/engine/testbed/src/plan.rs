@@ -40,18 +40,18 @@ use crate::workload::WorkloadGenerator;
 #[must_use]
 pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
     let rng = KeyedRng::new(seed);
-    let (scenario, drawn) = scenario.resolve_draws(|entry, choices| {
+    let (scenario, sampled) = scenario.resolve_draws(|entry, choices| {
         rng.stream(StreamKey::Swarm(entry as u64)).below(choices as u64) as usize
     });
     let mut faults: Vec<ScriptedFault> =
         scenario.faults.iter().flat_map(expand_repetitions).collect();
-    let mut knobs: Vec<(String, u64)> = drawn.into_iter().map(|message| (message, 1)).collect();
+    let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
     for (kind, swarm) in scenario.swarm.iter().enumerate() {
-        let drawn = sample_swarm(swarm, kind as u64, &rng, scenario.limits.storm);
+        let sampled = sample_swarm(swarm, kind as u64, &rng, scenario.limits.storm);
         let name = scenario.knob_name(kind);
-        knobs.push((name.clone(), u64::from(drawn.is_some())));
-        if let Some((strengths, occurrences)) = drawn {
-            knobs.extend(strengths.iter().map(|(knob, at)| (format!("{name}.{knob}"), *at)));
+        knobs.push((name.clone(), u64::from(sampled.is_some())));
+        if let Some((values, occurrences)) = sampled {
+            knobs.extend(values.iter().map(|(knob, at)| (format!("{name}.{knob}"), *at)));
             faults.extend(occurrences);
         }
     }
@@ -109,8 +109,8 @@ pub fn operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
     }
     let mut generator = WorkloadGenerator::new(workload, client, &KeyedRng::new(plan.seed));
     let mut planned = |number| {
-        let drawn = generator.generate(workload, number);
-        PlannedOp { id: id(number), at: drawn.pause, scripted: false, op: drawn.op }
+        let sampled = generator.generate(workload, number);
+        PlannedOp { id: id(number), at: sampled.pause, scripted: false, op: sampled.op }
     };
     (1..=count).map(&mut planned).collect()
 }
@@ -134,15 +134,15 @@ pub(crate) fn sample_swarm(
     }
     let mut knobs = rng.stream(StreamKey::Knob(kind));
     let every = knobs.between(swarm.every.0, swarm.every.1);
-    let (mut fault, mut strengths) = (swarm.fault.clone(), Vec::new());
-    fault.sample_knobs(&mut knobs, &mut strengths);
-    strengths.push(("every", every));
+    let (mut fault, mut values) = (swarm.fault.clone(), Vec::new());
+    fault.sample_knobs(&mut knobs, &mut values);
+    values.push(("every", every));
     let (mut at, mut faults) = (0, Vec::new());
     loop {
         at += stream.between(every / 2, every + every / 2).max(1);
         let duration = stream.between(swarm.duration.0, swarm.duration.1);
         if at >= storm {
-            return Some((strengths, faults));
+            return Some((values, faults));
         }
         let fault = sample_occurrence(&fault, &mut stream);
         let when = (!swarm.when.is_empty()).then(|| stream.pick(&swarm.when).clone());

@@ -4,6 +4,7 @@
 //! caller's observer. None of these see anything else, so a trace contains all the evidence for its
 //! verdict.
 
+use squall_checker::liveness::LivenessMonitor;
 use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
 use squall_history::linearizability::has_violation;
 use squall_history::{HistoryBuilder, OpId};
@@ -11,7 +12,6 @@ use squall_system::{FilePrefixes, MessageKind, MessageSummary, Nanos, NodeId, Ra
 use squall_trace::{Event, EventKind, MessageId, RunHash, Verdict};
 
 use crate::counters::Counters;
-use crate::liveness::LivenessMonitor;
 use crate::nemesis::conditions::Conditions;
 use crate::nemesis::missed::MissTracker;
 
@@ -101,21 +101,16 @@ impl EventLog<'_> {
 }
 
 impl<'a> Recorder<'a> {
-    /// Returns the number of events recorded so far.
-    pub(crate) fn events(&self) -> u64 {
-        self.events.count()
-    }
-
     pub(crate) fn new(
-        founding: InitialMembers,
+        members: InitialMembers,
         files: FilePrefixes,
         monitor: LivenessMonitor,
         observer: &'a mut dyn FnMut(&Event),
     ) -> Self {
         Recorder {
             events: EventLog { seq: 0, now: 0, hash: RunHash::new(), observer, abandoned: None },
-            checker: Checker::new(founding),
-            coverage: CoverageTracker::new(founding).with_files(files),
+            checker: Checker::new(members),
+            coverage: CoverageTracker::new(members).with_files(files),
             exercised: ExercisedChecks::default(),
             history: HistoryBuilder::default(),
             counters: Counters::default(),

@@ -35,21 +35,17 @@
 //! repeated from the start without pruning. The caller doesn't notice: the observer sees each event
 //! once, and the report comes from the second run.
 
+use squall_checker::liveness::{Liveness, LivenessFailure, ProgressTracker};
 use squall_history::OpId;
 use squall_scenario::{CrashMode, Heal, Plan, RandomSource, Scenario};
 use squall_sim::{StreamKey, partition};
-use squall_system::{
-    ClientId, MemoryLimit, MemoryUsage, Nanos, NodeId, NodeSet, NodeStatus, Role, System,
-};
+use squall_system::{ClientId, MemoryLimit, MemoryUsage, Nanos, NodeId, NodeSet, System};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, RunHash, Verdict};
 
-use crate::checks::Liveness;
 use crate::client::Client;
 use crate::cluster::{Cluster, NodeLifecycle};
 use crate::contract::EffectivePlan;
-use crate::liveness::LivenessFailure;
-use crate::liveness::ProgressTracker;
-use crate::nemesis::{Injector, Nemesis, backup_times};
+use crate::nemesis::{Injector, Nemesis, backup_times, shuffled};
 use crate::phase::Phase;
 use crate::plan;
 use crate::record::Prefix;
@@ -80,11 +76,11 @@ pub fn run_system<S: System>(
     config: &S::Config,
     observer: &mut dyn FnMut(&Event),
 ) -> RunReport {
-    let scope = EffectivePlan::new(plan, S::contract(config));
-    match simulate::<S>(World::new(&scope, observer), config) {
+    let effective_plan = EffectivePlan::new(plan, S::contract(config));
+    match simulate::<S>(World::new(&effective_plan, observer), config) {
         (report, None) => report,
-        (first, Some(shown)) => {
-            rerun_without_pruning::<S>(&scope, config, (first.verdict, shown), observer)
+        (first, Some(observed)) => {
+            rerun_without_pruning::<S>(&effective_plan, config, (first.verdict, observed), observer)
         }
     }
 }
@@ -97,7 +93,7 @@ fn simulate<S: System>(
 ) -> (RunReport, Option<Prefix>) {
     let mut run = Simulator::<S>::new(world, config.clone());
     run.begin();
-    while run.world.phases().phase() != Phase::Finished
+    while run.world.phases.phase() != Phase::Finished
         && let Some(event) = run.world.step()
     {
         if run.world.switch_seed_if_due() {
@@ -122,7 +118,7 @@ struct Simulator<'a, S: System> {
 impl<'a, S: System> Simulator<'a, S> {
     fn new(world: World<'a, S::Message>, config: S::Config) -> Self {
         let scenario = world.scenario();
-        let client = |id| Client::new(id, &scenario.workload, world.rng().original());
+        let client = |id| Client::new(id, &scenario.workload, &world.rng.original);
         let clients = (1..=scenario.cluster.clients).map(client).collect();
         Simulator {
             cluster: Cluster::new(&world, config),
@@ -137,28 +133,28 @@ impl<'a, S: System> Simulator<'a, S> {
     fn begin(&mut self) {
         let world = &mut self.world;
         world.enter(Phase::Faults);
-        let founders = &world.scenario().cluster;
-        for id in 1..=founders.nodes + founders.learners {
+        let options = &world.scenario().cluster;
+        for id in 1..=options.nodes + options.learners {
             self.cluster.start(world, id, Event::NO_CAUSE);
         }
         self.clients.iter_mut().for_each(|client| client.begin(world));
-        for (at, fault) in backup_times(world.plan()) {
+        for (at, fault) in backup_times(world.plan) {
             world.schedule(at, ScheduledEvent::Backup(fault));
         }
         world.schedule_faults();
-        world.schedule(world.phases().deadline(), ScheduledEvent::PhaseCheck);
+        world.schedule(world.phases.deadline, ScheduledEvent::PhaseCheck);
         world.schedule(0, ScheduledEvent::LivenessCheck);
     }
 
     #[inline(always)]
     fn dispatch(&mut self, event: ScheduledEvent<S::Message>) {
         let Simulator { world, cluster, clients, .. } = self;
-        let place = |client: ClientId| client as usize - 1;
+        let index = |client: ClientId| client as usize - 1;
         match event {
             ScheduledEvent::Arrival(arrival) => cluster.deliver(world, arrival),
-            ScheduledEvent::Node { node, incarnation, due: event } => {
-                if let Some(slot) = cluster[node].if_running(incarnation) {
-                    slot.wake(world, event);
+            ScheduledEvent::Node { node, incarnation, event } => {
+                if let Some(node) = cluster[node].if_running(incarnation) {
+                    node.wake(world, event);
                 }
             }
             ScheduledEvent::Request { to, id, request, cause } => {
@@ -166,9 +162,9 @@ impl<'a, S: System> Simulator<'a, S> {
             }
             ScheduledEvent::Reply { id, from, reply, cause } => match split_request_id(id) {
                 (0, number, _) => self.injector().handle_admin_reply(number, *reply, cause),
-                (client, ..) => clients[place(client)].handle_reply(world, id, from, *reply, cause),
+                (client, ..) => clients[index(client)].handle_reply(world, id, from, *reply, cause),
             },
-            ScheduledEvent::Client { client } => clients[place(client)].wake(world),
+            ScheduledEvent::Client { client } => clients[index(client)].wake(world),
             ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
             ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
             ScheduledEvent::FaultStart(fault) => {
@@ -203,20 +199,18 @@ impl<'a, S: System> Simulator<'a, S> {
 
     /// Propagates a seed switch to the nodes and clients (see [`crate::explore`]).
     fn reseed(&mut self) {
-        let chances = self.world.rng();
-        self.cluster.reseed(chances);
-        if chances.reseeds(RandomSource::Clients) {
-            let rng = chances.for_source(RandomSource::Clients);
+        let run_rng = &self.world.rng;
+        self.cluster.reseed(run_rng);
+        if run_rng.reseeds(RandomSource::Clients) {
+            let rng = run_rng.for_source(RandomSource::Clients);
             self.clients.iter_mut().for_each(|client| client.reseed(rng));
         }
     }
-}
 
-impl<S: System> Simulator<'_, S> {
     /// Advances to the next phase if the current one is complete, and schedules the next check.
     fn check_phase(&mut self) {
         self.update_node_progress();
-        match self.world.phases().phase() {
+        match self.world.phases.phase() {
             Phase::Faults => self.heal(),
             Phase::Settle => self.check_settled(),
             Phase::FinalReads => self.check_final_reads(),
@@ -225,7 +219,7 @@ impl<S: System> Simulator<'_, S> {
             Phase::Heal | Phase::RestartAll | Phase::Finished => {}
             Phase::DurabilityCheck => self.check_read_back(),
         }
-        if self.world.phases().phase() != Phase::Finished {
+        if self.world.phases.phase() != Phase::Finished {
             self.world
                 .schedule(self.world.now() + PHASE_CHECK_INTERVAL, ScheduledEvent::PhaseCheck);
         }
@@ -238,15 +232,14 @@ impl<S: System> Simulator<'_, S> {
         }
         match self.unsettled() {
             None => {
-                let now = self.world.now();
-                self.world.phases_mut().converged(now);
+                self.world.phases.recovery = self.world.now() - self.world.phases.healed_at;
                 self.world.enter(Phase::FinalReads);
                 let reads = final_reads(&self.world.scenario().workload);
                 for client in &mut self.clients {
                     client.begin_final_reads(&mut self.world, &reads);
                 }
             }
-            Some(_) if self.world.now() < self.world.phases().deadline() => {}
+            Some(_) if self.world.now() < self.world.phases.deadline => {}
             Some(_) if !self.quorum_can_run() => self.begin_durability_check(),
             Some(missing) => self.fail_unsettled(missing),
         }
@@ -254,9 +247,9 @@ impl<S: System> Simulator<'_, S> {
 
     /// Returns the first reason why the cluster has not settled, if any.
     fn unsettled(&self) -> Option<LivenessFailure> {
-        let healed = self.world.phases().healed();
-        let waits = self.clients.iter().find_map(Client::pending_op);
-        let waits = waits.map(|id| {
+        let healed = self.world.phases.healed;
+        let pending = self.clients.iter().find_map(Client::pending_op);
+        let pending = pending.map(|id| {
             let message = format!("client c{} is still waiting for a response", id.client);
             LivenessFailure::new(Liveness::NoCommit, message).with_op(id)
         });
@@ -264,19 +257,18 @@ impl<S: System> Simulator<'_, S> {
             if !self.cluster.reports_roles() {
                 // The system doesn't report roles, so client responses are the only sign of
                 // progress.
-                return waits;
+                return pending;
             }
-            let failure =
-                LivenessFailure::new(Liveness::NoLeader, "no leader was elected".to_owned());
+            let failure = LivenessFailure::new(Liveness::NoLeader, "no leader was elected");
             return Some(failure.with_nodes(healed.iter()));
         };
-        let view = self.cluster.view(leader);
-        if waits.is_some() {
-            return waits;
+        let status = self.cluster.status(leader);
+        if pending.is_some() {
+            return pending;
         }
-        if view.commit < view.last_index || !view.outgoing.is_empty() {
-            let (commit, last) = (view.commit, view.last_index);
-            let ProgressTracker { at, stalled_since: still, .. } =
+        if status.commit < status.last_index || !status.outgoing.is_empty() {
+            let (commit, last) = (status.commit, status.last_index);
+            let ProgressTracker { at, stalled_since, .. } =
                 self.world.monitor().node(leader).commit;
             let since = squall_trace::text::time(at);
             let message = if commit < last {
@@ -286,18 +278,20 @@ impl<S: System> Simulator<'_, S> {
                 )
             } else {
                 format!(
-                    "leader n{leader} has committed its whole log but is still in a joint \
+                    "leader n{leader} has committed its whole log but is stalled_since in a joint \
                      configuration"
                 )
             };
             return Some(
-                LivenessFailure::new(Liveness::NoCommit, message).since(still).with_nodes([leader]),
+                LivenessFailure::new(Liveness::NoCommit, message)
+                    .since(stalled_since)
+                    .with_nodes([leader]),
             );
         }
-        for id in view.voters.union(view.learners).intersection(healed).iter() {
+        for id in status.voters.union(status.learners).intersection(healed).iter() {
             let node = &self.cluster[id];
             if node.system().is_none() {
-                if node.is_at_risk() {
+                if node.at_risk {
                     // A node that lost durable data is right to stay down.
                     continue;
                 }
@@ -305,19 +299,19 @@ impl<S: System> Simulator<'_, S> {
                     LivenessFailure::new(Liveness::NotConverged, format!("n{id} is down"));
                 return Some(failure.with_nodes([id]));
             }
-            let other = self.cluster.view(id);
-            let follows = view.leader == 0 || other.leader == leader;
-            if other.applied != view.applied || !follows {
-                let (applied, of) = (other.applied, view.applied);
-                let ProgressTracker { at, stalled_since: still, .. } =
+            let other = self.cluster.status(id);
+            let follows = status.leader == 0 || other.leader == leader;
+            if other.applied != status.applied || !follows {
+                let (applied, total) = (other.applied, status.applied);
+                let ProgressTracker { at, stalled_since, .. } =
                     self.world.monitor().node(id).applied;
                 let since = squall_trace::text::time(at);
                 let message = format!(
-                    "n{id} has applied {applied} of {of} entries, with no progress since {since}"
+                    "n{id} has applied {applied} of {total} entries, with no progress since {since}"
                 );
                 return Some(
                     LivenessFailure::new(Liveness::NotConverged, message)
-                        .since(still)
+                        .since(stalled_since)
                         .with_nodes([id]),
                 );
             }
@@ -327,10 +321,10 @@ impl<S: System> Simulator<'_, S> {
 
     /// Fails the run because the deadline after healing has passed.
     fn fail_unsettled(&mut self, mut missing: LivenessFailure) {
-        let after = squall_trace::text::time(self.world.now() - self.world.phases().healed_at());
+        let after = squall_trace::text::time(self.world.now() - self.world.phases.healed_at);
         let healed = match self.world.scenario().limits.heal {
             Heal::All => "all faults were healed".to_owned(),
-            Heal::Quorum => format!("{} were healed", self.world.phases().healed()),
+            Heal::Quorum => format!("{} were healed", self.world.phases.healed),
         };
         missing.message = format!("{} ({after} after {healed})", missing.message);
         self.world.fail_liveness(missing);
@@ -347,8 +341,8 @@ impl<S: System> Simulator<'_, S> {
             self.world.enter(Phase::FinalWrites);
             // The network's baseline loss rate still applies, so allow for several operation
             // timeouts.
-            let tries = 4 * self.world.scenario().workload.op_timeout;
-            self.world.extend_deadline(self.response_deadline() + tries);
+            let retry_time = 4 * self.world.scenario().workload.op_timeout;
+            self.world.extend_deadline(self.response_deadline() + retry_time);
             self.clients.iter_mut().for_each(|client| client.begin_final_write(&mut self.world));
         }
     }
@@ -356,14 +350,16 @@ impl<S: System> Simulator<'_, S> {
     fn check_final_writes(&mut self) {
         let write = self.clients.iter().find_map(Client::missing_write);
         if let Some(missing) = write.or_else(|| self.unsettled()) {
-            if self.world.now() >= self.world.phases().deadline() {
+            if self.world.now() >= self.world.phases.deadline {
                 self.fail_unsettled(missing);
             }
             return;
         }
         match self.unanswered() {
             None => self.begin_durability_check(),
-            Some((taken, failure)) if self.world.now() >= taken + self.response_deadline() => {
+            Some((accepted_at, failure))
+                if self.world.now() >= accepted_at + self.response_deadline() =>
+            {
                 self.world.fail_liveness(failure);
             }
             Some(_) => {}
@@ -374,26 +370,27 @@ impl<S: System> Simulator<'_, S> {
     /// several election timeouts to find that out.
     fn response_deadline(&self) -> u64 {
         let Scenario { limits, .. } = &self.world.scenario();
-        limits.settle.max(self.world.effective_plan().election_timeout().saturating_mul(30))
+        limits.settle.max(self.world.effective_plan.election_timeout().saturating_mul(30))
     }
 
     /// Returns the oldest unanswered request on a healed node with its delivery time, if the system
     /// guarantees a response to every request.
     fn unanswered(&self) -> Option<(Nanos, LivenessFailure)> {
-        if !self.world.effective_plan().contract.capabilities.always_replies {
+        if !self.world.effective_plan.contract.capabilities.always_replies {
             return None;
         }
-        let owing =
-            self.cluster.iter().filter(|slot| self.world.phases().healed().contains(slot.id()));
-        let owed = owing.flat_map(|slot| slot.unanswered().iter().map(|owed| (slot.id(), *owed)));
-        let (node, (request, taken)) = owed.min_by_key(|(_, (_, taken))| *taken)?;
+        let healed = self.cluster.iter().filter(|node| self.world.phases.healed.contains(node.id));
+        let pending =
+            healed.flat_map(|node| node.unanswered.iter().map(|request| (node.id, *request)));
+        let (node, (request, accepted_at)) =
+            pending.min_by_key(|(_, (_, accepted_at))| *accepted_at)?;
         let id = OpId::of(request);
-        let at = squall_trace::text::time(taken);
+        let at = squall_trace::text::time(accepted_at);
         let message = format!(
             "n{node} accepted request {id} at {at} and is still running, but never responded"
         );
         Some((
-            taken,
+            accepted_at,
             LivenessFailure::new(Liveness::NoAnswer, message).with_nodes([node]).with_op(id),
         ))
     }
@@ -418,22 +415,23 @@ impl<S: System> Simulator<'_, S> {
     /// Adds `nodes` to the healed set, restarts them if necessary, and isolates all nodes outside
     /// that set.
     fn heal_nodes(&mut self, nodes: NodeSet) {
-        self.world.phases_mut().add_healed(nodes);
+        self.world.phases.healed = self.world.phases.healed.union(nodes);
         let all = NodeSet::first_n(self.cluster.len());
-        let broken = all.difference(self.world.phases().healed());
-        if !broken.is_empty() {
-            let detail = Box::new(FaultDetail::for_nodes("", broken));
+        let unhealed = all.difference(self.world.phases.healed);
+        if !unhealed.is_empty() {
+            let detail = Box::new(FaultDetail::for_nodes("", unhealed));
             let kind = EventKind::FaultStart { fault: UNHEALED, name: "broken".into(), detail };
             self.world.record(Event::NO_CAUSE, kind);
         }
         self.world.network_mut().heal(UNHEALED);
-        for node in broken.iter() {
+        for node in unhealed.iter() {
             self.world.network_mut().partition(UNHEALED, partition::isolate(node, all));
         }
-        let only_some = self.world.scenario().limits.heal == Heal::Quorum;
+        let is_partial = self.world.scenario().limits.heal == Heal::Quorum;
         for id in nodes.iter() {
-            let status = self.cluster[id].status();
-            if status == NodeLifecycle::Down || only_some && status == NodeLifecycle::Removed {
+            let lifecycle = self.cluster[id].lifecycle;
+            if lifecycle == NodeLifecycle::Down || is_partial && lifecycle == NodeLifecycle::Removed
+            {
                 self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
             }
         }
@@ -446,11 +444,11 @@ impl<S: System> Simulator<'_, S> {
             return false;
         }
         let mut missing = NodeSet::EMPTY;
-        for id in self.world.phases().healed().iter() {
-            let view = self.cluster.view(id);
-            for voters in [view.voters, view.outgoing] {
-                let there = self.world.phases().healed().union(missing);
-                missing = missing.union(self.missing_for_majority(voters, there));
+        for id in self.world.phases.healed.iter() {
+            let status = self.cluster.status(id);
+            for voters in [status.voters, status.outgoing] {
+                let healed = self.world.phases.healed.union(missing);
+                missing = missing.union(self.missing_for_majority(voters, healed));
             }
         }
         if missing.is_empty() {
@@ -465,11 +463,8 @@ impl<S: System> Simulator<'_, S> {
     /// Picks a random majority of the latest configuration, or of both halves of a joint one.
     fn pick_quorum(&self) -> NodeSet {
         let (voters, outgoing) = self.world.monitor().configuration();
-        let mut stream = self.world.rng().original().stream(StreamKey::Target(0));
-        let mut order: Vec<NodeId> = voters.union(outgoing).iter().collect();
-        for i in (1..order.len()).rev() {
-            order.swap(i, stream.below(i as u64 + 1) as usize);
-        }
+        let mut stream = self.world.rng.original.stream(StreamKey::Target(0));
+        let order = shuffled(voters.union(outgoing), &mut stream);
         let mut quorum = NodeSet::EMPTY;
         for half in [voters, outgoing] {
             for &id in &order {
@@ -482,10 +477,10 @@ impl<S: System> Simulator<'_, S> {
     }
 
     /// Returns the additional voters that are needed to extend the given set to a majority.
-    fn missing_for_majority(&self, voters: NodeSet, there: NodeSet) -> NodeSet {
+    fn missing_for_majority(&self, voters: NodeSet, healed: NodeSet) -> NodeSet {
         let mut more = NodeSet::EMPTY;
-        for id in voters.difference(there).iter().filter(|&id| self.can_run(id)) {
-            if !voters.has_majority_in(there.union(more)) {
+        for id in voters.difference(healed).iter().filter(|&id| self.can_run(id)) {
+            if !voters.has_majority_in(healed.union(more)) {
                 more.insert(id);
             }
         }
@@ -496,50 +491,50 @@ impl<S: System> Simulator<'_, S> {
     /// restart. Membership changes and disk loss can leave it without one, and then no progress is
     /// required.
     fn quorum_can_run(&self) -> bool {
-        self.is_quorum(self.cluster.ids(|node| node.is_up() || self.can_run(node.id())))
+        self.is_quorum(self.cluster.ids(|node| node.is_up() || self.can_run(node.id)))
     }
 
     /// Returns `true` if a quorum of nodes has intact disks. Without one, data may be permanently
     /// lost, and failed reads are not the system's fault.
     fn has_intact_quorum(&self) -> bool {
-        self.is_quorum(self.cluster.ids(|node| self.can_run(node.id())))
+        self.is_quorum(self.cluster.ids(|node| self.can_run(node.id)))
     }
 
-    fn is_quorum(&self, able: NodeSet) -> bool {
+    fn is_quorum(&self, nodes: NodeSet) -> bool {
         let (voters, outgoing) = self.world.monitor().configuration();
-        voters.has_majority_in(able) && (outgoing.is_empty() || outgoing.has_majority_in(able))
+        voters.has_majority_in(nodes) && (outgoing.is_empty() || outgoing.has_majority_in(nodes))
     }
 
     fn can_run(&self, id: NodeId) -> bool {
         let node = &self.cluster[id];
         // A node with a damaged disk may refuse its next start.
-        node.status() != NodeLifecycle::Halted && !node.is_at_risk()
+        node.lifecycle != NodeLifecycle::Halted && !node.at_risk
     }
 
     /// Starts the final durability check, or ends the run if the check is not applicable.
     fn begin_durability_check(&mut self) {
-        let shows_logs = self.cluster.exposes_logs();
+        let exposes_logs = self.cluster.exposes_logs();
         self.world.enter(Phase::DurabilityCheck);
-        if !self.world.effective_plan().allows_restarts() || !shows_logs && !self.quorum_can_run() {
-            return self.world.phases_mut().enter(Phase::Finished);
+        if !self.world.effective_plan.allows_restarts() || !exposes_logs && !self.quorum_can_run() {
+            return self.world.phases.enter(Phase::Finished);
         }
-        if !shows_logs {
+        if !exposes_logs {
             return self.read_back();
         }
         self.cluster.read_disks(&mut self.world);
-        self.world.phases_mut().enter(Phase::Finished);
+        self.world.phases.enter(Phase::Finished);
     }
 
     /// Cuts the power of all healed nodes, and has the clients read every key after the restart,
     /// including those of the final writes.
     fn read_back(&mut self) {
-        for id in self.world.phases().healed().iter() {
+        for id in self.world.phases.healed.iter() {
             if self.cluster[id].is_up() {
                 self.cluster[id].crash(&mut self.world, CrashMode::Power, 0, BLACKOUT);
             }
         }
-        let tries = 4 * self.world.scenario().workload.op_timeout;
-        self.world.extend_deadline(BLACKOUT + self.world.scenario().limits.settle + tries);
+        let retry_time = 4 * self.world.scenario().workload.op_timeout;
+        self.world.extend_deadline(BLACKOUT + self.world.scenario().limits.settle + retry_time);
         let scenario = self.world.scenario();
         let mut reads = final_reads(&scenario.workload);
         reads.extend(
@@ -553,30 +548,32 @@ impl<S: System> Simulator<'_, S> {
     /// Ends the run once the clients have reread all keys, and fails it if they run out of time
     /// despite an intact quorum.
     fn check_read_back(&mut self) {
-        let is_over = self.world.now() >= self.world.phases().deadline();
+        let is_over = self.world.now() >= self.world.phases.deadline;
         if self.clients.iter().all(Client::has_read_all) || is_over && !self.has_intact_quorum() {
-            self.world.phases_mut().enter(Phase::Finished);
+            self.world.phases.enter(Phase::Finished);
         } else if is_over {
-            let message =
-                "a key could not be read after the final cluster-wide power failure".to_owned();
+            let message = "a key could not be read after the final cluster-wide power failure";
             self.world.fail_liveness(LivenessFailure::new(Liveness::NoRead, message));
         }
     }
 
     /// Runs the periodic liveness check of the fault phase, and prunes the history if that is due.
     fn check_liveness(&mut self) {
-        if !self.world.phases().is_fault_phase() {
+        if !self.world.phases.is_fault_phase() {
             return;
         }
         self.update_links();
         self.update_node_progress();
         let now = self.world.now();
-        let monitor = self.world.monitor();
-        if let Some((quorum, bound)) = monitor.due_quorum(now, |id| self.cluster.view(id)) {
+        let due = self.world.monitor().due_quorum(now, |id| self.cluster.status(id));
+        if let Some((quorum, bound)) = due {
             self.world.counters_mut().demands += 1;
-            if let Some(mut failure) = self.missing_progress(quorum, bound) {
-                failure.message = self.describe_stall(&failure.message, quorum, bound);
-                return self.world.fail_liveness(failure.with_nodes(quorum.iter()));
+            let stall = self.world.monitor().find_stall(now, bound);
+            if let Some(failure) = stall.or_else(|| self.injector().overdue_change(quorum, bound)) {
+                let running =
+                    self.cluster.iter().filter_map(|node| Some((node.id, node.system()?.status())));
+                let failure = self.world.monitor().explain(failure, quorum, bound, running);
+                return self.world.fail_liveness(failure);
             }
         }
         if let Some(failure) = self.exceeded_limit() {
@@ -586,44 +583,28 @@ impl<S: System> Simulator<'_, S> {
         self.world.prune();
     }
 
-    /// Returns the first kind of progress that `quorum` failed to make within `bound`.
-    fn missing_progress(&mut self, quorum: NodeSet, bound: Nanos) -> Option<LivenessFailure> {
-        let (now, monitor) = (self.world.now(), self.world.monitor());
-        if !monitor.has_answered(now, bound) {
-            let failure = LivenessFailure::new(
-                Liveness::NoProgress,
-                "no client received a response".to_owned(),
-            );
-            return Some(failure.since(monitor.answered.stalled_since));
-        }
-        monitor
-            .requests
-            .find_stall(now, bound)
-            .or_else(|| self.injector().overdue_change(quorum, bound))
-    }
-
     /// Reports each running node's commit and applied index to the liveness monitor.
     fn update_node_progress(&mut self) {
         let (now, events) = (self.world.now(), self.world.events());
         self.world.monitor_mut().check_answers(now, events);
         for node in self.cluster.iter() {
             if let Some(system) = node.system() {
-                self.world.monitor_mut().check_node(now, events, node.id(), &system.status());
+                self.world.monitor_mut().check_node(now, events, node.id, &system.status());
             }
         }
     }
 
     /// Reports the current link states to the liveness monitor.
     fn update_links(&mut self) {
-        self.world.update_links(|id| self.cluster.view(id));
+        self.world.update_links(|id| self.cluster.status(id));
     }
 
     /// Tells the liveness monitor that a fault has started or ended.
     fn update_fault(&mut self, number: FaultId) {
-        if self.world.effective_plan().skip_reason(number).is_some() {
+        if self.world.effective_plan.skip_reason(number).is_some() {
             return;
         }
-        let fault = plan::fault(self.world.plan(), number);
+        let fault = plan::fault(self.world.plan, number);
         let ends = (fault.at + fault.duration).max(self.world.now());
         self.world
             .monitor_mut()
@@ -638,77 +619,42 @@ impl<S: System> Simulator<'_, S> {
             let tables = node.system()?.memory_usage();
             let max = |table: &MemoryUsage| match table.limit {
                 MemoryLimit::Fixed(max) => max,
-                MemoryLimit::PendingRequests => node.unanswered().len() as u64,
+                MemoryLimit::PendingRequests => node.unanswered.len() as u64,
             };
             let table = tables.into_iter().find(|table| table.size > max(table))?;
             let reason = match table.limit {
                 MemoryLimit::Fixed(max) => format!("its declared limit is {max}"),
                 MemoryLimit::PendingRequests => {
-                    format!("it has only {} unanswered requests", node.unanswered().len())
+                    format!("it has only {} unanswered requests", node.unanswered.len())
                 }
             };
-            let message =
-                format!("n{} holds {} {}, but {reason}", node.id(), table.size, table.name);
-            let since = self.world.monitor().node(node.id()).commit.stalled_since;
+            let message = format!("n{} holds {} {}, but {reason}", node.id, table.size, table.name);
+            let since = self.world.monitor().node(node.id).commit.stalled_since;
             Some(
-                LivenessFailure::new(Liveness::Backlog, message)
-                    .since(since)
-                    .with_nodes([node.id()]),
+                LivenessFailure::new(Liveness::Backlog, message).since(since).with_nodes([node.id]),
             )
         })
-    }
-
-    /// Extends a liveness message with the available quorum and the state of every running node.
-    fn describe_stall(&self, what: &str, quorum: NodeSet, bound: Nanos) -> String {
-        let waits = self.cluster.iter().filter_map(|node| {
-            let view = node.system()?.status();
-            let since = self.world.monitor().node(node.id()).commit.at;
-            Some(format!("n{} {}", node.id(), describe_node(node.id(), &view, since)))
-        });
-        let waits: Vec<String> = waits.collect();
-        let bound = squall_trace::text::time(bound);
-        format!(
-            "{what}, although {quorum} had been up and connected for {bound}: {}",
-            waits.join("; ")
-        )
-    }
-}
-
-/// Describes a node's role and commit progress. `since` is the time at which its commit index last
-/// changed.
-fn describe_node(id: NodeId, view: &NodeStatus, since: Nanos) -> String {
-    let NodeStatus { term, commit, last_index, leader, .. } = view;
-    let since = squall_trace::text::time(since);
-    let log = format!("(commit index {commit} of {last_index}, unchanged since {since})");
-    match view.role {
-        Role::Leader => format!("is leader in term {term} {log}"),
-        Role::Candidate => format!("is a candidate in term {term} {log}"),
-        Role::PreCandidate => format!("is a pre-candidate in term {term} {log}"),
-        Role::Follower | Role::Learner if *leader == 0 || *leader == id => {
-            format!("has no leader in term {term} {log}")
-        }
-        Role::Follower | Role::Learner => format!("follows n{leader} in term {term} {log}"),
     }
 }
 
 /// Repeats a run without pruning. Events that the observer has already seen are only hashed, to
 /// verify that both runs match.
 fn rerun_without_pruning<S: System>(
-    scope: &EffectivePlan<'_>,
+    effective_plan: &EffectivePlan<'_>,
     config: &S::Config,
-    (first, shown): (Verdict, Prefix),
+    (first, observed): (Verdict, Prefix),
     observer: &mut dyn FnMut(&Event),
 ) -> RunReport {
     let mut hash = RunHash::new();
-    let mut rest = |event: &Event| match event.seq < shown.events {
+    let mut rest = |event: &Event| match event.seq < observed.events {
         true => hash.update(event),
         false => observer(event),
     };
-    let mut world = World::new(scope, &mut rest);
+    let mut world = World::new(effective_plan, &mut rest);
     world.disable_pruning();
     let (mut report, _) = simulate::<S>(world, config);
     // If the second run diverged, its passing says nothing about the first.
-    if hash.value() != shown.hash && !matches!(report.verdict, Verdict::Fail(_)) {
+    if hash.value() != observed.hash && !matches!(report.verdict, Verdict::Fail(_)) {
         report.verdict = match first {
             Verdict::Unknown(reason) => Verdict::Unknown(format!(
                 "{reason}, and repeating the run produced different events: the system is not \

@@ -121,7 +121,7 @@ pub fn shrink(
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
 ) -> Result<ShrinkResult, String> {
     let mut search = Search::new(Candidate::from_plan(plan), signature, run, on_progress)?;
-    let before = search.size();
+    let before = search.size;
     resample::other_schedules(&mut search, plan);
     pin::pin(&mut search);
     resample::short_runs(&mut search);
@@ -134,7 +134,7 @@ pub fn shrink(
     times::shorten(&mut search);
     operations::script_workload(&mut search);
     loop {
-        let before = search.size();
+        let before = search.size;
         ddmin::operations(&mut search);
         settings::simplify(&mut search);
         cluster::fewer_nodes(&mut search);
@@ -143,24 +143,25 @@ pub fn shrink(
         operations::rename(&mut search);
         times::shorten(&mut search);
         resample::other_seeds(&mut search);
-        if search.is_stopped() || search.size().weight() >= before.weight() {
-            let before = search.size().weight();
+        if search.is_stopped || search.size.weight() >= before.weight() {
+            let before = search.size.weight();
             jitter::remove(&mut search);
-            if search.size().weight() >= before {
+            if search.size.weight() >= before {
                 break;
             }
         }
     }
-    // The last changes may have made further faults or operations redundant.
-    search.clear_rejected();
+    // The last changes may have made further faults or operations redundant, so earlier
+    // rejections no longer hold.
+    search.rejected.clear();
     let mut last = None;
-    while last != Some(search.size()) && !search.is_stopped() {
-        last = Some(search.size());
+    while last != Some(search.size) && !search.is_stopped {
+        last = Some(search.size);
         ddmin::faults(&mut search);
         ddmin::operations(&mut search);
     }
     operations::sort(&mut search);
-    let is_minimal = !search.is_stopped();
+    let is_minimal = !search.is_stopped;
     let ranges = sensitivity::ranges(&mut search);
     Ok(search.finish(before, ranges, is_minimal))
 }
@@ -214,7 +215,7 @@ impl RunSize {
         RunSize {
             faults: faults as u64,
             operations: report.counters.invoked,
-            nodes: cluster.nodes + cluster.learners + cluster.spares,
+            nodes: cluster.total_nodes(),
             events: report.events,
         }
     }
@@ -259,17 +260,21 @@ struct Search<'a> {
     signature: String,
     /// The original run's baseline loss and corruption rates, in parts per million.
     first_losses: [u32; 2],
+    /// The smallest failing candidate so far, followed by its size, steps and end time.
     best: Candidate,
     size: RunSize,
     steps: u64,
     end: Nanos,
+    /// The name of the current pass, for progress reports.
     pass: &'static str,
     runs: u64,
+    /// The number of simulation steps over all candidates.
     total_steps: u64,
     failing: u64,
     other_failures: BTreeMap<String, Candidate>,
     /// The fingerprints of rejected candidates, to avoid running them again.
     rejected: BTreeSet<u64>,
+    /// Whether the progress callback has cancelled the search.
     is_stopped: bool,
 }
 
@@ -313,42 +318,6 @@ impl<'a> Search<'a> {
         Err(report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned()))
     }
 
-    /// Returns the smallest failing candidate so far.
-    fn best(&self) -> &Candidate {
-        &self.best
-    }
-
-    /// Returns the size of the best candidate.
-    fn size(&self) -> RunSize {
-        self.size
-    }
-
-    /// Returns the virtual time at which the best run ended.
-    fn end(&self) -> Nanos {
-        self.end
-    }
-
-    /// Returns the total number of simulation steps over all candidates.
-    fn total_steps(&self) -> u64 {
-        self.total_steps
-    }
-
-    /// Clears the cache of rejected candidates. Some were rejected only relative to an earlier best
-    /// run.
-    fn clear_rejected(&mut self) {
-        self.rejected.clear();
-    }
-
-    /// Returns `true` if the progress callback has cancelled the search.
-    fn is_stopped(&self) -> bool {
-        self.is_stopped
-    }
-
-    /// Sets the name of the current pass for progress reports.
-    fn begin_pass(&mut self, step: &'static str) {
-        self.pass = step;
-    }
-
     /// Runs a candidate, and adopts it if it reproduces the failure without being much longer.
     /// Returns `true` if it was adopted.
     fn attempt(&mut self, candidate: Candidate) -> bool {
@@ -388,11 +357,6 @@ impl<'a> Search<'a> {
         let mut candidate = self.best.clone();
         change(&mut candidate.scenario);
         candidate != self.best && self.attempt(candidate)
-    }
-
-    /// Returns `true` if the candidate reproduces the failure. Never adopts it.
-    fn still_fails(&mut self, candidate: &Candidate) -> bool {
-        self.evaluate(candidate).is_some()
     }
 
     /// Reruns the best candidate and passes its events to `observer`.
@@ -449,8 +413,8 @@ impl<'a> Search<'a> {
         if self.is_stopped {
             return None;
         }
-        let name = candidate.fingerprint();
-        if self.rejected.contains(&name) {
+        let fingerprint = candidate.fingerprint();
+        if self.rejected.contains(&fingerprint) {
             return None;
         }
         let mut plan = crate::plan(&candidate.scenario, candidate.seed);
@@ -472,7 +436,7 @@ impl<'a> Search<'a> {
             let size = RunSize::of(&plan.scenario, plan.faults.len(), &report);
             return Some(Failing { signature, size, steps: report.steps, end: report.end_time });
         }
-        self.rejected.insert(name);
+        self.rejected.insert(fingerprint);
         if let (Verdict::Fail(_), Some(signature)) = (&report.verdict, signature) {
             self.other_failures.entry(signature).or_insert_with(|| candidate.clone());
         }

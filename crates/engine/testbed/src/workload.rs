@@ -13,6 +13,8 @@ use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::model::READ;
 use squall_system::{ClientId, Key, Model, Nanos, Op, OpKind, Output, Value, ValueChange};
 
+use crate::client::mean_interval;
+
 /// The number of random words reserved for each operation.
 const WORDS_PER_OP: u64 = 4;
 /// Replaces [`WORDS_PER_OP`] if the workload enables roaming or small values.
@@ -78,14 +80,14 @@ impl WorkloadGenerator {
 
     /// Returns the pause before the operation with this number.
     pub(crate) fn pause(&mut self, workload: &Workload, number: u64) -> Nanos {
-        let drawn = self.generate(workload, number);
-        self.next.insert((number, drawn)).1.pause
+        let generated = self.generate(workload, number);
+        self.next.insert((number, generated)).1.pause
     }
 
     /// Generates the client's operation with this 1-based number.
     pub fn generate(&mut self, workload: &Workload, number: u64) -> GeneratedOp {
-        if let Some((_, drawn)) = self.next.take().filter(|(of, _)| *of == number) {
-            return drawn;
+        if let Some((_, generated)) = self.next.take().filter(|(of, _)| *of == number) {
+            return generated;
         }
         let may_roam = workload.roam > 0;
         let is_long = may_roam || workload.small_values > 0;
@@ -127,10 +129,7 @@ impl WorkloadGenerator {
     }
 
     fn draw_pause(&mut self, pace: Pace) -> Nanos {
-        let mean = match pace {
-            Pace::Closed { think } => think,
-            Pace::Open { every } => every,
-        };
+        let mean = mean_interval(pace);
         self.stream.between(mean / 2, mean + mean / 2)
     }
 

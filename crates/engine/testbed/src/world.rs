@@ -9,6 +9,7 @@ mod transport;
 
 use std::collections::BTreeMap;
 
+use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
 use squall_checker::{InitialMembers, ReachedPoint};
 use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Violation};
@@ -21,13 +22,9 @@ use squall_system::{
 };
 use squall_trace::{DropReason, Event, EventKind, FaultId, Histogram, MessageId, Verdict};
 
-use crate::checks::Liveness;
 use crate::contract::{EffectivePlan, Unsupported};
 use crate::counters::Counters;
-use crate::liveness::LivenessFailure;
-use crate::liveness::LivenessMonitor;
-use crate::nemesis::missed;
-use crate::nemesis::missed::{MissReason, MissTracker, MissedFault};
+use crate::nemesis::missed::{self, MissReason, MissTracker, MissedFault};
 use crate::phase::{Phase, PhaseState};
 use crate::record::{Prefix, Recorder};
 use transport::Transport;
@@ -52,13 +49,14 @@ const VACUOUS: &str = "the run tested nothing: no write succeeded, and no node r
 
 /// The shared environment of a simulation whose nodes exchange messages of type `M`.
 pub(crate) struct World<'a, M> {
-    plan: &'a Plan,
-    effective_plan: &'a EffectivePlan<'a>,
-    rng: RunRng,
+    /// The plan, restricted to the system's contract.
+    pub(crate) plan: &'a Plan,
+    pub(crate) effective_plan: &'a EffectivePlan<'a>,
+    pub(crate) rng: RunRng,
     queue: EventQueue<ScheduledEvent<M>>,
     recorder: Recorder<'a>,
-    phases: PhaseState,
-    transport: Transport<M>,
+    pub(crate) phases: PhaseState,
+    pub(crate) transport: Transport<M>,
     steps: Steps,
     chosen_loss: ChosenLoss,
     /// The first liveness violation.
@@ -71,21 +69,26 @@ pub(crate) struct World<'a, M> {
 
 impl<'a, M> World<'a, M> {
     /// Creates a world at time 0 that passes every event to `observer`.
-    pub(crate) fn new(scope: &'a EffectivePlan<'a>, observer: &'a mut dyn FnMut(&Event)) -> Self {
-        let (plan, contract) = (&*scope.plan, &scope.contract);
+    pub(crate) fn new(
+        effective_plan: &'a EffectivePlan<'a>,
+        observer: &'a mut dyn FnMut(&Event),
+    ) -> Self {
+        let (plan, contract) = (&*effective_plan.plan, &effective_plan.contract);
         let rng = KeyedRng::new(plan.seed);
-        let founding = InitialMembers { voters: voters(plan), learners: learners(plan) };
+        let members = InitialMembers { voters: voters(plan), learners: learners(plan) };
+        let cluster = &plan.scenario.cluster;
         let monitor = LivenessMonitor::new(
-            plan,
-            founding.voters,
+            members.voters,
+            cluster.total_nodes(),
+            cluster.clients,
+            effective_plan.liveness_bound(),
             contract.capabilities.tolerates_partial_partitions,
-            scope.election_timeout(),
         );
         World {
             plan,
-            effective_plan: scope,
+            effective_plan,
             queue: EventQueue::default(),
-            recorder: Recorder::new(founding, contract.files, monitor, observer),
+            recorder: Recorder::new(members, contract.files, monitor, observer),
             phases: PhaseState::new(plan.scenario.limits.storm),
             transport: Transport::new(&plan.scenario, contract.link, &rng),
             steps: Steps::default(),
@@ -130,27 +133,30 @@ impl<'a, M> World<'a, M> {
     #[inline]
     fn record_by(&mut self, record: impl FnOnce(&mut Recorder<'a>) -> u64) -> u64 {
         let seq = record(&mut self.recorder);
-        while let Some(met) = self.recorder.conditions.take_triggered() {
-            self.schedule(self.now() + met.after, ScheduledEvent::FaultStart(met.fault));
+        while let Some(triggered) = self.recorder.conditions.take_triggered() {
+            self.schedule(
+                self.now() + triggered.after,
+                ScheduledEvent::FaultStart(triggered.fault),
+            );
         }
         seq
     }
 
     /// Returns the number of events recorded so far.
     pub(crate) fn events(&self) -> u64 {
-        self.recorder.events()
+        self.recorder.events.count()
     }
 
     /// Advances to `phase` and records the transition.
     pub(crate) fn enter(&mut self, phase: Phase) {
         self.phases.enter(phase);
         let event = self.record(Event::NO_CAUSE, EventKind::Phase { name: phase });
-        self.phases.set_start_event(event);
+        self.phases.start_event = event;
     }
 
     /// Extends the phase's deadline to at least `time` nanoseconds from now.
     pub(crate) fn extend_deadline(&mut self, time: Nanos) {
-        self.phases.extend_deadline(self.now() + time);
+        self.phases.deadline = self.phases.deadline.max(self.now() + time);
     }
 
     /// Schedules every planned fault, or registers its trigger.
@@ -172,7 +178,7 @@ impl<'a, M> World<'a, M> {
     /// missed.
     pub(crate) fn end_fault_phase(&mut self) {
         self.enter(Phase::Settle);
-        self.phases.heal(self.now());
+        self.phases.healed_at = self.now();
         self.extend_deadline(self.scenario().limits.settle);
         self.network_mut().heal_all();
         self.recorder.misses.end_fault_phase(self.plan);
@@ -185,56 +191,29 @@ impl<'a, M> World<'a, M> {
     /// switch.
     #[inline]
     pub(crate) fn switch_seed_if_due(&mut self) -> bool {
-        let branches = self.rng.switch_if_due(self.now());
-        if branches && self.rng.reseeds(RandomSource::Links) {
+        let switched = self.rng.switch_if_due(self.now());
+        if switched && self.rng.reseeds(RandomSource::Links) {
             self.transport.network_mut().reseed(self.rng.for_source(RandomSource::Links));
         }
-        branches
+        switched
     }
 
     /// Reports the current link states to the liveness monitor. Does nothing after the fault phase.
-    pub(crate) fn update_links(&mut self, view: impl Fn(NodeId) -> NodeStatus) {
+    pub(crate) fn update_links(&mut self, status: impl Fn(NodeId) -> NodeStatus) {
         if self.phases.is_fault_phase() {
             let (now, nodes) = (self.now(), self.nodes());
             let is_cut = |from, to| self.transport.cut_by(from, to).is_some();
-            self.recorder.liveness.check_links(now, nodes, is_cut, view);
+            self.recorder.liveness.check_links(now, nodes, is_cut, status);
         }
-    }
-}
-
-impl<'a, M> World<'a, M> {
-    /// Returns the plan, restricted to the system's contract.
-    pub(crate) fn plan(&self) -> &'a Plan {
-        self.plan
     }
 
     pub(crate) fn scenario(&self) -> &'a Scenario {
         &self.plan.scenario
     }
 
-    pub(crate) fn effective_plan(&self) -> &'a EffectivePlan<'a> {
-        self.effective_plan
-    }
-
     /// Returns the number of nodes, including spares that have not started.
     pub(crate) fn nodes(&self) -> NodeId {
         self.transport.nodes()
-    }
-
-    pub(crate) fn rng(&self) -> &RunRng {
-        &self.rng
-    }
-
-    pub(crate) fn phases(&self) -> &PhaseState {
-        &self.phases
-    }
-
-    pub(crate) fn phases_mut(&mut self) -> &mut PhaseState {
-        &mut self.phases
-    }
-
-    pub(crate) fn transport_mut(&mut self) -> &mut Transport<M> {
-        &mut self.transport
     }
 
     pub(crate) fn network_mut(&mut self) -> &mut Network {
@@ -256,73 +235,7 @@ impl<'a, M> World<'a, M> {
     pub(crate) fn counters_mut(&mut self) -> &mut Counters {
         &mut self.recorder.counters
     }
-}
 
-/// Returns the initial voters.
-pub(crate) fn voters(plan: &Plan) -> NodeSet {
-    NodeSet::first_n(plan.scenario.cluster.nodes)
-}
-
-/// Returns the initial learners.
-pub(crate) fn learners(plan: &Plan) -> NodeSet {
-    let cluster = &plan.scenario.cluster;
-    NodeSet::first_n(cluster.nodes + cluster.learners).difference(voters(plan))
-}
-
-/// An entry in the simulation's event queue.
-pub(crate) enum ScheduledEvent<M> {
-    /// A peer message reaches its receiver.
-    Arrival(Arrival<M>),
-    /// A request reaches a node.
-    Request { to: NodeId, id: RequestId, request: Box<Request>, cause: u64 },
-    /// A reply reaches a client or the nemesis.
-    Reply { id: RequestId, from: NodeId, reply: Box<Reply>, cause: u64 },
-    /// An event for one incarnation of a node. It is ignored if that incarnation has ended.
-    Node { node: NodeId, incarnation: u64, due: ScheduledNodeEvent<M> },
-    /// A client wakes up to start an operation, retry or time out.
-    Client { client: ClientId },
-    /// The nemesis retries an administrative request.
-    Admin { index: usize },
-    /// The disks are backed up for a later `restore` fault.
-    Backup(FaultId),
-    /// A planned fault starts.
-    FaultStart(FaultId),
-    /// A planned fault ends.
-    FaultEnd(FaultId),
-    /// A flapping partition toggles.
-    Flap { fault: FaultId },
-    /// A crashed node restarts.
-    Restart { node: NodeId, incarnation: u64 },
-    /// A removed node restarts if another node still counts it as a member.
-    Recall { node: NodeId, incarnation: u64 },
-    /// The simulation checks whether the current phase is complete.
-    PhaseCheck,
-    /// The periodic liveness check runs.
-    LivenessCheck,
-}
-
-/// A scheduled event for a running node.
-pub(crate) enum ScheduledNodeEvent<M> {
-    /// A timer fires.
-    Timer { generation: u64 },
-    /// The node's blocking effect or pending latency is over.
-    EffectDone,
-    /// The latency of a submitted disk operation is over.
-    Submitted,
-    /// The transport reports a delivery result or a change in link state.
-    Notice { input: Box<Input<M>>, cause: u64 },
-    /// The node's uptime in a crash loop expires.
-    CrashAgain,
-    /// The deadline for a graceful stop expires.
-    StopOverdue,
-}
-
-/// Returns a client's network address, which lies above all node ids.
-fn client_endpoint(client: u64) -> u64 {
-    64 + client
-}
-
-impl<M> World<'_, M> {
     /// Sends a peer message. If it is dropped immediately, returns the sequence number of the drop
     /// event.
     #[inline]
@@ -337,16 +250,15 @@ impl<M> World<'_, M> {
     where
         M: Clone,
     {
-        let load = MessageInfo { bytes: summary.bytes, kind: summary.kind as u8 };
-        let sent = self.transport.network_mut().send(self.queue.now(), from, to, load);
+        let info = MessageInfo { bytes: summary.bytes, kind: summary.kind as u8 };
+        let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
         let id = MessageId { from, to, number: sent.number };
         let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary));
-        let (kind, damage) = (summary.kind, sent.outcome.corruption);
-        let arrival =
-            Arrival { message: id, kind, body: message, cause, report, corruption: damage };
-        let own = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
+        let (kind, corruption) = (summary.kind, sent.outcome.corruption);
+        let arrival = Arrival { message: id, kind, body: message, cause, report, corruption };
+        let max_bytes = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
         if u64::from(summary.bytes)
-            > own.min(self.effective_plan.contract.link.max_message_bytes.into())
+            > max_bytes.min(self.effective_plan.contract.link.max_message_bytes.into())
         {
             return Some(self.drop_message(&arrival, DropReason::Size, 0));
         }
@@ -364,7 +276,7 @@ impl<M> World<'_, M> {
                 Arrival { body: arrival.body.clone(), report: None, corruption: None, ..arrival };
             self.queue.push(at, ScheduledEvent::Arrival(copy));
         }
-        if damage.is_some() {
+        if corruption.is_some() {
             self.record(cause, EventKind::Corrupt { message: id, kind });
         }
         let at = sent.outcome.arrival.expect("a message that is not lost has an arrival time");
@@ -433,13 +345,13 @@ impl<M> World<'_, M> {
                      advancing",
                 now()
             );
-            let newest = self.recorder.events() - 1;
+            let newest = self.recorder.events.count() - 1;
             self.fail_liveness(
                 LivenessFailure::new(Liveness::Livelock, message).since(Some(newest)),
             );
             return false;
         }
-        let (what, max) = if self.recorder.events() > limits.events_max {
+        let (what, max) = if self.recorder.events.count() > limits.events_max {
             ("events", limits.events_max)
         } else if self.steps.total > limits.steps_max {
             ("steps", limits.steps_max)
@@ -473,7 +385,7 @@ impl<M> World<'_, M> {
         let LivenessFailure { kind, message, since, nodes, ops } = failure;
         let invoked = |id: &OpId| Some(self.recorder.history.find(*id)?.invoked_seq);
         let since = since.or_else(|| ops.first().and_then(invoked));
-        let core = vec![since.unwrap_or(self.phases.since())];
+        let core = vec![since.unwrap_or(self.phases.start_event)];
         let at = self.now();
         let violation = Violation { at, ops, nodes, core, ..Violation::new(kind, message) };
         self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
@@ -485,7 +397,7 @@ impl<M> World<'_, M> {
     /// witness.
     fn check_limits(&self) -> SearchLimits {
         let limits = &self.plan.scenario.limits;
-        let witness = self.rng.original().stream(StreamKey::LogOrder).chance(limits.witness);
+        let witness = self.rng.original.stream(StreamKey::LogOrder).chance(limits.witness);
         SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
     }
 
@@ -541,7 +453,7 @@ impl<M> World<'_, M> {
         let coverage = self.recorder.coverage.reached();
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
-        let was_asked = self.phases.healed_at() > 0 || counters.demands > 0;
+        let liveness_exercised = self.phases.healed_at > 0 || counters.demands > 0;
         let limits = self.check_limits();
         let has_pruned = self.recorder.checker.is_pruned();
         let checked = self.recorder.checker.finish(&history, limits);
@@ -551,8 +463,10 @@ impl<M> World<'_, M> {
         self.recorder.events.add_verdict(&checked);
         let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
         let verdict = match (checked, self.liveness) {
-            (Verdict::Fail(found), late) => Verdict::Fail(found.into_iter().chain(late).collect()),
-            (_, Some(late)) => Verdict::Fail(vec![late]),
+            (Verdict::Fail(found), liveness) => {
+                Verdict::Fail(found.into_iter().chain(liveness).collect())
+            }
+            (_, Some(liveness)) => Verdict::Fail(vec![liveness]),
             (Verdict::Unknown(reason), None) => Verdict::Unknown(self.cut_off.unwrap_or(reason)),
             (Verdict::Pass, None) => {
                 let reason = self.cut_off.or_else(|| missed::inconclusive(&missed));
@@ -568,9 +482,9 @@ impl<M> World<'_, M> {
             end_time: at,
             counters,
             coverage,
-            exercised: exercised.iter().chain([("liveness", was_asked)]).collect(),
+            exercised: exercised.iter().chain([("liveness", liveness_exercised)]).collect(),
             history: (!has_pruned).then_some(history),
-            recovery: self.phases.recovery(),
+            recovery: self.phases.recovery,
             recoveries: self.recorder.liveness.recoveries,
             missed,
             crash_outcomes: self.chosen_loss.outcomes,
@@ -580,6 +494,70 @@ impl<M> World<'_, M> {
         };
         (report, self.recorder.events.abandoned)
     }
+}
+
+/// Returns the initial voters.
+pub(crate) fn voters(plan: &Plan) -> NodeSet {
+    NodeSet::first_n(plan.scenario.cluster.nodes)
+}
+
+/// Returns the initial learners.
+pub(crate) fn learners(plan: &Plan) -> NodeSet {
+    let cluster = &plan.scenario.cluster;
+    NodeSet::first_n(cluster.nodes + cluster.learners).difference(voters(plan))
+}
+
+/// An entry in the simulation's event queue.
+pub(crate) enum ScheduledEvent<M> {
+    /// A peer message reaches its receiver.
+    Arrival(Arrival<M>),
+    /// A request reaches a node.
+    Request { to: NodeId, id: RequestId, request: Box<Request>, cause: u64 },
+    /// A reply reaches a client or the nemesis.
+    Reply { id: RequestId, from: NodeId, reply: Box<Reply>, cause: u64 },
+    /// An event for one incarnation of a node. It is ignored if that incarnation has ended.
+    Node { node: NodeId, incarnation: u64, event: ScheduledNodeEvent<M> },
+    /// A client wakes up to start an operation, retry or time out.
+    Client { client: ClientId },
+    /// The nemesis retries an administrative request.
+    Admin { index: usize },
+    /// The disks are backed up for a later `restore` fault.
+    Backup(FaultId),
+    /// A planned fault starts.
+    FaultStart(FaultId),
+    /// A planned fault ends.
+    FaultEnd(FaultId),
+    /// A flapping partition toggles.
+    Flap { fault: FaultId },
+    /// A crashed node restarts.
+    Restart { node: NodeId, incarnation: u64 },
+    /// A removed node restarts if another node still counts it as a member.
+    Recall { node: NodeId, incarnation: u64 },
+    /// The simulation checks whether the current phase is complete.
+    PhaseCheck,
+    /// The periodic liveness check runs.
+    LivenessCheck,
+}
+
+/// A scheduled event for a running node.
+pub(crate) enum ScheduledNodeEvent<M> {
+    /// A timer fires.
+    Timer { generation: u64 },
+    /// The node's blocking effect or pending latency is over.
+    EffectDone,
+    /// The latency of a submitted disk operation is over.
+    Submitted,
+    /// The transport reports a delivery result or a change in link state.
+    Notice { input: Box<Input<M>>, cause: u64 },
+    /// The node's uptime in a crash loop expires.
+    CrashAgain,
+    /// The deadline for a graceful stop expires.
+    StopOverdue,
+}
+
+/// Returns a client's network address, which lies above all node ids.
+fn client_endpoint(client: u64) -> u64 {
+    64 + client
 }
 
 /// Packs a client id, an operation number and an attempt number into a request id.
@@ -663,20 +641,16 @@ struct ChosenLoss {
 /// The run's source of randomness, which can switch to a second seed partway through (see
 /// [`crate::explore`]).
 pub(crate) struct RunRng {
-    original: KeyedRng,
+    /// The RNG for the run's original seed, even after a switch.
+    pub(crate) original: KeyedRng,
     /// The RNG for the second seed, once the switch has happened.
     branch: Option<KeyedRng>,
     reseed: Option<Reseed>,
 }
 
 impl RunRng {
-    pub(crate) fn new(first: KeyedRng, reseed: Option<Reseed>) -> Self {
-        RunRng { original: first, branch: None, reseed }
-    }
-
-    /// Returns the RNG for the run's original seed, even after a switch.
-    pub(crate) fn original(&self) -> &KeyedRng {
-        &self.original
+    pub(crate) fn new(original: KeyedRng, reseed: Option<Reseed>) -> Self {
+        RunRng { original, branch: None, reseed }
     }
 
     /// Returns the RNG that `source` currently uses.
@@ -691,11 +665,11 @@ impl RunRng {
     /// switch.
     #[inline]
     pub(crate) fn switch_if_due(&mut self, now: Nanos) -> bool {
-        let event = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
-        if let Some(reseed) = event {
+        let due = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
+        if let Some(reseed) = due {
             self.branch = Some(KeyedRng::new(reseed.seed));
         }
-        event.is_some()
+        due.is_some()
     }
 
     /// Returns `true` if the switch applies to `source`.

@@ -58,7 +58,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     });
     let limits = limits(reader, top);
     if reader.diagnostics.is_empty() {
-        let nodes = cluster.nodes + cluster.learners + cluster.spares;
+        let nodes = cluster.total_nodes();
         let world = ineffective::FaultContext { nodes, fault_phase: limits.storm, budget: &budget };
         ineffective::check(reader, top, &faults, &world);
     }

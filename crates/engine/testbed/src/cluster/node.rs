@@ -28,6 +28,7 @@
 
 use std::cell::{Ref, RefCell, RefMut};
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use squall_history::OpId;
@@ -134,8 +135,8 @@ pub(crate) struct Stopping {
 /// A simulated machine: its disk, its clock and, while it is running, an instance of the system
 /// under test.
 pub(crate) struct SimNode<S: System> {
-    pub(super) id: NodeId,
-    pub(super) status: NodeLifecycle,
+    pub(crate) id: NodeId,
+    pub(crate) lifecycle: NodeLifecycle,
     /// The number of starts so far.
     pub(super) incarnation: u64,
     pub(super) system: Option<S>,
@@ -145,40 +146,40 @@ pub(crate) struct SimNode<S: System> {
     /// empty disk.
     pub(super) has_prior_state: bool,
     /// The end time of the current disk stall, and the fault that caused it.
-    pub(super) stall: (Nanos, FaultId),
+    pub(crate) stall: (Nanos, FaultId),
     /// Whether the node has been charged to the data-loss budget.
-    pub(super) at_risk: bool,
+    pub(crate) at_risk: bool,
     /// Whether the node has been charged to the silent-loss budget.
     pub(super) allows_silent_loss: bool,
-    pub(super) mailbox: VecDeque<QueuedInput<S::Message>>,
+    mailbox: VecDeque<QueuedInput<S::Message>>,
     /// The requests that the node has accepted but not answered, with their delivery times.
-    pub(super) unanswered: Vec<(RequestId, Nanos)>,
+    pub(crate) unanswered: Vec<(RequestId, Nanos)>,
     /// Whether the node is blocked on an effect and cannot take inputs.
-    pub(super) busy: bool,
+    busy: bool,
     /// The blocking disk operation in flight.
-    pub(super) current: Option<Effect<S::Message>>,
+    current: Option<Effect<S::Message>>,
     /// The asynchronous disk operations in flight.
-    pub(super) submissions: Submissions,
+    submissions: Submissions,
     /// The cost of buffered writes and CPU work that the node has not waited for yet.
-    pub(super) pending_latency: Nanos,
-    pub(super) timers: Timers,
-    pub(super) crash: Option<ArmedCrash>,
-    pub(super) crash_loop: Option<CrashLoopState>,
-    pub(super) stopping: Option<Stopping>,
+    pending_latency: Nanos,
+    timers: Timers,
+    pub(crate) crash: Option<ArmedCrash>,
+    pub(crate) crash_loop: Option<CrashLoopState>,
+    stopping: Option<Stopping>,
     /// The fault that has suspended the process, or 0.
-    pub(super) paused_by: u32,
+    pub(crate) paused_by: u32,
     /// The fault that has stalled the timers, or 0.
-    pub(super) timers_stalled_by: u32,
+    pub(crate) timers_stalled_by: u32,
     /// The machine's clock, which keeps its offset across restarts.
-    pub(super) clock: Clock,
+    pub(crate) clock: Clock,
     /// The settings overridden by the last `restart` fault.
-    pub(super) setup: ConfigOverrides,
+    pub(crate) setup: ConfigOverrides,
     /// The event that caused the queued effects.
     pub(super) cause: u64,
     /// The random stream of the latest incarnation, shared so that it can be reseeded.
     pub(super) random: Option<Rc<RefCell<RngStream>>>,
     /// The role that the node reported last.
-    pub(super) role: Role,
+    role: Role,
     pub(super) term: u64,
     pub(super) reported: ReportedInfo,
 }
@@ -188,9 +189,9 @@ pub(crate) struct SimNode<S: System> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReportedInfo {
     /// Whether this incarnation has emitted a role event. Until it does, the role is read from its
-    /// view, because a node may restart as leader.
-    pub(super) role_events: bool,
-    /// Whether the node has ever revealed its role, through an event or its view.
+    /// status, because a node may restart as leader.
+    role_events: bool,
+    /// Whether the node has ever revealed its role, through an event or its status.
     pub(super) role: bool,
     /// Whether the node has ever reported its recovered state.
     pub(super) recovery: bool,
@@ -201,7 +202,7 @@ impl<S: System> SimNode<S> {
         let disk = Rc::new(RefCell::new(disk));
         SimNode {
             id,
-            status: NodeLifecycle::New,
+            lifecycle: NodeLifecycle::New,
             incarnation: 0,
             system: None,
             effects: Effects::new(Rc::new(SharedDisk(Rc::clone(&disk)))),
@@ -232,34 +233,21 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    pub(crate) fn id(&self) -> NodeId {
-        self.id
-    }
-
-    pub(crate) fn status(&self) -> NodeLifecycle {
-        self.status
-    }
-
     /// Returns the instance of the system under test, if the node is running.
     pub(crate) fn system(&self) -> Option<&S> {
         self.system.as_ref()
     }
 
-    /// Returns the requests that the node has accepted but not answered, with their delivery times.
-    pub(crate) fn unanswered(&self) -> &[(RequestId, Nanos)] {
-        &self.unanswered
-    }
-
     /// Schedules an event for the current incarnation, `after` nanoseconds from now.
     #[inline]
-    pub(super) fn schedule(
+    fn schedule(
         &self,
         world: &mut World<'_, S::Message>,
         after: Nanos,
         event: ScheduledNodeEvent<S::Message>,
     ) {
         let (node, incarnation) = (self.id, self.incarnation);
-        world.schedule(world.now() + after, ScheduledEvent::Node { node, incarnation, due: event });
+        world.schedule(world.now() + after, ScheduledEvent::Node { node, incarnation, event });
     }
 
     /// Creates an empty effect queue that is connected to the node's disk.
@@ -268,11 +256,11 @@ impl<S: System> SimNode<S> {
     }
 
     pub(crate) fn is_up(&self) -> bool {
-        self.status == NodeLifecycle::Up
+        self.lifecycle == NodeLifecycle::Up
     }
 
     /// Returns `true` if the node is running and neither blocked nor paused.
-    pub(super) fn is_runnable(&self) -> bool {
+    fn is_runnable(&self) -> bool {
         self.is_up() && !self.busy && self.paused_by == 0
     }
 
@@ -281,15 +269,15 @@ impl<S: System> SimNode<S> {
         (self.is_up() && self.incarnation == incarnation).then_some(self)
     }
 
-    /// Refreshes the role and term from the node's view, unless this incarnation reports them
+    /// Refreshes the role and term from the node's status, unless this incarnation reports them
     /// through events.
-    pub(super) fn refresh_role(&mut self) {
+    fn refresh_role(&mut self) {
         if !self.reported.role_events
             && let Some(system) = &self.system
         {
-            let view = system.status();
-            (self.role, self.term) = (view.role, view.term);
-            self.reported.role |= view.role != Role::Follower || view.leader != 0;
+            let status = system.status();
+            (self.role, self.term) = (status.role, status.term);
+            self.reported.role |= status.role != Role::Follower || status.leader != 0;
         }
     }
 
@@ -320,7 +308,7 @@ impl<S: System> SimNode<S> {
     }
 
     #[inline(always)]
-    pub(super) fn post(&mut self, input: Input<S::Message>, cause: u64) {
+    fn post(&mut self, input: Input<S::Message>, cause: u64) {
         self.mailbox.push_back(QueuedInput { input, cause });
     }
 
@@ -343,7 +331,7 @@ impl<S: System> SimNode<S> {
 
     /// Queues an input, and processes it immediately unless the node is blocked.
     #[inline(always)]
-    pub(super) fn handle_input(
+    fn handle_input(
         &mut self,
         world: &mut World<'_, S::Message>,
         input: Input<S::Message>,
@@ -431,7 +419,7 @@ impl<S: System> SimNode<S> {
                     let taken = (*request, world.now());
                     self.unanswered.push(taken);
                 }
-                Input::Completed { .. } => self.submissions.clear_failure(),
+                Input::Completed { .. } => self.submissions.failure = None,
                 _ => {}
             }
         }
@@ -478,7 +466,7 @@ impl<S: System> SimNode<S> {
             if self.crash.is_some() && self.crashes_at_own(world, &effect) {
                 return false;
             }
-            if let Done::No = self.perform_one(world, effect) {
+            if self.perform_one(world, effect).is_break() {
                 return false;
             }
         }
@@ -502,11 +490,12 @@ impl<S: System> SimNode<S> {
         true
     }
 
+    /// Performs an effect. Breaks if it is still in flight, or if the node has exited.
     fn perform_one(
         &mut self,
         world: &mut World<'_, S::Message>,
         effect: Effect<S::Message>,
-    ) -> Done {
+    ) -> ControlFlow<()> {
         match effect {
             Effect::RaftEvent(note) => self.record_raft_event(world, note),
             Effect::Send { .. } | Effect::Reply { .. } if self.pending_latency > 0 => {
@@ -516,7 +505,7 @@ impl<S: System> SimNode<S> {
             Effect::Send { to, message, report } => self.send(world, to, message, report),
             Effect::Reply { request, reply } => {
                 self.has_prior_state = true;
-                self.unanswered.retain(|(waits, _)| *waits != request);
+                self.unanswered.retain(|(id, _)| *id != request);
                 world.reply(self.id, request, reply, self.cause);
             }
             Effect::SetTimer { timer, after, periodic } => {
@@ -526,19 +515,19 @@ impl<S: System> SimNode<S> {
             Effect::Submit { token, effects } => self.submit(world, token, effects),
             Effect::Halt(halt) => {
                 self.halt(world, halt);
-                return Done::No;
+                return ControlFlow::Break(());
             }
             effect => return self.perform_disk(world, effect),
         }
-        Done::Yes
+        ControlFlow::Continue(())
     }
 
     /// Blocks the node for `latency` plus its accumulated pending latency.
-    fn wait(&mut self, world: &mut World<'_, S::Message>, latency: Nanos) -> Done {
+    fn wait(&mut self, world: &mut World<'_, S::Message>, latency: Nanos) -> ControlFlow<()> {
         self.busy = true;
         let after = latency + std::mem::take(&mut self.pending_latency);
         self.schedule(world, after, ScheduledNodeEvent::EffectDone);
-        Done::No
+        ControlFlow::Break(())
     }
 
     /// Adds the CPU time for encoding or decoding `bytes` to the node's pending latency.
@@ -576,25 +565,25 @@ impl<S: System> SimNode<S> {
         &mut self,
         world: &mut World<'_, S::Message>,
         effect: Effect<S::Message>,
-    ) -> Done {
+    ) -> ControlFlow<()> {
         if !is_resolved(&effect)
-            && let Some(failure) = self.submissions.failure().cloned()
+            && let Some(failure) = self.submissions.failure.clone()
         {
             self.drop_effects(failure);
-            return Done::Yes;
+            return ControlFlow::Continue(());
         }
         if let Effect::Append { data, .. } | Effect::Write { data, .. } = &effect {
             self.charge_cpu(world, data.len() as u64);
         }
         let pending_latency = self.pending_latency;
-        let (latency, takes_time) = self.disk_latency(world, &effect, pending_latency);
-        if takes_time && latency + self.pending_latency > 0 {
+        let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
+        if blocks && latency + self.pending_latency > 0 {
             self.current = Some(effect);
             return self.wait(world, latency);
         }
         self.pending_latency += latency;
         self.complete_disk(world, &effect);
-        Done::Yes
+        ControlFlow::Continue(())
     }
 
     /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
@@ -722,10 +711,10 @@ impl<S: System> SimNode<S> {
                 if self.crash.is_some() && self.crashes_at(world, &effect) {
                     return;
                 }
-                let (latency, takes_time) = self.disk_latency(world, &effect, pending_latency);
+                let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
                 let submissions = &mut self.submissions;
                 submissions.pending_latency += latency;
-                if takes_time && submissions.pending_latency > 0 {
+                if blocks && submissions.pending_latency > 0 {
                     submissions.current = Some(effect);
                     return self.wait_for_submission(world);
                 }
@@ -780,8 +769,8 @@ impl<S: System> SimNode<S> {
     /// Fires the timer with this generation, unless it was cancelled or replaced.
     fn fire_timer(&mut self, world: &mut World<'_, S::Message>, generation: u64) {
         let Some((timer, period)) = self.timers.find(generation) else { return };
-        let mut again = period.map(|period| self.clock.to_virtual(period));
-        if let Some(after) = again
+        let mut next = period.map(|period| self.clock.to_virtual(period));
+        if let Some(after) = next
             && self.timers_stalled_by == 0
             && self.is_idle()
         {
@@ -795,11 +784,11 @@ impl<S: System> SimNode<S> {
         }
         if self.timers_stalled_by > 0 {
             // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
-            again = again.or(Some(STALLED_RETRY));
+            next = next.or(Some(STALLED_RETRY));
         } else if self.timers.fire(generation) {
             self.post(Input::Timer(timer), Event::NO_CAUSE);
         }
-        if let Some(after) = again {
+        if let Some(after) = next {
             self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
         }
         self.run_until_blocked(world);
@@ -868,11 +857,10 @@ impl<S: System> SimNode<S> {
         next_is_immediate: bool,
     ) {
         if next_is_immediate && armed.outcome.is_some() {
-            let waits = self.submissions.is_busy();
-            let next = self
-                .effects
-                .pop()
-                .filter(|next| is_in_class(EffectClass::Any, next) && !(waits && next.is_disk()));
+            let is_submitting = self.submissions.is_busy();
+            let next = self.effects.pop().filter(|next| {
+                is_in_class(EffectClass::Any, next) && !(is_submitting && next.is_disk())
+            });
             world.set_next_effect(next.map(|next| next.kind()));
         }
         self.terminate(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
@@ -896,7 +884,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Sends a message to a peer.
-    pub(super) fn send(
+    fn send(
         &mut self,
         world: &mut World<'_, S::Message>,
         to: NodeId,
@@ -941,7 +929,7 @@ impl<S: System> SimNode<S> {
         up: bool,
         cause: u64,
     ) {
-        if world.transport_mut().update_link_state(self.id, peer, up) {
+        if world.transport.update_link_state(self.id, peer, up) {
             let input = Box::new(Input::Link { peer, up });
             self.schedule(
                 world,
@@ -983,19 +971,19 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// Crashes or gracefully stops the node, and restarts it after it has been down for `down`.
+    /// Crashes or gracefully stops the node, and restarts it after it has been down for `downtime`.
     pub(crate) fn take_down(
         &mut self,
         world: &mut World<'_, S::Message>,
         how: CrashMode,
         number: FaultId,
-        down: Nanos,
+        downtime: Nanos,
         cause: u64,
     ) {
         match how {
-            CrashMode::Power | CrashMode::Kill => self.crash(world, how, number, down),
+            CrashMode::Power | CrashMode::Kill => self.crash(world, how, number, downtime),
             CrashMode::Stop => {
-                self.request_stop(world, Stopping { fault: number, downtime: down }, cause)
+                self.request_stop(world, Stopping { fault: number, downtime }, cause)
             }
         }
     }
@@ -1007,7 +995,7 @@ impl<S: System> SimNode<S> {
         world: &mut World<'_, S::Message>,
         how: CrashMode,
         fault: u32,
-        down: u64,
+        downtime: u64,
     ) {
         assert!(self.is_up(), "n{} is not up", self.id);
         let mut during = None;
@@ -1016,24 +1004,27 @@ impl<S: System> SimNode<S> {
             if let Some(effect) = &self.current {
                 during = Some(effect.kind());
                 disk.perform_interrupted(effect);
-            } else if let Some(effect) = self.submissions.current() {
+            } else if let Some(effect) = &self.submissions.current {
                 during = Some(effect.kind());
                 disk.perform_interrupted(effect);
             }
         }
         self.terminate(world, how, fault, during, None);
-        self.restart_after(world, down);
+        self.restart_after(world, downtime);
     }
 
-    /// Schedules a restart after `down` nanoseconds.
-    pub(super) fn restart_after(&mut self, world: &mut World<'_, S::Message>, down: Nanos) {
+    /// Schedules a restart after `downtime` nanoseconds.
+    fn restart_after(&mut self, world: &mut World<'_, S::Message>, downtime: Nanos) {
         let incarnation = self.incarnation;
-        world.schedule(world.now() + down, ScheduledEvent::Restart { node: self.id, incarnation });
+        world.schedule(
+            world.now() + downtime,
+            ScheduledEvent::Restart { node: self.id, incarnation },
+        );
     }
 
     /// Terminates the process and records the crash. A power failure also loses unsynced data, as
     /// selected by `outcome` or at random.
-    pub(super) fn terminate(
+    fn terminate(
         &mut self,
         world: &mut World<'_, S::Message>,
         how: CrashMode,
@@ -1042,7 +1033,7 @@ impl<S: System> SimNode<S> {
         outcome: Option<u64>,
     ) {
         self.clear();
-        self.status = NodeLifecycle::Down;
+        self.lifecycle = NodeLifecycle::Down;
         let (kind, loss) = match how {
             CrashMode::Power => {
                 let mut disk = self.disk.borrow_mut();
@@ -1057,10 +1048,9 @@ impl<S: System> SimNode<S> {
                 (CrashKind::Kill, squall_sim::PowerLossReport::default())
             }
         };
-        let cause = self.cause;
         world.count_loss(&loss);
-        let cause = world.record(
-            cause,
+        self.cause = world.record(
+            self.cause,
             EventKind::Crash {
                 node: self.id,
                 how: kind,
@@ -1070,26 +1060,29 @@ impl<S: System> SimNode<S> {
                 torn_writes: loss.torn_writes,
             },
         );
-        self.cause = cause;
     }
 
     /// Handles a node that exited by itself, and schedules a restart if the reason calls for one.
     pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, halt: Halt) {
         let stopping = self.stopping;
         self.clear();
-        self.status = NodeLifecycle::Halted;
+        self.lifecycle = NodeLifecycle::Halted;
         let (cause, incarnation) = (self.cause, self.incarnation);
         let detail = halt.detail.into_boxed_str();
         let cause =
             world.record(cause, EventKind::Halt { node: self.id, reason: halt.reason, detail });
         match (halt.reason, stopping) {
-            (HaltReason::Stopped, Some(stopping)) => self.stopped(world, stopping, cause),
-            (HaltReason::DiskFailed, _) if world.effective_plan().allows_restarts() => {
-                self.status = NodeLifecycle::Down;
+            (HaltReason::Stopped, Some(stopping)) => {
+                self.lifecycle = NodeLifecycle::Down;
+                self.cause = cause;
+                self.restart_after(world, stopping.downtime);
+            }
+            (HaltReason::DiskFailed, _) if world.effective_plan.allows_restarts() => {
+                self.lifecycle = NodeLifecycle::Down;
                 self.restart_after(world, SUPERVISOR_DELAY);
             }
-            (HaltReason::Removed, _) if world.effective_plan().allows_restarts() => {
-                self.status = NodeLifecycle::Removed;
+            (HaltReason::Removed, _) if world.effective_plan.allows_restarts() => {
+                self.lifecycle = NodeLifecycle::Removed;
                 world.schedule(
                     world.now() + RECALL_INTERVAL,
                     ScheduledEvent::Recall { node: self.id, incarnation },
@@ -1102,7 +1095,7 @@ impl<S: System> SimNode<S> {
     /// Keeps the node down permanently, because it has silently lost data.
     pub(super) fn keep_down(&mut self, world: &mut World<'_, S::Message>) {
         self.clear();
-        self.status = NodeLifecycle::Halted;
+        self.lifecycle = NodeLifecycle::Halted;
         let cause = self.cause;
         let path = String::new().into();
         let what = DiskFault::KeptOut;
@@ -1112,18 +1105,12 @@ impl<S: System> SimNode<S> {
     /// Records a panic in the node's code, which fails the run. The node is not restarted.
     pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: PanicInfo) {
         self.clear();
-        self.status = NodeLifecycle::Halted;
-        let cause = self.cause;
-        world.record(cause, EventKind::Panic { node: self.id, panic: Box::new(panic) });
+        self.lifecycle = NodeLifecycle::Halted;
+        world.record(self.cause, EventKind::Panic { node: self.id, panic: Box::new(panic) });
     }
 
     /// Requests a graceful stop, unless one is already in progress.
-    pub(super) fn request_stop(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        stopping: Stopping,
-        cause: u64,
-    ) {
+    fn request_stop(&mut self, world: &mut World<'_, S::Message>, stopping: Stopping, cause: u64) {
         assert!(self.is_up(), "n{} is not up", self.id);
         if self.stopping.is_some() {
             return;
@@ -1133,33 +1120,16 @@ impl<S: System> SimNode<S> {
         self.handle_input(world, Input::Stop, cause);
     }
 
-    /// Completes a graceful stop and schedules the restart.
-    pub(super) fn stopped(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        stopping: Stopping,
-        cause: u64,
-    ) {
-        self.status = NodeLifecycle::Down;
-        self.cause = cause;
-        self.restart_after(world, stopping.downtime);
-    }
-
     /// Kills the node if its graceful stop is still in progress.
-    pub(super) fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
-        if let Some(Stopping { fault, downtime: down }) = self.stopping {
-            self.crash(world, CrashMode::Kill, fault, down);
+    fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
+        if let Some(Stopping { fault, downtime }) = self.stopping {
+            self.crash(world, CrashMode::Kill, fault, downtime);
         }
-    }
-
-    /// Makes the node crash again after each restart.
-    pub(crate) fn begin_loop(&mut self, looping: CrashLoopState) {
-        self.crash_loop = Some(looping);
     }
 
     /// Ends the crash loop and disarms its pending crash, if the loop belongs to `fault`.
     pub(crate) fn end_loop(&mut self, fault: FaultId) {
-        if self.crash_loop.take_if(|looping| looping.fault == fault).is_some() {
+        if self.crash_loop.take_if(|state| state.fault == fault).is_some() {
             self.crash.take_if(|armed| armed.fault == fault);
         }
     }
@@ -1168,61 +1138,46 @@ impl<S: System> SimNode<S> {
     /// first effects or after a random uptime, whichever comes first.
     pub(super) fn prepare_loop(&mut self, world: &mut World<'_, S::Message>) {
         let now = world.now();
-        let Some(mut looping) = self.crash_loop.filter(|looping| now < looping.until) else {
+        let Some(mut state) = self.crash_loop.filter(|state| now < state.until) else {
             return;
         };
-        looping.iteration += 1;
-        let CrashLoopState { how, fault, up, iteration: turn, .. } = looping;
-        let mut stream = iteration_stream(world, fault, self.id, turn);
-        let again = now + stream.between(up.0, up.1);
-        let down = stream.between(up.0, up.1);
-        let left = 1 + stream.below(CRASH_EFFECTS) as u32;
+        state.iteration += 1;
+        let CrashLoopState { how, fault, up, iteration, .. } = state;
+        let mut stream = iteration_stream(world, fault, self.id, iteration);
+        let next = now + stream.between(up.0, up.1);
+        let downtime = stream.between(up.0, up.1);
+        let remaining = 1 + stream.below(CRASH_EFFECTS) as u32;
         // A graceful stop is only triggered by the uptime, never by an effect.
-        let left = if how == CrashMode::Stop { u32::MAX } else { left };
+        let remaining = if how == CrashMode::Stop { u32::MAX } else { remaining };
         let stage = *stream.pick(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
-        self.crash_loop = Some(looping);
+        self.crash_loop = Some(state);
         self.crash = Some(ArmedCrash {
-            remaining: left,
+            remaining,
             class: EffectClass::Any,
             stage,
             outcome: None,
             how,
             fault,
-            downtime: down,
+            downtime,
         });
         // The upcoming start increments the incarnation.
         let incarnation = self.incarnation + 1;
         world.schedule(
-            again,
+            next,
             ScheduledEvent::Node {
                 node: self.id,
                 incarnation,
-                due: ScheduledNodeEvent::CrashAgain,
+                event: ScheduledNodeEvent::CrashAgain,
             },
         );
     }
 
     /// Takes down a node in a crash loop whose uptime has expired.
-    pub(super) fn crash_again(&mut self, world: &mut World<'_, S::Message>) {
-        let (Some(looping), Some(armed)) = (self.crash_loop, self.crash) else { return };
-        if armed.fault == looping.fault {
-            self.take_down(world, looping.how, looping.fault, armed.downtime, Event::NO_CAUSE);
+    fn crash_again(&mut self, world: &mut World<'_, S::Message>) {
+        let (Some(state), Some(armed)) = (self.crash_loop, self.crash) else { return };
+        if armed.fault == state.fault {
+            self.take_down(world, state.how, state.fault, armed.downtime, Event::NO_CAUSE);
         }
-    }
-
-    /// Arms a crash that fires at one of the node's next effects.
-    pub(crate) fn arm(&mut self, crash: ArmedCrash) {
-        self.crash = Some(crash);
-    }
-
-    /// Overrides the node's settings, starting with its next incarnation.
-    pub(crate) fn set_setup(&mut self, setup: ConfigOverrides) {
-        self.setup = setup;
-    }
-
-    /// Suspends the process.
-    pub(crate) fn pause(&mut self, fault: FaultId) {
-        self.paused_by = fault;
     }
 
     /// Resumes the process if it was suspended by `fault`.
@@ -1233,20 +1188,11 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// Prevents the node's timers from firing.
-    pub(crate) fn stall_timers(&mut self, fault: FaultId) {
-        self.timers_stalled_by = fault;
-    }
-
     /// Lets the timers fire again if they were stalled by `fault`.
     pub(crate) fn resume_timers(&mut self, fault: FaultId) {
         if self.timers_stalled_by == fault {
             self.timers_stalled_by = 0;
         }
-    }
-
-    pub(crate) fn clock_mut(&mut self) -> &mut Clock {
-        &mut self.clock
     }
 
     pub(crate) fn disk(&self) -> Ref<'_, Disk> {
@@ -1257,11 +1203,6 @@ impl<S: System> SimNode<S> {
         self.disk.borrow_mut()
     }
 
-    /// Delays the completion of all disk operations until `until`.
-    pub(crate) fn stall_disk(&mut self, fault: FaultId, until: Nanos) {
-        self.stall = (until, fault);
-    }
-
     /// Erases the disk. If `unnoticed` is set, the node next starts as if it were new.
     pub(crate) fn wipe(&mut self, unnoticed: bool) {
         self.disk_mut().wipe();
@@ -1269,16 +1210,6 @@ impl<S: System> SimNode<S> {
             self.has_prior_state = false;
             self.allows_silent_loss = true;
         }
-    }
-
-    /// Charges this node to the data-loss budget.
-    pub(crate) fn mark_at_risk(&mut self) {
-        self.at_risk = true;
-    }
-
-    /// Returns `true` if the node may have lost durable data.
-    pub(crate) fn is_at_risk(&self) -> bool {
-        self.at_risk
     }
 
     /// Returns `true` if a graceful stop is in progress.
@@ -1309,14 +1240,6 @@ impl<S: System> SimNode<S> {
     }
 }
 
-/// Whether the node can proceed to its next effect.
-enum Done {
-    /// The effect is complete.
-    Yes,
-    /// The effect is still in flight, or the node has exited.
-    No,
-}
-
 /// Returns `true` if the effect is a synchronous call whose result the node has already received.
 fn is_resolved<M>(effect: &Effect<M>) -> bool {
     matches!(effect, Effect::Resolved(called) if called.is_result_returned)
@@ -1342,57 +1265,44 @@ fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
     }
 }
 
-fn iteration_stream<M>(world: &World<'_, M>, fault: FaultId, id: NodeId, turn: u64) -> RngStream {
-    let number = plan::fault(world.plan(), fault).stream_number(fault);
-    let mut stream =
-        world.rng().for_source(RandomSource::Nemesis).stream(StreamKey::Target(number));
-    stream.seek((id * MAX_ITERATIONS + turn % MAX_ITERATIONS) * WORDS_PER_ITERATION);
+fn iteration_stream<M>(
+    world: &World<'_, M>,
+    fault: FaultId,
+    id: NodeId,
+    iteration: u64,
+) -> RngStream {
+    let number = plan::fault(world.plan, fault).stream_number(fault);
+    let mut stream = world.rng.for_source(RandomSource::Nemesis).stream(StreamKey::Target(number));
+    stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);
     stream
 }
 
 /// A node's queue of asynchronous disk operations.
 #[derive(Default)]
-pub(crate) struct Submissions {
-    pub(crate) waiting: VecDeque<Submission>,
+struct Submissions {
+    waiting: VecDeque<Submission>,
     /// The operation whose latency is elapsing.
-    pub(crate) current: Option<FileEffect>,
+    current: Option<FileEffect>,
     /// The cost of buffered writes that has not been waited for yet.
-    pub(crate) pending_latency: Nanos,
-    /// A failure that has not been delivered to the node yet.
-    pub(crate) failure: Option<DiskFailure>,
+    pending_latency: Nanos,
+    /// A failure that has not been delivered to the node yet. No disk operation starts until it is.
+    failure: Option<DiskFailure>,
     /// Whether the node is blocked until the queue is empty.
-    pub(crate) is_awaited: bool,
+    is_awaited: bool,
 }
 
 /// A batch of disk operations whose completion is reported as one input.
-pub(crate) struct Submission {
-    pub(crate) token: u64,
-    pub(crate) effects: VecDeque<FileEffect>,
+struct Submission {
+    token: u64,
+    effects: VecDeque<FileEffect>,
     /// The sequence number of the event that caused the submission.
-    pub(crate) cause: u64,
+    cause: u64,
 }
 
 impl Submissions {
     /// Returns `true` if any submission is in flight.
     #[inline]
-    pub(crate) fn is_busy(&self) -> bool {
+    fn is_busy(&self) -> bool {
         !self.waiting.is_empty()
-    }
-
-    /// Returns the failure that has not been delivered yet. No new disk operation starts until it
-    /// is.
-    #[inline]
-    pub(crate) fn failure(&self) -> Option<&DiskFailure> {
-        self.failure.as_ref()
-    }
-
-    /// Clears the pending failure, because the node is about to receive it.
-    pub(crate) fn clear_failure(&mut self) {
-        self.failure = None;
-    }
-
-    /// Returns the operation whose latency is elapsing.
-    pub(crate) fn current(&self) -> Option<&FileEffect> {
-        self.current.as_ref()
     }
 }

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use squall_checker::liveness::{Liveness, LivenessFailure};
 use squall_history::OpId;
 use squall_scenario::{Membership, Reconfigure, Transfer};
 use squall_system::{
@@ -13,11 +14,9 @@ use squall_system::{
 };
 use squall_trace::{Event, EventKind, FaultDetail, FaultId};
 
-use super::{Inject, Injection, Injector, members};
-use crate::checks::Liveness;
+use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::NodeLifecycle;
-use crate::liveness::LivenessFailure;
-use crate::nemesis;
+
 use crate::nemesis::members::ClusterMembers;
 use crate::nemesis::missed::MissReason;
 use crate::world::{ScheduledEvent, request_id};
@@ -52,31 +51,10 @@ pub(super) struct AdminRequests {
     operations: Vec<AdminOp>,
     /// The voter set of every requested configuration. Even a request that timed out can still take
     /// effect.
-    requested_voters: Vec<NodeSet>,
-}
-
-impl AdminRequests {
-    /// Returns the voter set of every requested configuration.
-    pub(super) fn requested_voters(&self) -> &[NodeSet] {
-        &self.requested_voters
-    }
+    pub(super) requested_voters: Vec<NodeSet>,
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Starts a sequence of administrative requests, which share one deadline.
-    pub(crate) fn begin_admin(
-        &mut self,
-        steps: Vec<AdminRequest>,
-        fault: FaultId,
-        duration: Nanos,
-        cause: u64,
-    ) {
-        let deadline = self.world.now() + duration.max(RETRY);
-        let roster = self.members();
-        self.nemesis.admin.requested_voters.extend(members::voters_after_each(&steps, roster));
-        self.begin_step(steps.into(), fault, deadline, cause);
-    }
-
     fn begin_step(
         &mut self,
         mut steps: VecDeque<AdminRequest>,
@@ -111,12 +89,12 @@ impl<S: System> Injector<'_, '_, S> {
         if op.done {
             return;
         }
-        if now >= op.deadline || !self.world.phases().is_fault_phase() {
+        if now >= op.deadline || !self.world.phases.is_fault_phase() {
             return self.end_admin(index, Some("gave up"), Event::NO_CAUSE);
         }
         let to = if op.hint > 0 { Some(std::mem::take(&mut op.hint)) } else { leader };
         for node in joiners(&self.nemesis.admin.operations[index].admin).iter() {
-            if matches!(self.cluster[node].status(), NodeLifecycle::New | NodeLifecycle::Removed) {
+            if matches!(self.cluster[node].lifecycle, NodeLifecycle::New | NodeLifecycle::Removed) {
                 self.cluster.start(self.world, node, self.nemesis.admin.operations[index].cause);
             }
         }
@@ -165,7 +143,7 @@ impl<S: System> Injector<'_, '_, S> {
         let op = &mut self.nemesis.admin.operations[index];
         op.done = true;
         let (fault, deadline, repeated) = (op.fault, op.deadline, op.attempt > 1);
-        let refused = op.last_refusal;
+        let last_refusal = op.last_refusal;
         let next = std::mem::take(&mut op.next);
         let id = OpId { client: 0, number: index as u64 + 1 };
         let kind = match error {
@@ -179,7 +157,7 @@ impl<S: System> Injector<'_, '_, S> {
             return self.begin_step(next, fault, deadline, cause);
         }
         if !may_be_done {
-            self.world.misses_mut().record(fault, MissReason::Incomplete(refused));
+            self.world.misses_mut().record(fault, MissReason::Incomplete(last_refusal));
         }
         self.world.record(cause, EventKind::FaultEnd { fault, name: "admin".into() });
     }
@@ -187,21 +165,21 @@ impl<S: System> Injector<'_, '_, S> {
     /// Returns a failure if a request that `quorum` could have completed has been pending for at
     /// least `bound`.
     pub(crate) fn overdue_change(&self, quorum: NodeSet, bound: Nanos) -> Option<LivenessFailure> {
-        let roster = self.members();
+        let current = self.members();
         let mut operations = self.nemesis.admin.operations.iter().zip(1..);
         let (op, number) = operations.find(|(op, _)| {
             let is_overdue = !op.done && op.started_at + bound <= self.world.now();
-            is_overdue && op.attempt >= ATTEMPTS_MIN && is_possible(&op.admin, quorum, roster)
+            is_overdue && op.attempt >= ATTEMPTS_MIN && is_possible(&op.admin, quorum, current)
         })?;
         let kind = match op.admin {
             AdminRequest::Transfer { .. } => Liveness::NoTransfer,
             AdminRequest::Reconfigure { .. } => Liveness::NoMemberChange,
         };
-        let refused =
+        let last_refusal =
             op.last_refusal.map_or(String::new(), |reason| format!(" (last response: {reason})"));
-        let (what, begun) =
-            (nemesis::describe_admin(&op.admin), squall_trace::text::time(op.started_at));
-        let message = format!("the request \"{what}\" has been pending since {begun}{refused}");
+        let (what, since) = (describe_admin(&op.admin), squall_trace::text::time(op.started_at));
+        let message =
+            format!("the request \"{what}\" has been pending since {since}{last_refusal}");
         Some(
             LivenessFailure::new(kind, message)
                 .since(Some(op.cause))
@@ -221,13 +199,13 @@ impl<S: System> Injector<'_, '_, S> {
         let members = view.voters.union(view.learners).union(view.outgoing);
         // A removed node will exit even if it is still running, so it can only rejoin if the system
         // supports restarts.
-        let restarts = self.world.effective_plan().allows_restarts();
+        let restarts = self.world.effective_plan.allows_restarts();
         let may_join =
             |status| status == NodeLifecycle::New || restarts && status != NodeLifecycle::Halted;
         ClusterMembers {
             voters: view.voters,
             learners: view.learners,
-            non_members: self.cluster.ids(|node| may_join(node.status())).difference(members),
+            non_members: self.cluster.ids(|node| may_join(node.lifecycle)).difference(members),
             leader: self.cluster.leader().unwrap_or(0),
         }
     }
@@ -241,20 +219,24 @@ impl<S: System> Injector<'_, '_, S> {
     ) {
         let detail = FaultDetail::for_admin_ops(kind, &steps);
         let cause = self.fault_started(injection.number, "admin", detail);
-        self.begin_admin(steps, injection.number, injection.duration, cause);
+        // All steps share one deadline.
+        let deadline = self.world.now() + injection.duration.max(RETRY);
+        let voters = members::voters_after_each(&steps, self.members());
+        self.nemesis.admin.requested_voters.extend(voters);
+        self.begin_step(steps.into(), injection.number, deadline, cause);
     }
 }
 
 /// Returns `true` if the nodes in `quorum` are sufficient to complete the request.
-fn is_possible(admin: &AdminRequest, quorum: NodeSet, roster: ClusterMembers) -> bool {
+fn is_possible(admin: &AdminRequest, quorum: NodeSet, current: ClusterMembers) -> bool {
     match admin {
         // Leadership cannot be transferred to the current leader.
         AdminRequest::Transfer { to } => {
-            *to != roster.leader && roster.voters.contains(*to) && quorum.contains(*to)
+            *to != current.leader && current.voters.contains(*to) && quorum.contains(*to)
         }
         AdminRequest::Reconfigure { .. } => {
             let mut after =
-                members::voters_after_each(std::slice::from_ref(admin), roster).into_iter();
+                members::voters_after_each(std::slice::from_ref(admin), current).into_iter();
             after.all(|voters| voters.has_majority_in(quorum))
         }
     }
@@ -270,11 +252,7 @@ fn joiners(admin: &AdminRequest) -> NodeSet {
 impl<S: System> Inject<S> for Reconfigure {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let (changes, transition) = (self.changes.clone(), self.transition);
         injector.request_changes(
             injection,
@@ -283,47 +261,33 @@ impl<S: System> Inject<S> for Reconfigure {
         );
         Ok(())
     }
-
-    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 impl<S: System> Inject<S> for Transfer {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         injector.request_changes(injection, vec![AdminRequest::Transfer { to: self.to }], "");
         Ok(())
     }
-
-    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 impl<S: System> Inject<S> for Membership {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let members = injector.members();
         let steps = members::steps(&self.change, members);
         // A sensible operator doesn't request a configuration whose majority depends on nodes that
         // lost data.
-        let sound = injector.intact_nodes_except(0);
+        let intact = injector.intact_nodes_except(0);
         let mut voters = members::voters_after_each(&steps, members).into_iter();
-        if steps.is_empty() || !voters.all(|voters| voters.has_majority_in(sound)) {
+        if steps.is_empty() || !voters.all(|voters| voters.has_majority_in(intact)) {
             return Err(MissReason::NoChange);
         }
         injector.request_changes(injection, steps, self.change.kind.name());
         Ok(())
     }
-
-    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 /// Describes an administrative request in words, such as `add voter n4, remove n1`.

@@ -4,28 +4,20 @@ use squall_scenario::{Direction, Drift, Jump, TickStall};
 use squall_system::System;
 use squall_trace::{FaultDetail, FaultId};
 
-use super::missed::MissReason;
-use super::{Inject, Injection, Injector};
+use super::{Inject, Injection, Injector, StartResult};
 
 /// Each targeted clock gets its own random rate.
 impl<S: System> Inject<S> for Drift {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let stream = &mut injection.stream;
-        let mut changes = Vec::new();
+        let now = injector.world.now();
+        let mut detail = FaultDetail::default();
         for id in injector.require_targets(self.target, stream)?.iter() {
             let amount = stream.between(self.rate.0.into(), self.rate.1.into());
-            changes.push((id, signed(amount, *stream.pick(&self.directions))));
-        }
-        let mut detail = FaultDetail::default();
-        let now = injector.world.now();
-        for &(id, rate) in &changes {
-            injector.cluster[id].clock_mut().drift(now, rate, injection.number);
+            let rate = signed(amount, *stream.pick(&self.directions));
+            injector.cluster[id].clock.drift(now, rate, injection.number);
             detail = detail.with(format!("n{id}_ppm"), rate);
             detail.nodes.insert(id);
         }
@@ -36,7 +28,7 @@ impl<S: System> Inject<S> for Drift {
     /// Resets the drift of the affected clocks. They keep the offset that they have accumulated.
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
         let now = injector.world.now();
-        let clocks = injector.cluster.iter_mut().map(|node| node.clock_mut());
+        let clocks = injector.cluster.iter_mut().map(|node| &mut node.clock);
         for clock in clocks.filter(|clock| clock.fault == number) {
             clock.drift(now, 0, 0);
         }
@@ -47,39 +39,29 @@ impl<S: System> Inject<S> for Drift {
 impl<S: System> Inject<S> for Jump {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let stream = &mut injection.stream;
         let now = injector.world.now();
         let mut detail = FaultDetail::default();
         for id in injector.require_targets(self.target, stream)?.iter() {
             let amount = stream.between(self.by.0, self.by.1);
             let by = signed(amount, *stream.pick(&self.directions));
-            injector.cluster[id].clock_mut().jump(now, by);
+            injector.cluster[id].clock.jump(now, by);
             detail = detail.with(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }
         injector.fault_started(injection.number, "jump", detail);
         Ok(())
     }
-
-    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 impl<S: System> Inject<S> for TickStall {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let victims = injector.require_targets(self.target, &mut injection.stream)?;
         for id in victims.iter() {
-            injector.cluster[id].stall_timers(injection.number);
+            injector.cluster[id].timers_stalled_by = injection.number;
         }
         injector.fault_started(injection.number, "tick-stall", FaultDetail::for_nodes("", victims));
         Ok(())

@@ -68,30 +68,30 @@ impl Conditions {
     }
 
     fn count(&mut self, event: &Event, coverage: &CoverageTracker) {
-        let Conditions { waiting, triggered: met, causes, hits, .. } = self;
+        let Conditions { waiting, triggered, causes, hits, .. } = self;
         *hits = Some(coverage.total());
         // The conditions that this event has triggered and whose later repetitions must observe a
         // cooldown.
         let mut spaced: Vec<When> = Vec::new();
         waiting.retain_mut(|waiting| {
-            let When { trigger: what, nth, after, cooldown: every, .. } = &waiting.when;
+            let When { trigger, nth, after, cooldown, .. } = &waiting.when;
             if spaced.contains(&waiting.when) {
-                (waiting.from, waiting.seen) = (waiting.from.max(event.at + every), 0);
+                (waiting.from, waiting.seen) = (waiting.from.max(event.at + cooldown), 0);
             }
             let counts = event.at >= waiting.from;
-            match what {
+            match trigger {
                 Trigger::Event(query) => waiting.seen += u32::from(counts && query.matches(event)),
-                Trigger::Coverage(situation) if counts => {
-                    waiting.seen = coverage.hits(*situation) - waiting.before;
+                Trigger::Coverage(point) if counts => {
+                    waiting.seen = coverage.hits(*point) - waiting.before;
                 }
-                Trigger::Coverage(situation) => waiting.before = coverage.hits(*situation),
+                Trigger::Coverage(point) => waiting.before = coverage.hits(*point),
             }
             if waiting.seen < *nth {
                 return true;
             }
-            met.push_back(Triggered { fault: waiting.fault, after: *after });
+            triggered.push_back(Triggered { fault: waiting.fault, after: *after });
             causes.push((waiting.fault, event.seq));
-            if *every > 0 {
+            if *cooldown > 0 {
                 spaced.push(waiting.when.clone());
             }
             false

@@ -23,8 +23,8 @@ use squall_sim::{DiskFaultRates, DiskFaultSpec, RngStream};
 use squall_system::{Nanos, NodeId, NodeSet, System};
 use squall_trace::{FaultDetail, FaultId};
 
-use super::{Inject, Injection, Injector};
-use crate::cluster::{NodeLifecycle, SimNode};
+use super::{Inject, Injection, Injector, StartResult};
+use crate::cluster::NodeLifecycle;
 use crate::nemesis::missed::MissReason;
 use crate::nemesis::pick_one;
 use crate::plan;
@@ -32,11 +32,7 @@ use crate::plan;
 impl<S: System> Inject<S> for Disk {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let Disk { target, fault } = self;
         let targets = injector.targets(*target, &mut injection.stream);
         let targets = targets.union(injector.offline_target(*target, fault.kind));
@@ -85,12 +81,10 @@ impl<S: System> Inject<S> for Disk {
 impl<S: System> Injector<'_, '_, S> {
     /// Returns the explicitly targeted node if it is down and the fault is instantaneous. Such a
     /// fault can damage the disk without a running process.
-    fn offline_target(&self, target: Target, what: DiskFaultKind) -> NodeSet {
+    fn offline_target(&self, target: Target, kind: DiskFaultKind) -> NodeSet {
         let Target::Node(named) = target else { return NodeSet::EMPTY };
-        let is_idle =
-            |node: &&SimNode<S>| node.id() == named && node.status() == NodeLifecycle::Down;
-        let down = self.cluster.iter().filter(is_idle).map(|node| node.id());
-        if what.is_lasting() { NodeSet::EMPTY } else { down.collect() }
+        let is_down = self.cluster[named].lifecycle == NodeLifecycle::Down;
+        (is_down && !kind.is_lasting()).then_some(named).into_iter().collect()
     }
 
     fn inject_disk_fault(
@@ -111,8 +105,8 @@ impl<S: System> Injector<'_, '_, S> {
             DiskFaultKind::Misdirect => rates.misdirect = chance,
             DiskFaultKind::Full | DiskFaultKind::Slow => {}
             DiskFaultKind::Stall => {
-                let until = (self.world.now() + duration).min(self.world.phases().deadline());
-                self.cluster[id].stall_disk(number, until);
+                let until = (self.world.now() + duration).min(self.world.phases.deadline);
+                self.cluster[id].stall = (until, number);
                 return;
             }
             DiskFaultKind::BitRot => {
@@ -126,20 +120,20 @@ impl<S: System> Injector<'_, '_, S> {
             DiskFaultKind::Restore => return self.restore_disk(number, id, fault, duration),
             DiskFaultKind::Wipe => return self.replace_disk(number, id, fault.unnoticed, duration),
         }
-        let trouble = DiskFaultSpec {
+        let spec = DiskFaultSpec {
             rates,
             free_bytes: (fault.kind == DiskFaultKind::Full).then_some(fault.room),
             slowdown: if fault.kind == DiskFaultKind::Slow { fault.times } else { 1 },
             min_sync_latency: fault.sync,
             files: fault.files.clone(),
         };
-        self.cluster[id].disk_mut().set_fault(number, trouble);
+        self.cluster[id].disk_mut().set_fault(number, spec);
     }
 
     /// Cuts the node's power if it is running, and replaces its disk with an empty one.
-    fn replace_disk(&mut self, number: FaultId, id: NodeId, unnoticed: bool, down: u64) {
+    fn replace_disk(&mut self, number: FaultId, id: NodeId, unnoticed: bool, downtime: u64) {
         if self.cluster[id].is_up() {
-            self.cluster[id].crash(self.world, CrashMode::Power, number, down);
+            self.cluster[id].crash(self.world, CrashMode::Power, number, downtime);
         }
         self.cluster[id].wipe(unnoticed);
         self.cluster[id].record_disk_faults(self.world, number);
@@ -160,8 +154,8 @@ impl<S: System> Injector<'_, '_, S> {
         if victims.is_empty() && !matches!(target, Target::Node(_)) {
             // The budget is exhausted, so redirect the fault to a node that has already been
             // charged.
-            let up = self.cluster.iter().filter(|node| node.is_up() && node.is_at_risk());
-            victims = pick_one(up.map(|node| node.id()).collect(), stream).into_iter().collect();
+            let up = self.cluster.ids(|node| node.is_up() && node.at_risk);
+            victims = pick_one(up, stream).into_iter().collect();
         }
         victims
     }
@@ -169,40 +163,39 @@ impl<S: System> Injector<'_, '_, S> {
     /// Returns `true` if the node is allowed to lose durable data, charging the budget if
     /// necessary.
     fn may_lose_data(&mut self, id: NodeId) -> bool {
-        let spent = self.cluster.iter().filter(|node| node.is_at_risk()).count() as u64;
+        let spent = self.cluster.iter().filter(|node| node.at_risk).count() as u64;
         let scenario = &self.world.scenario();
         let budget = scenario.budget.data_loss;
-        let is_match = budget >= NodeSet::first_n(scenario.cluster.nodes).majority() as u64;
-        let is_tolerated = is_match || self.is_dispensable(id);
+        let allows_majority_loss =
+            budget >= NodeSet::first_n(scenario.cluster.nodes).majority() as u64;
+        let is_tolerated = allows_majority_loss || self.is_dispensable(id);
         let node = &mut self.cluster[id];
         if spent < budget && is_tolerated {
-            node.mark_at_risk();
+            node.at_risk = true;
         }
-        node.is_at_risk()
+        node.at_risk
     }
 
     /// Returns the nodes other than `id` that cannot have lost durable data.
     pub(super) fn intact_nodes_except(&self, id: NodeId) -> NodeSet {
-        let sound = |node: &&SimNode<S>| !node.is_at_risk() && node.id() != id;
-        self.cluster.iter().filter(sound).map(|node| node.id()).collect()
+        self.cluster.ids(|node| !node.at_risk && node.id != id)
     }
 
     /// Returns `true` if the current configuration and all requested ones keep a majority of intact
     /// nodes without `id`. The budget alone doesn't ensure this, because the cluster may have
     /// shrunk.
     fn is_dispensable(&self, id: NodeId) -> bool {
-        let sound = self.intact_nodes_except(id);
+        let intact = self.intact_nodes_except(id);
         let (voters, outgoing) = self.world.monitor().configuration();
-        let configurations =
-            self.nemesis.admin.requested_voters().iter().chain([&voters, &outgoing]);
-        configurations.filter(|set| !set.is_empty()).all(|set| set.has_majority_in(sound))
+        let configurations = self.nemesis.admin.requested_voters.iter().chain([&voters, &outgoing]);
+        configurations.filter(|set| !set.is_empty()).all(|set| set.has_majority_in(intact))
     }
 
     /// Backs up all disks for a `restore` fault, because its target is not resolved until it
     /// starts.
     pub(crate) fn back_up(&mut self, number: FaultId) {
         assert!(
-            matches!(plan::fault(self.world.plan(), number).fault, Fault::Disk(_)),
+            matches!(plan::fault(self.world.plan, number).fault, Fault::Disk(_)),
             "f{number} is not a disk fault"
         );
         let copies = self.cluster.iter().map(|node| node.disk().image()).collect();
@@ -215,10 +208,10 @@ impl<S: System> Injector<'_, '_, S> {
         number: FaultId,
         id: NodeId,
         fault: &DiskFaultOptions,
-        down: Nanos,
+        downtime: Nanos,
     ) {
         if self.cluster[id].is_up() {
-            self.cluster[id].crash(self.world, CrashMode::Kill, number, down);
+            self.cluster[id].crash(self.world, CrashMode::Kill, number, downtime);
         }
         let from = fault.from.unwrap_or(id);
         let copy = match self.nemesis.backups.get(&number) {

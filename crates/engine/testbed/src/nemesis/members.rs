@@ -8,7 +8,7 @@ use squall_scenario::{MemberChange, MemberChangeKind};
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, Transition};
 
-use super::pick_one;
+use super::{pick_many, pick_one};
 
 /// The membership of a cluster at the time a change is requested.
 #[derive(Clone, Copy, Debug)]
@@ -23,17 +23,6 @@ pub struct ClusterMembers {
     pub leader: NodeId,
 }
 
-/// Picks `count` random nodes, or all of them if there are fewer.
-fn pick_many(mut from: NodeSet, count: u64, stream: &mut RngStream) -> NodeSet {
-    let mut drawn = NodeSet::EMPTY;
-    for _ in 0..count {
-        let Some(id) = pick_one(from, stream) else { break };
-        from.remove(id);
-        drawn.insert(id);
-    }
-    drawn
-}
-
 /// Returns the requests that carry out a membership change, to be sent in order.
 ///
 /// The list is empty if the change is impossible for the current members or would violate the voter
@@ -41,12 +30,12 @@ fn pick_many(mut from: NodeSet, count: u64, stream: &mut RngStream) -> NodeSet {
 #[must_use]
 pub fn steps(change: &MemberChange, members: ClusterMembers) -> Vec<AdminRequest> {
     use ConfChange::{AddLearner, AddVoter, Remove};
-    let ClusterMembers { voters, learners, non_members: outsiders, leader } = members;
+    let ClusterMembers { voters, learners, non_members, leader } = members;
     let stream = &mut KeyedRng::new(change.seed).stream(StreamKey::Nemesis(0));
     let count = voters.len() as u64;
     let room = change.voters.max.saturating_sub(count);
     let spare = count.saturating_sub(change.voters.min);
-    let outsider = pick_one(outsiders, stream);
+    let non_member = pick_one(non_members, stream);
     let voter = pick_one(voters, stream);
     let single = |changes: &[ConfChange]| {
         let step = |one: &ConfChange| {
@@ -60,11 +49,11 @@ pub fn steps(change: &MemberChange, members: ClusterMembers) -> Vec<AdminRequest
             .then(|| vec![AdminRequest::Reconfigure { changes, transition: Transition::Auto }])
     };
     let found = match change.kind {
-        MemberChangeKind::Add if room > 0 => outsider.and_then(|id| single(&[AddVoter(id)])),
-        MemberChangeKind::AddLearner => outsider.and_then(|id| single(&[AddLearner(id)])),
+        MemberChangeKind::Add if room > 0 => non_member.and_then(|id| single(&[AddVoter(id)])),
+        MemberChangeKind::AddLearner => non_member.and_then(|id| single(&[AddLearner(id)])),
         MemberChangeKind::Promote if room > 0 => match pick_one(learners, stream) {
             Some(id) => single(&[AddVoter(id)]),
-            None => outsider.and_then(|id| single(&[AddLearner(id), AddVoter(id)])),
+            None => non_member.and_then(|id| single(&[AddLearner(id), AddVoter(id)])),
         },
         MemberChangeKind::Demote if spare > 0 => voter.and_then(|id| single(&[AddLearner(id)])),
         MemberChangeKind::Remove => {
@@ -75,7 +64,7 @@ pub fn steps(change: &MemberChange, members: ClusterMembers) -> Vec<AdminRequest
         MemberChangeKind::RemoveLeader if spare > 0 && voters.contains(leader) => {
             single(&[Remove(leader)])
         }
-        MemberChangeKind::Replace => match (outsider, voter) {
+        MemberChangeKind::Replace => match (non_member, voter) {
             (Some(new), Some(old)) => together(vec![AddVoter(new), Remove(old)]),
             _ => None,
         },
@@ -84,7 +73,7 @@ pub fn steps(change: &MemberChange, members: ClusterMembers) -> Vec<AdminRequest
         }
         MemberChangeKind::Grow if room > 0 => {
             let more = 1 + stream.below(room);
-            together(pick_many(outsiders, more, stream).iter().map(AddVoter).collect())
+            together(pick_many(non_members, more, stream).iter().map(AddVoter).collect())
         }
         MemberChangeKind::Shrink if spare > 0 => {
             let fewer = 1 + stream.below(spare);
@@ -142,7 +131,7 @@ mod tests {
     use super::*;
     use squall_scenario::VoterBounds;
 
-    fn roster() -> ClusterMembers {
+    fn members() -> ClusterMembers {
         ClusterMembers {
             voters: NodeSet::first_n(4),
             learners: [5].into_iter().collect(),
@@ -154,13 +143,13 @@ mod tests {
     fn all(kind: MemberChangeKind, min: u64, max: u64) -> Vec<Vec<AdminRequest>> {
         let voters = VoterBounds { min, max };
         (0..50)
-            .map(|draw| steps(&MemberChange { kind, seed: draw, joint: false, voters }, roster()))
+            .map(|draw| steps(&MemberChange { kind, seed: draw, joint: false, voters }, members()))
             .collect()
     }
 
     /// Returns the number of voters after each step.
     fn voters_after(steps: &[AdminRequest]) -> Vec<usize> {
-        voters_after_each(steps, roster()).into_iter().map(NodeSet::len).collect()
+        voters_after_each(steps, members()).into_iter().map(NodeSet::len).collect()
     }
 
     #[test]

@@ -70,15 +70,14 @@ pub(crate) trait Inject<S: System> {
     const SUSPENDS_LIVENESS: bool;
 
     /// Starts the fault, or returns the reason why it has no effect.
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason>;
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult;
 
     /// Ends the fault. Only called if [`Fault::is_lasting`] is true.
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId);
+    fn end(&self, _injector: &mut Injector<'_, '_, S>, _number: FaultId) {}
 }
+
+/// Whether a fault took effect, and if not, the reason.
+type StartResult = Result<(), MissReason>;
 
 /// The parameters of a fault that is being started.
 pub(crate) struct Injection {
@@ -92,19 +91,19 @@ pub(crate) struct Injection {
 impl<S: System> Injector<'_, '_, S> {
     /// Starts a planned fault and schedules its end, or records why it had no effect.
     pub(crate) fn start_fault(&mut self, number: FaultId) {
-        if let Some(reason) = self.world.effective_plan().skip_reason(number) {
+        if let Some(reason) = self.world.effective_plan.skip_reason(number) {
             return self.world.misses_mut().record(number, MissReason::Unsupported(reason));
         }
-        let planned = plan::fault(self.world.plan(), number);
+        let planned = plan::fault(self.world.plan, number);
         let (fault, duration) = (&planned.fault, planned.duration);
         let name = StreamKey::Target(planned.stream_number(number));
-        let stream = self.world.rng().for_source(RandomSource::Nemesis).stream(name);
+        let stream = self.world.rng.for_source(RandomSource::Nemesis).stream(name);
         let mut injection = Injection { number, duration, stream };
-        let begun = match self.world.phases().is_fault_phase() {
+        let started = match self.world.phases.is_fault_phase() {
             true => for_fault!(fault, one => one.begin(self, &mut injection)),
             false => Err(MissReason::FaultPhaseEnded),
         };
-        if let Err(reason) = begun {
+        if let Err(reason) = started {
             return self.world.misses_mut().record(number, reason);
         }
         if fault.is_lasting() {
@@ -124,11 +123,11 @@ impl<S: System> Injector<'_, '_, S> {
     /// Ends a fault. Does nothing after the fault phase, because healing has already ended all
     /// faults.
     pub(crate) fn end_fault(&mut self, number: FaultId) {
-        if !self.world.phases().is_fault_phase() {
+        if !self.world.phases.is_fault_phase() {
             return;
         }
         self.nemesis.cuts.end(number);
-        let fault = &plan::fault(self.world.plan(), number).fault;
+        let fault = &plan::fault(self.world.plan, number).fault;
         for_fault!(fault, one => one.end(self, number));
         self.world.record(
             Event::NO_CAUSE,
@@ -171,7 +170,7 @@ impl<S: System> Injector<'_, '_, S> {
     /// Returns the reason why no running node matches `target`.
     fn miss_reason(&self, target: Target) -> MissReason {
         let Target::Node(node) = target else { return MissReason::NoRunningTarget };
-        match self.cluster[node].status() {
+        match self.cluster[node].lifecycle {
             NodeLifecycle::Up | NodeLifecycle::Down => MissReason::Down(node),
             NodeLifecycle::Halted => MissReason::Halted(node),
             NodeLifecycle::New | NodeLifecycle::Removed => MissReason::NotMember(node),
@@ -180,7 +179,7 @@ impl<S: System> Injector<'_, '_, S> {
 
     /// Resolves a target to a possibly empty set of running nodes.
     fn targets(&self, target: Target, stream: &mut RngStream) -> NodeSet {
-        let up = self.cluster.iter().filter(|node| node.is_up()).map(|node| node.id()).collect();
+        let up = self.cluster.ids(SimNode::is_up);
         resolve_target(target, up, || self.cluster.leader(), stream)
     }
 
@@ -188,20 +187,18 @@ impl<S: System> Injector<'_, '_, S> {
     /// all of them fit.
     fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
         let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
-        let gone = self.unavailable(&[]);
-        let mut left = budget.saturating_sub(gone.len() as u64);
-        let mut taken = victims.intersection(gone);
-        let mut free = victims.difference(gone);
-        while left > 0 && !free.is_empty() {
-            let at = stream.below(free.len() as u64) as usize;
-            let id = free.iter().nth(at).expect("the index is within the set");
-            free.remove(id);
-            taken.insert(id);
-            left -= 1;
-        }
+        let unavailable_now = self.unavailable(&[]);
+        let room = budget.saturating_sub(unavailable_now.len() as u64);
+        let taken = victims.intersection(unavailable_now).union(pick_many(
+            victims.difference(unavailable_now),
+            room,
+            stream,
+        ));
         // Taking a node down can also cut others off from a majority.
-        if self.unavailable_without(taken, &[]).len() as u64 > budget.max(gone.len() as u64) {
-            return victims.intersection(gone);
+        if self.unavailable_without(taken, &[]).len() as u64
+            > budget.max(unavailable_now.len() as u64)
+        {
+            return victims.intersection(unavailable_now);
         }
         taken
     }
@@ -209,8 +206,8 @@ impl<S: System> Injector<'_, '_, S> {
     /// Returns `true` if `budget.unavailable` allows these links to be cut as well.
     fn budget_allows_cut(&self, pairs: &[DirectedLink]) -> bool {
         let Some(budget) = self.world.scenario().budget.unavailable else { return true };
-        let gone = self.unavailable(pairs).len() as u64;
-        gone <= budget || gone == self.unavailable(&[]).len() as u64
+        let unavailable_now = self.unavailable(pairs).len() as u64;
+        unavailable_now <= budget || unavailable_now == self.unavailable(&[]).len() as u64
     }
 
     /// Returns the members that count against `budget.unavailable` if the links in `cut` are cut
@@ -221,11 +218,9 @@ impl<S: System> Injector<'_, '_, S> {
     }
 
     fn unavailable_without(&self, taken: NodeSet, cut: &[DirectedLink]) -> NodeSet {
-        let is_member = |node: &&SimNode<S>| {
-            !matches!(node.status(), NodeLifecycle::New | NodeLifecycle::Removed)
-        };
-        let members: NodeSet =
-            self.cluster.iter().filter(is_member).map(|node| node.id()).collect();
+        let members = self
+            .cluster
+            .ids(|node| !matches!(node.lifecycle, NodeLifecycle::New | NodeLifecycle::Removed));
         let now = self.world.now();
         let works = |id: NodeId| self.cluster[id].is_available(now);
         let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
@@ -241,14 +236,23 @@ pub fn resolve_target(
     leader: impl FnOnce() -> Option<NodeId>,
     stream: &mut RngStream,
 ) -> NodeSet {
-    let drawn = match target {
+    let picked = match target {
         Target::All => return up,
         Target::Node(id) => return up.intersection([id].into_iter().collect()),
         Target::Leader => leader().or_else(|| pick_one(up, stream)),
         Target::Follower => pick_one(up.difference(leader().into_iter().collect()), stream),
         Target::Any => pick_one(up, stream),
     };
-    drawn.into_iter().collect()
+    picked.into_iter().collect()
+}
+
+/// Returns the nodes in a random order.
+pub(crate) fn shuffled(nodes: NodeSet, stream: &mut RngStream) -> Vec<NodeId> {
+    let mut order: Vec<NodeId> = nodes.iter().collect();
+    for i in (1..order.len()).rev() {
+        order.swap(i, stream.below(i as u64 + 1) as usize);
+    }
+    order
 }
 
 /// Picks a random node, or returns `None` if the set is empty.
@@ -257,6 +261,17 @@ fn pick_one(set: NodeSet, stream: &mut RngStream) -> Option<NodeId> {
         return None;
     }
     set.iter().nth(stream.below(set.len() as u64) as usize)
+}
+
+/// Picks `count` random nodes, or all of them if there are fewer.
+fn pick_many(mut from: NodeSet, count: u64, stream: &mut RngStream) -> NodeSet {
+    let mut picked = NodeSet::EMPTY;
+    for _ in 0..count {
+        let Some(id) = pick_one(from, stream) else { break };
+        from.remove(id);
+        picked.insert(id);
+    }
+    picked
 }
 
 /// Returns the members that are not in `up`, or that lack two-way connections to a majority of the

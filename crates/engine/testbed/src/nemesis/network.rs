@@ -7,7 +7,7 @@ use squall_sim::{RngStream, partition};
 use squall_system::{MessageKind, Nanos, NodeId, NodeSet, System};
 use squall_trace::{FaultDetail, FaultId};
 
-use super::{Inject, Injection, Injector};
+use super::{Inject, Injection, Injector, StartResult, shuffled};
 use crate::nemesis::missed::MissReason;
 use crate::world::ScheduledEvent;
 
@@ -15,21 +15,21 @@ use crate::world::ScheduledEvent;
 #[derive(Default)]
 pub(super) struct Cuts {
     /// The directed links that each fault cuts, clogs or flaps.
-    blocked: Vec<(FaultId, Vec<(u64, u64)>)>,
+    blocked: Vec<(FaultId, Vec<DirectedLink>)>,
     flapping: Vec<Flapping>,
 }
 
 /// The state of a flapping partition.
 struct Flapping {
     fault: FaultId,
-    pairs: Vec<(u64, u64)>,
+    pairs: Vec<DirectedLink>,
     period: Nanos,
     on: bool,
 }
 
 impl Cuts {
     /// Returns `true` if an active fault cuts, clogs or flaps the link.
-    pub(super) fn contains(&self, pair: (u64, u64)) -> bool {
+    pub(super) fn contains(&self, pair: DirectedLink) -> bool {
         self.blocked.iter().any(|(_, pairs)| pairs.contains(&pair))
     }
 
@@ -43,11 +43,7 @@ impl Cuts {
 impl<S: System> Inject<S> for Partition {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "partition", None)?;
         injector.world.network_mut().partition(injection.number, pairs);
         Ok(())
@@ -61,11 +57,7 @@ impl<S: System> Inject<S> for Partition {
 impl<S: System> Inject<S> for Links {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let (links, mut detail) = match &self.shape {
             Some(shape) => {
                 injector.links_of(shape, &mut injection.stream).map(|(l, d)| (Some(l), d))?
@@ -89,11 +81,7 @@ impl<S: System> Inject<S> for Links {
 impl<S: System> Inject<S> for Clog {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "clog", None)?;
         let until = injector.world.now() + injection.duration;
         injector.world.network_mut().clog(injection.number, pairs, until);
@@ -108,11 +96,7 @@ impl<S: System> Inject<S> for Clog {
 impl<S: System> Inject<S> for Flap {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "flap", Some(self.period))?;
         let (fault, period) = (injection.number, self.period);
         injector.nemesis.cuts.flapping.push(Flapping { fault, pairs, period, on: false });
@@ -148,7 +132,7 @@ impl<S: System> Injector<'_, '_, S> {
         shape: &LinkShape,
         name: &'static str,
         every: Option<Nanos>,
-    ) -> Result<Vec<(u64, u64)>, MissReason> {
+    ) -> Result<Vec<DirectedLink>, MissReason> {
         let (pairs, detail) = self.links_of(shape, &mut injection.stream)?;
         if !self.budget_allows_cut(&pairs) {
             return Err(MissReason::Budget);
@@ -166,7 +150,7 @@ impl<S: System> Injector<'_, '_, S> {
         shape: &LinkShape,
         stream: &mut RngStream,
     ) -> Result<(Vec<DirectedLink>, FaultDetail), MissReason> {
-        let all: NodeSet = self.cluster.iter().map(|node| node.id()).collect();
+        let all = NodeSet::first_n(self.cluster.len());
         if all.len() < 2 {
             return Err(MissReason::NoLink);
         }
@@ -194,14 +178,11 @@ pub fn resolve_shape(
     victim: impl Fn(Target, &mut RngStream) -> Option<NodeId>,
     stream: &mut RngStream,
 ) -> (Vec<DirectedLink>, FaultDetail) {
-    let mut order: Vec<NodeId> = all.iter().collect();
-    for i in (1..order.len()).rev() {
-        order.swap(i, stream.below(i as u64 + 1) as usize);
-    }
+    let order = shuffled(all, stream);
     let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
     let victim = |target, stream: &mut RngStream| victim(target, stream).unwrap_or(order[0]);
     let separate = |groups: Vec<NodeSet>| FaultDetail { groups, ..FaultDetail::default() };
-    let strike = |how, nodes: &[NodeId]| FaultDetail::for_nodes(how, set(nodes));
+    let affects = |how, nodes: &[NodeId]| FaultDetail::for_nodes(how, set(nodes));
     let (pairs, detail) = match shape {
         LinkShape::Groups(groups) => (partition::groups(groups, all), separate(groups.clone())),
         LinkShape::Halves => {
@@ -211,19 +192,19 @@ pub fn resolve_shape(
         }
         LinkShape::Isolate(target) => {
             let node = victim(*target, stream);
-            (partition::isolate(node, all), strike("isolation", &[node]))
+            (partition::isolate(node, all), affects("isolation", &[node]))
         }
         LinkShape::Mute(target) => {
             let node = victim(*target, stream);
-            (partition::mute(node, all), strike("muteness", &[node]))
+            (partition::mute(node, all), affects("muteness", &[node]))
         }
         LinkShape::Deaf(target) => {
             let node = victim(*target, stream);
-            (partition::deaf(node, all), strike("deafness", &[node]))
+            (partition::deaf(node, all), affects("deafness", &[node]))
         }
         LinkShape::Pair => {
             let (a, b) = (order[0], order[order.len() - 1]);
-            (partition::pair(a, b), strike("pair", &[a, b]))
+            (partition::pair(a, b), affects("pair", &[a, b]))
         }
         LinkShape::OneWay => {
             let (from, to) = (order[0], order[order.len() - 1]);
@@ -232,14 +213,14 @@ pub fn resolve_shape(
         LinkShape::Bridge => {
             let middle = order.len() / 2;
             let (left, right) = (set(&order[..middle]), set(&order[middle + 1..]));
-            let detail = strike("bridge", &[order[middle]]);
+            let detail = affects("bridge", &[order[middle]]);
             let detail = FaultDetail { groups: vec![left, right], ..detail };
             (partition::bridge(order[middle], left, right), detail)
         }
         LinkShape::Pairs(named) => {
             let pairs = named.iter().flat_map(|&(a, b)| partition::pair(a, b)).collect();
             let ends = named.iter().flat_map(|&(a, b)| [a, b]).collect::<Vec<_>>();
-            (pairs, strike("pair", &ends))
+            (pairs, affects("pair", &ends))
         }
         LinkShape::FromTo(from, to) => {
             let mut ends = |targets: &[Target]| {
@@ -252,7 +233,7 @@ pub fn resolve_shape(
             let (from, to) = (ends(from), ends(to));
             (partition::from_to(from, to), FaultDetail::new("one-way"))
         }
-        LinkShape::MajorityRing => (partition::majority_ring(&order), strike("ring", &order)),
+        LinkShape::MajorityRing => (partition::majority_ring(&order), affects("ring", &order)),
     };
     let links = pairs.clone();
     (pairs, FaultDetail { links, ..detail })
@@ -262,6 +243,6 @@ pub fn resolve_shape(
 pub(crate) fn message_mask(kinds: &[MessageKind]) -> u64 {
     match kinds {
         [] => u64::MAX,
-        some => some.iter().fold(0, |bits, &kind| bits | 1 << kind as u64),
+        kinds => kinds.iter().fold(0, |bits, &kind| bits | 1 << kind as u64),
     }
 }

@@ -10,27 +10,22 @@ use squall_system::options::OptionValue;
 use squall_system::{ConfigOverrides, NodeSet, System};
 use squall_trace::{Event, FaultDetail, FaultId};
 
-use super::{Inject, Injection, Injector};
+use super::{Inject, Injection, Injector, StartResult};
 use crate::client::{LoadOverride, mean_interval};
-use crate::cluster;
-use crate::cluster::{ArmedCrash, SimNode};
+use crate::cluster::{ArmedCrash, CrashLoopState, SimNode};
 use crate::nemesis::missed::MissReason;
 
 impl<S: System> Inject<S> for Crash {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
-        let (how, fault, down) = (self.how, injection.number, injection.duration);
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        let (how, fault, downtime) = (self.how, injection.number, injection.duration);
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
         let detail = FaultDetail::for_nodes(crash_label(how), victims);
         let detail = match self.point {
             CrashPoint::Now => detail,
-            CrashPoint::Effect { n, class: of, stage, outcome } => {
-                let effect = if of == EffectClass::Any { "effect" } else { of.name() };
+            CrashPoint::Effect { n, class, stage, outcome } => {
+                let effect = if class == EffectClass::Any { "effect" } else { class.name() };
                 let detail = detail.with(effect, n).with_text("crash", stage.name());
                 outcome.map_or(detail.clone(), |outcome| detail.with("outcome", outcome))
             }
@@ -39,100 +34,64 @@ impl<S: System> Inject<S> for Crash {
         for id in victims.iter() {
             match self.point {
                 CrashPoint::Now => {
-                    injector.cluster[id].take_down(injector.world, how, fault, down, cause)
+                    injector.cluster[id].take_down(injector.world, how, fault, downtime, cause)
                 }
-                CrashPoint::Effect { n, class: of, stage, outcome } => {
-                    let left = n.max(1);
-                    let armed = ArmedCrash {
-                        remaining: left,
-                        class: of,
-                        stage,
-                        outcome,
-                        how,
-                        fault,
-                        downtime: down,
-                    };
-                    injector.cluster[id].arm(armed);
+                CrashPoint::Effect { n, class, stage, outcome } => {
+                    let remaining = n.max(1);
+                    let armed =
+                        ArmedCrash { remaining, class, stage, outcome, how, fault, downtime };
+                    injector.cluster[id].crash = Some(armed);
                 }
             }
         }
         Ok(())
     }
-
-    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 impl<S: System> Inject<S> for Restart {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let victims = injector.victims(self.target, Some(self.how), &mut injection.stream)?;
         let detail =
             with_setup(FaultDetail::for_nodes(crash_label(self.how), victims), &self.setup);
-        let cause = injector.fault_started(injection.number, "restart", detail);
+        let (fault, downtime) = (injection.number, injection.duration);
+        let cause = injector.fault_started(fault, "restart", detail);
         for id in victims.iter() {
-            injector.cluster[id].set_setup(self.setup.clone());
-            injector.cluster[id].take_down(
-                injector.world,
-                self.how,
-                injection.number,
-                injection.duration,
-                cause,
-            );
+            injector.cluster[id].setup = self.setup.clone();
+            injector.cluster[id].take_down(injector.world, self.how, fault, downtime, cause);
         }
         Ok(())
     }
-
-    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
+/// The nodes are resumed by [`Injector::end_fault`], after it has recorded the end of the fault.
 impl<S: System> Inject<S> for Pause {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let victims = injector.victims(self.target, None, &mut injection.stream)?;
         for id in victims.iter() {
-            injector.cluster[id].pause(injection.number);
+            injector.cluster[id].paused_by = injection.number;
         }
         injector.fault_started(injection.number, "pause", FaultDetail::for_nodes("", victims));
         Ok(())
     }
-
-    /// Does nothing, because the nodes are resumed only after the end of the fault has been
-    /// recorded.
-    fn end(&self, _: &mut Injector<'_, '_, S>, _: FaultId) {}
 }
 
 impl<S: System> Inject<S> for CrashLoop {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let (how, fault, up) = (self.how, injection.number, self.up);
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
         injector.fault_started(fault, "crash-loop", FaultDetail::for_nodes("", victims));
         let until = injector.world.now() + injection.duration;
         for id in victims.iter() {
-            injector.cluster[id].begin_loop(cluster::CrashLoopState {
-                how,
-                fault,
-                up,
-                until,
-                iteration: 0,
-            });
-            let down = injection.stream.between(up.0, up.1);
-            injector.cluster[id].take_down(injector.world, how, fault, down, Event::NO_CAUSE);
+            injector.cluster[id].crash_loop =
+                Some(CrashLoopState { how, fault, up, until, iteration: 0 });
+            let downtime = injection.stream.between(up.0, up.1);
+            injector.cluster[id].take_down(injector.world, how, fault, downtime, Event::NO_CAUSE);
         }
         Ok(())
     }
@@ -189,19 +148,14 @@ fn with_setup(detail: FaultDetail, setup: &ConfigOverrides) -> FaultDetail {
 impl<S: System> Inject<S> for Load {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(
-        &self,
-        injector: &mut Injector<'_, '_, S>,
-        injection: &mut Injection,
-    ) -> Result<(), MissReason> {
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let orders = &self.orders;
-        let until =
-            (injector.world.now() + injection.duration).min(injector.world.phases().deadline());
-        let order =
+        let until = (injector.world.now() + injection.duration).min(injector.world.phases.deadline);
+        let load =
             LoadOverride { fault: injection.number, pace: orders.pace, to: orders.to, until };
         for (id, client) in (1..).zip(injector.clients.iter_mut()) {
             if orders.clients.is_empty() || orders.clients.contains(&id) {
-                client.apply_override(injector.world, order);
+                client.apply_override(injector.world, load);
             }
         }
         let how = match orders.pace {

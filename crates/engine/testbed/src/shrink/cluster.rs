@@ -3,15 +3,14 @@
 use serde_json::Value;
 use squall_scenario::parse_scenario;
 
-use super::Candidate;
-use super::Search;
+use super::{Candidate, Search};
 
 /// Tries to remove each node, starting with the highest id.
 pub(super) fn fewer_nodes(search: &mut Search<'_>) {
-    search.begin_pass("nodes");
-    let mut node = search.size().nodes;
-    while node > 0 && !search.is_stopped() {
-        if let Some(smaller) = without_node(search.best(), node) {
+    search.pass = "nodes";
+    let mut node = search.size.nodes;
+    while node > 0 && !search.is_stopped {
+        if let Some(smaller) = without_node(&search.best, node) {
             search.attempt_seeds(&smaller);
         }
         node -= 1;
@@ -21,9 +20,9 @@ pub(super) fn fewer_nodes(search: &mut Search<'_>) {
 /// Reduces the number of clients. In a scripted workload, this drops the clients that have no
 /// operations.
 pub(super) fn fewer_clients(search: &mut Search<'_>) {
-    search.begin_pass("clients");
-    if search.best().scenario.workload.script.is_empty() {
-        for clients in 1..search.best().scenario.cluster.clients {
+    search.pass = "clients";
+    if search.best.scenario.workload.script.is_empty() {
+        for clients in 1..search.best.scenario.cluster.clients {
             if search.attempt_change(|scenario| scenario.cluster.clients = clients) {
                 return;
             }

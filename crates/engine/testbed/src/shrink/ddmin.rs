@@ -2,12 +2,11 @@
 
 use squall_scenario::Scenario;
 
-use super::Candidate;
-use super::Search;
+use super::{Candidate, Search};
 
 /// Removes the faults that the failure doesn't need, then tries to renumber the rest.
 pub(super) fn faults(search: &mut Search<'_>) {
-    search.begin_pass("faults");
+    search.pass = "faults";
     reduce(search, |scenario| &mut scenario.faults);
     // A fault's id keys its random stream, so renumbering has to be tested like any other change.
     search.attempt_change(|scenario| {
@@ -20,8 +19,8 @@ pub(super) fn faults(search: &mut Search<'_>) {
 
 /// Removes the scripted operations that the failure doesn't need.
 pub(super) fn operations(search: &mut Search<'_>) {
-    search.begin_pass("operations");
-    if search.best().scenario.workload.script.is_empty() {
+    search.pass = "operations";
+    if search.best.scenario.workload.script.is_empty() {
         return;
     }
     // To remove all operations, remove the clients too. An empty script would enable the random
@@ -45,16 +44,16 @@ fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
         // Work backward. Late entries are the least likely to matter, and removing them doesn't
         // affect earlier events.
         let mut end = before;
-        while end > 0 && !search.is_stopped() {
+        while end > 0 && !search.is_stopped {
             let start = end.saturating_sub(chunk);
-            let mut candidate = search.best().clone();
+            let mut candidate = search.best.clone();
             list(&mut candidate.scenario).drain(start..end);
             // Don't empty the script, which would enable the random workload.
             let is_drawn = |candidate: &Candidate| {
                 let Scenario { workload, cluster, .. } = &candidate.scenario;
                 workload.script.is_empty() && cluster.clients > 0
             };
-            if !is_drawn(&candidate) || is_drawn(search.best()) {
+            if !is_drawn(&candidate) || is_drawn(&search.best) {
                 attempt(search, &candidate, chunk == 1);
             }
             end = start;
@@ -73,5 +72,5 @@ fn attempt(search: &mut Search<'_>, candidate: &Candidate, with_other_seeds: boo
 }
 
 fn length<T>(search: &Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) -> usize {
-    list(&mut search.best().scenario.clone()).len()
+    list(&mut search.best.scenario.clone()).len()
 }

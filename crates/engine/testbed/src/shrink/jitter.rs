@@ -9,8 +9,7 @@ use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::Nanos;
 use squall_system::options::MILLI;
 
-use super::Candidate;
-use super::Search;
+use super::{Candidate, Search};
 
 /// Longer runs are too slow to retry hundreds of times.
 const MAX_EVENTS: u64 = 2_000;
@@ -26,20 +25,20 @@ const MAX_JITTER: Nanos = 60 * MILLI;
 /// Tries jittered candidates until the run is small enough or too many attempts in a row have
 /// failed.
 pub(super) fn remove(search: &mut Search<'_>) {
-    search.begin_pass("chance");
+    search.pass = "chance";
     let mut failed_attempts = 0;
-    for number in search.total_steps().. {
-        let size = search.size();
+    for number in search.total_steps.. {
+        let size = search.size;
         let is_small = size.faults + size.operations <= TARGET_ENTRIES;
         if is_small
             || failed_attempts == MAX_FAILED_ATTEMPTS
-            || search.is_stopped()
+            || search.is_stopped
             || size.events > MAX_EVENTS
         {
             return;
         }
         let mut rng = KeyedRng::new(number).stream(StreamKey::Other(number));
-        let candidate = jittered(search.best(), &mut rng);
+        let candidate = jittered(&search.best, &mut rng);
         let is_less = candidate.is_some_and(|candidate| search.attempt(candidate));
         failed_attempts = if is_less { 0 } else { failed_attempts + 1 };
     }

@@ -21,24 +21,23 @@ const PAUSES: [u64; 4] = [1_000, 200, 50, 20];
 /// Tries fewer clients and longer think times for a random workload. One success can remove
 /// hundreds of operations.
 pub(super) fn thin_out(search: &mut Search<'_>) {
-    search.begin_pass("workload");
-    if !search.best().scenario.workload.script.is_empty() {
+    search.pass = "workload";
+    if !search.best.scenario.workload.script.is_empty() {
         return;
     }
     for clients in [1, 2, 3] {
-        if search.size().operations > FEW_OPERATIONS
-            && search.best().scenario.cluster.clients > clients
+        if search.size.operations > FEW_OPERATIONS && search.best.scenario.cluster.clients > clients
         {
             search.attempt_change(|scenario| scenario.cluster.clients = clients);
         }
     }
     for pause in PAUSES {
         let pace = Pace::Closed { think: pause * MILLI };
-        let is_slower = match search.best().scenario.workload.pace {
+        let is_slower = match search.best.scenario.workload.pace {
             Pace::Closed { think } => think < pause * MILLI,
             Pace::Open { .. } => true,
         };
-        if is_slower && search.size().operations > FEW_OPERATIONS {
+        if is_slower && search.size.operations > FEW_OPERATIONS {
             search.attempt_change(|scenario| scenario.workload.pace = pace);
         }
     }
@@ -46,8 +45,8 @@ pub(super) fn thin_out(search: &mut Search<'_>) {
 
 /// Replaces the random workload with the operations that it generated in the best run.
 pub(super) fn script_workload(search: &mut Search<'_>) {
-    search.begin_pass("workload");
-    if search.best().scenario.workload.script.is_empty() {
+    search.pass = "workload";
+    if search.best.scenario.workload.script.is_empty() {
         let script = fault_phase_operations(|observer| search.observe(observer));
         search.attempt_change(|scenario| scenario.workload.script = script);
     }
@@ -55,7 +54,7 @@ pub(super) fn script_workload(search: &mut Search<'_>) {
 
 /// Replaces the keys and values of scripted operations with short ones.
 pub(super) fn rename(search: &mut Search<'_>) {
-    let script = renamed(&search.best().scenario.workload.script);
+    let script = renamed(&search.best.scenario.workload.script);
     if !script.is_empty() {
         search.attempt_change(|scenario| scenario.workload.script = script);
     }

@@ -27,9 +27,9 @@ struct ObservedFault {
 
 /// Tries to pin all faults at once, and falls back to pinning them one by one.
 pub(super) fn pin(search: &mut Search<'_>) {
-    search.begin_pass("targets");
+    search.pass = "targets";
     let injected = observed(search);
-    let faults = search.best().scenario.faults.clone();
+    let faults = search.best.scenario.faults.clone();
     let pinned: Vec<Vec<ScriptedFault>> = (1..)
         .zip(&faults)
         .map(|(number, fault)| {

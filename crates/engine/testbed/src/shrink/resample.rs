@@ -31,13 +31,13 @@ const VERY_SHORT: u64 = 300;
 
 /// Samples short runs until the best run is small or the step budget is exhausted.
 pub(super) fn short_runs(search: &mut Search<'_>) {
-    search.begin_pass("short runs");
-    let (long, end) = (search.best().clone(), search.end());
-    let steps_max = search.total_steps() + STEP_BUDGET;
+    search.pass = "short runs";
+    let (long, end) = (search.best.clone(), search.end);
+    let steps_max = search.total_steps + STEP_BUDGET;
     // Start at the step count, so that a second call samples different runs.
-    for number in search.total_steps().. {
-        let is_spent = search.total_steps() > steps_max || search.is_stopped();
-        if search.size().events <= SMALL_ENOUGH || is_spent {
+    for number in search.total_steps.. {
+        let is_spent = search.total_steps > steps_max || search.is_stopped;
+        if search.size.events <= SMALL_ENOUGH || is_spent {
             return;
         }
         let mut rng = KeyedRng::new(long.seed).stream(StreamKey::Other(number));
@@ -72,7 +72,7 @@ fn sample_short_run(long: &Candidate, end: Nanos, number: u64, rng: &mut RngStre
 /// Removes a random number of the highest-numbered nodes, as long as the scenario stays valid.
 fn with_fewer_nodes(mut small: Candidate, rng: &mut RngStream) -> Candidate {
     let cluster = &small.scenario.cluster;
-    let nodes = cluster.nodes + cluster.learners + cluster.spares;
+    let nodes = cluster.total_nodes();
     for gone in (1 + rng.below(nodes)..=nodes).rev() {
         match without_node(&small, gone) {
             Some(smaller) => small = smaller,
@@ -108,9 +108,9 @@ fn random_faults(faults: &[ScriptedFault], rng: &mut RngStream) -> Vec<ScriptedF
 /// Looks for a shorter failing run among the next seeds of the original scenario, each with its own
 /// random faults.
 pub(super) fn other_schedules(search: &mut Search<'_>, plan: &Plan) {
-    search.begin_pass("other seeds");
+    search.pass = "other seeds";
     for number in 1..=SEEDS {
-        if search.size().events <= SHORT_ENOUGH || plan.scenario.swarm.is_empty() {
+        if search.size.events <= SHORT_ENOUGH || plan.scenario.swarm.is_empty() {
             return;
         }
         let other = crate::plan(&plan.scenario, plan.seed.wrapping_add(number));
@@ -120,14 +120,14 @@ pub(super) fn other_schedules(search: &mut Search<'_>, plan: &Plan) {
 
 /// Looks for a seed with which the best scenario fails sooner.
 pub(super) fn other_seeds(search: &mut Search<'_>) {
-    search.begin_pass("seeds");
-    let first = search.best().seed;
+    search.pass = "seeds";
+    let first = search.best.seed;
     for number in 1..=SEEDS / 2 {
-        if search.size().events <= VERY_SHORT {
+        if search.size.events <= VERY_SHORT {
             return;
         }
         let seed = first.wrapping_add(number);
-        search.attempt_sooner(Candidate { seed, ..search.best().clone() });
+        search.attempt_sooner(Candidate { seed, ..search.best.clone() });
     }
 }
 

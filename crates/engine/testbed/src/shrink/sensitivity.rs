@@ -8,8 +8,7 @@ use squall_system::Nanos;
 use squall_system::options::MILLI;
 use squall_trace::text::exact_time;
 
-use super::Candidate;
-use super::Search;
+use super::{Candidate, Search};
 
 /// The number of other seeds to try.
 const SEEDS: u64 = 20;
@@ -21,8 +20,8 @@ const MAX_FACTOR: Nanos = 8;
 /// many other seeds fail. Each value is varied on its own. If the search is cancelled, the list is
 /// incomplete.
 pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
-    search.begin_pass("timing ranges");
-    let best = search.best().clone();
+    search.pass = "timing ranges";
+    let best = search.best.clone();
     let mut sentences = Vec::new();
     for (index, fault) in best.scenario.faults.iter().enumerate() {
         let name = format!("f{} {}", index + 1, fault.fault.kind());
@@ -32,17 +31,17 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
             |scenario: &mut Scenario, duration| scenario.faults[index].duration = duration;
         let duration = (fault.duration > 0)
             .then(|| sentence(&name, "last", range(search, fault.duration, duration)));
-        if search.is_stopped() {
+        if search.is_stopped {
             return sentences;
         }
         sentences.extend([begins].into_iter().chain(duration));
     }
     let seeds = (1..=SEEDS).filter(|&other| {
         let seed = best.seed.wrapping_add(other);
-        search.still_fails(&Candidate { seed, ..best.clone() })
+        search.evaluate(&Candidate { seed, ..best.clone() }).is_some()
     });
     let seeds = seeds.count();
-    if !search.is_stopped() {
+    if !search.is_stopped {
         sentences.push(format!("{seeds} of {SEEDS} other seeds fail with the same signature"));
     }
     sentences
@@ -62,11 +61,11 @@ fn range(
     known: Nanos,
     set: impl Fn(&mut Scenario, Nanos),
 ) -> (Nanos, Nanos) {
-    let best = search.best().clone();
+    let best = search.best.clone();
     let mut fails = |time: Nanos| {
         let mut candidate = best.clone();
         set(&mut candidate.scenario, time);
-        search.still_fails(&candidate)
+        search.evaluate(&candidate).is_some()
     };
     let (mut min, mut max) = (known, known);
     let mut step = known.div_ceil(MILLI).next_power_of_two() * MILLI;

@@ -4,8 +4,7 @@ use serde_json::Value;
 use squall_scenario::{Scenario, parse_scenario};
 use squall_system::options::{Delay, MICRO, MILLI};
 
-use super::Candidate;
-use super::Search;
+use super::{Candidate, Search};
 
 /// The sections whose options are reset to their defaults.
 const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];
@@ -35,7 +34,7 @@ fn set_unless_default<T: Copy + PartialEq>(option: &mut T, default: T, value: T)
 /// Resets whole sections, or else single options, to their defaults. Then tries constant latencies
 /// and fewer ticks.
 pub(super) fn simplify(search: &mut Search<'_>) {
-    search.begin_pass("options");
+    search.pass = "options";
     let defaults = Scenario::default().to_document();
     for section in SECTIONS {
         let whole = |document: &mut Value| document[section] = defaults[section].clone();
@@ -47,7 +46,7 @@ pub(super) fn simplify(search: &mut Search<'_>) {
         }
     }
     // A system-specific option has its default when it is absent.
-    for (key, _) in search.best().scenario.system_options.clone().iter() {
+    for (key, _) in search.best.scenario.system_options.clone().iter() {
         attempt(search, |document| {
             document["node"].as_object_mut().expect("[node] is a table").remove(key);
         });
@@ -60,12 +59,12 @@ pub(super) fn simplify(search: &mut Search<'_>) {
     };
     search.attempt_change(steady);
     // Keep the election timeout but use fewer, longer ticks, which produces fewer events.
-    let mut calm = search.best().clone();
+    let mut calm = search.best.clone();
     let node = &mut calm.scenario.node;
     let election = node.tick * u64::from(node.election_ticks);
     (node.heartbeat_ticks, node.election_ticks) = (1, 3);
     node.tick = (election / 3).next_multiple_of(MILLI);
-    if calm != *search.best() {
+    if calm != search.best {
         search.attempt_shorter(calm);
     }
 }
@@ -75,7 +74,7 @@ pub(super) fn simplify(search: &mut Search<'_>) {
 pub(super) fn try_aggressive_values(search: &mut Search<'_>) {
     for (set, values) in AGGRESSIVE_VALUES {
         for value in *values {
-            let mut candidate = search.best().clone();
+            let mut candidate = search.best.clone();
             if set(&mut candidate.scenario, *value) && search.attempt(candidate) {
                 break;
             }
@@ -86,7 +85,7 @@ pub(super) fn try_aggressive_values(search: &mut Search<'_>) {
 /// Applies `change` to the serialized best scenario, and tries the result if it is different and
 /// still valid.
 fn attempt(search: &mut Search<'_>, change: impl FnOnce(&mut Value)) -> bool {
-    let best = search.best();
+    let best = &search.best;
     let mut document = best.scenario.to_document();
     let before = document.clone();
     change(&mut document);
@@ -95,7 +94,7 @@ fn attempt(search: &mut Search<'_>, change: impl FnOnce(&mut Value)) -> bool {
     }
     let name = &best.scenario.name;
     match parse_scenario(name, &document.to_string(), &[]) {
-        Ok(scenario) => search.attempt(Candidate { scenario, seed: search.best().seed }),
+        Ok(scenario) => search.attempt(Candidate { scenario, seed: search.best.seed }),
         Err(_) => false,
     }
 }

@@ -11,13 +11,13 @@ const MAX_START_TIMES: usize = 60;
 
 /// Shortens each fault, the gaps between faults and operations, and the fault phase.
 pub(super) fn shorten(search: &mut Search<'_>) {
-    search.begin_pass("times");
+    search.pass = "times";
     round(search);
-    for fault in 0..search.best().scenario.faults.len() {
-        let duration = search.best().scenario.faults[fault].duration;
+    for fault in 0..search.best.scenario.faults.len() {
+        let duration = search.best.scenario.faults[fault].duration;
         minimize(search, duration, |scenario, duration| scenario.faults[fault].duration = duration);
     }
-    let mut starts = start_times(&search.best().scenario);
+    let mut starts = start_times(&search.best.scenario);
     if starts.len() > MAX_START_TIMES {
         starts.clear();
     }
@@ -29,8 +29,8 @@ pub(super) fn shorten(search: &mut Search<'_>) {
             by /= 2;
         }
     }
-    let storm = search.best().scenario.limits.storm;
-    let busy = start_times(&search.best().scenario).last().copied().unwrap_or(0);
+    let storm = search.best.scenario.limits.storm;
+    let busy = start_times(&search.best.scenario).last().copied().unwrap_or(0);
     let idle = storm.saturating_sub(busy);
     minimize(search, idle, |scenario, idle| scenario.limits.storm = (busy + idle).max(MILLI));
 }

@@ -36,7 +36,7 @@ impl<M> Transport<M> {
     /// Creates the fault-free transport for a scenario.
     pub(super) fn new(scenario: &Scenario, link: LinkContract, rng: &KeyedRng) -> Self {
         let cluster = &scenario.cluster;
-        let nodes = cluster.nodes + cluster.learners + cluster.spares;
+        let nodes = cluster.total_nodes();
         assert!(nodes <= NodeSet::MAX, "{nodes} nodes exceed the maximum of {}", NodeSet::MAX);
         let network = network(scenario, NodeSet::first_n(nodes), rng);
         let ends = nodes as usize + 1;
@@ -100,14 +100,14 @@ fn network(scenario: &Scenario, all: NodeSet, rng: &KeyedRng) -> Network {
     let mut network = Network::new(scenario.net, rng);
     // `[[net.link]]` entries name their nodes, so the random stream doesn't affect the result.
     let mut unused = rng.stream(StreamKey::Target(0));
-    for LinkOptions { shape, kinds: some, quality: conditions } in &scenario.links {
+    for LinkOptions { shape, kinds, quality: conditions } in &scenario.links {
         let named = |target, _: &mut RngStream| match target {
             Target::Node(id) => Some(id),
             _ => None,
         };
         let (links, _) = resolve_shape(shape, all, named, &mut unused);
         network.set_permanent_conditions(
-            &MessageScope { links: Some(links), kinds: message_mask(some) },
+            &MessageScope { links: Some(links), kinds: message_mask(kinds) },
             *conditions,
         );
     }

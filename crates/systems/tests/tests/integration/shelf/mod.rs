@@ -184,7 +184,7 @@ pub(crate) fn run_with_fault<E: Engine>(
         let mut observer = |event: &Event| match &event.kind {
             EventKind::DiskFault { what, .. } if what.name() == kind.name() => outcome.struck += 1,
             EventKind::Crash { during: Some(effect), .. } => {
-                drop(outcome.crashed.insert(effect.name()))
+                outcome.crashed.insert(effect.name());
             }
             _ => {}
         };

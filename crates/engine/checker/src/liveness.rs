@@ -1,4 +1,4 @@
-//! Liveness monitoring during the fault phase.
+//! The liveness check, and the monitor that enforces it during the fault phase.
 //!
 //! Checking liveness only after healing would miss a cluster that stalls as long as one node is
 //! unreachable. The monitor therefore enforces a conditional guarantee throughout the run (Raft
@@ -18,28 +18,53 @@
 //! * Without pre-vote and check-quorum, a partially connected node can disrupt the leader forever
 //!   (Ongaro's thesis, §6.2 and §9.6). For such systems, partitions restart the bound too. If a
 //!   restart disables either feature on some nodes, the monitor is off.
+//!
+//! Unlike a safety violation, a stall is the absence of events. The simulator therefore has to poll
+//! the [`LivenessMonitor`], and tell it about link states. It also enforces the deadlines of the
+//! phases after healing, and reports a missed one as a [`LivenessFailure`].
 
 use std::collections::VecDeque;
 
-use squall_history::{CowStr, OpId, Outcome};
-use squall_scenario::{Fault, Plan, Restart, ScriptedFault};
-use squall_system::options::OptionValue;
+use squall_history::{CowStr, OpId, Outcome, check};
 use squall_system::{
-    ClientId, ConfigOverrides, DiskFault, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, ReadPath,
-    Refusal,
+    ClientId, DiskFault, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, ReadPath, Refusal, Role,
 };
+use squall_trace::text::time;
 use squall_trace::{Event, EventKind, Histogram};
 
-use crate::checks::Liveness;
+check! {
+    /// the cluster makes progress whenever a healthy quorum is available
+    pub enum Liveness: "liveness" {
+        /// no client received a response although a quorum was available
+        NoProgress = "no-progress",
+        /// reads stalled, or a key could not be read at the end of the run
+        NoRead = "no-read",
+        /// writes stalled although a quorum was available
+        NoWrite = "no-write",
+        /// a membership change did not complete in time
+        NoMemberChange = "no-member-change",
+        /// a leadership transfer did not complete in time
+        NoTransfer = "no-transfer",
+        /// no leader was elected in time after healing
+        NoLeader = "no-leader",
+        /// operations or log entries remained uncommitted after healing
+        NoCommit = "no-commit",
+        /// a node stayed down or did not catch up after healing
+        NotConverged = "not-converged",
+        /// a node accepted a request and never responded
+        NoAnswer = "no-answer",
+        /// a node's internal queue or table exceeded its declared limit
+        Backlog = "backlog",
+        /// the nodes kept working without virtual time advancing
+        Livelock = "livelock",
+    }
+}
 
 /// The "since" time of a condition that does not currently hold.
 const NEVER: Nanos = Nanos::MAX;
 
-/// The minimum liveness bound, in election timeouts.
-const MIN_ELECTION_TIMEOUTS: u64 = 12;
-
 /// The longest gap between attempts that still counts as continuous client activity.
-pub(crate) const MAX_REQUEST_GAP: Nanos = 500_000_000;
+const MAX_REQUEST_GAP: Nanos = 500_000_000;
 
 /// The minimum number of attempts per node, within the liveness bound, before a response is
 /// required.
@@ -50,14 +75,16 @@ const STALL_THRESHOLD: Nanos = 100_000_000;
 
 /// The progress of one node's commit and applied indices.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NodeProgress {
-    pub(crate) commit: ProgressTracker,
-    pub(crate) applied: ProgressTracker,
+pub struct NodeProgress {
+    /// The progress of the commit index.
+    pub commit: ProgressTracker,
+    /// The progress of the applied index.
+    pub applied: ProgressTracker,
 }
 
 /// Tracks which nodes form a healthy quorum, and whether clients receive responses.
 #[derive(Debug)]
-pub(crate) struct LivenessMonitor {
+pub struct LivenessMonitor {
     /// The liveness bound, or `None` if the monitor is disabled.
     bound: Option<Nanos>,
     /// The time at which each running node started.
@@ -67,63 +94,47 @@ pub(crate) struct LivenessMonitor {
     /// The end of the latest fault that suspends the liveness requirement. May lie in the future.
     fault_free_since: Nanos,
     /// Whether the system guarantees progress for a quorum despite disruptive nodes outside it.
-    undisturbed: bool,
+    tolerates_disruption: bool,
     /// The log index, voters and outgoing voters of the latest configuration that any node has
     /// applied.
     configuration: (u64, NodeSet, NodeSet),
     /// Earlier configurations, as `(time replaced, voters, outgoing voters)`.
     past_configurations: VecDeque<(Nanos, NodeSet, NodeSet)>,
     /// The progress of responses that required a quorum. Local and lease reads don't count.
-    pub(crate) answered: ProgressTracker,
+    answered: ProgressTracker,
     /// The start of the current period of continuous client activity.
     active_since: Nanos,
     last_attempt_at: Nanos,
     /// The time at which a quorum became available, until its first response.
     recovering_since: Option<Nanos>,
     available: bool,
-    pub(crate) requests: RequestMonitor,
+    requests: RequestMonitor,
     /// Indexed by node id.
     nodes: [NodeProgress; 64],
     /// The times from a quorum becoming available to its first response.
-    pub(crate) recoveries: Histogram,
-}
-
-/// Returns the settings that a `restart` fault applies.
-fn setup_of(fault: &ScriptedFault) -> Option<&ConfigOverrides> {
-    match &fault.fault {
-        Fault::Restart(Restart { setup, .. }) => Some(setup),
-        _ => None,
-    }
+    pub recoveries: Histogram,
 }
 
 impl LivenessMonitor {
-    /// Creates the monitor for a plan. The flag says whether the system keeps making progress
-    /// despite disruptive nodes outside the quorum.
-    pub(crate) fn new(
-        plan: &Plan,
+    /// Creates the monitor for a cluster of `nodes` nodes with these initial `voters`.
+    ///
+    /// If `bound` is `None`, the monitor only measures recovery times and never requires progress.
+    /// `tolerates_disruption` says whether a quorum keeps making progress despite partially
+    /// connected nodes outside it.
+    #[must_use]
+    pub fn new(
         voters: NodeSet,
-        undisturbed: bool,
-        election_timeout: Nanos,
+        nodes: u64,
+        clients: u64,
+        bound: Option<Nanos>,
+        tolerates_disruption: bool,
     ) -> Self {
-        let (node, cluster) = (&plan.scenario.node, &plan.scenario.cluster);
-        let nodes = cluster.nodes + cluster.learners + cluster.spares;
-        let bound = plan.scenario.limits.available_within;
-        let setups = || plan.faults.iter().filter_map(setup_of);
-        let keeps =
-            |option| !setups().any(|setup| setup.get(option) == Some(OptionValue::Flag(false)));
-        let demands = bound > 0 && keeps("pre-vote") && keeps("check-quorum");
-        let patience = |setup: &ConfigOverrides| match setup.get("election-ticks") {
-            Some(OptionValue::Int(ticks)) => node.tick.saturating_mul(ticks),
-            _ => 0,
-        };
-        let longest_timeout = setups().map(patience).fold(election_timeout, u64::max);
-        let elections = longest_timeout.saturating_mul(MIN_ELECTION_TIMEOUTS);
         LivenessMonitor {
-            bound: demands.then_some(bound.max(elections)),
+            bound,
             up_since: [NEVER; 64],
             open_since: vec![[0; 64]; 64],
             fault_free_since: 0,
-            undisturbed,
+            tolerates_disruption,
             configuration: (0, voters, NodeSet::EMPTY),
             past_configurations: VecDeque::new(),
             answered: ProgressTracker::default(),
@@ -131,19 +142,21 @@ impl LivenessMonitor {
             last_attempt_at: 0,
             recovering_since: None,
             available: false,
-            requests: RequestMonitor::new(nodes, cluster.clients),
+            requests: RequestMonitor::new(nodes, clients),
             nodes: [NodeProgress::default(); 64],
             recoveries: Histogram::default(),
         }
     }
 
     /// Returns the voters and outgoing voters of the latest applied configuration.
-    pub(crate) fn configuration(&self) -> (NodeSet, NodeSet) {
+    #[must_use]
+    pub fn configuration(&self) -> (NodeSet, NodeSet) {
         (self.configuration.1, self.configuration.2)
     }
 
+    /// Updates the monitor with the next event of the run.
     #[inline(always)]
-    pub(crate) fn observe(&mut self, event: &Event) {
+    pub fn observe(&mut self, event: &Event) {
         self.requests.observe(event);
         match &event.kind {
             EventKind::Start { node, .. } => self.up_since[*node as usize] = event.at,
@@ -194,17 +207,17 @@ impl LivenessMonitor {
 
     /// Registers a fault that lasts until `until`. It suspends the liveness requirement, unless it
     /// is `visible` through node and link states and the system tolerates disruptive nodes.
-    pub(crate) fn register_fault(&mut self, until: Nanos, visible: bool) {
-        if !visible || !self.undisturbed {
+    pub fn register_fault(&mut self, until: Nanos, visible: bool) {
+        if !visible || !self.tolerates_disruption {
             self.fault_free_since = self.fault_free_since.max(until);
         }
     }
 
-    /// Updates a node's progress from its view. Must be called periodically.
-    pub(crate) fn check_node(&mut self, now: Nanos, events: u64, id: NodeId, view: &NodeStatus) {
+    /// Updates a node's progress from its status. Must be called periodically.
+    pub fn check_node(&mut self, now: Nanos, events: u64, id: NodeId, status: &NodeStatus) {
         let node = &mut self.nodes[id as usize];
         for (progress, index) in
-            [(&mut node.commit, view.commit), (&mut node.applied, view.applied)]
+            [(&mut node.commit, status.commit), (&mut node.applied, status.applied)]
         {
             progress.update(index, now);
             progress.check(now, events);
@@ -212,24 +225,25 @@ impl LivenessMonitor {
     }
 
     /// Updates the stall markers for client responses. Must be called periodically.
-    pub(crate) fn check_answers(&mut self, now: Nanos, events: u64) {
+    pub fn check_answers(&mut self, now: Nanos, events: u64) {
         self.answered.check(now, events);
         self.requests.check(now, events);
     }
 
     /// Returns a node's progress as of the last update.
-    pub(crate) fn node(&self, id: NodeId) -> NodeProgress {
+    #[must_use]
+    pub fn node(&self, id: NodeId) -> NodeProgress {
         self.nodes[id as usize]
     }
 
     /// Updates the link states, and starts timing a recovery if a quorum has become available. Must
     /// be called whenever a link may have changed.
-    pub(crate) fn check_links(
+    pub fn check_links(
         &mut self,
         now: Nanos,
         nodes: NodeId,
         is_cut: impl Fn(NodeId, NodeId) -> bool,
-        view: impl Fn(NodeId) -> NodeStatus,
+        status: impl Fn(NodeId) -> NodeStatus,
     ) {
         for from in 1..=nodes {
             for to in (1..=nodes).filter(|&to| to != from) {
@@ -242,7 +256,7 @@ impl LivenessMonitor {
             }
         }
         self.drop_old_configurations(now);
-        let available = self.quorum(now, 0, view).is_some();
+        let available = self.quorum(now, 0, status).is_some();
         if available != self.available {
             self.available = available;
             self.recovering_since = available.then_some(now);
@@ -250,24 +264,46 @@ impl LivenessMonitor {
     }
 
     /// Returns a quorum that is obliged to have made progress by now, together with the bound.
-    pub(crate) fn due_quorum(
+    pub fn due_quorum(
         &self,
         now: Nanos,
-        view: impl Fn(NodeId) -> NodeStatus,
+        status: impl Fn(NodeId) -> NodeStatus,
     ) -> Option<(NodeSet, Nanos)> {
         let bound = self.bound?;
-        let asks = self.active_since.saturating_add(bound) <= now
+        let clients_are_active = self.active_since.saturating_add(bound) <= now
             && now <= self.last_attempt_at + MAX_REQUEST_GAP;
-        if !asks {
+        if !clients_are_active {
             return None;
         }
-        self.quorum(now, bound, view).map(|quorum| (quorum, bound))
+        self.quorum(now, bound, status).map(|quorum| (quorum, bound))
     }
 
-    /// Returns `true` if a response that required a quorum arrived in the last `within`
-    /// nanoseconds.
-    pub(crate) fn has_answered(&self, now: Nanos, within: Nanos) -> bool {
-        self.answered.at + within > now
+    /// Returns a failure if no client has received a response within `bound`, or if either reads or
+    /// writes have stalled. Call this only if a [quorum is due](Self::due_quorum).
+    #[must_use]
+    pub fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
+        if self.answered.at + bound > now {
+            return self.requests.find_stall(now, bound);
+        }
+        let failure = LivenessFailure::new(Liveness::NoProgress, "no client received a response");
+        Some(failure.since(self.answered.stalled_since))
+    }
+
+    /// Attributes a failure to `quorum`, and adds the state of every `running` node to its message.
+    pub fn explain(
+        &self,
+        failure: LivenessFailure,
+        quorum: NodeSet,
+        bound: Nanos,
+        running: impl Iterator<Item = (NodeId, NodeStatus)>,
+    ) -> LivenessFailure {
+        let describe =
+            |(id, status)| format!("n{id} {}", describe_node(id, &status, self.node(id).commit.at));
+        let states = running.map(describe).collect::<Vec<_>>().join("; ");
+        let (stall, bound) = (&failure.message, time(bound));
+        let message =
+            format!("{stall}, although {quorum} had been up and connected for {bound}: {states}");
+        LivenessFailure { message, ..failure }.with_nodes(quorum.iter())
     }
 
     /// Finds a set of nodes that has been up and fully connected for `bound`. It must be a quorum
@@ -277,14 +313,14 @@ impl LivenessMonitor {
         &self,
         now: Nanos,
         bound: Nanos,
-        view: impl Fn(NodeId) -> NodeStatus,
+        status: impl Fn(NodeId) -> NodeStatus,
     ) -> Option<NodeSet> {
         let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
         if !has_lasted(self.fault_free_since) {
             return None;
         }
         let (_, voters, outgoing) = self.configuration;
-        let able: NodeSet = voters
+        let candidates: NodeSet = voters
             .union(outgoing)
             .iter()
             .filter(|&node| has_lasted(self.up_since[node as usize]))
@@ -292,38 +328,59 @@ impl LivenessMonitor {
         let has_majorities = |set: NodeSet, voters: NodeSet, outgoing: NodeSet| {
             voters.has_majority_in(set) && outgoing.has_majority_in(set)
         };
-        if !has_majorities(able, voters, outgoing) {
+        if !has_majorities(candidates, voters, outgoing) {
             return None;
         }
         let open = |from: NodeId, to: NodeId| {
             has_lasted(self.open_since[from as usize][to as usize])
                 && has_lasted(self.open_since[to as usize][from as usize])
         };
-        able.iter().map(|around| connected(around, able, open)).find(|&set| {
+        candidates.iter().map(|center| connected(center, candidates, open)).find(|&set| {
             has_majorities(set, voters, outgoing)
                 && self.past_configurations.iter().all(|&(at, voters, outgoing)| {
                     has_lasted(at) || has_majorities(set, voters, outgoing)
                 })
                 && set.iter().all(|node| {
-                    let NodeStatus { voters, outgoing, .. } = view(node);
+                    let NodeStatus { voters, outgoing, .. } = status(node);
                     has_majorities(set, voters, outgoing)
                 })
         })
     }
 }
 
-/// Greedily finds a fully connected set among `around` and its neighbors, by repeatedly dropping
+/// Describes a node's role and commit progress. `since` is the time at which its commit index last
+/// changed.
+fn describe_node(id: NodeId, status: &NodeStatus, since: Nanos) -> String {
+    let NodeStatus { term, commit, last_index, leader, .. } = status;
+    let since = time(since);
+    let log = format!("(commit index {commit} of {last_index}, unchanged since {since})");
+    match status.role {
+        Role::Leader => format!("is leader in term {term} {log}"),
+        Role::Candidate => format!("is a candidate in term {term} {log}"),
+        Role::PreCandidate => format!("is a pre-candidate in term {term} {log}"),
+        Role::Follower | Role::Learner if *leader == 0 || *leader == id => {
+            format!("has no leader in term {term} {log}")
+        }
+        Role::Follower | Role::Learner => format!("follows n{leader} in term {term} {log}"),
+    }
+}
+
+/// Greedily finds a fully connected set among `center` and its neighbors, by repeatedly dropping
 /// the worst-connected node.
 ///
 /// Finding the largest clique is NP-hard. Missing one is safe, because it only skips a liveness
 /// check.
-fn connected(around: NodeId, able: NodeSet, open: impl Fn(NodeId, NodeId) -> bool) -> NodeSet {
+fn connected(
+    center: NodeId,
+    candidates: NodeSet,
+    open: impl Fn(NodeId, NodeId) -> bool,
+) -> NodeSet {
     let mut set: NodeSet =
-        able.iter().filter(|&node| node == around || open(around, node)).collect();
+        candidates.iter().filter(|&node| node == center || open(center, node)).collect();
     loop {
-        let unheard =
+        let cut_links =
             |node: NodeId| set.iter().filter(|&other| other != node && !open(node, other)).count();
-        let worst = set.iter().map(|node| (unheard(node), node)).max();
+        let worst = set.iter().map(|node| (cut_links(node), node)).max();
         match worst {
             Some((count, node)) if count > 0 => set.remove(node),
             _ => return set,
@@ -362,39 +419,39 @@ struct Requests {
 /// continuously, and often enough to try each node several times within the bound. A permanent
 /// rejection, such as "too large", counts as a response.
 #[derive(Debug)]
-pub(crate) struct RequestMonitor {
+struct RequestMonitor {
     /// The number of attempts within the bound that are needed to require a response.
-    attempts_min: usize,
+    min_attempts: usize,
     /// The class of each client's latest operation, indexed by client id minus one.
     last_access: Vec<Access>,
     kinds: [Requests; Access::ALL.len()],
 }
 
 impl RequestMonitor {
-    pub(crate) fn new(nodes: u64, clients: u64) -> Self {
+    fn new(nodes: u64, clients: u64) -> Self {
         RequestMonitor {
-            attempts_min: MIN_ATTEMPTS_PER_NODE * nodes as usize,
+            min_attempts: MIN_ATTEMPTS_PER_NODE * nodes as usize,
             last_access: vec![Access::Read; clients as usize],
             kinds: <[Requests; Access::ALL.len()]>::default(),
         }
     }
 
     #[inline(always)]
-    pub(crate) fn observe(&mut self, event: &Event) {
+    fn observe(&mut self, event: &Event) {
         match &event.kind {
             EventKind::Invoke { id, op } => {
                 let access = if op.is_read() { Access::Read } else { Access::Write };
                 self.last_access[client_index(id.client)] = access;
             }
             EventKind::Attempt { id, .. } if id.client > 0 => {
-                let attempts_min = self.attempts_min;
+                let min_attempts = self.min_attempts;
                 let requests = self.requests(id.client);
                 let last = requests.attempts.back();
                 if last.is_none_or(|last| event.at > last.saturating_add(MAX_REQUEST_GAP)) {
                     requests.active_since = event.at;
                 }
                 requests.attempts.push_back(event.at);
-                if requests.attempts.len() > attempts_min {
+                if requests.attempts.len() > min_attempts {
                     requests.attempts.pop_front();
                 }
             }
@@ -418,45 +475,44 @@ impl RequestMonitor {
 
     /// Returns a failure if clients kept requesting reads or writes for the last `bound`
     /// nanoseconds without a response.
-    pub(crate) fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
+    fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
         let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
         let is_unmet = |access: Access| {
-            let Requests { attempts, active_since: asking_since, answered, .. } =
-                &self.kinds[access as usize];
+            let Requests { attempts, active_since, answered, .. } = &self.kinds[access as usize];
             let (Some(&first), Some(&last)) = (attempts.front(), attempts.back()) else {
                 return false;
             };
-            let is_asked = attempts.len() == self.attempts_min
+            let is_active = attempts.len() == self.min_attempts
                 && !has_lasted(first)
                 && now <= last.saturating_add(MAX_REQUEST_GAP)
-                && has_lasted(*asking_since);
-            is_asked && has_lasted(answered.at)
+                && has_lasted(*active_since);
+            is_active && has_lasted(answered.at)
         };
         let access = Access::ALL.into_iter().find(|&access| is_unmet(access))?;
         let kind = match access {
             Access::Read => Liveness::NoRead,
             Access::Write => Liveness::NoWrite,
         };
-        let still = self.kinds[access as usize].answered.stalled_since;
-        Some(LivenessFailure::new(kind, self.message(access)).since(still))
+        let stalled_since = self.kinds[access as usize].answered.stalled_since;
+        Some(LivenessFailure::new(kind, self.message(access)).since(stalled_since))
     }
 
     /// Describes how long a class of operations has gone without a response.
     fn message(&self, access: Access) -> String {
-        let Requests { answered, last_failure: refused, .. } = &self.kinds[access as usize];
+        let Requests { answered, last_failure, .. } = &self.kinds[access as usize];
         let name = if access == Access::Read { "read" } else { "write" };
         let since = match answered.at {
             0 => "since the start of the run".to_owned(),
-            at => format!("since {}", squall_trace::text::time(at)),
+            at => format!("since {}", time(at)),
         };
-        let last = refused.as_ref().map_or(String::new(), |(id, reason)| {
-            format!(" (last failure: operation c{}.{}, {reason})", id.client, id.number)
+        let last = last_failure.as_ref().map_or(String::new(), |(id, reason)| {
+            format!(" (last failure: operation {id}, {reason})")
         });
         format!("no {name} has completed {since}{last}")
     }
 
     /// Updates the stall markers. `events` is the number of events recorded so far.
-    pub(crate) fn check(&mut self, now: Nanos, events: u64) {
+    fn check(&mut self, now: Nanos, events: u64) {
         for requests in &mut self.kinds {
             requests.answered.check(now, events);
         }
@@ -473,7 +529,7 @@ fn client_index(client: ClientId) -> usize {
     client as usize - 1
 }
 
-/// Returns `true` if `why` names a rejection that no retry can overcome: the request is too large
+/// Returns `true` if `reason` names a rejection that no retry can overcome: the request is too large
 /// or unsupported.
 #[must_use]
 pub fn is_permanent_refusal(reason: &str) -> bool {
@@ -482,24 +538,24 @@ pub fn is_permanent_refusal(reason: &str) -> bool {
 
 /// Tracks when something last advanced, and the event at which it was first seen to be stalled.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ProgressTracker {
+pub struct ProgressTracker {
     /// The last observed value, for things such as a commit index.
     value: u64,
     /// The time of the last progress, or 0 if there has been none.
-    pub(crate) at: Nanos,
+    pub at: Nanos,
     /// The sequence number of the latest event when the stall was noticed. Its cause cannot be
     /// later than this.
-    pub(crate) stalled_since: Option<u64>,
+    pub stalled_since: Option<u64>,
 }
 
 impl ProgressTracker {
     /// Records progress and clears the stall marker.
-    pub(crate) fn advance(&mut self, now: Nanos) {
+    fn advance(&mut self, now: Nanos) {
         *self = ProgressTracker { at: now, stalled_since: None, ..*self };
     }
 
     /// Records progress if `value` differs from the last observed value.
-    pub(crate) fn update(&mut self, value: u64, now: Nanos) {
+    fn update(&mut self, value: u64, now: Nanos) {
         if self.value != value {
             self.value = value;
             self.advance(now);
@@ -508,7 +564,7 @@ impl ProgressTracker {
 
     /// Sets the stall marker if there has been no recent progress. `events` is the number of events
     /// recorded so far.
-    pub(crate) fn check(&mut self, now: Nanos, events: u64) {
+    fn check(&mut self, now: Nanos, events: u64) {
         if self.stalled_since.is_none() && now >= self.at.saturating_add(STALL_THRESHOLD) {
             self.stalled_since = events.checked_sub(1);
         }
@@ -516,33 +572,40 @@ impl ProgressTracker {
 }
 
 /// A liveness failure, before it is recorded as a violation.
+#[must_use]
 #[derive(Clone, Debug)]
-pub(crate) struct LivenessFailure {
-    pub(crate) kind: Liveness,
-    pub(crate) message: String,
+pub struct LivenessFailure {
+    /// The kind of progress that is missing.
+    pub kind: Liveness,
+    /// A description for the user.
+    pub message: String,
     /// The sequence number of the event at which the stall was first noticed.
-    pub(crate) since: Option<u64>,
-    pub(crate) nodes: Vec<NodeId>,
-    pub(crate) ops: Vec<OpId>,
+    pub since: Option<u64>,
+    /// The affected nodes.
+    pub nodes: Vec<NodeId>,
+    /// The affected operations.
+    pub ops: Vec<OpId>,
 }
 
 impl LivenessFailure {
-    pub(crate) fn new(kind: Liveness, message: String) -> Self {
+    /// Creates a failure that cites no event, node or operation.
+    pub fn new(kind: Liveness, message: impl Into<String>) -> Self {
+        let message = message.into();
         LivenessFailure { kind, message, since: None, nodes: Vec::new(), ops: Vec::new() }
     }
 
     /// Sets the event at which the stall was first noticed.
-    pub(crate) fn since(self, since: Option<u64>) -> Self {
+    pub fn since(self, since: Option<u64>) -> Self {
         LivenessFailure { since, ..self }
     }
 
     /// Sets the affected nodes.
-    pub(crate) fn with_nodes(self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+    pub fn with_nodes(self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
         LivenessFailure { nodes: nodes.into_iter().collect(), ..self }
     }
 
     /// Sets the affected operation.
-    pub(crate) fn with_op(self, id: impl Into<Option<OpId>>) -> Self {
+    pub fn with_op(self, id: impl Into<Option<OpId>>) -> Self {
         LivenessFailure { ops: id.into().into_iter().collect(), ..self }
     }
 }
@@ -568,15 +631,7 @@ mod tests {
 
     /// Creates a monitor for three connected voters that started at time 0.
     fn three() -> LivenessMonitor {
-        let text = "about = \"a test\"\n[cluster]\nnodes = 3\nclients = 1\n";
-        let scenario =
-            squall_scenario::parse_scenario("test.toml", text, &[]).expect("valid scenario");
-        let mut monitor = LivenessMonitor::new(
-            &crate::plan(&scenario, 1),
-            NodeSet::first_n(3),
-            true,
-            scenario.node.election_timeout(),
-        );
+        let mut monitor = LivenessMonitor::new(NodeSet::first_n(3), 3, 1, Some(3 * SECOND), true);
         (1..=3).for_each(|node| start(&mut monitor, 0, node));
         monitor
     }
@@ -592,8 +647,8 @@ mod tests {
             }
         }
         let voters = monitor.configuration().0;
-        let view = |_| NodeStatus { voters, ..NodeStatus::default() };
-        monitor.due_quorum(END, view).is_some()
+        let status = |_| NodeStatus { voters, ..NodeStatus::default() };
+        monitor.due_quorum(END, status).is_some()
     }
 
     /// Returns `true` if progress is required at [`END`], given continuous requests and one change at 3
@@ -619,7 +674,7 @@ mod tests {
             "a visible fault does not restart the bound"
         );
         let disturbs = |monitor: &mut LivenessMonitor, at| {
-            monitor.undisturbed = false;
+            monitor.tolerates_disruption = false;
             monitor.register_fault(at, true);
         };
         assert!(!is_due_after(disturbs), "without pre-vote, every fault restarts the bound");
@@ -628,12 +683,13 @@ mod tests {
             "the other two nodes form a quorum"
         );
         assert!(!is_due_after(|monitor, at| (2..=3).for_each(|node| start(monitor, at, node))));
-        let heals = |lonely: NodeId| {
+        let heals = |isolated: NodeId| {
             is_due(|monitor, at| {
-                let view = |_| NodeStatus { voters: NodeSet::first_n(3), ..NodeStatus::default() };
+                let status =
+                    |_| NodeStatus { voters: NodeSet::first_n(3), ..NodeStatus::default() };
                 let is_cut =
-                    |from, to| at < 3 * SECOND && (from == lonely || to == lonely || from == 3);
-                monitor.check_links(at, 3, is_cut, view);
+                    |from, to| at < 3 * SECOND && (from == isolated || to == isolated || from == 3);
+                monitor.check_links(at, 3, is_cut, status);
                 true
             })
         };
@@ -675,52 +731,52 @@ mod tests {
             );
             let outcome = Box::new(Outcome::Ok { output: Output::Value(None), path, index: 1 });
             record(&mut monitor, 4 * SECOND, EventKind::Return { id, outcome, node: 1 });
-            monitor.has_answered(END, 3 * SECOND)
+            monitor.find_stall(END, 3 * SECOND).is_none()
         };
         assert!(answered_by(ReadPath::ReadIndex) && answered_by(ReadPath::Log));
         assert!(!answered_by(ReadPath::Local) && !answered_by(ReadPath::Lease));
     }
 
-    fn feed(demand: &mut RequestMonitor, at: Nanos, kind: EventKind) {
-        demand.observe(&Event { seq: 0, at, cause: Event::NO_CAUSE, kind });
+    fn feed(monitor: &mut RequestMonitor, at: Nanos, kind: EventKind) {
+        monitor.observe(&Event { seq: 0, at, cause: Event::NO_CAUSE, kind });
     }
 
-    fn invoke(demand: &mut RequestMonitor, id: OpId, op: Op) {
-        feed(demand, 0, EventKind::Invoke { id, op: Box::new(op) });
+    fn invoke(monitor: &mut RequestMonitor, id: OpId, op: Op) {
+        feed(monitor, 0, EventKind::Invoke { id, op: Box::new(op) });
     }
 
-    fn end(demand: &mut RequestMonitor, at: Nanos, id: OpId, outcome: Outcome) {
-        feed(demand, at, EventKind::Return { id, outcome: Box::new(outcome), node: 1 });
+    fn end(monitor: &mut RequestMonitor, at: Nanos, id: OpId, outcome: Outcome) {
+        feed(monitor, at, EventKind::Return { id, outcome: Box::new(outcome), node: 1 });
     }
 
     /// Simulates one reader and one writer that each send an attempt every `pause` nanoseconds.
     /// Only the reader gets responses.
     fn only_reads(seconds: u64, pause: Nanos) -> RequestMonitor {
-        let mut demand = RequestMonitor::new(3, 2);
+        let mut monitor = RequestMonitor::new(3, 2);
         let (reader, writer) = (OpId { client: 1, number: 1 }, OpId { client: 2, number: 1 });
-        invoke(&mut demand, reader, Op::Get { key: "k".into() });
-        invoke(&mut demand, writer, Op::Delete { key: "k".into() });
+        invoke(&mut monitor, reader, Op::Get { key: "k".into() });
+        invoke(&mut monitor, writer, Op::Delete { key: "k".into() });
         let mut at = 0;
         while at < seconds * SECOND {
             for id in [reader, writer] {
-                feed(&mut demand, at, EventKind::Attempt { id, to: 1, attempt: 1 });
+                feed(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
             }
             let output = Output::Value(None);
-            end(&mut demand, at, reader, Outcome::Ok { output, path: ReadPath::Local, index: 1 });
+            end(&mut monitor, at, reader, Outcome::Ok { output, path: ReadPath::Local, index: 1 });
             at += pause;
         }
-        demand
+        monitor
     }
 
     #[test]
     fn successful_reads_do_not_mask_stalled_writes() {
-        let demand = only_reads(4, SECOND / 10);
+        let monitor = only_reads(4, SECOND / 10);
         assert_eq!(
-            demand.find_stall(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
+            monitor.find_stall(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
             Liveness::NoWrite
         );
         assert_eq!(
-            demand.message(Access::Write),
+            monitor.message(Access::Write),
             "no write has completed since the start of the run"
         );
     }
@@ -728,36 +784,36 @@ mod tests {
     #[test]
     fn infrequent_requests_require_no_response() {
         // Eight attempts in three seconds is below the threshold of four per node.
-        let demand = only_reads(9, 2 * SECOND / 5);
-        assert!(demand.find_stall(9 * SECOND, 3 * SECOND).is_none());
+        let monitor = only_reads(9, 2 * SECOND / 5);
+        assert!(monitor.find_stall(9 * SECOND, 3 * SECOND).is_none());
         // The clients have stopped sending requests.
-        let demand = only_reads(4, SECOND / 10);
-        assert!(demand.find_stall(5 * SECOND, 3 * SECOND).is_none());
+        let monitor = only_reads(4, SECOND / 10);
+        assert!(monitor.find_stall(5 * SECOND, 3 * SECOND).is_none());
         // The clients have been sending requests for less than the bound.
-        assert!(demand.find_stall(4 * SECOND, 5 * SECOND).is_none());
+        assert!(monitor.find_stall(4 * SECOND, 5 * SECOND).is_none());
         // The requests resumed after a gap, less than one bound ago.
-        let mut demand = only_reads(1, SECOND / 10);
+        let mut monitor = only_reads(1, SECOND / 10);
         for at in (6 * SECOND..8 * SECOND).step_by(100_000_000) {
             let id = OpId { client: 2, number: 1 };
-            feed(&mut demand, at, EventKind::Attempt { id, to: 1, attempt: 2 });
+            feed(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 2 });
         }
-        assert!(demand.find_stall(8 * SECOND, 3 * SECOND).is_none());
+        assert!(monitor.find_stall(8 * SECOND, 3 * SECOND).is_none());
     }
 
     #[test]
     fn permanent_refusal_counts_as_response() {
         let writer = OpId { client: 2, number: 1 };
-        let mut demand = only_reads(4, SECOND / 10);
-        end(&mut demand, 3 * SECOND, writer, Outcome::Unknown("timeout".into()));
+        let mut monitor = only_reads(4, SECOND / 10);
+        end(&mut monitor, 3 * SECOND, writer, Outcome::Unknown("timeout".into()));
         assert_eq!(
-            demand.find_stall(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
+            monitor.find_stall(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
             Liveness::NoWrite
         );
-        let message = demand.message(Access::Write);
+        let message = monitor.message(Access::Write);
         assert!(message.ends_with("(last failure: operation c2.1, timeout)"), "{message}");
-        end(&mut demand, 3 * SECOND, writer, Outcome::Failed(Refusal::TooLarge.name().into()));
-        assert!(demand.find_stall(4 * SECOND, 3 * SECOND).is_none());
-        assert_eq!(demand.message(Access::Write), "no write has completed since 3.000s");
+        end(&mut monitor, 3 * SECOND, writer, Outcome::Failed(Refusal::TooLarge.name().into()));
+        assert!(monitor.find_stall(4 * SECOND, 3 * SECOND).is_none());
+        assert_eq!(monitor.message(Access::Write), "no write has completed since 3.000s");
     }
 
     #[test]
