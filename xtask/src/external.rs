@@ -95,7 +95,7 @@ pub(crate) fn etcd(sh: &Shell) -> Result<()> {
     cmd!(sh, "{squall} corpus verify --dir {root}/traces/known-bugs/etcd").run()?;
     let sweep = |sut: &str| -> Result<Cmd<'_>> {
         let out = repo::scratch(sh, "etcd")?;
-        Ok(cmd!(sh, "{squall} sweep --seeds 0..2 --sut {sut} --no-require --out {out}"))
+        Ok(cmd!(sh, "{squall} sweep --seeds 0..2 --sut {sut} --no-require-coverage --out {out}"))
     };
     sweep("exec:./etcdraft")?.args(["membership", "chaos", "crashes"]).run()?;
     let (code, output) = repo::verdict(sweep("exec:./etcdraft -no-sync")?.arg("crashes"))?;

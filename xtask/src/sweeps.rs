@@ -24,14 +24,14 @@ pub(crate) fn soak(sh: &Shell, seeds: u64) -> Result<()> {
     let (squall, scenarios) = (repo::squall(sh)?, repo::passing_scenarios(sh)?);
     let (out, seeds) = (repo::scratch(sh, "soak")?, format!("0..{seeds}"));
     let sweep = cmd!(sh, "{squall} sweep {scenarios...} --seeds {seeds} --out {out}");
-    Ok(sweep.args(["--max-fail=0", "--no-require"]).run()?)
+    Ok(sweep.args(["--max-fail=0", "--no-require-coverage"]).run()?)
 }
 
 pub(crate) fn crash_test(sh: &Shell, seeds: u64) -> Result<()> {
     let squall = repo::squall(sh)?;
     for seed in (0..seeds).map(|seed| seed.to_string()) {
         let test = cmd!(sh, "{squall} crash-test crash-points --quiet --seed {seed}");
-        test.args(["--operations=24", "--outcomes=8", "--pairs=500"]).run()?;
+        test.args(["--operations=24", "--disk-states=8", "--pairs=500"]).run()?;
     }
     Ok(())
 }
@@ -40,7 +40,7 @@ pub(crate) fn detection(sh: &Shell, record: bool) -> Result<()> {
     let squall = repo::squall(sh)?;
     let mode = if record { "--json" } else { "--against" };
     let baseline = "crates/systems/bugs/detection.json";
-    Ok(cmd!(sh, "{squall} bench-detection --both --bases 20 {mode} {baseline}").run()?)
+    Ok(cmd!(sh, "{squall} bench-detection --both --trials 20 {mode} {baseline}").run()?)
 }
 
 /// Compares runs in one long-lived release process with a fresh process and a debug build.
@@ -109,7 +109,7 @@ pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()>
             let range = format!("{start}..{}", seeds.min(start + SEEDS_PER_SWEEP));
             let out = repo::scratch(sh, &format!("adapters/{}/{range}", library(sut)))?;
             let mut sweep = cmd!(sh, "{binary} sweep {scenarios...} --sut {sut} --seeds {range}");
-            sweep = sweep.args(["--no-require", "--max-fail=0", "--out"]).arg(out);
+            sweep = sweep.args(["--no-require-coverage", "--max-fail=0", "--out"]).arg(out);
             if library(sut) == "raft-consensus" {
                 // Almost every run fails, and some resend entries for millions of events.
                 sweep = sweep.arg("--set=limits.stop-on-violation=true");

@@ -30,7 +30,7 @@ use crate::invariants::commit_quorum::CommitQuorum;
 use crate::invariants::config_safety::ConfigSafety;
 use crate::invariants::durability::Durability;
 use crate::invariants::election_safety::ElectionSafety;
-use crate::invariants::event_order::NoteOrder;
+use crate::invariants::event_order::EventOrder;
 use crate::invariants::leader_completeness::LeaderCompleteness;
 use crate::invariants::log_kept::LogKept;
 use crate::invariants::log_matching::LogMatching;
@@ -81,7 +81,7 @@ pub struct Checker {
     commit_monotonic: CommitMonotonic,
     vote_kept: VoteKept,
     durability: Durability,
-    note_order: NoteOrder,
+    note_order: EventOrder,
     sut: HaltCheck,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
@@ -135,7 +135,7 @@ impl Checker {
                 self.sut.halted(seq, *node, *reason, detail, &mut self.findings);
             }
             EventKind::DiskFault { node, what, .. } => {
-                if *what == DiskFault::KeptOut {
+                if *what == DiskFault::Quarantined {
                     self.replicas[*node].stop();
                 }
                 if what.destroys_durable_data() {

@@ -265,7 +265,7 @@ impl CoverageTracker {
                 (node.commit, node.last) = (commit, first_index.saturating_sub(1));
                 counts.hit_if(snapshot_index > 0, CoveragePoint::RestartFromSnapshot);
             }
-            RaftEvent::TailCut { .. } => counts.hit(CoveragePoint::TornTailCut),
+            RaftEvent::TornTail { .. } => counts.hit(CoveragePoint::TornTailDiscarded),
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 let conf = Configuration { index, voters, outgoing, learners };
                 on_configuration(id, conf, nodes, cluster, counts);
@@ -298,10 +298,10 @@ impl CoverageTracker {
             }
             EventKind::Return { outcome, .. } => {
                 let remembered = matches!(**outcome, Outcome::Ok { path: ReadPath::Session, .. });
-                counts.hit_if(remembered, CoveragePoint::RetryRemembered);
+                counts.hit_if(remembered, CoveragePoint::RetryDeduplicated);
             }
             EventKind::Drop { message, kind, why, .. } => {
-                counts.hit_if(*why == DropReason::Corrupt, CoveragePoint::CorruptMessageRefused);
+                counts.hit_if(*why == DropReason::Corrupt, CoveragePoint::CorruptMessageDiscarded);
                 counts.hit_if(*why == DropReason::Queue, CoveragePoint::MailboxFull);
                 if *kind == MessageKind::Snapshot {
                     nodes[message.from].sent.remove(message.to);
@@ -309,8 +309,8 @@ impl CoverageTracker {
                 }
             }
             EventKind::Duplicate { kind, .. } => {
-                counts.hit_if(*kind == MessageKind::Snapshot, CoveragePoint::SnapshotDoubled);
-                counts.hit_if(*kind == MessageKind::Propose, CoveragePoint::ForwardDoubled);
+                counts.hit_if(*kind == MessageKind::Snapshot, CoveragePoint::SnapshotDuplicated);
+                counts.hit_if(*kind == MessageKind::Propose, CoveragePoint::ForwardDuplicated);
             }
             EventKind::Start { node, incarnation } => {
                 on_start(*node, *incarnation, &mut nodes[*node], cluster);
@@ -580,7 +580,7 @@ fn on_disk_op(
 
 fn on_halt(reason: HaltReason, counts: &mut HitCounts) {
     counts.hit_if(reason == HaltReason::DiskFailed, CoveragePoint::HaltedByDisk);
-    counts.hit_if(reason == HaltReason::Corrupt, CoveragePoint::DamageFound);
+    counts.hit_if(reason == HaltReason::Corrupt, CoveragePoint::CorruptionDetected);
 }
 
 /// Records a client's new operation.

@@ -139,7 +139,7 @@ pub(crate) fn samples() -> Vec<RaftEvent> {
             snapshot_index: 0,
             snapshot_digest: 0,
         },
-        RaftEvent::TailCut { bytes: 1 },
+        RaftEvent::TornTail { bytes: 1 },
         RaftEvent::Role { role: Role::Leader, term: 2, leader: 1 },
         RaftEvent::Vote { term: 2, candidate: 1 },
         RaftEvent::Append { index: 2, term: 1, kind, digest: 1 },
@@ -277,15 +277,15 @@ mod tests {
         assert!(notes.eq(fed.iter().map(|(name, _)| name)), "{fed:?}");
         let of =
             |name| &fed.iter().find(|(known, _)| *known == name).expect("the event kind exists").1;
-        assert_eq!(of("raft.vote"), &["term-monotonic", "vote-kept"]);
+        assert_eq!(of("raft.vote"), &["term-monotonic", "vote-persistence"]);
         assert!(of("raft.persisted").contains(&"commit-quorum"));
-        assert!(of("raft.tail-cut").is_empty());
+        assert!(of("raft.torn-tail").is_empty());
     }
 
     #[test]
     fn prerequisites_are_described() {
         let of_log_kept = "an appended entry and a report of persisted state and a node restart";
-        assert_eq!(prerequisites("log-kept").as_deref(), Some(of_log_kept));
+        assert_eq!(prerequisites("log-persistence").as_deref(), Some(of_log_kept));
         assert_eq!(prerequisites("taste"), None);
         let nothing = ExercisedChecks::default();
         assert!(nothing.is_vacuous());
@@ -313,7 +313,7 @@ mod tests {
         assert_eq!(fed(seen), ["sut"]);
         assert!(seen.is_vacuous());
         seen.observe(&start());
-        assert!(!seen.was_exercised("log-kept"), "no entry was appended");
+        assert!(!seen.was_exercised("log-persistence"), "no entry was appended");
         let note = |note| event(EventKind::Note { node: 3, note });
         seen.observe(&note(RaftEvent::Role { role: Role::Leader, term: 1, leader: 3 }));
         assert!(seen.was_exercised("election-safety") && seen.was_exercised("term-monotonic"));
@@ -352,9 +352,9 @@ mod tests {
         assert!(!seen.was_exercised("exactly-once"), "no request was retried");
         seen.observe(&event(EventKind::Attempt { id, to: 1, attempt: 2 }));
         assert!(seen.was_exercised("exactly-once"));
-        seen.observe(&event(EventKind::AdminFailed { id, error: "gave up".into() }));
-        assert!(!seen.was_exercised("admin-answers"));
+        seen.observe(&event(EventKind::AdminFailed { id, error: "timeout".into() }));
+        assert!(!seen.was_exercised("admin-responses"));
         seen.observe(&event(EventKind::AdminDone { id }));
-        assert!(seen.was_exercised("admin-answers"));
+        assert!(seen.was_exercised("admin-responses"));
     }
 }

@@ -163,7 +163,7 @@ impl LivenessMonitor {
             EventKind::Crash { node, .. }
             | EventKind::Halt { node, .. }
             | EventKind::Panic { node, .. }
-            | EventKind::DiskFault { node, what: DiskFault::KeptOut, .. } => {
+            | EventKind::DiskFault { node, what: DiskFault::Quarantined, .. } => {
                 self.up_since[*node as usize] = NEVER;
             }
             EventKind::Note { note: RaftEvent::Conf { index, voters, outgoing, .. }, .. }

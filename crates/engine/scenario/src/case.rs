@@ -5,7 +5,7 @@
 //! failing run is saved, its random faults are replaced by an explicit list.
 //!
 //! ```toml
-//! squall-case = "1.0"
+//! squall-case = "1.1"
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", sig = "linearizable/stale-read" }
 //! seed = 3
@@ -33,7 +33,7 @@ use crate::scenario::Scenario;
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
-pub const CASE_VERSION: &str = "1.0";
+pub const CASE_VERSION: &str = "1.1";
 
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Case {
         // Shrinking can leave a fault that starts just as the fault phase ends. The parser rejects
         // such a fault unless it is optional.
         let readable = |fault: &ScriptedFault| {
-            let optional = fault.optional || fault.at >= scenario.limits.storm;
+            let optional = fault.optional || fault.at >= scenario.limits.duration;
             ScriptedFault { optional, ..fault.clone() }
         };
         let scenario = Scenario {

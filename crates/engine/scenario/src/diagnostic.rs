@@ -147,7 +147,7 @@ pub const CODES: &[(&str, &str)] = &[
     (
         "S041",
         "The case format version is not supported.\n`squall-case` gives the version of the \
-             file format, not of Squall. The current version is \"1.0\".",
+             file format, not of Squall. The current version is \"1.1\".",
     ),
     (
         "S042",

@@ -112,7 +112,7 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
 
 /// Parses a signature pattern: `check/kind` or `check/*`.
 pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
-    let text = reader.text(node)?;
+    let text = crate::aliases::name(&reader.text(node)?);
     let word = |word: &str| {
         !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };

@@ -34,6 +34,7 @@
 //! assert_eq!(scenario.faults[0].at, 1_000_000_000);
 //! ```
 
+pub mod aliases;
 pub mod case;
 pub mod diagnostic;
 pub mod expect;

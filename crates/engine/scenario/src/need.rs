@@ -181,7 +181,7 @@ mod tests {
         let links = |own: &str| {
             format!("[[swarm]]\nlinks = {{ every = \"1s\", for = [\"1s\", \"2s\"], {own} }}")
         };
-        let damage = CoveragePoint::CorruptMessageRefused;
+        let damage = CoveragePoint::CorruptMessageDiscarded;
         assert!(unmet(damage, "").is_some_and(|need| need.contains("damage")));
         assert!(unmet(damage, &links("loss = 0.1")).is_some());
         assert_eq!(unmet(damage, &links("corrupt = 0.1")), None);

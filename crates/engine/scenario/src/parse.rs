@@ -147,7 +147,7 @@ fn parse_tree(text: &str) -> Result<Node, Box<Diagnostic>> {
 }
 
 fn parse_tree_of(text: &str, origin: Origin) -> Result<Node, Box<Diagnostic>> {
-    if text.trim_start().starts_with('{') {
+    let mut root = if text.trim_start().starts_with('{') {
         json::parse(text, origin).map_err(|error| {
             let message = format!("invalid JSON: {}", error.message);
             Box::new(problem("S004", message, error.at..error.at + 1))
@@ -158,7 +158,9 @@ fn parse_tree_of(text: &str, origin: Origin) -> Result<Node, Box<Diagnostic>> {
             let message = format!("invalid TOML: {}", error.message());
             Box::new(problem("S003", message, span))
         })
-    }
+    }?;
+    root.rename_old_keys("");
+    Ok(root)
 }
 
 /// Returns a file name without its directory and its last extension.
@@ -190,8 +192,7 @@ impl Scenario {
     /// [`crate::parse_scenario`] reads back unchanged.
     #[must_use]
     pub fn to_document(&self) -> Value {
-        let situations: Vec<&str> =
-            self.required_coverage.iter().map(|known| known.name()).collect();
+        let coverage: Vec<&str> = self.required_coverage.iter().map(|known| known.name()).collect();
         let mut fields = json!({
             "name": self.name,
             "about": self.description,
@@ -205,7 +206,7 @@ impl Scenario {
             "budget": self.budget.document(),
             "swarm": self.swarm.iter().map(swarm_document).collect::<Vec<_>>(),
             "fault": self.faults.iter().map(fault_document).collect::<Vec<_>>(),
-            "require": { "situations": situations },
+            "require": { "coverage": coverage },
             "limits": self.limits.document(),
             "expect": expect_document(&self.expect, self.recovery),
         });
@@ -218,11 +219,11 @@ impl Scenario {
         if !self.draws.is_empty() {
             fields["draw"] = draw::document(&self.draws);
         }
-        if !self.excuse.is_empty() {
-            fields["excuse"] = json!(self.excuse);
+        if !self.exempt.is_empty() {
+            fields["exempt"] = json!(self.exempt);
         }
-        if let Some(flaw) = &self.flaw {
-            fields["flaw"] = flaw.as_str().into();
+        if let Some(injected_bug) = &self.injected_bug {
+            fields["inject-bug"] = injected_bug.as_str().into();
         }
         if let Some(sut) = &self.sut {
             fields["sut"] = sut.as_str().into();

@@ -75,7 +75,7 @@ impl Plan {
         TraceHeader {
             name: self.scenario.name.clone(),
             scenario: self.scenario.to_document(),
-            injected_bug: self.scenario.flaw.clone(),
+            injected_bug: self.scenario.injected_bug.clone(),
             nodes: cluster.total_nodes(),
             clients: cluster.clients,
             seed: self.seed,

@@ -27,7 +27,7 @@ pub struct Scenario {
     /// The behavior profile of the reference node.
     pub profile: Profile,
     /// The id of the bug to inject into the system under test, if any. The system validates the id.
-    pub flaw: Option<String>,
+    pub injected_bug: Option<String>,
     /// The name of the system under test. `None` selects the default system.
     pub sut: Option<String>,
     /// The numbers of nodes and clients.
@@ -61,7 +61,7 @@ pub struct Scenario {
     /// Bounds on recovery times across a sweep.
     pub recovery: RecoveryBounds,
     /// The checks that a sweep need not exercise, mapped to the reason for each exemption.
-    pub excuse: BTreeMap<String, String>,
+    pub exempt: BTreeMap<String, String>,
 }
 
 squall_system::named! {
@@ -127,7 +127,7 @@ section! {
     pub struct Limits {
         /// The length of the fault phase, during which clients run the workload and faults are
         /// injected.
-        pub storm: Nanos = 8 * SECOND, OptionKind::Duration(MILLI);
+        pub duration: Nanos = 8 * SECOND, OptionKind::Duration(MILLI);
         /// The time that the cluster has, after healing, to elect a leader, commit its log and
         /// converge.
         pub settle: Nanos = 10 * SECOND, OptionKind::Duration(MILLI);

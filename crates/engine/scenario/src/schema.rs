@@ -55,7 +55,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
             ),
             ("profile", described(one_of(&["correct", "raftexample"]), PROFILE)),
             (
-                "flaw",
+                "inject-bug",
                 described(
                     text(),
                     "The id of a bug to inject into the system under test. See `squall list \
@@ -94,7 +94,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
             ("require", require()),
             ("limits", Limits::schema()),
             ("expect", expect_schema()),
-            ("excuse", excuse()),
+            ("exempt", exempt()),
         ],
     );
     top["$schema"] = "http://json-schema.org/draft-07/schema#".into();
@@ -139,14 +139,14 @@ fn draw() -> Value {
 
 fn require() -> Value {
     let names: Vec<&str> = CoveragePoint::ALL.iter().map(|point| point.name()).collect();
-    let situations = list(
+    let coverage = list(
         one_of(&names),
         "The coverage points that a sweep must reach. See `squall list coverage`.",
     );
-    table(&[], [("situations", situations)])
+    table(&[], [("coverage", coverage)])
 }
 
-fn excuse() -> Value {
+fn exempt() -> Value {
     json!({
         "type": "object",
         "additionalProperties": { "type": "string", "minLength": 1 },
@@ -191,7 +191,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
     );
     let version = json!({ "type": "string", "pattern": "^1\\.[0-9]+$" });
     let own = [
-        ("squall-case", described(version, "The version of the case format: \"1.0\".")),
+        ("squall-case", described(version, "The version of the case format: \"1.1\".")),
         (
             "title",
             described(text(), "A one-sentence summary of the behavior that the case demonstrates."),

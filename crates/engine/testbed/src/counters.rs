@@ -35,7 +35,7 @@ counters! {
     /// The number of unsynced bytes lost in power failures.
     lost_bytes = "lost-bytes",
     /// The number of file creations, renames and removals undone by power failures.
-    lost_names = "lost-names",
+    lost_names = "lost-dir-entries",
     /// The number of operations delayed by a disk stall.
     disk_stalls = "disk-stall",
     /// The number of `slow` disk faults that took effect.
@@ -61,9 +61,9 @@ counters! {
     /// The number of disks restored from a backup or from another node.
     disks_restored = "disk-restore",
     /// The number of nodes kept down because they had silently lost data.
-    kept_out = "disk-kept-out",
+    quarantined = "disk-quarantined",
     /// The number of torn log tails truncated during recovery.
-    tails_cut = "tails-cut",
+    torn_tails = "torn-tails",
     /// The number of times a node exited by itself.
     halts = "halts",
     /// The number of messages sent between nodes.
@@ -90,7 +90,7 @@ counters! {
     /// The number of planned faults that had no effect.
     missed = "faults-missed",
     /// The number of planned faults skipped because the system under test doesn't support them.
-    outside = "faults-outside-contract",
+    outside = "faults-unsupported",
     /// The number of snapshots that nodes took of their own state.
     snapshots_taken = "snapshots-taken",
     /// The number of snapshots sent to peers.
@@ -114,10 +114,10 @@ counters! {
     /// The number of attempts after an operation's first.
     retries = "retries",
     /// The number of responses served from the session table's cache.
-    session_answers = "session-answers",
+    session_responses = "session-responses",
     /// The number of liveness checks at which a quorum had been available long enough to require
     /// progress.
-    demands = "demands",
+    demands = "liveness-checks",
     /// The number of membership changes and leadership transfers that the nemesis saw complete.
     admin_done = "admin-done",
 }
@@ -154,7 +154,7 @@ impl Counters {
             EventKind::Return { outcome, .. } => match **outcome {
                 Outcome::Ok { path, .. } => {
                     self.ok += 1;
-                    self.session_answers += u64::from(path == ReadPath::Session);
+                    self.session_responses += u64::from(path == ReadPath::Session);
                 }
                 Outcome::Failed(_) => self.failed += 1,
                 Outcome::Unknown(_) => self.unknown += 1,
@@ -178,7 +178,7 @@ impl Counters {
             DiskFault::Misdirect => &mut self.disk_misdirected,
             DiskFault::Wipe => &mut self.disks_wiped,
             DiskFault::Restore => &mut self.disks_restored,
-            DiskFault::KeptOut => &mut self.kept_out,
+            DiskFault::Quarantined => &mut self.quarantined,
         };
         *counter += 1;
     }
@@ -186,7 +186,7 @@ impl Counters {
     fn note(&mut self, note: &RaftEvent) {
         match note {
             RaftEvent::Role { role: Role::Leader, .. } => self.elections += 1,
-            RaftEvent::TailCut { .. } => self.tails_cut += 1,
+            RaftEvent::TornTail { .. } => self.torn_tails += 1,
             RaftEvent::SnapshotTaken { .. } => self.snapshots_taken += 1,
             RaftEvent::SnapshotSent { .. } => self.snapshots_sent += 1,
             RaftEvent::SnapshotInstalled { .. } => self.snapshots_installed += 1,

@@ -148,7 +148,7 @@ pub fn script(plan: &Plan, operations: usize, run: &mut RunFn<'_>) -> Result<Pla
     if let Some(signature) = report.verdict.signature() {
         return Err(ScriptError::AlreadyFails(signature));
     }
-    short.scenario.limits.storm = ends + MARGIN;
+    short.scenario.limits.duration = ends + MARGIN;
     short.scenario.faults.retain(|fault| fault.at < ends + MARGIN);
     Ok(crate::plan(&short.scenario, short.seed))
 }

@@ -47,7 +47,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
         scenario.faults.iter().flat_map(expand_repetitions).collect();
     let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
     for (kind, swarm) in scenario.swarm.iter().enumerate() {
-        let sampled = sample_swarm(swarm, kind as u64, &rng, scenario.limits.storm);
+        let sampled = sample_swarm(swarm, kind as u64, &rng, scenario.limits.duration);
         let name = scenario.knob_name(kind);
         knobs.push((name.clone(), u64::from(sampled.is_some())));
         if let Some((values, occurrences)) = sampled {

@@ -420,7 +420,7 @@ impl<'a, S: System> Simulator<'a, S> {
         let unhealed = all.difference(self.world.phases.healed);
         if !unhealed.is_empty() {
             let detail = Box::new(FaultDetail::for_nodes("", unhealed));
-            let kind = EventKind::FaultStart { fault: UNHEALED, name: "broken".into(), detail };
+            let kind = EventKind::FaultStart { fault: UNHEALED, name: "unhealed".into(), detail };
             self.world.record(Event::NO_CAUSE, kind);
         }
         self.world.network_mut().heal(UNHEALED);

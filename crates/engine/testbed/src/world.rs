@@ -89,7 +89,7 @@ impl<'a, M> World<'a, M> {
             effective_plan,
             queue: EventQueue::default(),
             recorder: Recorder::new(members, contract.files, monitor, observer),
-            phases: PhaseState::new(plan.scenario.limits.storm),
+            phases: PhaseState::new(plan.scenario.limits.duration),
             transport: Transport::new(&plan.scenario, contract.link, &rng),
             steps: Steps::default(),
             chosen_loss: ChosenLoss::default(),

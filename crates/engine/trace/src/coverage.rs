@@ -104,7 +104,7 @@ coverage_points! {
         "A leader sends a snapshot because it has compacted entries that a follower needs.";
     SnapshotLost = "snapshot-lost", [Voters(2), Snapshots, AnyFault],
         "The network drops a snapshot message.";
-    SnapshotDoubled = "snapshot-doubled", [Voters(2), Snapshots, Net],
+    SnapshotDuplicated = "snapshot-duplicated", [Voters(2), Snapshots, Net],
         "The network duplicates a snapshot message.";
     SnapshotInstalled = "snapshot-installed", [Voters(2), Snapshots, AnyFault],
         "A node replaces its log and state with a snapshot from the leader.";
@@ -133,7 +133,7 @@ coverage_points! {
         "A power failure tears a write, so that only some of its sectors survive.";
     UnsyncedLost = "unsynced-lost", [Power],
         "A power failure loses data that was written but not synced.";
-    TornTailCut = "torn-tail-cut", [Power],
+    TornTailDiscarded = "torn-tail-discarded", [Power],
         "Recovery discards a torn record at the end of the write-ahead log.";
     CrashInSync = "crash-in-sync", [Crash],
         "A node crashes during an fsync.";
@@ -141,7 +141,7 @@ coverage_points! {
         "A node crashes after a rename but before the rename is durable.";
     HaltedByDisk = "halted-by-disk", [Disk],
         "A node halts because of a disk error.";
-    DamageFound = "damage-found", [Disk],
+    CorruptionDetected = "corruption-detected", [Disk],
         "A node refuses to start because its files are corrupt.";
     DiskFull = "disk-full", [Disk],
         "A write fails because the disk is full.";
@@ -157,9 +157,9 @@ coverage_points! {
         "A leader serves a read under its lease.";
     LeaseRefused = "lease-refused", [LeaseReads],
         "A leader receives a lease read while it has no valid lease.";
-    RetryRemembered = "retry-remembered", [Sessions],
+    RetryDeduplicated = "retry-deduplicated", [Sessions],
         "A retry is answered from the session table because an earlier attempt took effect.";
-    ForwardDoubled = "forward-doubled", [Voters(2), Net],
+    ForwardDuplicated = "forward-duplicated", [Voters(2), Net],
         "The network duplicates a request that a follower forwarded to the leader.";
     ProposalAtDeposedLeader = "proposal-at-deposed-leader", [Voters(2), AnyFault],
         "A stale leader accepts a proposal after a leader was elected in a later term.";
@@ -191,7 +191,7 @@ coverage_points! {
         "A leadership transfer ends without the target becoming leader.";
 
     // Network, processes and clocks.
-    CorruptMessageRefused = "corrupt-message-refused", [Corruption],
+    CorruptMessageDiscarded = "corrupt-message-discarded", [Corruption],
         "A corrupted message fails its checksum and is discarded.";
     MailboxFull = "mailbox-full", [AnyFault],
         "A message is dropped because the receiver's mailbox is full.";

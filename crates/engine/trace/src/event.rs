@@ -278,7 +278,7 @@ events! {
             name: Phase = Name,
         },
         /// The final durability check recovers a node's state from its disk.
-        DiskContents "disk.autopsy" {
+        DiskContents "disk.final-state" {
             /// The node that owns the disk.
             node: NodeId = Node,
             /// The recovered state.
@@ -338,11 +338,11 @@ squall_system::named! {
     /// A phase of a run. The variants are listed in chronological order.
     pub enum Phase {
         /// The fault phase: clients run the workload while the nemesis injects faults.
-        Faults = "storm",
+        Faults = "faults",
         /// All remaining faults are healed.
         Heal = "heal",
         /// All processes are restarted because the cluster did not recover by itself.
-        RestartAll = "start-all-over",
+        RestartAll = "restart-all",
         /// The cluster must elect a leader, commit an entry and converge.
         Settle = "settle",
         /// Clients read every key.
@@ -351,7 +351,7 @@ squall_system::named! {
         FinalWrites = "final-writes",
         /// The final durability check: power is cut, and each node's state is recovered from its
         /// disk.
-        DurabilityCheck = "autopsy",
+        DurabilityCheck = "durability-check",
         /// The run has finished. This phase never appears in an event.
         Finished = "over",
     }

@@ -8,7 +8,7 @@ use crate::hash::format_hash;
 
 /// The trace format version that this build writes, as `major.minor`. It reads any trace with the
 /// same major version.
-pub const TRACE_VERSION: &str = "2.0";
+pub const TRACE_VERSION: &str = "3.0";
 
 /// Identifies the binary that wrote a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -108,8 +108,8 @@ impl TraceHeader {
         let overrides: Vec<Value> =
             self.overrides.iter().map(|(key, value)| Value::from(vec![&**key, &**value])).collect();
         line.key("overrides").push_str(&Value::Array(overrides).to_string());
-        if let Some(flaw) = &self.injected_bug {
-            line.text("flaw", flaw);
+        if let Some(injected_bug) = &self.injected_bug {
+            line.text("inject-bug", injected_bug);
         }
     }
 
@@ -152,8 +152,8 @@ impl TraceHeader {
             name: line.text("name")?.into(),
             scenario: line.require("scenario")?.clone(),
             injected_bug: line
-                .get("flaw")
-                .map(|_| line.text("flaw").map(Into::into))
+                .get("inject-bug")
+                .map(|_| line.text("inject-bug").map(Into::into))
                 .transpose()?,
             nodes: cluster.list("nodes")?.len() as u64,
             clients: cluster.list("clients")?.len() as u64,
@@ -195,7 +195,7 @@ fn run_id_of(inputs: &str) -> String {
 fn verify_run_id(line: JsonFields<'_>) -> Result<(), String> {
     let mut text = String::new();
     let mut inputs = ObjectWriter::open(&mut text);
-    for key in ["name", "scenario", "seed", "plan", "overrides", "flaw"] {
+    for key in ["name", "scenario", "seed", "plan", "overrides", "inject-bug"] {
         if let Some(value) = line.get(key) {
             inputs.key(key).push_str(&value.to_string());
         }

@@ -370,6 +370,11 @@ fn version(line: JsonFields<'_>) -> Result<bool, String> {
     let ours = parts(TRACE_VERSION).expect("`TRACE_VERSION` has the form `major.minor`");
     match parts(found) {
         Some((major, minor)) if major == ours.0 => Ok(minor > ours.1),
+        Some((major, _)) if major < ours.0 => Err(format!(
+            "unsupported trace version {found}; this build reads version {}.x. To record it \
+             again, use `squall run` with the scenario and seed from its first line",
+            ours.0
+        )),
         Some(_) => {
             Err(format!("unsupported trace version {found}; this build reads version {}.x", ours.0))
         }
@@ -416,7 +421,7 @@ mod tests {
             json!({ "partition": { "at": "1s", "for": "800ms", "groups": [["n1"], ["n2"]] } });
         TraceHeader {
             name: "test".into(),
-            scenario: json!({ "about": "a scenario for the reader tests", "flaw": "skip-sync" }),
+            scenario: json!({ "about": "a scenario for the reader tests", "inject-bug": "skip-sync" }),
             injected_bug: Some("skip-sync".into()),
             nodes: 3,
             clients: 2,
@@ -509,7 +514,7 @@ mod tests {
         assert_eq!(recording.footer, Some(footer(&events)));
         let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
-        assert!(text.starts_with(r#"{"squall":"trace","v":"2.0","run":""#));
+        assert!(text.starts_with(r#"{"squall":"trace","v":"3.0","run":""#));
     }
 
     #[test]
@@ -590,10 +595,11 @@ mod tests {
     #[test]
     fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
-        let other = change(&bytes, r#""v":"2.0""#, r#""v":"1.0""#);
+        let other = change(&bytes, r#""v":"3.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 1.0; this build reads version 2.x"
+            "line 1: unsupported trace version 2.0; this build reads version 3.x. To record it \
+             again, use `squall run` with the scenario and seed from its first line"
         );
         let cases: [(&[u8], &str); 7] = [
             (b"", "the file is empty"),
@@ -614,7 +620,7 @@ mod tests {
 
     #[test]
     fn newer_minor_version_may_add_fields_and_kinds() {
-        let newer = change(&written(&ticks(3)), r#""v":"2.0""#, r#""v":"2.9""#);
+        let newer = change(&written(&ticks(3)), r#""v":"3.0""#, r#""v":"3.9""#);
         let newer = change(&newer, r#""timer":"tick""#, r#""timer":"tick","after":7"#);
         assert_eq!(problems(&newer), (vec![], 3), "an unknown field");
         let newer = change(&newer, "timer.fire", "timer.stop");

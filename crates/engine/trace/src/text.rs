@@ -185,7 +185,7 @@ fn raft_event(event: &RaftEvent) -> String {
             vote_text(vote),
             snapshot_text(snapshot_index),
         ),
-        RaftEvent::TailCut { bytes } => format!("discards a torn log tail{}", size_suffix(bytes)),
+        RaftEvent::TornTail { bytes } => format!("discards a torn log tail{}", size_suffix(bytes)),
         // Fault triggers match on role names, so each of these mentions exactly one role.
         RaftEvent::Role { role: Role::Leader, term, .. } => format!("is leader in term {term}"),
         RaftEvent::Role { role, term, leader: 0 } => format!("is {} in term {term}", role.name()),

@@ -161,7 +161,7 @@ fn header() -> Value {
             "changes",
             "The scenario keys that were overridden on the command line, as [key, value] pairs.",
         ),
-        field("flaw", "text?", "The name of the bug that was injected into the nodes."),
+        field("inject-bug", "text?", "The name of the bug that was injected into the nodes."),
         field("system", "system", "The system under test."),
         field("build", "build", "The build that wrote the trace."),
         field("cluster", "cluster", "The nodes and clients in the run."),

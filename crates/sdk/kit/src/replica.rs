@@ -115,7 +115,10 @@ impl Replica {
     ) -> Result<(Replica, Option<DurableState>), Halt> {
         let (wal, recovered) = Wal::open(effects)?;
         if recovered.is_none() && boot.has_prior_state {
-            let detail = "the disk is empty, and this node has made promises".to_owned();
+            let detail =
+                "the data directory is empty, but this node has run before and may have lost \
+                 its vote or log"
+                    .to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
         let DurableState { term, vote, snapshot, log, .. } = recovered.clone().unwrap_or_default();
@@ -373,7 +376,7 @@ impl Replica {
     /// Resolves the pending administrative requests after a change of role, term or leader.
     fn resolve_admin_requests<M>(&mut self, now: RaftState, effects: &Effects<M>) {
         if let Some((_, request)) = self.admin.change.take() {
-            effects.reply(request, Reply::Unknown("the node no longer leads"));
+            effects.reply(request, Reply::Unknown("the node is no longer the leader"));
         }
         if let Some((to, term, _)) = self.admin.transfer
             && now.term > term
@@ -415,7 +418,7 @@ impl Replica {
 
     fn abandon_requests<M>(&mut self, effects: &Effects<M>) {
         for (_, request) in std::mem::take(&mut self.waiting).into_values() {
-            effects.reply(request, Reply::Unknown("the node no longer leads"));
+            effects.reply(request, Reply::Unknown("the node is no longer the leader"));
         }
         for request in std::mem::take(&mut self.reads).into_keys() {
             effects.reply(request, Reply::Failed(Refusal::Dropped));
@@ -432,7 +435,7 @@ impl Replica {
         let first = std::mem::replace(&mut self.applied, index) + 1;
         for index in first..=index {
             let Some(entry) = self.get(index).cloned() else {
-                let detail = format!("entry {index} is committed, and the log ends before it");
+                let detail = format!("entry {index} is committed but is not in the log");
                 return effects.halt(Halt::library(&detail));
             };
             let command = Command::decode(&entry.data).filter(|_| entry.kind == EntryKind::Command);
@@ -450,7 +453,8 @@ impl Replica {
                     self.on_change_committed(index, request)
                 }
                 (Some((_, request)), _) => {
-                    effects.reply(request, Reply::Unknown("another entry took its place"));
+                    effects
+                        .reply(request, Reply::Unknown("another entry was committed at its index"));
                 }
                 _ => {}
             }
@@ -609,7 +613,7 @@ fn done(index: u64) -> Reply {
 
 /// Restores `machine` from a snapshot, and returns the index of the snapshot's configuration entry.
 fn restore(machine: &mut ReplicatedState, snapshot: &Snapshot) -> Result<u64, Halt> {
-    let detail = format!("the state of the snapshot at {} cannot be read", snapshot.index);
+    let detail = format!("cannot decode the snapshot at index {}", snapshot.index);
     machine.restore(&snapshot.data).ok_or(Halt { reason: HaltReason::Corrupt, detail })
 }
 

@@ -245,7 +245,7 @@ fn apply_record(recovered: &mut DurableState, mut reader: Reader) -> Option<()> 
 }
 
 fn corrupt(offset: usize) -> Halt {
-    let detail = format!("{LOG} at byte {offset}: damage that no crash explains");
+    let detail = format!("{LOG} is corrupt at byte {offset}; the damage is not a torn write");
     Halt { reason: HaltReason::Corrupt, detail }
 }
 

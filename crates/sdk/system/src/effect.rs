@@ -168,7 +168,7 @@ crate::named! {
         /// Cancels a timer.
         CancelTimer = "cancel-timer",
         /// Reports a Raft event.
-        RaftEvent = "note",
+        RaftEvent = "raft-event",
         /// Shuts the node down.
         Halt = "halt",
         /// Submits file effects for background execution.

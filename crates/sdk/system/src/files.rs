@@ -65,9 +65,9 @@ pub trait Files {
 impl fmt::Display for DiskError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            DiskError::NotFound => "there is no such file",
-            DiskError::Io => "the disk failed (EIO)",
-            DiskError::Full => "the disk is full (ENOSPC)",
+            DiskError::NotFound => "no such file (ENOENT)",
+            DiskError::Io => "I/O error (EIO)",
+            DiskError::Full => "no space left on device (ENOSPC)",
         })
     }
 }
@@ -130,7 +130,7 @@ crate::named! {
         Wipe = "wipe",
         /// The host keeps a node out of the cluster because it has lost data without detecting it.
         /// This is a consequence of another fault.
-        KeptOut = "kept-out",
+        Quarantined = "quarantined",
         /// Operations take longer than usual. Reported once per injected fault.
         Slow = "slow",
         /// All files are replaced with an older backup or with another node's files.

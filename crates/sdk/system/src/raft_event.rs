@@ -3,7 +3,7 @@
 //! # Events are optional
 //!
 //! A system that reports no events is still checked for linearizability, liveness, panics and
-//! durability after a power failure. Each kind of event enables further checks; `squall list notes`
+//! durability after a power failure. Each kind of event enables further checks; `squall list raft-events`
 //! shows which. A check that receives no events is reported as not exercised.
 //!
 //! # Order matters
@@ -13,7 +13,7 @@
 //!
 //! Events within one turn must also follow the order documented on each variant. In summary:
 //! recovery, truncation, appends, becoming leader, persistence, commit, apply, snapshot,
-//! compaction. A violation is reported as `adapter/note-order`, and further events from that node
+//! compaction. A violation is reported as `adapter/event-order`, and further events from that node
 //! are ignored.
 
 use crate::id::{NodeId, NodeSet, RequestId};
@@ -83,7 +83,7 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
         /// Follow this with a [`RaftEvent::Append`] for every recovered entry. Entries before
         /// `first_index` are covered by the snapshot.
         ///
-        /// This must be the first event of each incarnation, except for [`RaftEvent::TailCut`]. A
+        /// This must be the first event of each incarnation, except for [`RaftEvent::TornTail`]. A
         /// node that reports its log must report this on every start.
         Recovered "raft.recovered" {
             /// The recovered term.
@@ -102,7 +102,7 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
             snapshot_digest: u64 = Hex("digest"),
         },
         /// Recovery truncated a torn write at the end of the write-ahead log.
-        TailCut "raft.tail-cut" {
+        TornTail "raft.torn-tail" {
             /// The number of bytes removed.
             bytes: u64 = Number,
         },

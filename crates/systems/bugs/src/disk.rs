@@ -15,7 +15,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         about: "a failed write or fsync is ignored, and the node continues as if it had succeeded",
         origin: "etcd raftexample, which ignores the error from wal.Save",
         trigger: "a disk error is followed by a restart",
-        expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
+        expected: &["durability", "vote-persistence", "log-persistence", "election-safety", "sut"],
         scenario: "disk-storm",
         max_seeds: 20,
         injection: InjectionPoint::Filter(|| Box::new(IgnoresFailure::new(IgnoredFailures::Any))),
@@ -26,7 +26,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
              succeeds",
         origin: "fsyncgate, PostgreSQL 2018",
         trigger: "a failed fsync drops the dirty pages, and a power failure follows",
-        expected: &["durability", "vote-kept", "log-kept", "election-safety", "sut"],
+        expected: &["durability", "vote-persistence", "log-persistence", "election-safety", "sut"],
         scenario: "disk-storm",
         max_seeds: 50,
         injection: InjectionPoint::Filter(|| Box::new(IgnoresFailure::new(IgnoredFailures::Sync))),
@@ -46,7 +46,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         about: "old log segments are deleted before the data that replaces them is durable",
         origin: "etcd #7628, fixed in 50517039a",
         trigger: "the power fails during log compaction",
-        expected: &["durability", "log-kept", "sut"],
+        expected: &["durability", "log-persistence", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 100,
         injection: InjectionPoint::Effects(|_, effects| {
@@ -58,7 +58,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         about: "a new log segment is fsynced, but its directory is not",
         origin: "All File Systems Are Not Created Equal, OSDI'14",
         trigger: "the power fails after a new log segment is created",
-        expected: &["durability", "vote-kept", "log-kept", "sut"],
+        expected: &["durability", "vote-persistence", "log-persistence", "sut"],
         scenario: "crashes",
         max_seeds: 20,
         injection: InjectionPoint::Effects(|_, effects| {
@@ -119,7 +119,7 @@ fn reject_torn_tail(config: &Config, boot: Boot, effects: &Effects) -> Result<Ra
     let mut torn = None;
     effects.rewrite(0, |list| {
         torn = list.iter().find_map(|effect| match effect {
-            Effect::RaftEvent(RaftEvent::TailCut { bytes }) => Some(*bytes),
+            Effect::RaftEvent(RaftEvent::TornTail { bytes }) => Some(*bytes),
             _ => None,
         });
         list

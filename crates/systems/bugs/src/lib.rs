@@ -116,7 +116,7 @@ pub fn named(id: &str) -> Option<&'static InjectedBug<InjectionPoint>> {
 ///
 /// Panics if the scenario names an unknown bug.
 pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
-    let Some(id) = &plan.scenario.flaw else {
+    let Some(id) = &plan.scenario.injected_bug else {
         return squall_testbed::run_system::<RaftNode>(
             plan,
             &node_config(&plan.scenario),

@@ -31,7 +31,7 @@ fn signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
 /// first, returns a message that lists the other signatures seen.
 fn check_detected(bug: &InjectedBug<InjectionPoint>) -> Result<(), String> {
     let scenarios = ["swarm", bug.scenario]
-        .map(|name| Scenario { flaw: Some(bug.id.to_owned()), ..scenario(name) });
+        .map(|name| Scenario { injected_bug: Some(bug.id.to_owned()), ..scenario(name) });
     let mut others = Vec::new();
     for seed in 0..bug.max_seeds {
         for scenario in &scenarios {
@@ -63,7 +63,7 @@ fn first_seed_over_bounds(scenario: &Scenario, seeds: u64) -> Option<u64> {
     let mut all = Histogram::default();
     (0..seeds).find(|&seed| {
         let report = squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {});
-        assert_eq!(report.verdict, Verdict::Pass, "{:?} seed {seed}", scenario.flaw);
+        assert_eq!(report.verdict, Verdict::Pass, "{:?} seed {seed}", scenario.injected_bug);
         all.merge(&report.recoveries);
         !squall_sweep::recovery::check_bounds(scenario.recovery, &all).0.is_empty()
     })
@@ -73,7 +73,7 @@ fn first_seed_over_bounds(scenario: &Scenario, seeds: u64) -> Option<u64> {
 fn slow_recovery_bugs_exceed_only_the_recovery_bounds() {
     for bug in squall_bugs::all().filter(|bug| bug.only_slows_recovery()) {
         let without_bug = scenario(bug.scenario);
-        let with_bug = Scenario { flaw: Some(bug.id.to_owned()), ..without_bug.clone() };
+        let with_bug = Scenario { injected_bug: Some(bug.id.to_owned()), ..without_bug.clone() };
         let seeds = first_seed_over_bounds(&with_bug, bug.max_seeds);
         assert!(seeds.is_some(), "{} was not detected within {} seeds", bug.id, bug.max_seeds);
         assert_eq!(
@@ -102,7 +102,7 @@ fn identity_filter_preserves_the_trace() {
 #[test]
 fn scenario_key_injects_the_bug() {
     let without_bug = scenario("crashes");
-    let with_bug = Scenario { flaw: Some("no-fsync".to_owned()), ..without_bug.clone() };
+    let with_bug = Scenario { injected_bug: Some("no-fsync".to_owned()), ..without_bug.clone() };
     assert_eq!(signatures(&without_bug, 1), Vec::<String>::new());
     assert_ne!(signatures(&with_bug, 1), Vec::<String>::new());
 }
@@ -116,7 +116,7 @@ fn unknown_bug_is_rejected_with_a_suggestion() {
 #[test]
 fn send_before_persist_is_detected_without_a_crash() {
     let bug = Some("send-before-persist".to_owned());
-    let steady = Scenario { flaw: bug, ..scenario("steady") };
+    let steady = Scenario { injected_bug: bug, ..scenario("steady") };
     let early = "commit-quorum/not-durable";
     assert!(signatures(&steady, 0).iter().any(|signature| signature == early));
 }
@@ -124,10 +124,10 @@ fn send_before_persist_is_detected_without_a_crash() {
 #[test]
 fn chunked_snapshots_fit_in_small_frames() {
     let mut storm = scenario("snapshot-storm");
-    storm.flaw = Some("snapshot-above-frame".to_owned());
+    storm.injected_bug = Some("snapshot-above-frame".to_owned());
     storm
         .system_options
-        .set("snapshot-piece-bytes", squall_system::options::OptionValue::Int(1_000));
+        .set("snapshot-chunk-bytes", squall_system::options::OptionValue::Int(1_000));
     let mut sent = 0;
     for seed in 0..40 {
         let report = squall_bugs::run(&squall_testbed::plan(&storm, seed), &mut |event| {

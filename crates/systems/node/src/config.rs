@@ -33,7 +33,7 @@ system_options! {
         pub async_persist: bool = false, OptionKind::Flag;
         /// The chunk size for snapshots, in bytes. A larger state is written and sent in chunks in
         /// the background.
-        pub snapshot_piece_bytes: u64 = INT_MAX, OptionKind::Int(64, INT_MAX);
+        pub snapshot_chunk_bytes: u64 = INT_MAX, OptionKind::Int(64, INT_MAX);
         /// The format in which the node writes commands and snapshots. Format 1 imitates an older
         /// release and doesn't support chunked snapshots. Every node reads both formats.
         pub format: u64 = 2, OptionKind::Int(1, 2), per node;

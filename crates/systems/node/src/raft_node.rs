@@ -35,7 +35,7 @@ use ready::{PendingReadies, Reported};
 use snapshots::SnapshotDeliveries;
 
 /// The name of the memory usage report that is limited by [`Config::uncommitted_bytes_max`].
-const UNCOMMITTED_BYTES: &str = "bytes of open proposals";
+const UNCOMMITTED_BYTES: &str = "bytes of uncommitted proposals";
 
 /// The node's only timer.
 const TICK: Timer = Timer("tick");
@@ -224,8 +224,8 @@ impl System for RaftNode {
                 UNCOMMITTED_BYTES,
                 self.uncommitted_bytes(),
             ),
-            MemoryUsage::per_request("waiting reads", self.reads.len()),
-            MemoryUsage::per_request("waiting proposals", self.proposals.len()),
+            MemoryUsage::per_request("pending reads", self.reads.len()),
+            MemoryUsage::per_request("pending proposals", self.proposals.len()),
         ]
     }
 
@@ -354,7 +354,9 @@ impl RaftNode {
         self.reads.take_expired(self.ticks, |request| {
             effects.reply(request, Reply::Failed(Refusal::ReadTimeout));
         });
-        let late = |request| effects.reply(request, Reply::Unknown("not applied here in time"));
+        let late = |request| {
+            effects.reply(request, Reply::Unknown("timed out waiting for the entry to be applied"))
+        };
         self.proposals.take_expired(self.ticks, late);
         if self.ticks >= self.joint_deadline {
             self.joint_request.take().into_iter().for_each(late);
@@ -693,7 +695,8 @@ impl RaftNode {
         if is_lost {
             let (leader, commit) = (message.from, message.commit);
             let detail = format!(
-                "the log ends at {last}, but n{leader} knows it up to {commit}: the disk has lost entries"
+                "the log ends at index {last}, but this node acknowledged index {commit} to \
+                     n{leader}: the disk has lost entries"
             );
             self.refuse_all(effects);
             self.halt(HaltReason::Inconsistent, detail, effects);
@@ -709,7 +712,7 @@ impl RaftNode {
 
     /// Fails or abandons every pending request, because the node is shutting down.
     fn refuse_all(&mut self, effects: &Effects) {
-        let unknown = |request| effects.reply(request, Reply::Unknown("the node stops"));
+        let unknown = |request| effects.reply(request, Reply::Unknown("the node is shutting down"));
         self.proposals.take_all(unknown);
         self.joint_request.take().into_iter().for_each(unknown);
         let refused = |request| effects.reply(request, Reply::Failed(Refusal::Stopping));
@@ -732,7 +735,10 @@ pub(crate) fn boot(
 ) -> Result<RaftNode, Halt> {
     let (mut store, mut recovered) = Store::open(config, effects)?;
     if boot.has_prior_state && recovered.is_blank {
-        let detail = "the files of an earlier life are gone".to_owned();
+        let detail =
+            "the data directory is empty, but this node has run before and may have lost its \
+             vote or log"
+                .to_owned();
         return Err(Halt { reason: HaltReason::Corrupt, detail });
     }
     assert!((1..=NodeSet::MAX).contains(&boot.id), "node ID {} is out of range", boot.id);
@@ -818,7 +824,7 @@ fn restore(
         Some(conf_index) => Ok((conf_index, snapshot.index)),
         None => Err(Halt {
             reason: HaltReason::Corrupt,
-            detail: format!("snapshot {} holds no state", snapshot.index),
+            detail: format!("cannot decode the snapshot at index {}", snapshot.index),
         }),
     }
 }
@@ -833,13 +839,14 @@ fn report_recovered(
     effects: &Effects,
 ) -> Result<(), Halt> {
     if recovered.truncated_bytes > 0 {
-        effects.emit(RaftEvent::TailCut { bytes: recovered.truncated_bytes });
+        effects.emit(RaftEvent::TornTail { bytes: recovered.truncated_bytes });
     }
     let [first_index, last_index] = [store.first_index(), store.last_index()];
     let hard_state = store.hard_state();
     if hard_state.commit < applied || hard_state.commit > last_index {
         let detail = format!(
-            "commit {} is not in {applied}..={last_index}, the snapshot and the end of the log",
+            "commit {} is outside {applied}..={last_index}, the range from the snapshot to \
+                 the end of the log",
             hard_state.commit
         );
         return Err(Halt { reason: HaltReason::Inconsistent, detail });

@@ -227,7 +227,7 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
         election_ticks: election_ticks as u32,
         snapshot_every: args.snapshot_every,
         snapshot_bytes: args.snapshot_bytes,
-        snapshot_piece_bytes: args.snapshot_piece_bytes,
+        snapshot_chunk_bytes: args.snapshot_chunk_bytes,
         catch_up_entries: args.catch_up_entries,
         catch_up_bytes: args.catch_up_bytes,
         segment_bytes: args.segment_bytes,
@@ -241,7 +241,7 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
 /// Requires a rate of at least one chunk per second, because the leader abandons a transfer that
 /// stalls.
 fn receive_rate(args: &ServeArgs) -> Result<u64, String> {
-    let (rate, piece) = (args.snapshot_receive_rate, args.snapshot_piece_bytes);
+    let (rate, piece) = (args.snapshot_receive_rate, args.snapshot_chunk_bytes);
     if rate < piece {
         return Err(format!(
             "--snapshot-receive-rate {rate} is too low; it must be at least one chunk ({piece} \

@@ -9,7 +9,7 @@ function renderHeader({ run }) {
   const more = about.others.length ? ` (+${about.others.length} more)` : '';
   find('#signature').textContent = about.signature + more;
   find('#sentence').textContent = collapsePadding(about.sentence);
-  const bug = about.flaw && `injected bug: ${about.flaw}`;
+  const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
   find('#inputs').textContent = [about.name, about.seed && `seed ${about.seed}`, about.system, bug,
     `${run.count.toLocaleString('en')} events`, about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
   find('#reproduce').textContent = about.reproduce;

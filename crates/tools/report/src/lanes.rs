@@ -78,7 +78,7 @@ fn is_significant(kind: &EventKind) -> bool {
             RaftEvent::Role { .. }
                 | RaftEvent::Conf { .. }
                 | RaftEvent::SnapshotInstalled { .. }
-                | RaftEvent::TailCut { .. }
+                | RaftEvent::TornTail { .. }
                 | RaftEvent::Transfer { .. }
         ),
         EventKind::Start { .. }

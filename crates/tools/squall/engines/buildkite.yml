@@ -11,7 +11,7 @@ steps:
       - cargo build --locked --release --bin squall
       - cp target/release/squall squall
       - first=$$((BUILDKITE_BUILD_NUMBER * SEEDS_EACH_NIGHT))
-      - ./squall plan $$SCENARIOS --seeds "$$first..$$((first + SEEDS_EACH_NIGHT))" --out plan.json
+      - ./squall sweep plan $$SCENARIOS --seeds "$$first..$$((first + SEEDS_EACH_NIGHT))" --out plan.json
     artifact_paths:
       - squall
       - plan.json
@@ -45,4 +45,4 @@ steps:
       - buildkite-agent artifact download plan.json .
       - buildkite-agent artifact download "chunks/**/*" .
       - chmod +x squall
-      - ./squall merge --plan plan.json --allow-partial chunks/*
+      - ./squall sweep merge --plan plan.json --allow-partial chunks/*

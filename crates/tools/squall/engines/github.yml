@@ -24,7 +24,7 @@ jobs:
         run: |
           first=$((GITHUB_RUN_NUMBER * SEEDS_EACH_NIGHT))
           cp target/release/squall squall
-          ./squall plan $SCENARIOS --seeds "$first..$((first + SEEDS_EACH_NIGHT))" --out plan.json
+          ./squall sweep plan $SCENARIOS --seeds "$first..$((first + SEEDS_EACH_NIGHT))" --out plan.json
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: squall-plan
@@ -72,4 +72,4 @@ jobs:
       - name: Merge the results
         run: |
           chmod +x squall
-          ./squall merge --plan plan.json --allow-partial chunks
+          ./squall sweep merge --plan plan.json --allow-partial chunks

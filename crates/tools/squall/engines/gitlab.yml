@@ -18,7 +18,7 @@ squall-plan:
     - cargo build --locked --release --bin squall
     - cp target/release/squall squall
     - first=$((CI_PIPELINE_IID * SEEDS_EACH_NIGHT))
-    - ./squall plan $SCENARIOS --seeds "$first..$((first + SEEDS_EACH_NIGHT))" --out plan.json
+    - ./squall sweep plan $SCENARIOS --seeds "$first..$((first + SEEDS_EACH_NIGHT))" --out plan.json
   artifacts:
     paths: [squall, plan.json]
 
@@ -43,4 +43,4 @@ squall-merge:
   stage: merge
   needs: [squall-plan, squall-sweep]
   script:
-    - ./squall merge --plan plan.json --allow-partial chunks/*
+    - ./squall sweep merge --plan plan.json --allow-partial chunks/*

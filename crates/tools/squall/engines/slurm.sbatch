@@ -1,12 +1,12 @@
 #!/bin/bash
 # Runs a sweep as a Slurm job array. It needs no special privileges or cluster configuration:
 #
-#   squall plan chaos --seeds 0..1000000 --out plan.json
+#   squall sweep plan chaos --seeds 0..1000000 --out plan.json
 #   job=$(sbatch --parsable --array=0-99 slurm.sbatch plan.json chunks)
-#   sbatch --dependency=afterany:$job --wrap 'squall merge --plan plan.json chunks'
+#   sbatch --dependency=afterany:$job --wrap 'squall sweep merge --plan plan.json chunks'
 #
 # The plan and the results must be on a shared file system. The number of tasks doesn't affect the
-# results. Use `squall status --plan plan.json chunks` to follow the progress. If some tasks fail,
+# results. Use `squall sweep status --plan plan.json chunks` to follow the progress. If some tasks fail,
 # submit the job again; completed chunks are skipped.
 #
 #SBATCH --job-name=squall

@@ -43,7 +43,7 @@
 //!
 //! let simulation = Simulation::new(squall::demo::sut(), "steady")
 //!     .set("cluster.clients", 2)
-//!     .set("limits.storm", "500ms");
+//!     .set("limits.duration", "500ms");
 //! let report = simulation.run(7)?;
 //!
 //! assert!(report.passed());
@@ -72,14 +72,14 @@
 //! let inline = ScenarioSource::toml("slow-network", r#"
 //!     about = "Messages take up to 50 ms."
 //!     net.delay = { dist = "uniform", min = "1ms", max = "50ms" }
-//!     limits.storm = "500ms"
+//!     limits.duration = "500ms"
 //! "#);
 //! assert!(Simulation::new(squall::demo::sut(), inline).run(0)?.passed());
 //!
 //! let mut scenario = Scenario::default();
 //! scenario.cluster.nodes = 3;
 //! scenario.workload.keys = 1;
-//! scenario.limits.storm = 500 * MILLI;
+//! scenario.limits.duration = 500 * MILLI;
 //! assert!(Simulation::new(squall::demo::sut(), scenario).run(0)?.passed());
 //! # Ok::<(), squall::Error>(())
 //! ```
@@ -94,7 +94,7 @@
 //! use squall::Simulation;
 //!
 //! let failure = Simulation::new(squall::demo::sut(), "steady")
-//!     .set("limits.storm", "500ms")
+//!     .set("limits.duration", "500ms")
 //!     .inject_bug("lost-writes")
 //!     .run_seeds(0..10)?
 //!     .find(|report| !report.passed())
@@ -153,7 +153,7 @@
 //! }
 //!
 //! let sut = Sut::new::<Store>("store", "1.0", |_scenario| ());
-//! let simulation = Simulation::new(sut, "steady").set("limits.storm", "500ms");
+//! let simulation = Simulation::new(sut, "steady").set("limits.duration", "500ms");
 //!
 //! // One copy of the store is correct. Three independent copies are not.
 //! assert!(simulation.clone().set("cluster.nodes", 1).run(0)?.passed());

@@ -17,7 +17,7 @@ use crate::{Error, Scenario, SimulationReport, Sut};
 /// ```
 /// use squall::Simulation;
 ///
-/// let simulation = Simulation::new(squall::demo::sut(), "steady").set("limits.storm", "200ms");
+/// let simulation = Simulation::new(squall::demo::sut(), "steady").set("limits.duration", "200ms");
 /// for report in simulation.run_seeds(0..3)? {
 ///     assert!(report.passed(), "{report}");
 ///     assert!(report.counters().ok > 0, "no operation succeeded");
@@ -52,7 +52,7 @@ impl Simulation {
 
     /// Turns on one of the system's [injected bugs](Sut::with_injected_bugs).
     pub fn inject_bug(self, id: &str) -> Self {
-        self.set("flaw", id)
+        self.set("inject-bug", id)
     }
 
     /// Sets the directory in which [`check`](Self::check) saves the trace and HTML report of a

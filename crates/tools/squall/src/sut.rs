@@ -208,7 +208,7 @@ impl Sut {
 
     /// Checks that this system has the injected bug and the model that a scenario refers to.
     pub(crate) fn validate(&self, scenario: &Scenario) -> Result<(), Error> {
-        if let Some(id) = &scenario.flaw {
+        if let Some(id) = &scenario.injected_bug {
             self.injected_bug(id)?;
         }
         match scenario.workload.model.as_ref().map(ModelRef::name) {
@@ -255,7 +255,7 @@ impl Sut {
 
     /// Runs a plan whose scenario has passed [`Sut::validate`], and passes each event to `observer`.
     pub(crate) fn run(&self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
-        let runner = plan.scenario.flaw.as_ref().map_or(&self.runner, |id| {
+        let runner = plan.scenario.injected_bug.as_ref().map_or(&self.runner, |id| {
             let found = self.bugs.iter().find(|(bug, _)| bug.id == id);
             &found.expect("the scenario was validated").1
         });

@@ -13,7 +13,7 @@ use squall::system::{CallKind, Model, Random};
 use squall::trace::Outcome;
 use squall::{Error, Scenario, Simulation, Sut};
 
-const SHORT: &str = "about = 'A short run.'\nlimits.storm = '300ms'\n";
+const SHORT: &str = "about = 'A short run.'\nlimits.duration = '300ms'\n";
 
 fn short(sut: Sut) -> Simulation {
     Simulation::new(sut, ScenarioSource::toml("short", SHORT))
@@ -99,7 +99,7 @@ fn invalid_input_returns_a_typed_error() {
 #[test]
 fn scenario_built_in_rust_is_validated_and_matches_toml() {
     let mut scenario = Scenario::default();
-    scenario.limits.storm = 300 * MILLI;
+    scenario.limits.duration = 300 * MILLI;
     let report = Simulation::new(demo::sut(), scenario.clone()).run(1).unwrap();
     assert_eq!(report.hash(), short(demo::sut()).run(1).unwrap().hash());
     scenario.cluster.nodes = 0;
@@ -112,7 +112,7 @@ fn report_exposes_events_and_what_was_not_tested() {
     let report = short(demo::sut()).set("net.loss", 0.1).run(0).unwrap();
     assert_eq!(report.events().len() as u64, report.event_count());
     assert!(report.skipped().any(|(setting, _)| setting == "net.loss"));
-    assert!(report.unexercised_checks().any(|check| check == "vote-kept"));
+    assert!(report.unexercised_checks().any(|check| check == "vote-persistence"));
     assert_eq!(report.explain(), None);
 }
 

@@ -90,12 +90,14 @@ impl Child {
         match (&mut self.stdout).lines().next() {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) if error.kind() == ErrorKind::TimedOut => {
-                Err(format!("did not answer for {}s", TIMEOUT.as_secs()))
+                Err(format!("did not respond within {}s", TIMEOUT.as_secs()))
             }
-            Some(Err(error)) => Err(format!("wrote no line of text: {error}")),
+            Some(Err(error)) => {
+                Err(format!("wrote output that is not a line of UTF-8 text: {error}"))
+            }
             None => Err(match self.process.wait() {
-                Ok(status) => format!("ended instead of answering: {status}"),
-                Err(error) => format!("is lost: {error}"),
+                Ok(status) => format!("exited without responding: {status}"),
+                Err(error) => format!("closed stdout, and waiting for it failed: {error}"),
             }),
         }
     }
@@ -107,8 +109,7 @@ impl Child {
         let _ = self.process.kill();
         // Don't wait forever: a grandchild may keep the pipe open.
         let lines = self.stderr_tail.recv_timeout(Duration::from_secs(1)).unwrap_or_default();
-        exit_reason(&Vec::from(lines))
-            .map_or(String::new(), |reason| format!("; it said: {reason}"))
+        exit_reason(&Vec::from(lines)).map_or(String::new(), |reason| format!("; stderr: {reason}"))
     }
 }
 
@@ -158,7 +159,9 @@ mod tests {
     fn non_utf8_output_is_reported() {
         let mut child = Child::spawn(&mut Command::new("cat")).expect("cat can be started");
         assert_eq!(child.round_trip(b"text\n").as_deref(), Ok("text"));
-        assert!(child.round_trip(b"\xff\n").is_err_and(|why| why.contains("no line of text")));
+        assert!(
+            child.round_trip(b"\xff\n").is_err_and(|why| why.contains("not a line of UTF-8 text"))
+        );
     }
 
     #[test]

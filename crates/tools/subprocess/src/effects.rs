@@ -20,8 +20,9 @@ pub(crate) fn apply_response(
     effects: &Effects<SubprocessMessage>,
 ) -> Result<(), String> {
     for (number, json_effect) in (1..).zip(response.effects.unwrap_or_default()) {
-        let effect = convert_effect(json_effect)
-            .map_err(|problem| format!("wrote effect {number} wrongly: {problem}"))?;
+        let effect = convert_effect(json_effect).map_err(|problem| {
+            format!("returned an invalid effect at position {number}: {problem}")
+        })?;
         if let Effect::RaftEvent(RaftEvent::Conf { voters, outgoing, learners, .. }) = effect {
             *view = NodeStatus { voters, outgoing, learners, ..*view };
         }
@@ -60,7 +61,7 @@ fn convert_effect(json_effect: JsonEffect) -> Result<Effect<SubprocessMessage>, 
             let submitted = effects.into_iter().flatten().map(convert_effect);
             let submitted = submitted.collect::<Result<Vec<_>, _>>()?;
             if let Some(other) = submitted.iter().find(|effect| !effect.is_disk()) {
-                return Err(format!("`submit` takes effects on files, not `{}`", other.name()));
+                return Err(format!("`submit` only accepts file effects, not `{}`", other.name()));
             }
             Effect::Submit {
                 token,
@@ -68,7 +69,7 @@ fn convert_effect(json_effect: JsonEffect) -> Result<Effect<SubprocessMessage>, 
             }
         }
         JsonEffect::Send(sent) => {
-            let to = sent.to.ok_or("`send` needs a number `to`")?;
+            let to = sent.to.ok_or("`send` requires the recipient's ID in `to`")?;
             Effect::Send { to, report: sent.token, message: message(sent) }
         }
         JsonEffect::Reply(replied) => Effect::Reply { request: replied.id, reply: reply(replied)? },
@@ -150,7 +151,7 @@ fn reply(of: ReplyArgs) -> Result<Reply, String> {
             }
         }));
     } else if of.unknown == Some(true) {
-        return Ok(Reply::Unknown("the process says so"));
+        return Ok(Reply::Unknown("reported as unknown by the process"));
     } else {
         return Err("`reply` needs `value`, `done`, `swapped`, `changed`, `refused` or `unknown`"
             .to_owned());

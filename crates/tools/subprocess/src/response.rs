@@ -14,14 +14,17 @@ use squall_system::{HaltReason, MessageKind, Named, Nanos, NodeId, ReadPath, Req
 pub(crate) fn parse(line: &str) -> Result<TurnResponse, String> {
     serde_json::from_str(line).map_err(|error| {
         let Ok(response) = serde_json::from_str::<Value>(line) else {
-            return format!("wrote what is no JSON: {error}: {line}");
+            return format!("wrote invalid JSON: {error}: {line}");
         };
         let mut effects = (1..).zip(response["effects"].as_array().into_iter().flatten());
         let invalid = effects.find_map(|(number, effect)| {
             let error = JsonEffect::deserialize(effect).err()?;
-            Some(format!("wrote effect {number} wrongly: {error}, in {:.200}", effect.to_string()))
+            Some(format!(
+                "returned an invalid effect at position {number}: {error}, in {:.200}",
+                effect.to_string()
+            ))
         });
-        invalid.unwrap_or_else(|| format!("answered wrongly: {error}"))
+        invalid.unwrap_or_else(|| format!("returned an invalid response: {error}"))
     })
 }
 
@@ -127,7 +130,8 @@ pub(crate) struct Base64(pub(crate) Vec<u8>);
 impl<'de> Deserialize<'de> for Base64 {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let data = STANDARD.decode(String::deserialize(from)?);
-        data.map(Base64).map_err(|error| D::Error::custom(format!("`data` is no base64: {error}")))
+        data.map(Base64)
+            .map_err(|error| D::Error::custom(format!("`data` is not valid base64: {error}")))
     }
 }
 
@@ -138,14 +142,11 @@ mod tests {
     #[test]
     fn invalid_response_error_names_the_problem() {
         for (line, expected) in [
-            ("hello", "no JSON"),
+            ("hello", "invalid JSON"),
             ("7", "expected an object with `effects` and `view`"),
-            (
-                r#"{"effects":[{"sync_dir":{}},{"sync":{}}]}"#,
-                "effect 2 wrongly: missing field `path`",
-            ),
+            (r#"{"effects":[{"sync_dir":{}},{"sync":{}}]}"#, "position 2: missing field `path`"),
             (r#"{"effects":[{"shout":{}}]}"#, "`shout`, expected one of `append`"),
-            (r#"{"effects":[{"append":{"path":"a","data":"?"}}]}"#, "`data` is no base64"),
+            (r#"{"effects":[{"append":{"path":"a","data":"?"}}]}"#, "`data` is not valid base64"),
             (r#"{"effects":[{"reply":{"id":1,"value":5}}]}"#, "`5`, expected a string"),
             (r#"{"view":{"role":"king"}}"#, r#""king", expected one of follower"#),
         ] {

@@ -23,7 +23,7 @@ const MIN_TRIALS: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
     /// The trial's number. Its first seed is this number times one million.
-    pub base: u64,
+    pub number: u64,
     /// The number of seeds run, including the one that detected the bug.
     pub seeds: u64,
     /// The total CPU time of those runs, in microseconds.
@@ -46,13 +46,13 @@ pub struct Detection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BugTrials {
     /// The ID of the injected bug.
-    pub flaw: String,
+    pub bug: String,
     /// The name of the scenario.
     pub scenario: String,
     /// The signature patterns that the bug is expected to produce; see [`is_expected`].
     pub expected: Vec<String>,
     /// The trials, in order of their numbers.
-    pub hunts: Vec<Trial>,
+    pub trials: Vec<Trial>,
 }
 
 /// The complete results of a detection benchmark.
@@ -98,13 +98,13 @@ impl BugTrials {
     /// Returns the number of trials that detected the bug.
     #[must_use]
     pub fn detections(&self) -> usize {
-        self.hunts.iter().filter(|trial| trial.found.is_some()).count()
+        self.trials.iter().filter(|trial| trial.found.is_some()).count()
     }
 
     /// Returns the number of trials that detected the bug with an expected signature.
     #[must_use]
     pub fn expected_detections(&self) -> usize {
-        let found = self.hunts.iter().filter_map(|trial| trial.found.as_ref());
+        let found = self.trials.iter().filter_map(|trial| trial.found.as_ref());
         found.filter(|found| is_expected(&self.expected, &found.sig)).count()
     }
 
@@ -112,7 +112,7 @@ impl BugTrials {
     #[must_use]
     pub fn seeds(&self) -> MedianRange {
         MedianRange::from_values(
-            self.hunts.iter().map(|trial| trial.found.as_ref().map(|_| trial.seeds)),
+            self.trials.iter().map(|trial| trial.found.as_ref().map(|_| trial.seeds)),
         )
     }
 
@@ -120,7 +120,7 @@ impl BugTrials {
     #[must_use]
     pub fn cpu_us(&self) -> MedianRange {
         MedianRange::from_values(
-            self.hunts.iter().map(|trial| trial.found.as_ref().map(|_| trial.cpu_us)),
+            self.trials.iter().map(|trial| trial.found.as_ref().map(|_| trial.cpu_us)),
         )
     }
 
@@ -128,7 +128,7 @@ impl BugTrials {
     #[must_use]
     pub fn signatures(&self) -> Vec<(&str, usize)> {
         let mut counted: Vec<(&str, usize)> = Vec::new();
-        for found in self.hunts.iter().filter_map(|trial| trial.found.as_ref()) {
+        for found in self.trials.iter().filter_map(|trial| trial.found.as_ref()) {
             match counted.iter_mut().find(|(sig, _)| *sig == found.sig) {
                 Some((_, count)) => *count += 1,
                 None => counted.push((&found.sig, 1)),
@@ -143,11 +143,11 @@ impl BenchmarkResults {
     /// Returns the bugs that no trial detected in any scenario, in row order.
     #[must_use]
     pub fn undetected_bugs(&self) -> Vec<&str> {
-        let found = |bug: &str| self.rows.iter().any(|row| row.flaw == bug && row.detections() > 0);
+        let found = |bug: &str| self.rows.iter().any(|row| row.bug == bug && row.detections() > 0);
         let mut bugs: Vec<&str> = Vec::new();
         for row in &self.rows {
-            if !bugs.contains(&row.flaw.as_str()) && !found(&row.flaw) {
-                bugs.push(&row.flaw);
+            if !bugs.contains(&row.bug.as_str()) && !found(&row.bug) {
+                bugs.push(&row.bug);
             }
         }
         bugs
@@ -159,10 +159,9 @@ impl BenchmarkResults {
         let rows = || self.rows.iter();
         let mut bugs: Vec<&str> = Vec::new();
         for row in rows().filter(|row| row.detections() > 0) {
-            let named =
-                rows().any(|other| other.flaw == row.flaw && other.expected_detections() > 0);
-            if !named && !bugs.contains(&row.flaw.as_str()) {
-                bugs.push(&row.flaw);
+            let named = rows().any(|other| other.bug == row.bug && other.expected_detections() > 0);
+            if !named && !bugs.contains(&row.bug.as_str()) {
+                bugs.push(&row.bug);
             }
         }
         bugs
@@ -174,7 +173,7 @@ impl BenchmarkResults {
     pub fn fastest_rows(&self) -> Vec<&BugTrials> {
         let mut best: Vec<&BugTrials> = Vec::new();
         for row in self.rows.iter().filter(|row| row.cpu_us().median.is_some()) {
-            match best.iter_mut().find(|other| other.flaw == row.flaw) {
+            match best.iter_mut().find(|other| other.bug == row.bug) {
                 Some(other) if row.cpu_us().median < other.cpu_us().median => *other = row,
                 Some(_) => {}
                 None => best.push(row),
@@ -192,7 +191,7 @@ impl BenchmarkResults {
     )]
     pub fn geometric_mean_us<'a>(rows: impl Iterator<Item = &'a BugTrials>) -> u64 {
         let used = |row: &BugTrials| {
-            MedianRange::from_values(row.hunts.iter().map(|trial| Some(trial.cpu_us))).median
+            MedianRange::from_values(row.trials.iter().map(|trial| Some(trial.cpu_us))).median
         };
         let logs: Vec<f64> = rows.filter_map(used).map(|us| (us.max(1) as f64).ln()).collect();
         if logs.is_empty() {
@@ -206,7 +205,7 @@ impl BenchmarkResults {
     pub fn to_json(&self) -> String {
         let mut text = serde_json::to_string(self).expect("the results are serializable");
         // Put each row and trial on its own line, to keep diffs readable.
-        for (from, to) in [("{\"flaw\"", "\n{\"flaw\""), ("{\"base\"", "\n  {\"base\"")] {
+        for (from, to) in [("{\"bug\"", "\n{\"bug\""), ("{\"number\"", "\n  {\"number\"")] {
             text = text.replace(from, to);
         }
         text.push('\n');
@@ -257,7 +256,7 @@ pub enum ChangeKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DetectionChange {
     /// The ID of the injected bug.
-    pub flaw: String,
+    pub bug: String,
     /// The name of the scenario.
     pub scenario: String,
     /// The kind of change.
@@ -274,7 +273,7 @@ pub struct DetectionChange {
 #[must_use]
 pub fn compare(before: &BenchmarkResults, now: &BenchmarkResults) -> Vec<DetectionChange> {
     let change = |old: &BugTrials| {
-        let same = |new: &&BugTrials| new.flaw == old.flaw && new.scenario == old.scenario;
+        let same = |new: &&BugTrials| new.bug == old.bug && new.scenario == old.scenario;
         let new = now.rows.iter().find(same);
         let change = match new {
             None => Some(ChangeKind::Missing),
@@ -284,7 +283,7 @@ pub fn compare(before: &BenchmarkResults, now: &BenchmarkResults) -> Vec<Detecti
             Some(new) => compare_by_rank(old, new),
         };
         change.map(|change| DetectionChange {
-            flaw: old.flaw.clone(),
+            bug: old.bug.clone(),
             scenario: old.scenario.clone(),
             change,
             before: old.seeds().median,
@@ -295,11 +294,11 @@ pub fn compare(before: &BenchmarkResults, now: &BenchmarkResults) -> Vec<Detecti
 }
 
 fn compare_by_rank(old: &BugTrials, new: &BugTrials) -> Option<ChangeKind> {
-    if old.hunts.len() < MIN_TRIALS || new.hunts.len() < MIN_TRIALS {
+    if old.trials.len() < MIN_TRIALS || new.trials.len() < MIN_TRIALS {
         return None;
     }
     let seeds = |row: &BugTrials| -> Vec<u64> {
-        let trials = row.hunts.iter();
+        let trials = row.trials.iter();
         trials.map(|trial| trial.found.as_ref().map_or(u64::MAX, |_| trial.seeds)).collect()
     };
     let (old, new) = (seeds(old), seeds(new));
@@ -319,7 +318,7 @@ fn compare_by_rank(old: &BugTrials, new: &BugTrials) -> Option<ChangeKind> {
 #[must_use]
 pub fn render_text(table: &BenchmarkResults) -> String {
     let cells: Vec<[String; 4]> = table.rows.iter().map(cells).collect();
-    let head = ["flaw", "found", "seeds", "cpu"];
+    let head = ["bug", "found", "seeds", "cpu"];
     let mut widths = head.map(str::len);
     for row in &cells {
         for (width, cell) in widths.iter_mut().zip(row) {
@@ -344,9 +343,9 @@ fn write_line(text: &mut String, cells: &[String; 4], widths: &[usize; 4]) {
 }
 
 fn cells(row: &BugTrials) -> [String; 4] {
-    let trials = row.hunts.len();
+    let trials = row.trials.len();
     [
-        row.flaw.clone(),
+        row.bug.clone(),
         if trials == 1 {
             yes_or_no(row.detections())
         } else {
@@ -411,11 +410,11 @@ pub fn render_markdown(
     );
     let best = table.fastest_rows();
     for row in &best {
-        let (what, origin) = about(&row.flaw);
-        let trials = row.hunts.len();
+        let (what, origin) = about(&row.bug);
+        let trials = row.trials.len();
         text.push_str(&format!(
             "| `{}` | {what} | {origin} | `{}` | {} | {} | `{}` |\n",
-            row.flaw,
+            row.bug,
             row.scenario,
             spread(row.seeds(), trials, |seeds| seeds.to_string()),
             spread(row.cpu_us(), trials, format_seconds),
@@ -435,7 +434,7 @@ pub fn render_changes(changes: &[DetectionChange]) -> String {
     let word = |median: Option<u64>| median.map_or_else(|| "never".to_owned(), |m| m.to_string());
     let mut text = String::new();
     for changed in changes {
-        let DetectionChange { flaw: bug, scenario, before, now, .. } = changed;
+        let DetectionChange { bug, scenario, before, now, .. } = changed;
         let (before, now) = (word(*before), word(*now));
         let what = match changed.change {
             ChangeKind::Harder => "harder to find",
@@ -455,18 +454,18 @@ mod tests {
     /// Builds a row with one trial per element of `seeds`, at 1 ms per seed. A 0 is a trial that missed
     /// the bug.
     fn row(bug: &str, seeds: &[u64]) -> BugTrials {
-        let trial = |(base, &seeds): (usize, &u64)| Trial {
-            base: base as u64,
+        let trial = |(number, &seeds): (usize, &u64)| Trial {
+            number: number as u64,
             seeds: if seeds == 0 { 50 } else { seeds },
             cpu_us: 1_000 * if seeds == 0 { 50 } else { seeds },
             found: (seeds > 0)
                 .then(|| Detection { seed: seeds, sig: "durability/acked-write-lost".into() }),
         };
         BugTrials {
-            flaw: bug.into(),
+            bug: bug.into(),
             scenario: "swarm".into(),
             expected: vec!["durability".into()],
-            hunts: seeds.iter().enumerate().map(trial).collect(),
+            trials: seeds.iter().enumerate().map(trial).collect(),
         }
     }
 
@@ -528,7 +527,7 @@ mod tests {
     fn results_round_trip_through_json() {
         let written = table(vec![row("a", &[1, 0]), row("b", &[])]);
         let text = written.to_json();
-        assert_eq!(text.lines().filter(|line| line.starts_with("{\"flaw\"")).count(), 2);
+        assert_eq!(text.lines().filter(|line| line.starts_with("{\"bug\"")).count(), 2);
         assert_eq!(BenchmarkResults::from_json(&text), Ok(written));
         assert!(BenchmarkResults::from_json("{").unwrap_err().contains("line 1"));
     }
@@ -570,7 +569,7 @@ mod tests {
     fn row_shows_median_range_and_signature() {
         let text = render_text(&table(vec![row("no-fsync", &[3, 1, 7]), row("odd", &[0, 0, 2])]));
         let lines: Vec<&str> = text.lines().collect();
-        assert!(lines[0].starts_with("  flaw      found  seeds"), "{text}");
+        assert!(lines[0].starts_with("  bug       found  seeds"), "{text}");
         assert!(lines[1].contains("no-fsync  3/3    3 (1-7)"), "{text}");
         assert!(lines[1].ends_with("0.003s (0.001s-0.007s)"), "{text}");
         assert!(lines[2].contains("swarm  durability/acked-write-lost"), "{text}");

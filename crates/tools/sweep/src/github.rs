@@ -19,12 +19,12 @@ pub fn annotations(
     let mut found: Vec<(String, String, String)> = Vec::new();
     for one in &summary.nondeterminism {
         let message = format!("{}\n{}", one.message, one.reproduce);
-        found.push(("non-determinism".to_owned(), one.place.scenario.clone(), message));
+        found.push(("non-determinism".to_owned(), one.run.scenario.clone(), message));
     }
     for signature in summary.failures() {
         let seeds = thousands(signature.seeds);
         let message = format!("{}\n{seeds} seeds; {}", signature.message, signature.reproduce);
-        found.push((signature.sig.clone(), signature.best.scenario.clone(), message));
+        found.push((signature.sig.clone(), signature.earliest.scenario.clone(), message));
     }
     for (scenario, sentence) in summary.missed_failures() {
         let title = "expected failure not found".to_owned();
@@ -37,7 +37,7 @@ pub fn annotations(
             found.push((title, scenario.name.clone(), format!("{sentence}\n{rerun}")));
         }
     }
-    if summary.conclusion == SweepVerdict::Blind {
+    if summary.conclusion == SweepVerdict::Vacuous {
         for (scenario, name) in summary.missed_coverage() {
             let message = format!("{name} was not reached in {} runs", thousands(scenario.run));
             found.push(("coverage point not reached".to_owned(), scenario.name.clone(), message));

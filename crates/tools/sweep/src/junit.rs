@@ -77,8 +77,8 @@ fn scenario_suite(
         ));
     }
     for name in &scenario.require {
-        let missing = (!scenario.situations.contains_key(name)).then(|| {
-            let needs = scenario.impossible.get(name);
+        let missing = (!scenario.coverage.contains_key(name)).then(|| {
+            let needs = scenario.unreachable.get(name);
             let needs = needs.map_or(String::new(), |need| format!("; it needs {need}"));
             format!("{name} was not reached in {} runs{needs}", thousands(scenario.run))
         });
@@ -95,14 +95,14 @@ fn scenario_suite(
         .map(|unknown| format!("{} runs: {}\n{}", unknown.seeds, unknown.reason, unknown.reproduce))
         .collect();
     suite.add_test_case(test_case("decided", &scenario.name, "unknown", &unknown));
-    let diverged = summary.nondeterminism.iter().filter(|one| one.place.scenario == scenario.name);
+    let diverged = summary.nondeterminism.iter().filter(|one| one.run.scenario == scenario.name);
     let diverged: Vec<String> =
         diverged.map(|one| format!("{}\n{}", one.message, one.reproduce)).collect();
     suite.add_test_case(test_case(DETERMINISM, &scenario.name, DETERMINISM, &diverged));
     suite.add_property(Property::new("seeds", seeds(&summary.seeds)));
     suite.add_property(Property::new("runs", scenario.run.to_string()));
     suite.add_property(Property::new("digest", &*scenario.digest));
-    for (why, row) in &scenario.left_out {
+    for (why, row) in &scenario.skipped {
         let what: Vec<&str> = row.keys().map(String::as_str).collect();
         suite.add_property(Property::new("left-out", format!("{why}: {}", what.join(", "))));
     }
@@ -126,9 +126,9 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     });
     let alive: Vec<String> = alive.collect();
     suite.add_test_case(test_case("canary", "sweep", summary::CANARY, &alive));
-    let missing = summary.chunks.finish.iter().map(|finish| {
+    let missing = summary.chunks.resume.iter().map(|resume| {
         let missing = summary.chunks.planned - summary.chunks.found;
-        format!("{missing} of {} chunks are missing\n{finish}", summary.chunks.planned)
+        format!("{missing} of {} chunks are missing\n{resume}", summary.chunks.planned)
     });
     let missing: Vec<String> = missing.collect();
     suite.add_test_case(test_case("complete", "sweep", "incomplete", &missing));
@@ -175,7 +175,7 @@ fn failure_description(signature: &FailureGroup, scenario: &ScenarioSummary) -> 
     let seeds = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
     let head = format!("{}\n{}: {} seeds", signature.message, signature.sig, thousands(seeds));
     let mut lines = vec![head];
-    lines.extend(signature.story.iter().cloned());
+    lines.extend(signature.explanation.iter().cloned());
     lines.push(signature.reproduce.clone());
     lines.join("\n")
 }

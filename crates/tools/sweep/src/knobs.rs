@@ -73,7 +73,7 @@ mod tests {
                     for = '100ms', reorder = [0, '1ppm'] }\n[[fault]]\n\
                     crash = { at = '1s', for = '1s', target = 'leader', how = 'power' }\n";
         let scenario =
-            squall_scenario::parse_scenario("storm", text, &[]).expect("the scenario is valid");
+            squall_scenario::parse_scenario("test", text, &[]).expect("the scenario is valid");
         let knobs = sampled.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
         Plan { seed: 1, faults: scenario.faults.clone(), scenario, knobs, reseed: None }
     }

@@ -52,9 +52,9 @@ pub fn markdown(summary: &SweepSummary) -> String {
 /// Appends the checks that no run exercised, and the faults and operations that the system doesn't
 /// support.
 fn unexercised(text: &mut String, summary: &SweepSummary) {
-    let (unexcused, excused) = view::not_exercised(summary);
-    if !unexcused.is_empty() {
-        text.push_str(&format!("\nNot exercised: {}.\n", unexcused.join(", ")));
+    let (unexpected, excused) = view::not_exercised(summary);
+    if !unexpected.is_empty() {
+        text.push_str(&format!("\nNot exercised: {}.\n", unexpected.join(", ")));
     }
     for (check, reason) in excused {
         text.push_str(&format!("\nExcused: {check}: {}\n", escape_cell(reason)));
@@ -84,7 +84,7 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
         SweepVerdict::Failure => "FAIL",
         SweepVerdict::Incomplete => "INCOMPLETE",
         SweepVerdict::Unknown => "UNKNOWN",
-        SweepVerdict::Blind => "BLIND",
+        SweepVerdict::Vacuous => "VACUOUS",
         SweepVerdict::Nothing => "NOTHING RUN",
         SweepVerdict::Pass => "PASS",
     };
@@ -126,13 +126,13 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
         None => write!(text, "No canary was run. "),
     }
     .expect("writing to a String cannot fail");
-    let twice = match summary.differed {
+    let repeated = match summary.differed {
         0 => "all identical".to_owned(),
         n => format!("**{} differed**", thousands(n)),
     };
     text.push_str(&format!(
-        "{} runs were repeated to check determinism, {twice}.\n",
-        thousands(summary.twice)
+        "{} runs were repeated to check determinism, {repeated}.\n",
+        thousands(summary.repeated)
     ));
     slow_recoveries(text, summary);
     for (_, message) in summary.missed_failures() {
@@ -141,11 +141,11 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
     if let Some(stopped) = &summary.stopped {
         text.push_str(&format!("\nStopped early: {}.\n", escape_cell(stopped)));
     }
-    if let Some(finish) = &summary.chunks.finish {
+    if let Some(resume) = &summary.chunks.resume {
         let missing = summary.chunks.planned - summary.chunks.found;
         let planned = summary.chunks.planned;
         text.push_str(&format!("\n{missing} of {planned} chunks are missing:\n\n"));
-        code_block(text, "sh", finish);
+        code_block(text, "sh", resume);
     }
 }
 
@@ -166,7 +166,7 @@ fn signatures(text: &mut String, summary: &SweepSummary) {
             percent((signature.seeds, summary.run)),
             scenarios.join(", "),
             signature.t.map_or("?".to_owned(), |t| format!("sim {}", squall_trace::text::time(t))),
-            signature.best.seed,
+            signature.earliest.seed,
         ));
     }
     for signature in summary.signatures.iter().take(DETAILS_MAX) {
@@ -177,15 +177,15 @@ fn signatures(text: &mut String, summary: &SweepSummary) {
 /// Appends a collapsible section that describes the earliest failure with this signature.
 fn details(text: &mut String, signature: &FailureGroup) {
     let mut lines = vec![signature.message.clone()];
-    if !signature.story.is_empty() {
+    if !signature.explanation.is_empty() {
         lines.push(String::new());
-        lines.extend(signature.story.iter().map(|line| format!("  {line}")));
+        lines.extend(signature.explanation.iter().map(|line| format!("  {line}")));
     }
     lines.push(String::new());
     lines.push(signature.reproduce.clone());
     text.push_str(&format!(
         "\n<details open><summary><code>{}</code> · {} · seed {}</summary>\n\n",
-        signature.sig, signature.best.scenario, signature.best.seed
+        signature.sig, signature.earliest.scenario, signature.earliest.seed
     ));
     code_block(text, "text", &lines.join("\n"));
     text.push_str("\n</details>\n");
@@ -197,7 +197,7 @@ fn nondeterminism(text: &mut String, summary: &SweepSummary) {
     }
     text.push_str("\n### Non-determinism\n\n");
     for one in &summary.nondeterminism {
-        let run = &one.place;
+        let run = &one.run;
         let message = escape_cell(&one.message);
         text.push_str(&format!("- {} seed {}: {message}\n", run.scenario, run.seed));
         if let Some(diverged) = &one.diverged {
@@ -304,7 +304,7 @@ fn coverage(text: &mut String, summary: &SweepSummary) {
     if shown.is_empty() {
         return;
     }
-    text.push_str("\n### Situations\n\n");
+    text.push_str("\n### Coverage\n\n");
     text.push_str("| coverage point | required by | seeds | share | | hits | first reached |\n");
     text.push_str("|---|---|---:|---:|---|---:|---|\n");
     for row in &shown {

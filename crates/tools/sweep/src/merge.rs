@@ -22,7 +22,7 @@ use crate::text::reproduce;
 
 const NANOS_PER_BUCKET: u64 = BUCKET_MILLIS * 1_000_000;
 
-/// Merges the records of the requested chunks into a summary. `finish` is the command line to
+/// Merges the records of the requested chunks into a summary. `resume` is the command line to
 /// suggest if any of them are missing.
 ///
 /// # Panics
@@ -30,7 +30,7 @@ const NANOS_PER_BUCKET: u64 = BUCKET_MILLIS * 1_000_000;
 /// Panics if the set has a record for a chunk that isn't in the plan, or if one of the plan's
 /// scenarios is invalid.
 #[must_use]
-pub fn merge(set: &RecordSet<'_>, requested: &[u64], finish: &str) -> SweepSummary {
+pub fn merge(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> SweepSummary {
     let plan = set.plan();
     let requested: BTreeSet<u64> = requested.iter().copied().collect();
     let missing: Vec<u64> =
@@ -69,7 +69,7 @@ pub fn merge(set: &RecordSet<'_>, requested: &[u64], finish: &str) -> SweepSumma
         fail: total(|scenario| scenario.fail),
         expected: total(|scenario| scenario.expected),
         unknown: total(|scenario| scenario.unknown),
-        twice: sums.iter().map(|sum| sum.footer.twice).sum(),
+        repeated: sums.iter().map(|sum| sum.footer.repeated).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
         canary,
@@ -79,7 +79,7 @@ pub fn merge(set: &RecordSet<'_>, requested: &[u64], finish: &str) -> SweepSumma
         chunks: ChunkStatus {
             planned: requested.len() as u64,
             found: (requested.len() - missing.len()) as u64,
-            finish: (!missing.is_empty()).then(|| finish.to_owned()),
+            resume: (!missing.is_empty()).then(|| resume.to_owned()),
             missing: to_ranges(&missing),
         },
         scenarios,
@@ -123,11 +123,11 @@ impl SweepSummary {
         } else if self.unknown > 0 {
             SweepVerdict::Unknown
         } else if is_blind {
-            SweepVerdict::Blind
+            SweepVerdict::Vacuous
         } else if self.run == 0 {
             SweepVerdict::Nothing
         } else if !self.missed_coverage().is_empty() {
-            SweepVerdict::Blind
+            SweepVerdict::Vacuous
         } else {
             SweepVerdict::Pass
         }
@@ -145,7 +145,7 @@ fn summarize_scenario(
     let expected = sum.findings.iter().filter(|finding| finding.is_expected(&scenario.expect));
     let expected = expected.count() as u64;
     let recoveries = Histogram::from_buckets(footer.recoveries.clone());
-    let (slow, unjudged) = match footer.run {
+    let (slow, unchecked) = match footer.run {
         0 => (Vec::new(), Vec::new()),
         _ => recovery::check_bounds(scenario.recovery, &recoveries),
     };
@@ -163,10 +163,10 @@ fn summarize_scenario(
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
         require: scenario.required_coverage.iter().map(|known| known.name().to_owned()).collect(),
-        impossible: unreachable_coverage(&scenario),
-        situations: footer.situations.clone(),
+        unreachable: unreachable_coverage(&scenario),
+        coverage: footer.coverage.clone(),
         checks: footer.checks.clone(),
-        left_out: footer.left_out.clone(),
+        skipped: footer.skipped.clone(),
         matrix: footer.matrix.clone(),
         knobs: knobs(sum),
         recovery: RecoveryStats::from_histogram(&recoveries),
@@ -174,8 +174,8 @@ fn summarize_scenario(
         bounded: scenario.recovery != RecoveryBounds::default(),
         rerun: rerun.map(|slowest| reproduce(plan, &planned.name, slowest.seed)),
         slow,
-        unjudged,
-        excuse: scenario.excuse,
+        unchecked,
+        exempt: scenario.exempt,
     }
 }
 
@@ -231,7 +231,7 @@ fn nondeterminism(
 ) -> Vec<NondeterministicRun> {
     let found = |chunk, seed, scenario: &str, message, diverged| NondeterministicRun {
         chunk,
-        place: RunId { seed, scenario: scenario.to_owned() },
+        run: RunId { seed, scenario: scenario.to_owned() },
         message,
         diverged,
         reproduce: reproduce(set.plan(), scenario, seed),
@@ -252,7 +252,7 @@ fn nondeterminism(
         found(chunk, first, &footer.scenario, message, None)
     });
     let mut all: Vec<NondeterministicRun> = diverged_runs.chain(conflicting).collect();
-    all.sort_by(|a, b| (a.chunk, &a.place).cmp(&(b.chunk, &b.place)));
+    all.sort_by(|a, b| (a.chunk, &a.run).cmp(&(b.chunk, &b.run)));
     all
 }
 
@@ -301,21 +301,22 @@ fn failure_group(
         }
     }
     let timed = group.iter().filter_map(|finding| Some((finding.t?, finding)));
-    let best = timed.min_by_key(|(t, finding)| (*t, run_id(finding))).map(|(_, finding)| *finding);
-    let best = best.unwrap_or(group[0]);
+    let earliest =
+        timed.min_by_key(|(t, finding)| (*t, run_id(finding))).map(|(_, finding)| *finding);
+    let earliest = earliest.unwrap_or(group[0]);
     FailureGroup {
         sig: sig.to_owned(),
         seeds: group.len() as u64,
         expected: is_expected,
         scenarios,
         first: run_id(group[0]),
-        best: run_id(best),
-        t: best.t,
+        earliest: run_id(earliest),
+        t: earliest.t,
         examples: group.iter().take(EXAMPLES_MAX).map(|finding| run_id(finding)).collect(),
-        message: best.message.clone(),
-        story: best.story.clone(),
+        message: earliest.message.clone(),
+        explanation: earliest.explanation.clone(),
         times,
-        reproduce: reproduce(plan, &best.scenario, best.seed),
+        reproduce: reproduce(plan, &earliest.scenario, earliest.seed),
     }
 }
 

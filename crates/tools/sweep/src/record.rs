@@ -19,7 +19,7 @@ use crate::recovery::SlowestRecovery;
 
 /// The format version of plans, records and summaries. A plan with a different major version is
 /// rejected.
-pub const VERSION: &str = "1.0";
+pub const VERSION: &str = "2.0";
 
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -70,7 +70,7 @@ pub struct ChunkFooter {
     /// The number of inconclusive seeds.
     pub unknown: u64,
     /// The number of seeds that were rerun in a fresh process.
-    pub twice: u64,
+    pub repeated: u64,
     /// The number of reruns that produced different events. These count as neither passed nor
     /// failed.
     pub differed: u64,
@@ -79,7 +79,7 @@ pub struct ChunkFooter {
     /// The distribution of each per-run counter, such as elections or crashes.
     pub counters: BTreeMap<String, Distribution>,
     /// Totals for each coverage point that was reached.
-    pub situations: BTreeMap<String, CoverageTotals>,
+    pub coverage: BTreeMap<String, CoverageTotals>,
     /// The number of runs that exercised each check.
     #[serde(default)]
     pub checks: BTreeMap<String, u64>,
@@ -89,7 +89,7 @@ pub struct ChunkFooter {
     /// The number of runs that skipped an unsupported fault or operation, keyed by reason and then
     /// by what was skipped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub left_out: BTreeMap<String, BTreeMap<String, u64>>,
+    pub skipped: BTreeMap<String, BTreeMap<String, u64>>,
     /// The number of seeds with each knob label; see [`crate::knobs()`].
     pub knobs: BTreeMap<String, u64>,
     /// A histogram of recovery times, in the form of [`squall_trace::Histogram::buckets`].
@@ -171,7 +171,7 @@ impl ChunkRecord {
             fail: count(Some(FindingVerdict::Fail)),
             unknown: count(Some(FindingVerdict::Unknown)),
             differed: count(Some(FindingVerdict::Nondeterministic)),
-            twice: u64::from(run.repeated),
+            repeated: u64::from(run.repeated),
             digest: format_digest(digest.u64(run.hash.unwrap_or_default()).finish()),
             knobs: run.knobs.into_iter().map(|knob| (knob, 1)).collect(),
             recoveries: run.recoveries.buckets().collect(),
@@ -188,13 +188,13 @@ impl ChunkRecord {
             footer.checks.insert(check.to_owned(), u64::from(exercised));
         }
         for (what, reason) in run.skipped {
-            footer.left_out.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
+            footer.skipped.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
         }
         for reached in run.coverage {
             let faults = reached.faults.into_iter().map(|fault| (fault, 1)).collect();
             footer.matrix.insert(reached.name.clone(), faults);
             let sum = CoverageTotals { seeds: 1, hits: reached.hits, first: run.seed };
-            footer.situations.insert(reached.name, sum);
+            footer.coverage.insert(reached.name, sum);
         }
         self.append(ChunkRecord { findings: run.finding.into_iter().collect(), footer });
     }
@@ -206,14 +206,14 @@ impl ChunkRecord {
         sum.pass += footer.pass;
         sum.fail += footer.fail;
         sum.unknown += footer.unknown;
-        sum.twice += footer.twice;
+        sum.repeated += footer.repeated;
         sum.differed += footer.differed;
         sum.digest = add_digests(&sum.digest, &footer.digest);
         merge_maps(&mut sum.counters, &footer.counters, Distribution::add);
-        merge_maps(&mut sum.situations, &footer.situations, CoverageTotals::add);
+        merge_maps(&mut sum.coverage, &footer.coverage, CoverageTotals::add);
         add_counts(&mut sum.checks, &footer.checks);
         for (table, more) in
-            [(&mut sum.matrix, &footer.matrix), (&mut sum.left_out, &footer.left_out)]
+            [(&mut sum.matrix, &footer.matrix), (&mut sum.skipped, &footer.skipped)]
         {
             for (name, row) in more {
                 add_counts(table.entry(name.clone()).or_default(), row);
@@ -318,7 +318,7 @@ pub struct SeedFinding {
     pub knobs: BTreeSet<String>,
     /// The operations and faults related to the failure, one per line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub story: Vec<String>,
+    pub explanation: Vec<String>,
 }
 
 impl SeedFinding {
@@ -426,8 +426,10 @@ fn json(line: &impl serde::Serialize) -> String {
 }
 
 fn checksum(lines: &str, footer: &ChunkFooter) -> String {
-    let unexcused = ChunkFooter { check: String::new(), ..footer.clone() };
-    format_digest(Digest::new().bytes(lines.as_bytes()).bytes(json(&unexcused).as_bytes()).finish())
+    let unexpected = ChunkFooter { check: String::new(), ..footer.clone() };
+    format_digest(
+        Digest::new().bytes(lines.as_bytes()).bytes(json(&unexpected).as_bytes()).finish(),
+    )
 }
 
 /// The result of parsing one line of a record stream.

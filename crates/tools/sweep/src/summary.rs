@@ -23,7 +23,7 @@ pub const EXAMPLES_MAX: usize = 4;
 pub(crate) const MISSED: &str = "expected/missed";
 
 /// No seed reached a required coverage point.
-pub(crate) const NOT_REACHED: &str = "situation/not-reached";
+pub(crate) const NOT_REACHED: &str = "coverage/not-reached";
 
 /// The canary scenario didn't fail.
 pub(crate) const CANARY: &str = "canary/not-caught";
@@ -85,7 +85,7 @@ pub struct SweepSummary {
     /// The number of inconclusive runs.
     pub unknown: u64,
     /// The number of runs that were repeated in a fresh process.
-    pub twice: u64,
+    pub repeated: u64,
     /// The number of repeated runs that produced different events.
     pub differed: u64,
     /// An order-independent hash of all runs. Two sweeps with the same digest produced the same
@@ -120,7 +120,7 @@ pub enum SweepVerdict {
     /// Some runs were inconclusive.
     Unknown,
     /// The sweep passed vacuously: it missed its canary bug or a required coverage point.
-    Blind,
+    Vacuous,
     /// There were no seeds to run.
     Nothing,
     /// Every run passed or failed as expected.
@@ -138,7 +138,7 @@ pub struct ChunkStatus {
     pub missing: Vec<(u64, u64)>,
     /// The command line that runs the missing chunks, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub finish: Option<String>,
+    pub resume: Option<String>,
 }
 
 /// Identifies one run of a sweep.
@@ -165,7 +165,7 @@ pub struct FailureGroup {
     pub first: RunId,
     /// The run that fails earliest in simulated time, which is usually the easiest to debug. If no
     /// times are known, the run with the lowest seed.
-    pub best: RunId,
+    pub earliest: RunId,
     /// The simulated time of the earliest failure, in nanoseconds.
     pub t: Option<u64>,
     /// The failing runs with the lowest seeds, at most four.
@@ -173,7 +173,7 @@ pub struct FailureGroup {
     /// The violation message of the earliest failure.
     pub message: String,
     /// The operations and faults related to the earliest failure, one per line.
-    pub story: Vec<String>,
+    pub explanation: Vec<String>,
     /// A histogram of the simulated time to failure. Each key is the start of a 500 ms bucket, in
     /// milliseconds.
     pub times: BTreeMap<u64, u64>,
@@ -200,7 +200,7 @@ pub struct NondeterministicRun {
     /// The chunk number.
     pub chunk: u64,
     /// The affected run, or the chunk's first run if the exact one is unknown.
-    pub place: RunId,
+    pub run: RunId,
     /// A description of the discrepancy.
     pub message: String,
     /// The first differing event, if it is known.
@@ -255,19 +255,19 @@ pub struct ScenarioSummary {
     /// The coverage points that at least one seed must reach.
     pub require: Vec<String>,
     /// The coverage points that this scenario can't reach, each with the missing prerequisite.
-    pub impossible: BTreeMap<String, String>,
+    pub unreachable: BTreeMap<String, String>,
     /// Totals for each coverage point that was reached.
-    pub situations: BTreeMap<String, CoverageTotals>,
+    pub coverage: BTreeMap<String, CoverageTotals>,
     /// The number of runs that exercised each check.
     #[serde(default)]
     pub checks: BTreeMap<String, u64>,
     /// The checks that the scenario doesn't need to exercise, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub excuse: BTreeMap<String, String>,
+    pub exempt: BTreeMap<String, String>,
     /// The number of runs that skipped an unsupported fault or operation, keyed by reason and then
     /// by what was skipped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub left_out: BTreeMap<String, BTreeMap<String, u64>>,
+    pub skipped: BTreeMap<String, BTreeMap<String, u64>>,
     /// For each coverage point and fault kind, the number of seeds that reached the point while
     /// such a fault was active.
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
@@ -286,7 +286,7 @@ pub struct ScenarioSummary {
     pub slow: Vec<String>,
     /// A message for each recovery bound that had too few samples to check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unjudged: Vec<String>,
+    pub unchecked: Vec<String>,
     /// The command line that reproduces the slowest recovery, if a bound was exceeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rerun: Option<String>,
@@ -307,7 +307,7 @@ impl ScenarioSummary {
         if self.checks.get(check) != Some(&0) || self.run == 0 {
             return None;
         }
-        Some(match self.excuse.get(check) {
+        Some(match self.exempt.get(check) {
             Some(reason) => format!("not exercised: {reason}"),
             None => {
                 format!("not exercised: none of the {} runs gave this check any input", self.run)
@@ -346,7 +346,7 @@ impl SweepSummary {
         for point in additional {
             let name = point.name();
             let is_possible =
-                |scenario: &&mut ScenarioSummary| !scenario.impossible.contains_key(name);
+                |scenario: &&mut ScenarioSummary| !scenario.unreachable.contains_key(name);
             let mut found = false;
             for scenario in self.scenarios.iter_mut().filter(is_possible) {
                 found = true;
@@ -355,7 +355,8 @@ impl SweepSummary {
                 }
             }
             if !found {
-                let need = self.scenarios.iter().find_map(|scenario| scenario.impossible.get(name));
+                let need =
+                    self.scenarios.iter().find_map(|scenario| scenario.unreachable.get(name));
                 let need = need.map_or("a scenario", String::as_str);
                 return Err(format!(
                     "no scenario in this sweep can reach the coverage point `{name}`: it \
@@ -382,7 +383,7 @@ impl SweepSummary {
             .flat_map(|scenario| {
                 let missing = scenario.require.iter().map(String::as_str);
                 missing
-                    .filter(|name| !scenario.situations.contains_key(*name))
+                    .filter(|name| !scenario.coverage.contains_key(*name))
                     .map(move |name| (scenario, name))
             })
             .collect()

@@ -23,7 +23,7 @@ pub fn run_command(program: &str, scenario: &str, seed: u64, set: &[(String, Str
     let mut command = format!("{program} run {} --seed {seed}", shell_quote(scenario));
     for (key, value) in set {
         let (flag, text) = match key.as_str() {
-            "flaw" | "sut" => (key.as_str(), value.clone()),
+            "inject-bug" | "sut" => (key.as_str(), value.clone()),
             _ => ("set", format!("{key}={value}")),
         };
         command.push_str(&format!(" --{flag} {}", shell_quote(&text)));
@@ -50,9 +50,9 @@ pub fn render(summary: &SweepSummary) -> String {
         thousands(summary.fail),
         expected_suffix(summary),
         thousands(summary.unknown),
-        thousands(summary.twice),
+        thousands(summary.repeated),
         match summary.differed {
-            0 if summary.twice == 0 => String::new(),
+            0 if summary.repeated == 0 => String::new(),
             0 => ", all identical".to_owned(),
             differed => format!(", {} DIFFERED", thousands(differed)),
         },
@@ -114,7 +114,7 @@ fn write_recovery(text: &mut String, summary: &SweepSummary) {
     let count = thousands(all.count);
     text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  ({count} recoveries)\n"));
     for scenario in &summary.scenarios {
-        for message in &scenario.unjudged {
+        for message in &scenario.unchecked {
             write_line(text, "", &format!("{}: {message}", scenario.name));
         }
         for message in &scenario.slow {
@@ -149,7 +149,7 @@ fn write_signatures(text: &mut String, summary: &SweepSummary) {
             wrap(&of, 52, 52)
         ));
         let earliest = signature.t.map_or(String::new(), |t| {
-            format!(", earliest at {} in seed {}", time(t), signature.best.seed)
+            format!(", earliest at {} in seed {}", time(t), signature.earliest.seed)
         });
         text.push_str(&format!("      first in seed {}{earliest}\n", signature.first.seed));
     }
@@ -184,9 +184,9 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
         .filter(|row| row.seeds == 0 && row.needs.is_none())
         .map(|row| &*row.name)
         .collect();
-    let impossible = others.len() - reached - never.len();
+    let unreachable = others.len() - reached - never.len();
     text.push_str(&format!(
-        "    others: {reached} reached, {impossible} unreachable in this sweep\n"
+        "    others: {reached} reached, {unreachable} unreachable in this sweep\n"
     ));
     if !never.is_empty() {
         let names = never.iter().take(MAX_UNREACHED).copied().collect::<Vec<_>>().join(", ");
@@ -199,9 +199,9 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
 
 /// Appends the checks that no run exercised.
 fn write_unexercised(text: &mut String, summary: &SweepSummary) {
-    let (unexcused, excused) = view::not_exercised(summary);
-    if !unexcused.is_empty() {
-        text.push_str(&format!("\n  not exercised: {}\n", wrap(&unexcused.join(", "), 17, 17)));
+    let (unexpected, excused) = view::not_exercised(summary);
+    if !unexpected.is_empty() {
+        text.push_str(&format!("\n  not exercised: {}\n", wrap(&unexpected.join(", "), 17, 17)));
     }
     for (check, reason) in excused {
         let message = format!("excused: {check}: {reason}");
@@ -227,7 +227,7 @@ fn write_unknowns(text: &mut String, summary: &SweepSummary) {
 
 fn write_nondeterminism(text: &mut String, summary: &SweepSummary) {
     for found in &summary.nondeterminism {
-        let (scenario, seed) = (&found.place.scenario, found.place.seed);
+        let (scenario, seed) = (&found.run.scenario, found.run.seed);
         text.push_str(&format!("\n  NONDET  {scenario} seed {seed}: {}\n", found.message));
         if let Some(diverged) = &found.diverged {
             let line = |line: &Option<String>| line.clone().unwrap_or("(end of trace)".into());
@@ -241,7 +241,7 @@ fn write_nondeterminism(text: &mut String, summary: &SweepSummary) {
 
 fn write_missing(text: &mut String, summary: &SweepSummary) {
     let chunks = &summary.chunks;
-    let Some(finish) = &chunks.finish else { return };
+    let Some(resume) = &chunks.resume else { return };
     let rows: Vec<String> = chunks
         .missing
         .iter()
@@ -256,7 +256,7 @@ fn write_missing(text: &mut String, summary: &SweepSummary) {
         chunks.planned,
         rows.join(" ")
     ));
-    text.push_str(&format!("  resume  {finish}\n"));
+    text.push_str(&format!("  resume  {resume}\n"));
 }
 
 fn write_commands(text: &mut String, summary: &SweepSummary) {

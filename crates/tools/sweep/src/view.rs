@@ -31,7 +31,7 @@ pub struct CoverageRow {
     pub needs: Option<String>,
 }
 
-/// Returns the checks that no run exercised, as two lists: the unexcused ones, and the excused ones
+/// Returns the checks that no run exercised, as two lists: the unexpected ones, and the excused ones
 /// with their reasons.
 #[must_use]
 pub fn not_exercised(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
@@ -41,14 +41,14 @@ pub fn not_exercised(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
     let idle = checks.into_iter().filter(|check| {
         scenarios().all(|scenario| scenario.checks.get(*check).is_none_or(|runs| *runs == 0))
     });
-    let (mut unexcused, mut excused) = (Vec::new(), Vec::new());
+    let (mut unexpected, mut excused) = (Vec::new(), Vec::new());
     for check in idle {
-        match scenarios().find_map(|scenario| scenario.excuse.get(check)) {
+        match scenarios().find_map(|scenario| scenario.exempt.get(check)) {
             Some(reason) => excused.push((check, &**reason)),
-            None => unexcused.push(check),
+            None => unexpected.push(check),
         }
     }
-    (unexcused, excused)
+    (unexpected, excused)
 }
 
 /// Describes the faults and operations that were skipped as unsupported, with one string per
@@ -56,7 +56,7 @@ pub fn not_exercised(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
 #[must_use]
 pub fn skipped_reasons(summary: &SweepSummary) -> Vec<String> {
     let mut reasons: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (reason, row) in summary.scenarios.iter().flat_map(|scenario| &scenario.left_out) {
+    for (reason, row) in summary.scenarios.iter().flat_map(|scenario| &scenario.skipped) {
         reasons.entry(reason).or_default().extend(row.keys().map(String::as_str));
     }
     let message = |(reason, what): (&str, BTreeSet<&str>)| {
@@ -73,7 +73,7 @@ pub fn coverage_rows(summary: &SweepSummary) -> Vec<CoverageRow> {
     let scenarios = || summary.scenarios.iter();
     let mut names: Vec<String> = known.collect();
     // A summary from a newer version may include coverage points that this build doesn't know.
-    let counted: BTreeSet<&String> = scenarios().flat_map(|s| s.situations.keys()).collect();
+    let counted: BTreeSet<&String> = scenarios().flat_map(|s| s.coverage.keys()).collect();
     names.extend(
         counted.into_iter().filter(|name| CoveragePoint::from_name(name).is_none()).cloned(),
     );
@@ -97,7 +97,7 @@ fn row(summary: &SweepSummary, name: String) -> CoverageRow {
         if requires {
             row.required_by.push(scenario.name.clone());
         }
-        if let Some(seen) = scenario.situations.get(&row.name) {
+        if let Some(seen) = scenario.coverage.get(&row.name) {
             row.seeds += seen.seeds;
             row.hits += seen.hits;
             let run = RunId { seed: seen.first, scenario: scenario.name.clone() };
@@ -106,9 +106,9 @@ fn row(summary: &SweepSummary, name: String) -> CoverageRow {
             row.missing_in.push(scenario.name.clone());
         }
     }
-    let impossible =
-        |scenario: &crate::summary::ScenarioSummary| scenario.impossible.get(&row.name).cloned();
-    let needs: Option<Vec<String>> = summary.scenarios.iter().map(impossible).collect();
+    let unreachable =
+        |scenario: &crate::summary::ScenarioSummary| scenario.unreachable.get(&row.name).cloned();
+    let needs: Option<Vec<String>> = summary.scenarios.iter().map(unreachable).collect();
     row.needs = needs.and_then(|needs| needs.into_iter().next());
     row
 }

@@ -59,7 +59,7 @@ impl<'a> Administrator<'a> {
         let error = loop {
             let remaining = Duration::from_nanos(deadline.saturating_sub(self.recorder.now()));
             if remaining.is_zero() || self.phase_ended.load(Ordering::Relaxed) {
-                break Some("gave up");
+                break Some("timeout");
             }
             attempts += 1;
             match self.attempt(admin, remaining.min(ATTEMPT_TIMEOUT)) {

@@ -148,8 +148,10 @@ impl Api {
         match self.send("POST", &uri, None, None, within) {
             Ok(response) if response.head.status.is_success() => {
                 let session = response.json().and_then(|body| body["session"].as_u64());
-                session
-                    .map_or(RequestOutcome::Unknown("malformed-answer"), RequestOutcome::Succeeded)
+                session.map_or(
+                    RequestOutcome::Unknown("malformed-response"),
+                    RequestOutcome::Succeeded,
+                )
             }
             Ok(response) => classify_error_response(&response),
             Err(error) => classify_transport_error(&error),
@@ -302,7 +304,7 @@ fn read_output(op: &Op, response: &HttpResponse) -> RequestOutcome<OpResult> {
 /// header says so.
 fn classify_error_response<T>(response: &HttpResponse) -> RequestOutcome<T> {
     if response.header("Raftkv-Outcome") != Some("failed") {
-        return RequestOutcome::Unknown("not-known");
+        return RequestOutcome::Unknown("unknown");
     }
     let text = String::from_utf8_lossy(response.body.as_deref().unwrap_or_default());
     let why = match response.head.status {

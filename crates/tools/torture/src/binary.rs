@@ -137,8 +137,8 @@ impl ServerBinary {
             };
             command.arg(format!("--{key}")).arg(value.to_string());
         }
-        if let Some(bytes) = option("snapshot-piece-bytes") {
-            command.arg("--snapshot-piece-bytes").arg(bytes.to_string());
+        if let Some(bytes) = option("snapshot-chunk-bytes") {
+            command.arg("--snapshot-chunk-bytes").arg(bytes.to_string());
         }
         command
     }

@@ -42,11 +42,11 @@ pub use limitations::limitations;
 pub use run::{TortureError, TortureOptions, TortureReport, run};
 pub use spec::ServerSpec;
 
-const NOT_SETTLED: &str = "convergence/not-settled";
+const NOT_SETTLED: &str = "convergence/timeout";
 const FINAL_READ: &str = "liveness/final-read";
 const FINAL_WRITE: &str = "liveness/final-write";
 const EXIT: &str = "sut/exit";
-const SHUT_DOWN: &str = "sut/shut-down";
+const SHUT_DOWN: &str = "sut/unclean-shutdown";
 
 /// The violation signatures that are specific to torture tests, each with a description.
 pub const SIGNATURES: &[(&str, &str)] = &[

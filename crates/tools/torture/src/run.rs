@@ -48,7 +48,7 @@ pub struct TortureOptions {
     pub client_tls: bool,
     /// The amount of filler data, in MiB, to write before the fault phase and verify after it.
     /// Filler data enlarges snapshots and is not part of the history.
-    pub ballast_mib: u64,
+    pub filler_mib: u64,
 }
 
 /// The result of a torture run. The caller must still check the history.
@@ -130,12 +130,12 @@ pub fn run(
         log,
     };
     run.bootstrap()?;
-    run.write_filler(options.ballast_mib)?;
+    run.write_filler(options.filler_mib)?;
     run.fault_phase(&mut clients)?;
     let mut findings = run.heal()?;
     findings.extend(run.restart_all()?);
     findings.extend(run.final_reads(&mut clients)?);
-    findings.extend(run.verify_filler(options.ballast_mib)?);
+    findings.extend(run.verify_filler(options.filler_mib)?);
     findings.extend(run.final_writes(&mut clients)?);
     findings.extend(run.shut_down());
     Ok(report(&recorder, &proxies, findings))
@@ -183,7 +183,7 @@ impl Run<'_> {
     fn fault_phase(&self, clients: &mut [Client<'_>]) -> Result<(), TortureError> {
         self.phase(Phase::Faults);
         let started_at = self.recorder.now();
-        let end = self.recorder.instant(started_at + self.plan.scenario.limits.storm);
+        let end = self.recorder.instant(started_at + self.plan.scenario.limits.duration);
         let administrator = Administrator {
             cluster: &self.cluster,
             recorder: self.recorder,

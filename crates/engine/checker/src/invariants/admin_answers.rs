@@ -21,11 +21,11 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// successful membership changes and transfers took effect (thesis §3.10, §4.3)
-    "admin-answers" needs AdminDone {
+    "admin-responses" needs AdminDone {
         /// a leadership transfer reported success, but the target did not become leader
         NotMoved = "not-moved",
         /// a membership change reported success, but it never took effect
-        NotInForce = "not-in-force",
+        NotApplied = "not-applied",
         /// a membership change reported success while the configuration was still joint
         StillJoint = "still-joint",
     }
@@ -238,7 +238,7 @@ fn report_change_not_applied(
     } else {
         let message = "a membership change was reported as successful, but no node had adopted a \
              configuration that includes it";
-        findings.report_for_op(open.id, Kind::NotInForce, &[asked, (0, seq)], message.into());
+        findings.report_for_op(open.id, Kind::NotApplied, &[asked, (0, seq)], message.into());
     }
 }
 

@@ -11,7 +11,7 @@ invariant! {
     /// a commit index never decreases, and committed entries stay in the log (Raft §5.3)
     "commit-monotonic" needs Commit {
         /// a node's commit index decreased without a restart
-        WentBack = "went-back",
+        Decreased = "decreased",
         /// a node's commit index exceeded its last log index
         BeyondLog = "beyond-log",
         /// a node truncated an entry that it knew to be committed
@@ -64,7 +64,7 @@ impl CommitMonotonic {
                         "n{} decreased its commit index from {bound} to {index}",
                         event.node
                     );
-                    findings.report(Kind::WentBack, &evidence, message);
+                    findings.report(Kind::Decreased, &evidence, message);
                 }
                 *known = (index, event.seq);
                 check_within_log("reported", index, &[(event.node, event.seq)], replica, findings);

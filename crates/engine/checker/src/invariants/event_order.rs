@@ -8,7 +8,7 @@
 //! This check attributes such violations to the adapter instead. When another check reports a
 //! violation, the event that triggered it becomes a *suspect*. If the same node then reports, at
 //! the same virtual time, an event that should have come first, the violation is replaced by
-//! `adapter/note-order`. Later violations triggered by that node's events are discarded, because
+//! `adapter/event-order`. Later violations triggered by that node's events are discarded, because
 //! its reports can't be trusted.
 
 use squall_history::violation::ViolationKind;
@@ -22,7 +22,7 @@ invariant! {
     /// Raft events are reported in causal order (this checks the adapter, not Raft)
     "adapter" needs Note {
         /// a node reported Raft events out of order, so other checks can't rely on them
-        NoteOrder = "note-order",
+        EventOrder = "event-order",
     }
 }
 
@@ -100,7 +100,7 @@ struct Suspect {
 
 /// Detects misordered events and tracks the nodes that have reported them.
 #[derive(Debug, Default)]
-pub(crate) struct NoteOrder {
+pub(crate) struct EventOrder {
     suspect: Option<Suspect>,
     /// The time and sequence number of the most recent Raft event from any node.
     last: (Nanos, u64),
@@ -109,7 +109,7 @@ pub(crate) struct NoteOrder {
     disordered: NodeSet,
 }
 
-impl NoteOrder {
+impl EventOrder {
     /// Runs before the other checks see `event`. `replica` doesn't reflect the event yet.
     #[inline]
     pub(crate) fn before(
@@ -207,7 +207,7 @@ impl NoteOrder {
             "n{node} did not report `{first}` before {then}; this is a bug in the adapter, so \
              the node's events say nothing about its Raft implementation"
         );
-        findings.report(Kind::NoteOrder, &[(node, early), (node, event.seq)], message);
+        findings.report(Kind::EventOrder, &[(node, early), (node, event.seq)], message);
     }
 }
 

@@ -24,7 +24,7 @@ invariant! {
         /// a node appended an entry that left a gap in its log
         Gap = "gap",
         /// a node appended an entry with a lower term than the preceding one
-        TermsFall = "terms-fall",
+        TermDecreased = "term-decreased",
     }
 }
 
@@ -108,7 +108,7 @@ impl LogMatching {
                 event.node
             );
             let evidence = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
-            findings.report(Kind::TermsFall, &evidence, message);
+            findings.report(Kind::TermDecreased, &evidence, message);
         }
         let (node, seq) = (event.node, event.seq);
         let new = SeenEntry { term, digest, previous_term, node, seq, is_shared: false };

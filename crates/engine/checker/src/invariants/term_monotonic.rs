@@ -10,7 +10,7 @@ invariant! {
     /// a node's term never decreases, except to its persisted term on restart (Raft §5.1)
     "term-monotonic" needs Term {
         /// a node's term decreased, or it recovered a lower term than it had persisted
-        WentBack = "went-back",
+        Decreased = "decreased",
     }
 }
 
@@ -52,7 +52,7 @@ impl TermMonotonic {
         };
         if term < bound.0 {
             findings.report(
-                Kind::WentBack,
+                Kind::Decreased,
                 &[(event.node, bound.1), (event.node, event.seq)],
                 format!(
                     "n{} was in term {}, but then {how} the lower term {term}",

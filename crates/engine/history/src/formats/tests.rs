@@ -51,7 +51,7 @@ fn unsupported_text_is_rejected_with_advice() {
         ("#:schema ./scenario.schema.json\nabout = \"x\"\n", "this is TOML", "squall run FILE"),
         ("\n[cluster]\nnodes = 3\n", "this is TOML", "squall run FILE"),
         ("[[fault]]\nat = \"1s\"\n", "this is TOML", "squall run FILE"),
-        ("#:schema x\nsquall-case = \"1.0\"\nseed = 7\n", "this is a case file", "squall run FILE"),
+        ("#:schema x\nsquall-case = \"1.1\"\nseed = 7\n", "this is a case file", "squall run FILE"),
         (
             "{\"type\":\"summary\",\"squall\":\"0.1.0\"}\n",
             "line 1: this is a `summary`",

@@ -148,7 +148,7 @@ fn replaced(
     if let Some(witness) =
         came_back(last, seen, latest(&part.operations, &observes), all, &contradicts)
     {
-        return claim(&witness, AnomalyKind::ValueCameBack);
+        return claim(&witness, AnomalyKind::ValueReappeared);
     }
     let same_client = all.iter().filter(|o| o.id.client == last.id.client && precedes(o, last));
     let own = same_client.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);

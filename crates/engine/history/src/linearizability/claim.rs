@@ -24,7 +24,7 @@ check! {
         /// an operation observed the value of a write that failed
         DirtyRead = "dirty-read",
         /// a value reappeared after clients had seen it overwritten
-        ValueCameBack = "value-came-back",
+        ValueReappeared = "value-reappeared",
         /// a client read a newer value and then an older one
         NonMonotonicReads = "non-monotonic-reads",
         /// an append was applied more often than it was requested
@@ -72,7 +72,7 @@ pub enum Claim {
         /// own return doesn't prove that.
         since: Option<Operation>,
         /// The kind of anomaly: [`AnomalyKind::StaleRead`], [`AnomalyKind::LostUpdate`],
-        /// [`AnomalyKind::ValueCameBack`] or [`AnomalyKind::NonMonotonicReads`].
+        /// [`AnomalyKind::ValueReappeared`] or [`AnomalyKind::NonMonotonicReads`].
         kind: AnomalyKind,
     },
     /// A concurrent operation observed a different value, and no write can have taken effect
@@ -247,8 +247,10 @@ fn replaced(last: &Operation, by: &Operation, kind: AnomalyKind, vocabulary: Voc
     let at = time(by.returned_at);
     let completed = matches!(by.outcome, Outcome::Ok { output: Output::Done, .. });
     match kind {
-        AnomalyKind::ValueCameBack if last.op.is_read() => format!(" again, after {seen} at {at}"),
-        AnomalyKind::ValueCameBack => format!(", after {seen} at {at}"),
+        AnomalyKind::ValueReappeared if last.op.is_read() => {
+            format!(" again, after {seen} at {at}")
+        }
+        AnomalyKind::ValueReappeared => format!(", after {seen} at {at}"),
         AnomalyKind::NonMonotonicReads => format!(", although {seen} at {at}"),
         _ if completed || swapped_from(by).is_some() => {
             format!(", but {}'s {} had completed at {at}", by.id, vocabulary.describe_request(by))

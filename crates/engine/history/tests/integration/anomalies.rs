@@ -255,7 +255,7 @@ fn value_came_back() {
             (3, "get 2", 50, 60),
             (3, "get 1", 70, 80),
         ],
-        "value-came-back",
+        "value-reappeared",
         4,
         "c3.3 read x and got 1 at 0.080s again, after c3.2 read x and got 2 at 0.060s",
     );

@@ -54,11 +54,11 @@ impl When {
             let what = query(reader, node).map(Trigger::Event)?;
             return Some(When { trigger: what, nth: 1, after: 0, times: 1, cooldown: 0 });
         }
-        let known = ["event", "situation", "nth", "after", "times", "every"];
+        let known = ["event", "coverage", "nth", "after", "times", "every"];
         let table = reader.table(node, "`when`", &known);
-        let what = match reader.exactly_one(table, &["event", "situation"])? {
+        let what = match reader.exactly_one(table, &["event", "coverage"])? {
             "event" => reader.optional(table, "event", query).map(Trigger::Event),
-            _ => reader.optional(table, "situation", coverage_point).map(Trigger::Coverage),
+            _ => reader.optional(table, "coverage", coverage_point).map(Trigger::Coverage),
         };
         let nth = reader.optional(table, "nth", |r, n| r.int32(n, 1..=u32::MAX));
         let after = reader.optional(table, "after", Reader::duration);
@@ -72,7 +72,7 @@ impl When {
     pub(super) fn document(&self) -> Json {
         let mut table = match &self.trigger {
             Trigger::Event(query) => json!({ "event": query.text() }),
-            Trigger::Coverage(point) => json!({ "situation": point.name() }),
+            Trigger::Coverage(point) => json!({ "coverage": point.name() }),
         };
         table["nth"] = self.nth.into();
         table["after"] = write_duration(self.after).into();
@@ -98,7 +98,7 @@ impl When {
              fault is injected at most once per second.";
         let fields = [
             ("event", described(text(), event)),
-            ("situation", described(text(), point)),
+            ("coverage", described(text(), point)),
             ("nth", int(1, u32::MAX.into(), "The number of matches to wait for. Default: 1.")),
             ("after", after),
             ("times", int(1, TIMES_MAX.into(), times)),

@@ -36,7 +36,7 @@ pub(super) fn draws(
         let choices: Vec<_> =
             (0..lines[0].1.len()).map(|nth| choice(reader, &lines, nth)).collect();
         let draw = Draw { keys, choices: choices.into_iter().collect::<Option<_>>()? };
-        if flags.iter().any(|(key, _)| draw.overlaps(key)) {
+        if flags.iter().any(|(key, _)| draw.overlaps(&crate::aliases::key("", key))) {
             return None;
         }
         validate_choices(reader, root, stem, &lines);
@@ -269,7 +269,7 @@ unavailable = 2
         for (line, expected) in [
             ("\"node.snapshot-every\" = 10", "expected a list of values"),
             ("\"node.snapshot-every\" = []", "has no values to choose from"),
-            ("\"flaw\" = [\"no-fsync\"]", "`flaw` cannot be used in [[draw]]"),
+            ("\"inject-bug\" = [\"no-fsync\"]", "`inject-bug` cannot be used in [[draw]]"),
             ("\"swarm.0\" = [1]", "`swarm.0` cannot be used in [[draw]]"),
             ("\"node.\" = [1]", "`node.` cannot be used in [[draw]]"),
             ("", "this [[draw]] entry has no keys"),

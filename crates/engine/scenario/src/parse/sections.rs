@@ -21,8 +21,25 @@ const PROFILE: Choice<Profile> = Choice::new("profile");
 
 /// The valid top-level keys of a scenario.
 pub(crate) const TOP_KEYS: &[&str] = &[
-    "name", "about", "profile", "flaw", "sut", "cluster", "node", "workload", "op", "net", "disk",
-    "budget", "draw", "swarm", "fault", "require", "limits", "expect", "excuse",
+    "name",
+    "about",
+    "profile",
+    "inject-bug",
+    "sut",
+    "cluster",
+    "node",
+    "workload",
+    "op",
+    "net",
+    "disk",
+    "budget",
+    "draw",
+    "swarm",
+    "fault",
+    "require",
+    "limits",
+    "expect",
+    "exempt",
 ];
 
 /// Parses a whole scenario. Returns `None` only after reporting an error.
@@ -41,7 +58,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     };
     let description = reader.required(top, "about", Reader::nonempty);
     let profile = reader.optional(top, "profile", |r, n| PROFILE.read(r, n));
-    let flaw = reader.optional(top, "flaw", Reader::nonempty);
+    let injected_bug = reader.optional(top, "inject-bug", Reader::nonempty);
     let sut = reader.optional(top, "sut", Reader::nonempty);
     let (node, system_options) = node_options(reader, top);
     let (mut workload, _) = section::<Workload>(reader, top, "workload", "[workload]");
@@ -53,22 +70,23 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     let faults = entries(reader, top, "fault", scripted);
     check_ids(reader, top, &faults);
     let require = reader.optional(top, "require", |reader, node| {
-        let table = reader.table(node, "[require]", &["situations"]);
-        reader.optional(table, "situations", |r, n| r.list(n, coverage_point))
+        let table = reader.table(node, "[require]", &["coverage"]);
+        reader.optional(table, "coverage", |r, n| r.list(n, coverage_point))
     });
     let limits = limits(reader, top);
     if reader.diagnostics.is_empty() {
         let nodes = cluster.total_nodes();
-        let world = ineffective::FaultContext { nodes, fault_phase: limits.storm, budget: &budget };
+        let world =
+            ineffective::FaultContext { nodes, fault_phase: limits.duration, budget: &budget };
         ineffective::check(reader, top, &faults, &world);
     }
     let (expect, recovery) = expect(reader, top);
-    let excuse = reader.optional(top, "excuse", excuses).unwrap_or_default();
+    let exempt = reader.optional(top, "exempt", exemptions).unwrap_or_default();
     let scenario = Scenario {
         name,
         description: description?,
         profile: profile.unwrap_or(Profile::Correct),
-        flaw,
+        injected_bug,
         sut,
         cluster,
         node,
@@ -85,7 +103,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         limits,
         expect,
         recovery,
-        excuse,
+        exempt,
     };
     check_setups(reader, top, &scenario);
     Some(scenario)
@@ -198,34 +216,34 @@ fn network(reader: &mut Reader, top: Table<'_>) -> (NetworkOptions, Vec<LinkOpti
 fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
     let (mut limits, table) = section::<Limits>(reader, top, "limits", "[limits]");
     if table.get("events-max").is_none() {
-        limits.events_max = Limits::default_events_max(limits.storm);
+        limits.events_max = Limits::default_events_max(limits.duration);
     }
     if table.get("steps-max").is_none() {
-        limits.steps_max = Limits::default_steps_max(limits.storm);
+        limits.steps_max = Limits::default_steps_max(limits.duration);
     }
     limits
 }
 
-/// Parses `[excuse]`, which maps check names to reasons. The names are validated later, by code
+/// Parses `[exempt]`, which maps check names to reasons. The names are validated later, by code
 /// that knows the available checks.
-fn excuses(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>> {
+fn exemptions(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>> {
     let Value::Table(fields) = &node.value else {
         reader.wrong_type(node, "a table that maps check names to reasons");
         return None;
     };
-    let mut excuses = BTreeMap::new();
+    let mut exemptions = BTreeMap::new();
     for field in fields {
         if let Some(reason) = reader.nonempty(&field.node) {
-            excuses.insert(field.name.clone(), reason);
+            exemptions.insert(field.name.clone(), reason);
         }
     }
-    Some(excuses)
+    Some(exemptions)
 }
 
 /// Parses the name of a coverage point.
 pub(crate) fn coverage_point(reader: &mut Reader, node: &Node) -> Option<CoveragePoint> {
     let text = reader.nonempty(node)?;
-    let found = CoveragePoint::from_name(&text);
+    let found = CoveragePoint::from_name(&crate::aliases::name(&text));
     if found.is_none() {
         let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
         let help = match closest_match(&text, &names) {

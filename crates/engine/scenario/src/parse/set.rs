@@ -19,15 +19,17 @@ pub(crate) fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &
     let whole = Span { source, start: 0, end: key.len() };
     let mut at = 0;
     let mut segments = Vec::new();
-    for name in key.split('.') {
-        segments.push((name, Span { source, start: at, end: at + name.len() }));
-        at += name.len() + 1;
+    let current = crate::aliases::key("", key);
+    for (typed, name) in key.split('.').zip(current.split('.')) {
+        segments.push((name, Span { source, start: at, end: at + typed.len() }));
+        at += typed.len() + 1;
     }
     if segments.iter().any(|(name, _)| name.is_empty()) {
         reader.error("S026", format!("invalid key path `{key}` in --set"), whole, "");
         return;
     }
-    let value = value_of(text, Origin { source, shift: key.len() + 1 });
+    let mut value = value_of(text, Origin { source, shift: key.len() + 1 });
+    value.rename_old_keys(current.rsplit('.').next().unwrap_or_default());
     walk(reader, root, key, segments, whole, value);
 }
 

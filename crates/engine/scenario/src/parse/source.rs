@@ -46,6 +46,22 @@ pub(crate) struct Field {
     pub(crate) node: Node,
 }
 
+impl Node {
+    /// Translates former key names throughout this value, which is stored under the key `table`.
+    pub(crate) fn rename_old_keys(&mut self, table: &str) {
+        match &mut self.value {
+            Value::List(items) => items.iter_mut().for_each(|item| item.rename_old_keys(table)),
+            Value::Table(fields) => {
+                for field in fields {
+                    field.name = crate::aliases::key(table, &field.name);
+                    field.node.rename_old_keys(&field.name);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
 impl Value {
     /// Returns the name of the value's type for diagnostics, with an article.
     pub(crate) fn kind(&self) -> &'static str {

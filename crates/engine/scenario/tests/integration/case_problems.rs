@@ -2,7 +2,7 @@
 
 use squall_scenario::{Case, CaseExpect, Crash, Diagnostics, Fault, Target, is_case, parse_case};
 
-const HEAD: &str = "squall-case = \"1.0\"\ntitle = \"A test.\"\nseed = 3\n";
+const HEAD: &str = "squall-case = \"1.1\"\ntitle = \"A test.\"\nseed = 3\n";
 const PASS: &str = "expect = { verdict = \"pass\" }\n";
 
 /// The scenario that the test cases can name as `base`.
@@ -117,7 +117,7 @@ fn errors_point_at_their_source() {
     );
     let bad = "expect = { verdict = \"fail\", sig = \"stale\" }";
     assert_error(&format!("{HEAD}{bad}"), "S028", "\"stale\"", &["check/kind"]);
-    let later = with("").replace("1.0", "2.0");
+    let later = with("").replace("1.1", "2.0");
     assert_error(&later, "S041", "\"2.0\"", &["expected version 1.x"]);
 }
 
@@ -131,7 +131,7 @@ fn invalid_override_points_at_flag() {
 #[test]
 fn is_case_distinguishes_cases_from_scenarios() {
     assert!(is_case("x.case.toml", b""));
-    assert!(is_case("x.toml", b"# hello\nsquall-case = \"1.0\"\n"));
+    assert!(is_case("x.toml", b"# hello\nsquall-case = \"1.1\"\n"));
     assert!(is_case("x.json", b"{ \"squall-case\": \"1.0\" }"));
     assert!(!is_case("x.toml", b"about = \"no squall-case\"\n"));
     assert!(!is_case("x.toml", b"squall-cases = 3\n"));

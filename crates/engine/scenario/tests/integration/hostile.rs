@@ -74,7 +74,7 @@ proptest! {
 
 /// A case that uses every case-specific key.
 const CASE: &str = r#"
-squall-case = "1.0"
+squall-case = "1.1"
 title = "A case."
 expect = { verdict = "fail", sig = "linearizable/stale-read" }
 scenario = "chaos"

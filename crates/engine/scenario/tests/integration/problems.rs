@@ -167,10 +167,10 @@ fn types_are_checked() {
 fn durations_have_units() {
     let fragments =
         ["invalid duration `5 parsecs`", "\"100ns\", \"5us\", \"10ms\", \"1.5s\", \"2m\""];
-    assert_error("[limits]\nstorm = \"5 parsecs\"", "S015", "\"5 parsecs\"", &fragments);
-    assert_error("[limits]\nstorm = 5", "S015", "5", &["invalid duration `5`"]);
-    assert_error("[limits]\nstorm = \"-5s\"", "S015", "\"-5s\"", &[]);
-    assert_error("[limits]\nstorm = \"0s\"", "S018", "\"0s\"", &["at least 1ms"]);
+    assert_error("[limits]\nduration = \"5 parsecs\"", "S015", "\"5 parsecs\"", &fragments);
+    assert_error("[limits]\nduration = 5", "S015", "5", &["invalid duration `5`"]);
+    assert_error("[limits]\nduration = \"-5s\"", "S015", "\"-5s\"", &[]);
+    assert_error("[limits]\nduration = \"0s\"", "S018", "\"0s\"", &["at least 1ms"]);
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn assert_ineffective(faults: &str, more: &str, at: &str, fragments: &[&str]) {
 fn ineffective_faults_are_rejected() {
     let fault = |inner: &str| format!("[[fault]]\n{inner}");
     let late = fault("pause = { at = \"5s\", for = \"1s\", node = \"n1\" }");
-    let fault_phase = "[limits]\nstorm = \"5s\"";
+    let fault_phase = "[limits]\nduration = \"5s\"";
     assert_ineffective(
         &late,
         fault_phase,
@@ -404,9 +404,9 @@ fn override_errors_point_at_flag() {
     assert!(text.contains("--> --set:1:5") && text.contains("net.los=0.1"), "{text}");
     let text = rendered("worlkoad.keys", "3");
     assert!(text.contains("help: there is a key named `workload`"), "{text}");
-    let text = rendered("limits.storm", "5 parsecs");
+    let text = rendered("limits.duration", "5 parsecs");
     assert!(text.contains("invalid duration `5 parsecs`"), "{text}");
-    assert!(text.contains("limits.storm=5 parsecs"), "{text}");
+    assert!(text.contains("limits.duration=5 parsecs"), "{text}");
     let text = rendered("fault.1.crash.at", "2s");
     assert!(
         text.contains("error[S026]") && text.contains("invalid list index `1`: expected 0 to 0"),
@@ -448,7 +448,7 @@ fn overrides_replace_file_values() {
 #[test]
 fn unknown_coverage_points_are_rejected() {
     let text = |name: &str| {
-        format!("about = \"A test.\"\n[require]\nsituations = [\"all-down\", \"{name}\"]\n")
+        format!("about = \"A test.\"\n[require]\ncoverage = [\"all-down\", \"{name}\"]\n")
     };
     let scenario = parse_scenario("t.toml", &text("lease-read"), &[]).unwrap();
     assert_eq!(
@@ -514,7 +514,7 @@ fn invalid_when_conditions_are_rejected() {
     let when = |when: &str| format!("pause = {{ for = \"1s\", node = \"n1\", when = {when} }}");
     let wrong = "\"k:raft.rol\"";
     fault(&when(wrong), "S032", wrong, &["expected an event filter"]);
-    fault(&when("{ nth = 2 }"), "S014", "{ nth = 2 }", &["`event`", "`situation`"]);
+    fault(&when("{ nth = 2 }"), "S014", "{ nth = 2 }", &["`event`", "`coverage`"]);
     let event = |more: &str| when(&format!("{{ event = \"k:node.start\", {more} }}"));
     fault(&event("times = 0"), "S018", "0", &["1 to 1000"]);
     fault(&event("every = \"often\""), "S015", "\"often\"", &["invalid duration"]);

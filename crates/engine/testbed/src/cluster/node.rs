@@ -1098,7 +1098,7 @@ impl<S: System> SimNode<S> {
         self.lifecycle = NodeLifecycle::Halted;
         let cause = self.cause;
         let path = String::new().into();
-        let what = DiskFault::KeptOut;
+        let what = DiskFault::Quarantined;
         world.record(cause, EventKind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
     }
 

@@ -90,7 +90,7 @@ impl<S: System> Injector<'_, '_, S> {
             return;
         }
         if now >= op.deadline || !self.world.phases.is_fault_phase() {
-            return self.end_admin(index, Some("gave up"), Event::NO_CAUSE);
+            return self.end_admin(index, Some("timeout"), Event::NO_CAUSE);
         }
         let to = if op.hint > 0 { Some(std::mem::take(&mut op.hint)) } else { leader };
         for node in joiners(&self.nemesis.admin.operations[index].admin).iter() {

@@ -196,11 +196,11 @@ pub fn resolve_shape(
         }
         LinkShape::Mute(target) => {
             let node = victim(*target, stream);
-            (partition::mute(node, all), affects("muteness", &[node]))
+            (partition::mute(node, all), affects("mute", &[node]))
         }
         LinkShape::Deaf(target) => {
             let node = victim(*target, stream);
-            (partition::deaf(node, all), affects("deafness", &[node]))
+            (partition::deaf(node, all), affects("deaf", &[node]))
         }
         LinkShape::Pair => {
             let (a, b) = (order[0], order[order.len() - 1]);

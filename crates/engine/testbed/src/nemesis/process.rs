@@ -125,7 +125,7 @@ impl<S: System> Injector<'_, '_, S> {
 /// Returns the name that traces use for this kind of crash.
 fn crash_label(how: CrashMode) -> &'static str {
     match how {
-        CrashMode::Power => "loss of power",
+        CrashMode::Power => "power failure",
         CrashMode::Kill => "kill",
         CrashMode::Stop => "stop",
     }
@@ -160,7 +160,7 @@ impl<S: System> Inject<S> for Load {
         }
         let how = match orders.pace {
             PaceOverride::Unchanged => "",
-            PaceOverride::Paused => "lull",
+            PaceOverride::Paused => "paused",
             PaceOverride::Custom(Pace::Closed { .. }) => "closed",
             PaceOverride::Custom(Pace::Open { .. }) => "open",
         };

@@ -78,7 +78,7 @@ fn jittered(best: &Candidate, rng: &mut RngStream) -> Option<Candidate> {
             *number = 1 + rng.below(u64::from(*number)) as u32;
         }
     }
-    limits.storm = limits.storm.max(busy) + rng.below(5) * 50 * MILLI;
+    limits.duration = limits.duration.max(busy) + rng.below(5) * 50 * MILLI;
     Some(candidate)
 }
 

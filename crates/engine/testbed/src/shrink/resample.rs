@@ -55,7 +55,7 @@ fn sample_short_run(long: &Candidate, end: Nanos, number: u64, rng: &mut RngStre
         _ => random_faults(&long.scenario.faults, rng),
     };
     let busy = scenario.faults.iter().map(|fault| fault.at + fault.duration).max().unwrap_or(0);
-    scenario.limits.storm = busy + rng.between(300 * MILLI, 1_000 * MILLI);
+    scenario.limits.duration = busy + rng.between(300 * MILLI, 1_000 * MILLI);
     if scenario.workload.script.is_empty() {
         let clients = 1 + rng.below(3);
         scenario.cluster.clients = scenario.cluster.clients.min(clients);

@@ -29,10 +29,10 @@ pub(super) fn shorten(search: &mut Search<'_>) {
             by /= 2;
         }
     }
-    let storm = search.best.scenario.limits.storm;
+    let storm = search.best.scenario.limits.duration;
     let busy = start_times(&search.best.scenario).last().copied().unwrap_or(0);
     let idle = storm.saturating_sub(busy);
-    minimize(search, idle, |scenario, idle| scenario.limits.storm = (busy + idle).max(MILLI));
+    minimize(search, idle, |scenario, idle| scenario.limits.duration = (busy + idle).max(MILLI));
 }
 
 /// Rounds all times up to whole milliseconds for readability.
@@ -73,7 +73,7 @@ fn shift_earlier(scenario: &mut Scenario, start: Nanos, by: Nanos) {
     for at in start_times_mut(scenario).filter(|at| **at >= start) {
         *at -= by;
     }
-    scenario.limits.storm = (scenario.limits.storm.saturating_sub(by)).max(MILLI);
+    scenario.limits.duration = (scenario.limits.duration.saturating_sub(by)).max(MILLI);
 }
 
 fn start_times_mut(scenario: &mut Scenario) -> impl Iterator<Item = &mut Nanos> {

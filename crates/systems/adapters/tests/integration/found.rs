@@ -10,12 +10,13 @@
 use std::fs;
 use std::process::Command;
 
-const KNOWN_BUGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../traces/known-bugs/zoo");
+const KNOWN_BUGS: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../../traces/known-bugs/adapters");
 
 /// Runs the binary, asserts that it exits with `code`, and returns its stdout.
 pub(crate) fn run_adapters(code: i32, arguments: &[&str]) -> String {
-    let mut zoo = Command::new(env!("CARGO_BIN_EXE_zoo"));
-    let output = zoo.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).output();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_squall-adapters"));
+    let output = command.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).output();
     let output = output.expect("cannot start the binary");
     assert_eq!(output.status.code(), Some(code), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()

@@ -5,7 +5,7 @@ use crate::found::run_adapters;
 /// Runs two seconds of `steady` with additional arguments, and returns the output.
 fn run(exit_code: i32, sut: &str, arguments: &[&str]) -> String {
     let short =
-        ["--set", "limits.storm=2s", "--set", "cluster.nodes=3", "--set", "cluster.clients=1"];
+        ["--set", "limits.duration=2s", "--set", "cluster.nodes=3", "--set", "cluster.clients=1"];
     run_adapters(
         exit_code,
         &[&["run", "steady", "--seed", "1", "--sut", sut][..], &short, arguments].concat(),
@@ -50,7 +50,7 @@ fn unsupported_settings_are_reported_in_text_and_json() {
         let sweep = ["sweep", "single-node", "--seeds", "0..1", "--sut", "noraft-0.7"];
         let output = run_adapters(
             0,
-            &[&sweep[..], &["--set", "limits.storm=2s", "--format", format]].concat(),
+            &[&sweep[..], &["--set", "limits.duration=2s", "--format", format]].concat(),
         );
         assert!(output.contains("node.pre-vote"), "{output}");
     }

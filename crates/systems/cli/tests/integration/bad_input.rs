@@ -13,7 +13,7 @@ const INVALID_SCENARIOS: [(&str, &str, &[&str]); 6] = [
         &["durabilty/acked-write-lost", ":4:", "`durability/acked-write-lost`"],
     ),
     ("misspelled key", "about = \"x\"\n[workload]\nkyes = 3\n", &["kyes", ":3:"]),
-    ("wrong unit", "about = \"x\"\n[limits]\nstorm = \"10parsecs\"\n", &["10parsecs", ":3:"]),
+    ("wrong unit", "about = \"x\"\n[limits]\nduration = \"10parsecs\"\n", &["10parsecs", ":3:"]),
     (
         "unknown node",
         "about = \"x\"\n[[fault]]\ncrash = { at = \"1s\", for = \"1s\", node = \"n9\" }\n",
@@ -107,7 +107,7 @@ fn negative_seed_is_rejected() {
 fn timeout_flag_suggests_alternatives() {
     let tmp = TestDir::empty("timeout");
     let result = tmp.run(&["run", "x", "--timeout", "3s"]);
-    assert_rejected(&tmp, &result, &["limits.storm", "limits.check-max"], &[]);
+    assert_rejected(&tmp, &result, &["limits.duration", "limits.check-max"], &[]);
 }
 
 /// Records a short run and returns its trace.
@@ -139,9 +139,9 @@ fn corrupt_trace_is_rejected_with_line_number() {
     assert_rejected(&tmp, &result, &["bad.jsonl", "line "], &files);
 
     let text = String::from_utf8(whole).expect("UTF-8");
-    tmp.write("bad.jsonl", text.replacen("\"v\":\"2.", "\"v\":\"9.", 1));
+    tmp.write("bad.jsonl", text.replacen("\"v\":\"3.", "\"v\":\"9.", 1));
     let result = tmp.run(&["replay", "bad.jsonl"]);
-    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "2.x"], &files);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "3.x"], &files);
     let result = tmp.run(&["inspect", "bad.jsonl"]);
-    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "2.x"], &files);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "3.x"], &files);
 }

@@ -11,7 +11,7 @@ keys = 2
 mix = { put = 50, get = 50 }
 pace = { closed = { think = '20ms' } }
 [limits]
-storm = '1s'
+duration = '1s'
 ";
 
 /// Returns the `--sut` value for the `primary` example adapter, with an optional bug enabled.
@@ -57,7 +57,7 @@ fn invalid_adapter_command_is_rejected() {
     for (sut, reason) in [
         ("exec:", "missing path after `exec:`"),
         ("exec:./nowhere", "cannot start `./nowhere`"),
-        ("exec:/bin/true", "`/bin/true` ended instead of answering"),
+        ("exec:/bin/true", "`/bin/true` exited without responding"),
         ("exec:/bin/echo hello", "`/bin/echo` answers no JSON"),
     ] {
         let result = tmp.run(&["run", "s.toml", "--sut", sut]);

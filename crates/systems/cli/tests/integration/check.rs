@@ -41,7 +41,7 @@ fn checking_a_trace_reproduces_its_verdict() {
 fn truncated_trace_is_rejected_at_any_offset() {
     let tmp = TestDir::with_scenarios("check-cut");
     for name in ["whole.jsonl", "whole.jsonl.zst"] {
-        let set = ["--set", "limits.storm=100ms", "--set", "cluster.nodes=1"];
+        let set = ["--set", "limits.duration=100ms", "--set", "cluster.nodes=1"];
         let result =
             tmp.run(&[&["run", "steady", "--seed", "3", "--trace", name], &set[..]].concat());
         assert_eq!(result.code, 0, "{result:?}");

@@ -7,7 +7,7 @@ use crate::test_dir::TestDir;
 /// directory.
 const LINES: &[&str] = &[
     "squall --version",
-    "squall run swarm --seed 27 --flaw send-before-persist-votes",
+    "squall run swarm --seed 27 --inject-bug send-before-persist-votes",
     "squall run chaos --seed 7",
     "squall run swarm --seed 7 --dry-run",
     "squall run steady --seed -1",
@@ -31,13 +31,13 @@ const LINES: &[&str] = &[
     "squall corpus list",
     "squall corpus verify",
     "squall corpus prune --keep 0",
-    "squall sweep swarm -n 8 --seed 0 --flaw no-fsync",
+    "squall sweep swarm -n 8 --seed 0 --inject-bug no-fsync",
     "squall sweep chaos -n 4 --seed 0",
-    "squall plan chaos -n 20 --seed 0 --out plan.json",
-    "squall merge nosuch",
-    "squall status nosuch",
-    "squall certify steady --seed 1 --operations 1 --outcomes 1",
-    "squall gauntlet no-fsync --bases 2",
+    "squall sweep plan chaos -n 20 --seed 0 --out plan.json",
+    "squall sweep merge nosuch",
+    "squall sweep status nosuch",
+    "squall crash-test steady --seed 1 --operations 1 --disk-states 1",
+    "squall bench-detection no-fsync --trials 2",
     "squall torture --program nosuch",
     "squall init --system Raft",
     "squall init --system raft",
@@ -47,13 +47,13 @@ const LINES: &[&str] = &[
     "squall completions nosuch",
     "squall man pages",
     "SQUALL_FAVOURITE_COLOUR_OF_THE_DAY=1 squall list systems",
-    "for list in scenarios keys checks faults situations flaws events notes models systems settings no; do \
+    "for list in scenarios keys checks faults coverage bugs events raft-events models systems settings no; do \
      squall list $list; done",
     "for word in $(squall list checks | cut -d' ' -f1) $(squall list keys | grep -o '^[a-z][a-z.-]*') \
      $(squall list events | cut -d' ' -f1) 0 1 2 4 5 6 7 8 75 100 101 130 S001 recovery/slow x/y; do \
      squall explain $word; done",
-    "for word in $(squall list flaws | cut -d' ' -f1); do squall explain flaw/$word; done",
-    "for word in $(squall list situations | cut -d' ' -f1); do squall explain situation/$word; done",
+    "for word in $(squall list bugs | cut -d' ' -f1); do squall explain bug/$word; done",
+    "for word in $(squall list coverage | cut -d' ' -f1); do squall explain coverage/$word; done",
 ];
 
 /// Quotes `text` as a single shell word.
@@ -79,20 +79,24 @@ fn visible_text(line: &str) -> String {
 fn all_output_fits_80_columns() {
     let tmp = TestDir::empty("columns");
     let help = tmp.run(&["--help"]).stdout;
-    let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let commands = help.lines().skip_while(|line| *line != "Find bugs:");
     let commands: Vec<&str> = commands
-        .take_while(|line| !line.is_empty())
-        .filter(|line| !line.starts_with("    "))
+        .take_while(|line| *line != "Options:")
+        .filter(|line| line.starts_with("  ") && !line.starts_with("    "))
         .filter_map(|line| line.split_whitespace().next())
         .collect();
-    assert!(commands.len() > 20, "{commands:?}");
+    assert!(commands.len() > 15, "{commands:?}");
     let mut lines: Vec<String> = LINES.iter().map(ToString::to_string).collect();
     for command in commands {
         let is_run = LINES.iter().any(|line| line.contains(&format!("squall {command} ")));
         assert!(is_run, "add a `squall {command}` example to LINES");
         lines.push(format!("squall {command} --help; squall {command} -h; squall {command} --no"));
     }
-    lines.push("squall --help; squall corpus add --help; squall corpus verify --help".to_owned());
+    lines.push(
+        "squall --help; squall sweep plan --help; squall sweep merge --help; \
+         squall corpus add --help; squall corpus verify --help"
+            .to_owned(),
+    );
     // Use one terminal for all commands, because closing a terminal takes two seconds.
     let named = lines.iter().map(|line| format!("echo '$' {}\n{line}\n", quoted(line)));
     let screen = tmp.run_in_terminal(&named.collect::<String>(), "1\n\n").stdout;
@@ -113,7 +117,7 @@ fn all_output_fits_80_columns() {
 #[test]
 fn slow_command_shows_progress() {
     let tmp = TestDir::empty("how-far");
-    let run = "timeout --signal INT 4 squall run steady --set limits.storm=9000s --seed 1";
+    let run = "timeout --signal INT 4 squall run steady --set limits.duration=9000s --seed 1";
     let screen = tmp.run_in_terminal(run, "").stdout;
     let line = screen.split('\r').find(|line| line.starts_with("          2s, after "));
     assert!(line.is_some_and(|line| line.contains(" events, at simulated time ")), "{screen}");

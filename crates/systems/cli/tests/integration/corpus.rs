@@ -78,7 +78,7 @@ fn fixed_bug_moves_from_known_bugs_to_regressions() {
     tmp.write(&path, fixed);
     let verified = tmp.run(&["corpus", "verify"]);
     assert_eq!(verified.code, 7, "{verified:?}");
-    assert!(verified.stdout.contains("GONE") && verified.stdout.contains("got pass"));
+    assert!(verified.stdout.contains("NO-REPRO") && verified.stdout.contains("got pass"));
     assert_eq!(tmp.run(&["replay", &path]).code, 7);
     let refused = tmp.run(&["corpus", "add", &path]);
     assert_eq!(refused.code, 7, "{refused:?}");
@@ -146,7 +146,7 @@ fn prune_deletes_longest_cases_only_with_yes() {
     let tmp = TestDir::empty("prune");
     let case = |events: u64, sig: &str| {
         format!(
-            "squall-case = \"1.0\"\ntitle = \"x\"\nseed = 1\nname = \"s\"\n\
+            "squall-case = \"1.1\"\ntitle = \"x\"\nseed = 1\nname = \"s\"\n\
              expect = {{ verdict = \"fail\", sig = \"{sig}\" }}\nrecorded = {{ squall = \"0\", \
              system = \"x\", hash = \"0123456789ab\", events = {events} }}\n"
         )
@@ -181,7 +181,7 @@ fn assert_rejected(result: &CompletedProcess, words: &[&str]) {
 #[test]
 fn invalid_case_is_rejected_with_line_number() {
     let tmp = TestDir::with_scenarios("bad-case");
-    let good = "squall-case = \"1.0\"\ntitle = \"x\"\nexpect = { verdict = \"pass\" }\n";
+    let good = "squall-case = \"1.1\"\ntitle = \"x\"\nexpect = { verdict = \"pass\" }\n";
     fs::create_dir(tmp.path("traces")).expect("cannot create directory");
     let bad = [
         ("seed = -1\n", ":4:", "out of range"),
@@ -210,7 +210,7 @@ fn case_can_refer_to_a_scenario_by_name() {
     fs::create_dir(tmp.path("traces")).expect("cannot create directory");
     tmp.write(
         "traces/named.case.toml",
-        "squall-case = \"1.0\"\ntitle = \"Steady without faults.\"\nscenario = \"steady\"\n\
+        "squall-case = \"1.1\"\ntitle = \"Steady without faults.\"\nscenario = \"steady\"\n\
          seed = 5\nexpect = { verdict = \"pass\" }\n",
     );
     let case = tmp.run(&["run", "traces/named.case.toml", "--format", "json"]).json();

@@ -4,7 +4,7 @@ use crate::test_dir::TestDir;
 
 /// Records a short run to the file `name`, with extra arguments.
 fn trace(tmp: &TestDir, name: &str, more: &[&str]) {
-    let run = ["run", "steady", "--seed", "1", "--set", "limits.storm=300ms", "--trace", name];
+    let run = ["run", "steady", "--seed", "1", "--set", "limits.duration=300ms", "--trace", name];
     let result = tmp.run(&[&run[..], more].concat());
     assert!(result.code == 0 || result.code == 100, "{result:?}");
 }

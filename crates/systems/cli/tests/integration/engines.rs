@@ -32,7 +32,8 @@ fn flag_value<'a>(command: &'a [String], flag: &str) -> &'a str {
 /// Creates a plan, and returns its directory and the summary from running it in a single process.
 fn planned(name: &str, seeds: &str, chunk: &str) -> (TestDir, String) {
     let tmp = TestDir::with_scenarios(name);
-    let plan = ["plan", "steady", "--seeds", seeds, "--chunk", chunk, "--out", "plan.json"];
+    let plan =
+        ["sweep", "plan", "steady", "--seeds", seeds, "--chunk", chunk, "--out", "plan.json"];
     let result = tmp.run(&plan);
     assert_eq!(result.code, 0, "{result:?}");
     let result = tmp.run(&["sweep", "--plan", "plan.json", "--out", "alone", "--worker"]);
@@ -43,7 +44,7 @@ fn planned(name: &str, seeds: &str, chunk: &str) -> (TestDir, String) {
 
 /// Merges the given results directories and returns the JSON summary.
 fn merged(tmp: &TestDir, plan: &str, directories: &[&str]) -> String {
-    let arguments = [&["merge", "--plan", plan, "--format", "json"], directories].concat();
+    let arguments = [&["sweep", "merge", "--plan", plan, "--format", "json"], directories].concat();
     let result = tmp.run(&arguments);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(!result.stdout.is_empty(), "{result:?}");

@@ -5,7 +5,7 @@ use std::fs;
 use crate::test_dir::{CompletedProcess, TestDir};
 
 const WRITTEN: [&str; 3] =
-    ["scenarios/storm.toml", "scenarios/scenario.schema.json", "squall.toml"];
+    ["scenarios/basic.toml", "scenarios/scenario.schema.json", "squall.toml"];
 
 const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const WORKFLOW: &str = ".github/workflows/squall.yml";
@@ -20,7 +20,7 @@ fn generated_scenario_passes() {
     }
     assert_eq!(fs::read_to_string(tmp.path(".gitignore")).ok().as_deref(), Some("/.squall\n"));
     for seed in ["0", "1", "2", "3"] {
-        let result = tmp.run(&["run", "storm", "--seed", seed, "--format", "json"]);
+        let result = tmp.run(&["run", "basic", "--seed", seed, "--format", "json"]);
         assert_eq!(result.code, 0, "{result:?}");
         assert!(result.json()["counters"]["faults"].as_u64() > Some(0), "{result:?}");
     }
@@ -65,7 +65,7 @@ fn workflow_pins_an_existing_revision() {
         let command = step["run"].as_str().unwrap_or_default();
         let sweep = command.split(" |").next().unwrap_or_default();
         if let Some(arguments) = sweep.strip_prefix("squall sweep ") {
-            let line = format!("squall plan {arguments} --seeds 3");
+            let line = format!("squall sweep plan {arguments} --seeds 3");
             let result = CompletedProcess::from_output(
                 tmp.shell(&line.replace("git", "7")).output().expect("sh"),
             );
@@ -121,7 +121,7 @@ fn creates_the_target_directory() {
     let tmp = TestDir::empty("init-elsewhere");
     let result = tmp.run(&["init", "my repo"]);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains("cd 'my repo' && squall run storm"), "{result:?}");
+    assert!(result.stdout.contains("cd 'my repo' && squall run basic"), "{result:?}");
     assert_eq!(tmp.entries(), ["my repo"]);
 }
 
@@ -135,7 +135,7 @@ fn system_crate_uses_given_name_and_source() {
     let manifest = read("Cargo.toml");
     assert!(manifest.contains("name = \"oar-raft\"") && manifest.contains("{ path = \""));
     assert!(read("src/lib.rs").contains("Node>(\"oar-raft\""));
-    assert!(read("tests/storm.rs").contains("oar_raft::sut()"));
+    assert!(read("tests/simulation.rs").contains("oar_raft::sut()"));
     for (name, source, expected) in [
         ("Raft", "1", "expected a crate name"),
         ("raft", "no/where", "cannot find the squall crate"),

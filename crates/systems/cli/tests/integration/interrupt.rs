@@ -11,13 +11,13 @@ use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
 /// Arguments for a very long run that writes its trace to `t.jsonl`.
 const LONG: [&str; 8] =
-    ["run", "steady", "--seed", "1", "--set", "limits.storm=500m", "--trace", "t.jsonl"];
+    ["run", "steady", "--seed", "1", "--set", "limits.duration=500m", "--trace", "t.jsonl"];
 
 /// Returns a case whose fault phase has the given duration.
 fn case(storm: &str) -> String {
     format!(
         "squall-case = '1.0'\ntitle = 'x'\nseed = 1\nname = 's'\nexpect = {{ verdict = 'pass' }}\n\
-         [limits]\nstorm = '{storm}'\n"
+         [limits]\nduration = '{storm}'\n"
     )
 }
 
@@ -153,7 +153,7 @@ fn interrupted_check_reports_progress() {
 fn interrupted_replay_reports_progress() {
     let tmp = TestDir::empty("interrupted-replay");
     tmp.write("long.case.toml", case("500m"));
-    let short = ["run", "steady", "--seed", "1", "--set", "limits.storm=100ms", "--trace", "t"];
+    let short = ["run", "steady", "--seed", "1", "--set", "limits.duration=100ms", "--trace", "t"];
     assert_eq!(tmp.run(&short).code, 0);
     // Combine the header of a long run, which determines what is replayed, with the events of a
     // short one.
@@ -178,9 +178,7 @@ fn interrupted_corpus_verify_prints_completed_results() {
     let running = Running::start(&tmp, "interrupted-corpus", &["corpus", "verify"]);
     let result = running.interrupt("-INT", |running| running.read("stdout").ends_with('\n'));
     assert_eq!(result.code, 130, "{result:?}");
-    assert!(
-        result.stdout.contains("held  traces/a.case.toml") && !result.stdout.contains("b.case")
-    );
+    assert!(result.stdout.contains("ok  traces/a.case.toml") && !result.stdout.contains("b.case"));
     assert!(result.stderr.contains(" stopped  by SIGINT, after 1 of 2 files"), "{result:?}");
     // `corpus add` runs the case before saving it, so an interrupt leaves no file.
     let add = ["corpus", "add", "traces/b.case.toml", "--title", "y"];
@@ -193,7 +191,7 @@ fn interrupted_corpus_verify_prints_completed_results() {
 #[test]
 fn interrupted_shrink_saves_best_case() {
     let tmp = TestDir::empty("interrupted-shrink");
-    let found = ["run", "power-cuts", "--flaw", "no-fsync", "--seed"];
+    let found = ["run", "power-cuts", "--inject-bug", "no-fsync", "--seed"];
     let seed = (0..20).find(|seed| {
         let seed = seed.to_string();
         let run = [&found[..], &[seed.as_str(), "--trace", "t.jsonl", "--no-verify"]].concat();
@@ -263,7 +261,7 @@ fn hash_child_exits_when_stdin_closes() {
 #[test]
 fn interrupted_benchmark_writes_no_results() {
     let tmp = TestDir::empty("interrupted-gauntlet");
-    tmp.write("storm.toml", "about = 'calm'\n[limits]\nstorm = '10s'\n");
+    tmp.write("storm.toml", "about = 'calm'\n[limits]\nduration = '10s'\n");
     let arguments = [
         "gauntlet",
         "send-before-persist-votes",

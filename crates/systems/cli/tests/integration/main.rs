@@ -5,14 +5,14 @@
 
 mod bad_input;
 mod behind_pipes;
-mod certify;
+mod benchmark;
 mod check;
 #[cfg(target_os = "linux")]
 mod columns;
 mod corpus;
+mod crash_test;
 mod diff;
 mod engines;
-mod gauntlet;
 mod init;
 mod interrupt;
 mod page;

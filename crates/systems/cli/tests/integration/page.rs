@@ -5,7 +5,7 @@ use crate::test_dir::TestDir;
 #[test]
 fn failure_saves_report_next_to_trace() {
     let tmp = TestDir::with_scenarios("page");
-    let result = tmp.run(&["run", "raftexample", "--seed", "3", "--set", "limits.storm=400ms"]);
+    let result = tmp.run(&["run", "raftexample", "--seed", "3", "--set", "limits.duration=400ms"]);
     assert_eq!(result.code, 100, "{result:?}");
     let line = result.stdout.lines().find_map(|line| line.trim_start().strip_prefix("report "));
     let page = line.expect("the output names the report").trim();

@@ -143,7 +143,7 @@ fn cleanup_spares_recent_and_protected_runs() {
         std::fs::create_dir(&other).expect("cannot create directory");
         std::fs::write(other.join("trace.jsonl.zst"), &trace).expect("written");
     }
-    let storm = ["--set", "limits.storm=7s"];
+    let storm = ["--set", "limits.duration=7s"];
     let run = ["run", "raftexample", "--no-verify", "--seed", &seed.to_string()];
     let result = tmp.run(&[&run[..], &storm[..]].concat());
     assert_eq!(result.code, 100, "{result:?}");

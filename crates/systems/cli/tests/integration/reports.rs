@@ -14,11 +14,11 @@ clients = 2
 [workload]
 pace = { closed = { think = '20ms' } }
 [limits]
-storm = '500ms'
+duration = '500ms'
 [[fault]]
 crash = { at = '200ms', for = '50ms', target = 'leader' }
 [require]
-situations = ['follower-read', 'all-down']
+coverage = ['follower-read', 'all-down']
 ";
 
 fn picky(name: &str) -> TestDir {
@@ -45,10 +45,10 @@ fn missed_required_coverage_exits_with_6() {
         "{markdown}"
     );
     // The requirements can be changed afterwards, without rerunning any seeds.
-    assert_eq!(run(&tmp, &format!("{sweep} --no-require")).code, 0);
-    assert_eq!(run(&tmp, "merge s --no-require").code, 0);
-    assert_eq!(run(&tmp, "merge s").code, 6);
-    let more = run(&tmp, "merge s --require quorum-down --format json");
+    assert_eq!(run(&tmp, &format!("{sweep} --no-require-coverage")).code, 0);
+    assert_eq!(run(&tmp, "sweep merge s --no-require-coverage").code, 0);
+    assert_eq!(run(&tmp, "sweep merge s").code, 6);
+    let more = run(&tmp, "sweep merge s --require-coverage quorum-down --format json");
     let require = &summary(&more)["scenarios"][0]["require"];
     assert_eq!(require.as_array().map(Vec::len), Some(3), "{require}");
     // With `--worker`, the verdict is left to the merge step.
@@ -63,7 +63,7 @@ fn reports_are_atomic_and_preserve_symlinks() {
     std::os::unix::fs::symlink("old.md", tmp.path("s.md")).expect("linked");
     // A reader that already has the old report open still sees all of it.
     let mut reader = fs::File::open(tmp.path("junit.xml")).expect("cannot open the old report");
-    let sweep = "sweep picky.toml --seeds 0..2 --out s --no-require";
+    let sweep = "sweep picky.toml --seeds 0..2 --out s --no-require-coverage";
     let result = run(&tmp, &format!("{sweep} --junit junit.xml --summary-md s.md"));
     assert_eq!(result.code, 0, "{result:?}");
     let mut old = String::new();
@@ -83,7 +83,7 @@ fn unreachable_coverage_is_rejected_up_front() {
         ("on-fire", "see `squall list coverage`"),
         ("elected-in-pause", "it needs pauses"),
     ] {
-        let result = run(&tmp, &format!("sweep picky.toml -n 5 --require {point}"));
+        let result = run(&tmp, &format!("sweep picky.toml -n 5 --require-coverage {point}"));
         assert_eq!(result.code, 2, "{result:?}");
         assert!(result.stderr.contains(help), "{result:?}");
     }

@@ -34,7 +34,7 @@ fn passing_run_writes_no_files() {
 #[test]
 fn ineffective_scripted_fault_makes_run_inconclusive() {
     let tmp = TestDir::with_scenarios("missed");
-    let text = "about = \"A spare is asked to jump.\"\n[cluster]\nspares = 1\n[limits]\nstorm = \"3s\"\n\
+    let text = "about = \"A spare is asked to jump.\"\n[cluster]\nspares = 1\n[limits]\nduration = \"3s\"\n\
                 [[fault]]\nid = \"leap\"\njump = { at = \"1s\", node = \"n6\", by = \"1s\" }\n";
     fs::write(tmp.path("missed.toml"), text).expect("cannot write the scenario");
     let result = tmp.run(&["run", "missed.toml", "--seed", "1"]);
@@ -200,7 +200,7 @@ fn dry_run_prints_plan_without_running() {
 #[test]
 fn sampled_settings_are_printed_recorded_and_overridable() {
     let tmp = TestDir::empty("draw");
-    let text = "about = \"a test\"\n[limits]\nstorm = \"200ms\"\n\
+    let text = "about = \"a test\"\n[limits]\nduration = \"200ms\"\n\
                 [[draw]]\n\"cluster.nodes\" = [1, 3]\n\
                 [[draw]]\n\"node.snapshot-every\" = [7, 8]\n";
     tmp.write("drawn.toml", text);
@@ -216,7 +216,7 @@ fn sampled_settings_are_printed_recorded_and_overridable() {
         let nodes = header["scenario"]["cluster"]["nodes"].as_u64().expect("a number");
         // The header contains the sampled values, not the `[[draw]]` tables.
         assert!(header["scenario"].get("draw").is_none());
-        assert!(result.stderr.contains(&format!("drawn  cluster.nodes={nodes}  ")), "{result:?}");
+        assert!(result.stderr.contains(&format!("sampled  cluster.nodes={nodes}  ")), "{result:?}");
         assert_eq!(tmp.run(&["replay", "t.jsonl"]).code, 0);
         sizes.insert(nodes);
     }
@@ -250,9 +250,10 @@ fn stop_on_violation_gives_short_replayable_trace() {
 #[test]
 fn failure_output_includes_the_cause_from_inspect() {
     let tmp = TestDir::with_scenarios("cause");
-    let result = tmp.run(&["run", "swarm", "--seed", "74", "--flaw", "send-before-persist-votes"]);
+    let result =
+        tmp.run(&["run", "swarm", "--seed", "74", "--inject-bug", "send-before-persist-votes"]);
     assert_eq!(result.code, 100, "{result:?}");
-    assert!(result.stdout.contains("vote-kept/forgotten"), "{result:?}");
+    assert!(result.stdout.contains("vote-persistence/forgotten"), "{result:?}");
     let reason = tmp.run(&["inspect", "latest", "--why", "--format", "json"]).json();
     let output = result.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(output.contains(reason["sentence"].as_str().expect("a sentence")), "{result:?}");
@@ -261,7 +262,7 @@ fn failure_output_includes_the_cause_from_inspect() {
 #[test]
 fn trace_output_preserves_symlinks_and_pipes() {
     let tmp = TestDir::with_scenarios("through");
-    let steady = ["run", "steady", "--seed", "4", "--set", "limits.storm=100ms", "--trace"];
+    let steady = ["run", "steady", "--seed", "4", "--set", "limits.duration=100ms", "--trace"];
     let run = |to: &str| tmp.run(&[&steady[..], &[to]].concat());
     assert_eq!(run("plain.jsonl").code, 0);
     let plain = fs::read(tmp.path("plain.jsonl")).expect("cannot read the output file");

@@ -67,7 +67,7 @@ fn command_line_overrides_environment() {
         "{result:?}"
     );
     // A setting that conflicts with a command-line flag is ignored.
-    let sweep = ["plan", "steady", "-n", "3"];
+    let sweep = ["sweep", "plan", "steady", "-n", "3"];
     let result = with(&tmp, &sweep, &[("SQUALL_SEEDS", "0..9"), ("SQUALL_SEED", "4")]);
     assert_eq!(result.json()["seeds"], range(4, 7), "{result:?}");
 }
@@ -82,10 +82,10 @@ fn settings_file_supplies_defaults_and_profiles() {
     tmp.write(
         "squall.toml",
         "[default]\nscenarios = ['mine/*.toml', 'steady']\nseeds = 3\n\
-         [profile.pr]\nseeds = 5\nset = ['limits.storm=1s', 'workload.keys=2']\n",
+         [profile.pr]\nseeds = 5\nset = ['limits.duration=1s', 'workload.keys=2']\n",
     );
     let plan = |arguments: &[&str]| {
-        let result = tmp.run(&[&["plan", "--seed", "10"], arguments].concat());
+        let result = tmp.run(&[&["sweep", "plan", "--seed", "10"], arguments].concat());
         assert_eq!(result.code, 0, "{result:?}");
         result.json()
     };
@@ -93,13 +93,13 @@ fn settings_file_supplies_defaults_and_profiles() {
     assert_eq!(plan(&[])["scenarios"].as_array().map(Vec::len), Some(3));
     let of_profile = plan(&["--profile", "pr"]);
     assert_eq!(of_profile["seeds"], range(10, 15));
-    assert!(of_profile.to_string().contains("limits.storm"), "{of_profile}");
+    assert!(of_profile.to_string().contains("limits.duration"), "{of_profile}");
     let listed = tmp.run(&["list", "settings", "--profile", "pr"]).stdout;
     assert!(listed.contains("squall.toml [profile.pr]\n"), "{listed}");
     assert!(listed.contains("squall.toml [default] (overridden)\n"), "{listed}");
-    let result = tmp.run(&["plan", "--profile", "prr"]);
+    let result = tmp.run(&["sweep", "plan", "--profile", "prr"]);
     assert!(result.code == 2 && result.stderr.contains("cannot find [profile.prr]"), "{result:?}");
-    tmp.write("squall.toml", "about = 'x'\n[cluster]\nnodes = 1\n[limits]\nstorm = '1s'\n");
+    tmp.write("squall.toml", "about = 'x'\n[cluster]\nnodes = 1\n[limits]\nduration = '1s'\n");
     let result = tmp.run(&["list", "checks"]);
     assert!(result.code == 2 && result.stderr.contains("squall.toml: unknown table"), "{result:?}");
     let result = tmp.run(&["run", "squall.toml", "--seed", "1"]);

@@ -74,7 +74,8 @@ fn run_with_shrink_flag_shrinks_the_failure() {
 #[test]
 fn passing_run_cannot_be_shrunk() {
     let tmp = TestDir::with_scenarios("shrink-pass");
-    let run = ["run", "steady", "--seed", "1", "--set", "limits.storm=100ms", "--trace", "t.jsonl"];
+    let run =
+        ["run", "steady", "--seed", "1", "--set", "limits.duration=100ms", "--trace", "t.jsonl"];
     assert_eq!(tmp.run(&run).code, 0);
     let result = tmp.run(&["shrink", "t.jsonl"]);
     assert_eq!(result.code, 2, "{result:?}");

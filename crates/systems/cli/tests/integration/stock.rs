@@ -17,7 +17,7 @@ fn builtin_scenarios_run_in_any_directory() {
     assert!(tmp.run(&["run", "staedy"]).stderr.contains("did you mean `steady`?"));
     let list = tmp.run(&["list", "scenarios"]);
     assert_eq!(list.code, 0, "{list:?}");
-    assert!(list.stdout.contains("\nswarm                            (built in) "), "{list:?}");
+    assert!(list.stdout.starts_with("Start here:\n  steady "), "{list:?}");
     assert!(!list.stdout.contains("not supported by this binary"), "{list:?}");
 }
 
@@ -25,7 +25,7 @@ fn builtin_scenarios_run_in_any_directory() {
 fn local_scenario_shadows_builtin() {
     let tmp = TestDir::empty("stock-here");
     fs::create_dir(tmp.path("scenarios")).expect("cannot create directory");
-    let own = "about = 'mine'\n[cluster]\nnodes = 1\n[limits]\nstorm = '1s'\n";
+    let own = "about = 'mine'\n[cluster]\nnodes = 1\n[limits]\nduration = '1s'\n";
     tmp.write("scenarios/steady.toml", own);
     let result = tmp.run(&["run", "steady", "--seed", "1"]);
     assert!(
@@ -33,17 +33,20 @@ fn local_scenario_shadows_builtin() {
         "{result:?}"
     );
     let list = tmp.run(&["list", "scenarios"]).stdout;
-    assert!(list.contains("steady                           mine\n"), "{list}");
-    let hidden = "(built in, shadowed by scenarios/steady.toml) ";
-    assert!(list.contains(hidden) && list.contains("\nchaos "), "{list}");
+    assert!(list.contains("steady             mine\n"), "{list}");
+    let hidden = "(shadowed by scenarios/steady.toml)";
+    assert!(list.contains(hidden) && list.contains("\n  chaos "), "{list}");
     let unchanged = TestDir::with_scenarios("stock-unchanged").run(&["list", "scenarios"]).stdout;
-    assert!(!unchanged.contains("built in"), "{unchanged}");
+    assert!(
+        !unchanged.contains("shadowed") && !unchanged.contains("In this directory"),
+        "{unchanged}"
+    );
 }
 
 #[test]
 fn case_can_refer_to_a_builtin_scenario() {
     let tmp = TestDir::empty("stock-case");
-    let case = "squall-case = \"1.0\"\ntitle = \"one\"\nexpect = { verdict = \"pass\" }\nscenario = \"steady\"\n\
+    let case = "squall-case = \"1.1\"\ntitle = \"one\"\nexpect = { verdict = \"pass\" }\nscenario = \"steady\"\n\
                 seed = 1\n";
     tmp.write("one.case.toml", case);
     let result = tmp.run(&["run", "one.case.toml"]);
@@ -75,7 +78,7 @@ fn version_trace_and_plan_include_the_revision() {
     let header = trace.lines().next().expect("the trace has a header");
     let header: serde_json::Value = serde_json::from_str(header).expect("JSON");
     assert!(header.to_string().contains(&format!("\"squall\":\"{version}\"")), "{header}");
-    assert_eq!(tmp.run(&["plan", "steady", "-n", "1"]).json()["squall"], version);
+    assert_eq!(tmp.run(&["sweep", "plan", "steady", "-n", "1"]).json()["squall"], version);
     // Both `--version` and the trace header include the toolchain details.
     let whole = tmp.run(&["--version"]).stdout;
     for (key, before) in [("rustc", "rustc "), ("target", ", "), ("lock", "Cargo.lock ")] {

@@ -12,7 +12,7 @@ clients = 3
 sessions = false
 pace = { closed = { think = '10ms' } }
 [limits]
-storm = '1s'
+duration = '1s'
 ";
 
 fn run(tmp: &TestDir, bugs: &str, arguments: &[&str]) -> CompletedProcess {
@@ -85,13 +85,13 @@ fn async_system_is_run_and_checked() {
 #[test]
 fn unexercised_checks_are_reported() {
     let tmp = TestDir::empty("idle");
-    let excuse = "[excuse]\nlease = 'it has no leases'\n";
-    tmp.write("s.toml", format!("{SCENARIO}{excuse}"));
+    let exempt = "[exempt]\nlease = 'it has no leases'\n";
+    tmp.write("s.toml", format!("{SCENARIO}{exempt}"));
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
     let (_, idle) =
         result.stdout.split_once("not exercised: ").unwrap_or_else(|| panic!("{result:?}"));
     let (idle, _) = idle.split_once("excused: ").unwrap_or_else(|| panic!("{result:?}"));
-    for check in ["config-safety", "log-matching", "commit-quorum", "vote-kept"] {
+    for check in ["config-safety", "log-matching", "commit-quorum", "vote-persistence"] {
         assert!(idle.contains(check), "{check}: {idle}");
     }
     assert!(!idle.contains("linearizable") && !idle.contains("lease"), "{idle}");
@@ -99,7 +99,7 @@ fn unexercised_checks_are_reported() {
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
     let checks = &result.json()["checks"];
     assert_eq!(checks["linearizable"], "exercised", "{checks}");
-    assert_eq!(checks["vote-kept"], "not exercised", "{checks}");
+    assert_eq!(checks["vote-persistence"], "not exercised", "{checks}");
     assert_eq!(checks["lease"], "excused: it has no leases", "{checks}");
     let sweep = ["sweep", "s.toml", "-n", "3", "--seed", "1", "--junit", "j.xml"];
     let result = run(&tmp, "", &sweep);
@@ -128,7 +128,7 @@ fn results_are_not_reused_across_system_options() {
     assert_eq!(run(&tmp, "", &out).code, 0);
     let result = run(&tmp, "forget", &out);
     assert_eq!(result.code, 2, "{result:?}");
-    let plan = ["plan", "s.toml", "-n", "5", "--seed", "1", "--out", "plan.json"];
+    let plan = ["sweep", "plan", "s.toml", "-n", "5", "--seed", "1", "--out", "plan.json"];
     assert_eq!(run(&tmp, "", &plan).code, 0);
     let result = run(&tmp, "forget", &["sweep", "--plan", "plan.json"]);
     assert_eq!(result.code, 2, "{result:?}");
@@ -140,8 +140,8 @@ fn results_are_not_reused_across_system_options() {
 
 #[test]
 fn unknown_check_cannot_be_excused() {
-    let tmp = TestDir::empty("excuse");
-    tmp.write("s.toml", format!("{SCENARIO}[excuse]\nleese = 'it has none'\n"));
+    let tmp = TestDir::empty("exempt");
+    tmp.write("s.toml", format!("{SCENARIO}[exempt]\nleese = 'it has none'\n"));
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
     assert_eq!(result.code, 2, "{result:?}");
     assert!(result.stderr.contains("s.toml:11: `leese` is not a known check"), "{result:?}");
@@ -194,13 +194,13 @@ fn one_binary_tests_several_systems() {
 fn third_party_binary_uses_only_the_bugs_that_its_systems_declare() {
     let tmp = TestDir::empty("declared-bugs");
     tmp.write("s.toml", SCENARIO);
-    let result = run(&tmp, "", &["run", "s.toml", "--flaw", "no-fsync"]);
+    let result = run(&tmp, "", &["run", "s.toml", "--inject-bug", "no-fsync"]);
     assert!(
         result.code == 2 && result.stderr.contains("keeper declares no injected bugs"),
         "{result:?}"
     );
     assert_eq!(run(&tmp, "", &["gauntlet"]).code, 2);
-    let result = run(&tmp, "", &["explain", "flaw/no-fsync"]);
+    let result = run(&tmp, "", &["explain", "bug/no-fsync"]);
     assert!(result.code == 0 && result.stdout.contains("--sut raft-rs"), "{result:?}");
 }
 
@@ -211,7 +211,7 @@ fn unsupported_setting_is_reported_and_is_an_error_on_the_command_line() {
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
     assert!(result.code == 0 && result.stdout.contains("node.snapshot-every"), "{result:?}");
     let json = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]).json();
-    assert!(json["left_out"].to_string().contains("node.snapshot-every"), "{json}");
+    assert!(json["skipped"].to_string().contains("node.snapshot-every"), "{json}");
     let result = run(&tmp, "", &["run", "s.toml", "--set", "node.snapshot-every=4"]);
     assert!(result.code == 2 && result.stderr.contains("node.snapshot-every"), "{result:?}");
 }
@@ -232,7 +232,7 @@ fn unknown_system_is_rejected() {
 fn custom_state_machine_survives_chunked_snapshots() {
     let tmp = TestDir::empty("counters");
     let command = "run snapshots --seed 1 --sut counters --format json \
-                   --set node.snapshot-piece-bytes=64 --set workload.keys=40";
+                   --set node.snapshot-chunk-bytes=64 --set workload.keys=40";
     let result = run(&tmp, "", &command.split(' ').collect::<Vec<_>>());
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.json()["counters"]["snapshots-installed"].as_u64() > Some(0), "{result:?}");

@@ -15,7 +15,7 @@ clients = 2
 [workload]
 pace = { closed = { think = '20ms' } }
 [limits]
-storm = '500ms'
+duration = '500ms'
 ";
 
 /// A scenario with raftexample's bugs, which fails on some seeds.
@@ -31,7 +31,7 @@ crash = { on = 1, every = '400ms', for = ['100ms', '500ms'], target = 'leader', 
 [[swarm]]
 partition = { on = 0.6, every = '500ms', for = ['200ms', '600ms'], shape = ['isolate-leader', 'halves'] }
 [limits]
-storm = '1s'
+duration = '1s'
 ";
 
 /// Creates a directory with `short.toml` and `wrong.toml`.
@@ -102,14 +102,14 @@ fn passing_sweep_catches_canary_and_reuses_results() {
     assert_eq!(first["run"], 20);
     assert_eq!(first["conclusion"], "pass");
     assert_eq!(first["canary"]["caught"], true);
-    assert_eq!(first["twice"], 1, "the first seed of every hundred is rerun");
+    assert_eq!(first["repeated"], 1, "the first seed of every hundred is rerun");
     let kept =
         fs::read_dir(tmp.path(".squall/sweeps")).expect("cannot read the sweeps directory").count();
     assert_eq!(kept, 1);
     let again = run(&tmp, "sweep short.toml --seeds 0..20 --chunk 5 --format json");
     assert_eq!(summary(&again), first);
     assert!(again.stderr.contains("20 of 20 runs were already complete"), "{again:?}");
-    let status = run(&tmp, "status");
+    let status = run(&tmp, "sweep status");
     assert_eq!(status.code, 0, "{status:?}");
     assert!(status.stdout.contains("5 of 5 chunks, 20 of 20 runs"), "{status:?}");
 }
@@ -146,7 +146,7 @@ fn results_are_independent_of_jobs_and_shards() {
         results.push((result.stdout, chunks(&tmp, &format!("j{jobs}"))));
     }
     assert!(results.windows(2).all(|pair| pair[0] == pair[1]), "results depend on -j");
-    let plan = run(&tmp, &format!("plan {what} --out plan.json"));
+    let plan = run(&tmp, &format!("sweep plan {what} --out plan.json"));
     assert_eq!(plan.code, 0, "{plan:?}");
     // Run three shards, then retry with different shard counts.
     for line in [
@@ -159,7 +159,7 @@ fn results_are_independent_of_jobs_and_shards() {
         let result = run(&tmp, &format!("sweep --plan plan.json --worker {line}"));
         assert_eq!(result.code, 0, "a failing seed must not fail the worker: {result:?}");
     }
-    let all = run(&tmp, "merge --plan plan.json s1 s2 s3");
+    let all = run(&tmp, "sweep merge --plan plan.json s1 s2 s3");
     assert_eq!(all.code, 100, "{all:?}");
     assert_eq!(all.stdout, results[0].0);
     let whole = results[0].1.len();
@@ -169,7 +169,7 @@ fn results_are_independent_of_jobs_and_shards() {
     shared.dedup();
     assert_eq!(shared, results[0].1);
     assert_eq!(whole, 17);
-    let partial = run(&tmp, "merge --plan plan.json s1 s2 --format json");
+    let partial = run(&tmp, "sweep merge --plan plan.json s1 s2 --format json");
     assert_eq!(partial.code, 100, "a failure takes precedence over missing chunks: {partial:?}");
     assert!(summary(&partial)["chunks"]["missing"][0].is_array(), "{partial:?}");
 }
@@ -177,18 +177,18 @@ fn results_are_independent_of_jobs_and_shards() {
 #[test]
 fn records_can_be_merged_from_logs_and_stdin() {
     let tmp = sweep_dir("pipe");
-    let plan = run(&tmp, "plan short.toml --seeds 0..6 --chunk 2 --out plan.json");
+    let plan = run(&tmp, "sweep plan short.toml --seeds 0..6 --chunk 2 --out plan.json");
     assert_eq!(plan.code, 0, "{plan:?}");
     let printed = run(&tmp, "sweep --plan plan.json --out - --worker");
     assert_eq!(printed.code, 0, "{printed:?}");
     tmp.write("log", format!("pod started\n{}pod ended\n", printed.stdout));
-    let merged = run(&tmp, "merge --plan plan.json log");
+    let merged = run(&tmp, "sweep merge --plan plan.json log");
     assert_eq!(
         (merged.code, merged.stdout.contains("6 of 6 runs: 6 passed")),
         (0, true),
         "{merged:?}"
     );
-    let mut command = tmp.squall(&["merge", "--plan", "plan.json", "-"]);
+    let mut command = tmp.squall(&["sweep", "merge", "--plan", "plan.json", "-"]);
     command.stdin(fs::File::open(tmp.path("log")).expect("cannot open the log"));
     let piped = CompletedProcess::from_output(command.output().expect("cannot start squall"));
     assert_eq!((piped.code, piped.stdout), (0, merged.stdout));
@@ -213,7 +213,7 @@ fn corrupt_chunks_are_rerun_and_other_plans_rejected() {
         + 7;
     bytes[at] ^= 1;
     fs::write(&altered, &bytes).expect("written");
-    let merged = run(&tmp, "merge out --format json");
+    let merged = run(&tmp, "sweep merge out --format json");
     assert_eq!(summary(&merged)["chunks"]["missing"], serde_json::json!([[1, 2]]));
     assert!(merged.stderr.contains("truncated record (no footer)"), "{merged:?}");
     assert!(merged.stderr.contains("checksum mismatch"), "{merged:?}");
@@ -306,7 +306,7 @@ fn slow_recovery_fails_sweep_without_failing_runs() {
     let sweep = "sweep power-cuts -n 20 --seed 1 --format json --junit j.xml";
     let sound = run(&tmp, sweep);
     assert_eq!(sound.code, 0, "{sound:?}");
-    let slowed = run(&tmp, &format!("{sweep} --flaw reconnect-backoff"));
+    let slowed = run(&tmp, &format!("{sweep} --inject-bug reconnect-backoff"));
     assert_eq!(slowed.code, 100, "{slowed:?}");
     let summary = summary(&slowed);
     assert_eq!((&summary["pass"], &summary["fail"]), (&20.into(), &0.into()), "{summary}");
@@ -347,10 +347,10 @@ fn conflicting_chunk_records_are_nondeterminism() {
     record.footer.digest = "0123456789abcdef".to_owned();
     fs::create_dir(tmp.path("two")).expect("cannot create directory");
     tmp.write("two/chunk-000000.jsonl", record.to_json_lines());
-    let merged = run(&tmp, "merge --plan plan.json one two");
+    let merged = run(&tmp, "sweep merge --plan plan.json one two");
     assert_eq!(merged.code, 8, "{merged:?}");
     assert!(merged.stdout.contains("2 conflicting records for chunk 0"), "{merged:?}");
-    assert_eq!(run(&tmp, "merge --plan plan.json one one").code, 0);
+    assert_eq!(run(&tmp, "sweep merge --plan plan.json one one").code, 0);
 }
 
 #[test]
@@ -417,11 +417,11 @@ fn seed_file_keeps_order_and_overrides_reproduce() {
     let tmp = sweep_dir("file");
     tmp.write("seeds", "# from last night\n17\n 4 # again\n\n23\n");
     let result =
-        run(&tmp, "sweep wrong.toml --seeds @seeds --set limits.storm=1200ms --format json");
+        run(&tmp, "sweep wrong.toml --seeds @seeds --set limits.duration=1200ms --format json");
     let summary = summary(&result);
     assert_eq!(summary["seeds"], serde_json::json!([17, 4, 23]));
     let reproduce = summary["signatures"][0]["reproduce"].as_str().expect("expected a command");
-    assert!(reproduce.ends_with("--set limits.storm=1200ms"), "{reproduce}");
+    assert!(reproduce.ends_with("--set limits.duration=1200ms"), "{reproduce}");
     let again = run(
         &tmp,
         reproduce.strip_prefix("squall ").expect("the command starts with the program name"),
@@ -485,7 +485,7 @@ fn invalid_arguments_are_rejected_before_writing() {
 #[test]
 fn plan_from_another_build_is_rejected() {
     let tmp = sweep_dir("build");
-    assert_eq!(run(&tmp, "plan short.toml --seeds 0..2 --out plan.json").code, 0);
+    assert_eq!(run(&tmp, "sweep plan short.toml --seeds 0..2 --out plan.json").code, 0);
     let text = fs::read_to_string(tmp.path("plan.json")).expect("cannot read the plan");
     let other = squall_sweep::SweepPlan::from_json(&text)
         .expect("cannot read the plan")

@@ -118,7 +118,7 @@ fn signal_stops_sweep_gracefully() {
         );
         assert_eq!(result.code, 75, "{result:?}");
         assert!(
-            result.stdout.contains("missing") && result.stdout.contains("finish"),
+            result.stdout.contains("missing") && result.stdout.contains("resume"),
             "{result:?}"
         );
         let partial: Vec<String> = fs::read_dir(tmp.path("out"))
@@ -130,11 +130,11 @@ fn signal_stops_sweep_gracefully() {
             })
             .collect();
         assert_eq!(partial, Vec::<String>::new(), "no partial files should remain");
-        let merged = run(&tmp, "merge out --allow-partial --format json");
+        let merged = run(&tmp, "sweep merge out --allow-partial --format json");
         assert_eq!(merged.code, 0, "{merged:?}");
         assert_eq!(summary(&merged)["conclusion"], "pass");
-        assert_eq!(run(&tmp, "merge out").code, 75);
-        assert_eq!(run(&tmp, "status out").code, 75);
+        assert_eq!(run(&tmp, "sweep merge out").code, 75);
+        assert_eq!(run(&tmp, "sweep status out").code, 75);
     }
 }
 

@@ -101,7 +101,7 @@ fn raftkv_survives_kills_partitions_and_pauses() {
 const WIPES: &str = "about = 'x'
 cluster = { nodes = 3, spares = 1 }
 budget = { data-loss = 1 }
-limits = { storm = '5s' }
+limits = { duration = '5s' }
 [[swarm]]
 disk = { on = 1, every = '200ms', for = '100ms', target = 'any', what = 'wipe' }
 ";
@@ -110,7 +110,7 @@ disk = { on = 1, every = '200ms', for = '100ms', target = 'any', what = 'wipe' }
 fn wiped_member_is_replaced_while_clients_use_tls() {
     let tmp = TestDir::empty("torture-wipe");
     tmp.write("wipes.toml", WIPES);
-    let flags = "wipes.toml --seed 1 --client-tls --ballast-mib 2 --keep kept --format json";
+    let flags = "wipes.toml --seed 1 --client-tls --filler-mib 2 --keep kept --format json";
     let result = torture(&tmp, &flags.split(' ').collect::<Vec<_>>());
     assert_eq!((result.code, result.json()["faults"]["disk"].as_u64()), (0, Some(1)), "{result:?}");
     let spare = fs::read_to_string(tmp.path("kept/n4.log")).expect("the spare should have started");

@@ -10,7 +10,7 @@ fn help_is_short_and_lists_exit_codes() {
     let tmp = TestDir::empty("help");
     let result = tmp.run(&["--help"]);
     assert_eq!(result.code, 0);
-    assert!(result.stdout.lines().count() <= 50, "{}", result.stdout);
+    assert!(result.stdout.lines().count() <= 60, "{}", result.stdout);
     for word in ["Exit codes", "100  a failure was found", "  8  nondeterminism", "run", "replay"] {
         assert!(result.stdout.contains(word), "{word}: {}", result.stdout);
     }
@@ -61,8 +61,8 @@ fn list_schema_and_explain_cover_each_topic() {
         faults.contains("partition ") && faults.contains("another node (scripted only)"),
         "{faults}"
     );
-    let situations = tmp.run(&["list", "situations"]).stdout;
-    assert!(situations.lines().count() >= 40, "{situations}");
+    let coverage = tmp.run(&["list", "coverage"]).stdout;
+    assert!(coverage.lines().count() >= 40, "{coverage}");
     for what in ["scenario", "trace", "summary"] {
         let schema = tmp.run(&["schema", what]);
         assert!(schema.json().is_object(), "{schema:?}");
@@ -70,15 +70,15 @@ fn list_schema_and_explain_cover_each_topic() {
     let explained = tmp.run(&["explain", "s021"]);
     assert!(explained.stdout.contains("no such node"), "{explained:?}");
     assert_eq!(tmp.run(&["explain", "S999"]).code, 2);
-    let explained = tmp.run(&["explain", "situation/snapshot-installed"]).stdout;
+    let explained = tmp.run(&["explain", "coverage/snapshot-installed"]).stdout;
     assert!(explained.contains("needs node.snapshot-every above 0"), "{explained}");
-    let unknown = tmp.run(&["explain", "situation/snapshot-instaled"]);
+    let unknown = tmp.run(&["explain", "coverage/snapshot-instaled"]);
     assert_eq!(unknown.code, 2);
     assert!(unknown.stderr.contains("`snapshot-installed`"), "{unknown:?}");
     assert!(tmp.run(&["explain", "check/durability"]).stdout.contains("acknowledged"));
     assert_eq!(tmp.run(&["explain", "check/taste"]).code, 2);
     // Both a check and its signatures explain when the check is not exercised.
-    for word in ["vote-kept", "vote-kept/forgotten"] {
+    for word in ["vote-persistence", "vote-persistence/forgotten"] {
         let explained = tmp.run(&["explain", word]).stdout;
         let needs =
             "  needs  a vote that a node grants; a run without that reports `not exercised`";
@@ -142,7 +142,7 @@ fn every_signature_and_verdict_can_be_explained() {
     let others = squall_torture::SIGNATURES.iter().chain(squall_sweep::SIGNATURES);
     let others = others.map(|(signature, _)| (*signature).to_owned());
     let words = "sut/aborted sut/hung sut/panic#raft-0.7.0/src/raft_log.rs:292 sut/halt#corrupt \
-                 PASS FAIL UNKNOWN NONDET BLIND INCOMPLETE GONE 0 100 exit/75 130 durability";
+                 PASS FAIL UNKNOWN NONDET VACUOUS INCOMPLETE NO-REPRO 0 100 exit/75 130 durability";
     let words = words.split(' ').map(str::to_owned);
     for word in signatures.chain(others).chain(words) {
         let result = tmp.run(&["explain", &word]);
@@ -150,8 +150,11 @@ fn every_signature_and_verdict_can_be_explained() {
         assert!(result.stdout.contains(": "), "{word}: {result:?}");
     }
     for (typo, words) in [
-        ("vote-kept/chagned", "did you mean `vote-kept/changed`?"),
-        ("vote-kept/eaten", "expected one of vote-kept/changed, vote-kept/forgotten"),
+        ("vote-persistence/chagned", "did you mean `vote-persistence/changed`?"),
+        (
+            "vote-persistence/eaten",
+            "expected one of vote-persistence/changed, vote-persistence/forgotten",
+        ),
         ("exit/77", "exit/CODE"),
     ] {
         let result = tmp.run(&["explain", typo]);
@@ -163,9 +166,9 @@ fn every_signature_and_verdict_can_be_explained() {
 fn unknown_signature_cannot_be_expected() {
     let tmp = TestDir::empty("expect-kind");
     for (signature, words) in [
-        ("vote-kept/forgoten", "s.toml:4: `vote-kept/forgoten`"),
-        ("vote-kept/forgoten", "did you mean `vote-kept/forgotten`?"),
-        ("vote-kpt/*", "did you mean the check `vote-kept`?"),
+        ("vote-persistence/forgoten", "s.toml:4: `vote-persistence/forgoten`"),
+        ("vote-persistence/forgoten", "did you mean `vote-persistence/forgotten`?"),
+        ("vote-kpt/*", "did you mean the check `vote-persistence`?"),
         ("recovery/slow", "applies to a whole sweep"),
     ] {
         let text =
@@ -174,10 +177,29 @@ fn unknown_signature_cannot_be_expected() {
         let result = tmp.run(&["run", "s.toml", "--dry-run"]);
         assert!(result.code == 2 && result.stderr.contains(words), "{signature}: {result:?}");
     }
-    for signature in ["vote-kept/*", "sut/halt#corrupt", "liveness/no-write"] {
+    for signature in ["vote-persistence/*", "sut/halt#corrupt", "liveness/no-write"] {
         let text =
             format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");
         tmp.write("s.toml", text);
         assert_eq!(tmp.run(&["run", "s.toml", "--dry-run"]).code, 0, "{signature}");
     }
+}
+
+#[test]
+fn former_names_are_accepted_but_hidden() {
+    let tmp = TestDir::empty("former-names");
+    for (old, new) in [
+        ("list flaws", "list bugs"),
+        ("explain situation/torn-tail-cut", "explain coverage/torn-tail-discarded"),
+        ("explain limits.storm", "explain limits.duration"),
+        ("--color never certify --help", "--color never crash-test --help"),
+        (
+            "plan steady --seed 1 --flaw=no-fsync",
+            "sweep plan steady --seed 1 --inject-bug no-fsync",
+        ),
+    ] {
+        let [old, new] = [old, new].map(|line| tmp.run(&line.split(' ').collect::<Vec<_>>()));
+        assert_eq!((old.code, &old.stdout), (0, &new.stdout), "{old:?}");
+    }
+    assert!(!tmp.run(&["run", "--help"]).stdout.contains("--flaw"));
 }

@@ -70,7 +70,7 @@ impl RaftNode {
             }
         };
         let Some(conf_index) = conf_index else {
-            let detail = format!("the leader's snapshot {index} holds no state");
+            let detail = format!("cannot decode the leader's snapshot at index {index}");
             self.halt(HaltReason::Inconsistent, detail, effects);
             return Err(Halted);
         };
@@ -147,7 +147,7 @@ impl RaftNode {
 
     /// Returns whether snapshots of the current state are written and sent in chunks.
     fn is_large(&self) -> bool {
-        self.config.format > 1 && self.machine.bytes() > self.config.snapshot_piece_bytes
+        self.config.format > 1 && self.machine.bytes() > self.config.snapshot_chunk_bytes
     }
 
     /// Compacts the log after a snapshot at `index`, retaining some entries for slow followers.
@@ -385,7 +385,7 @@ impl RaftNode {
     }
 
     fn chunk_bytes(&self) -> usize {
-        usize::try_from(self.config.snapshot_piece_bytes).unwrap_or(usize::MAX)
+        usize::try_from(self.config.snapshot_chunk_bytes).unwrap_or(usize::MAX)
     }
 
     /// Handles a snapshot chunk or a chunk acknowledgment. Returns the message if it should go to
@@ -476,7 +476,7 @@ impl RaftNode {
         let Some(receiver) = self.chunked.receiver.take_if(is_due) else { return };
         let index = receiver.position().index;
         let (snapshot, Some(received)) = receiver.finish() else {
-            let detail = format!("the leader's snapshot {index} holds no state");
+            let detail = format!("cannot decode the leader's snapshot at index {index}");
             return self.halt(HaltReason::Inconsistent, detail, effects);
         };
         self.chunked.received = Some(received);

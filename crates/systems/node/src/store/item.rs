@@ -148,7 +148,7 @@ pub(super) fn read_items(payload: &[u8]) -> Result<Vec<WalItem>, &'static str> {
 fn item(reader: &mut Reader) -> Result<WalItem, &'static str> {
     let tag = reader.u8();
     if tag == Some(HEADER) && reader.u64() != Some(VERSION) {
-        return Err("an unknown format version");
+        return Err("unknown format version");
     }
     let item = match tag {
         Some(HEADER) => header(reader),
@@ -158,9 +158,9 @@ fn item(reader: &mut Reader) -> Result<WalItem, &'static str> {
         Some(INSTALL) => position(reader).map(WalItem::SnapshotInstalled),
         Some(BOOTSTRAP) => conf_state(reader).map(WalItem::Bootstrap),
         Some(NEXT) => reader.u64().map(WalItem::Next),
-        _ => return Err("an unknown item"),
+        _ => return Err("unknown item type"),
     };
-    item.ok_or("a malformed item")
+    item.ok_or("malformed item")
 }
 
 fn header(reader: &mut Reader) -> Option<WalItem> {

@@ -78,7 +78,7 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
     if commit > last {
         let sequence = replay.segments.back().map_or(1, |segment| segment.sequence);
         let end = location(sequence, replay.position as usize);
-        return Err(corrupt(&end, format!("commit {commit} is beyond the last index {last}")));
+        return Err(corrupt(&end, format!("commit {commit} is past the last index {last}")));
     }
     // This is the last step that can fail, and it pushes no effects if it does.
     let (chosen, files) = choose_snapshot(effects, &replay)?;
@@ -150,7 +150,7 @@ fn choose_snapshot(
     let dir = snapshot::DIRECTORY;
     let names = effects.list(dir).map_err(|error| unreadable(dir, error))?;
     if replay.segments.is_empty() && names.iter().any(|name| snapshot::parse_path(name).is_some()) {
-        return Err(corrupt(&location(1, 0), "there are snapshots, but no log"));
+        return Err(corrupt(&location(1, 0), "found snapshots but no write-ahead log"));
     }
     let recorded = replay.mark.unwrap_or_default();
     let mut positions: Vec<LogPosition> =
@@ -174,7 +174,7 @@ fn choose_snapshot(
         let position = snapshot::path(recorded);
         return Err(corrupt(
             &position,
-            format!("the log begins behind {base} and no snapshot reaches it"),
+            format!("the log begins after {base} and no snapshot reaches that index"),
         ));
     }
     let (newest, used) = (positions.last().copied(), chosen.as_ref().map(SnapshotFile::position));
@@ -230,17 +230,18 @@ impl WalReplay {
             let may_be_torn = is_bare && header.is_some() && sequence + 1 == newest;
             replay.segment(&bytes, sequence, may_be_torn)?;
             if !(replay.has_next || is_bare && sequence + 1 == newest) {
-                let reason = "a record that told of the next segment is missing";
+                let reason = "the link to the next segment is missing";
                 return Err(corrupt(&location(sequence, bytes.len()), reason));
             }
         }
         if header.is_none() {
             ensure_torn(&newest_bytes, newest, 0)?;
             if older.is_empty() && newest != 1 {
-                return Err(corrupt(&location(newest, 0), "the segments before it are missing"));
+                return Err(corrupt(&location(newest, 0), "the earlier segments are missing"));
             }
             if replay.has_next {
-                let reason = "the header is missing that was durable, as the segment before tells";
+                let reason =
+                    "the header is missing, but the previous segment shows that it was synced";
                 return Err(corrupt(&location(newest, 0), reason));
             }
             replay.unfinished = Some(newest);
@@ -252,7 +253,7 @@ impl WalReplay {
         }
         replay.segment(&newest_bytes, newest, true)?;
         if replay.has_next {
-            let reason = format!("the segment is missing, as {} tells", wal::path(newest));
+            let reason = format!("the segment is missing, but {} links to it", wal::path(newest));
             return Err(corrupt(&location(newest + 1, 0), reason));
         }
         Ok(replay)
@@ -267,12 +268,12 @@ impl WalReplay {
             if self.has_next {
                 return Err(corrupt(
                     &location(sequence, offset),
-                    "a record behind the segment's last",
+                    "unexpected record after the link to the next segment",
                 ));
             }
             let Some(frame) = frame::read(bytes, sequence, offset) else {
                 if !may_be_torn {
-                    let reason = "damage in front of a later segment";
+                    let reason = "invalid record in a segment that is not the newest";
                     return Err(corrupt(&location(sequence, offset), reason));
                 }
                 ensure_torn(bytes, sequence, offset)?;
@@ -280,12 +281,13 @@ impl WalReplay {
                 break;
             };
             if frame.payload.len() as u64 > self.record_bytes_max {
-                let reason = format!("a record of {} bytes", frame.payload.len());
+                let reason =
+                    format!("a record of {} bytes exceeds the size limit", frame.payload.len());
                 return Err(corrupt(&location(sequence, offset), reason));
             }
             let is_first = self.segments.is_empty();
             if !is_first && frame.chain != self.chain {
-                let reason = "the record does not follow the one before it";
+                let reason = "the record's chain checksum does not match the previous record";
                 return Err(corrupt(&location(sequence, offset), reason));
             }
             let items = item::read_items(&bytes[frame.payload]);
@@ -314,7 +316,11 @@ impl WalReplay {
         }
         if let [WalItem::Next(next)] = items[..] {
             self.has_next = true;
-            return if next == sequence + 1 { Ok(()) } else { Err("a wrong next segment") };
+            return if next == sequence + 1 {
+                Ok(())
+            } else {
+                Err("the link points to the wrong segment")
+            };
         }
         items.into_iter().try_for_each(|item| self.item(item))
     }
@@ -322,15 +328,15 @@ impl WalReplay {
     /// Checks that a segment's first record is its header and continues the log replayed so far.
     fn header(&mut self, sequence: u64, items: &[WalItem]) -> Result<(), &'static str> {
         let Some(&WalItem::Header { sequence: written, last }) = items.first() else {
-            return Err("a segment without a header");
+            return Err("the segment has no header");
         };
         if written != sequence {
-            return Err("the header of another segment");
+            return Err("the header belongs to another segment");
         }
         if self.segments.is_empty() {
             self.log = MemLog::new(last);
         } else if self.log.last() != last {
-            return Err("the log does not end where the segment says it did");
+            return Err("the header does not match the end of the previous segment's log");
         }
         let last_read = self.segments.back().map(|segment| segment.sequence);
         let is_next = last_read.is_none_or(|last| last + 1 == sequence);
@@ -350,7 +356,9 @@ impl WalReplay {
                 self.log = MemLog::new(position);
             }
             WalItem::Bootstrap(conf_state) => self.initial_conf = Some(conf_state),
-            WalItem::Next(_) => return Err("the next segment is told of beside something else"),
+            WalItem::Next(_) => {
+                return Err("the link to the next segment shares a record with other items");
+            }
         }
         Ok(())
     }
@@ -363,10 +371,10 @@ impl WalReplay {
     fn entries(&mut self, mut entries: Vec<Entry>) -> Result<(), &'static str> {
         let Some(first) = entries.first() else { return Ok(()) };
         if first.index > self.log.last_index() + 1 {
-            return Err("entries behind a gap in the log");
+            return Err("the entries leave a gap in the log");
         }
         if first.index == 0 {
-            return Err("an entry without an index");
+            return Err("an entry has index 0");
         }
         if first.index <= self.log.base().index {
             self.log = MemLog::new(LogPosition { index: first.index, term: first.term });
@@ -392,11 +400,14 @@ fn sequences(effects: &Effects) -> Result<Vec<u64>, Halt> {
 /// Fails unless the invalid frame at offset `bad` can be explained by a torn, unsynced write.
 fn ensure_torn(bytes: &[u8], sequence: u64, bad: usize) -> Result<(), Halt> {
     if let Some(later) = frame::find_sync_evidence(bytes, sequence, bad) {
-        let reason = format!("damage to what was durable, as the record at {later} tells");
+        let reason = format!("invalid record; the record at {later} shows that it was synced");
         return Err(corrupt(&location(sequence, bad), reason));
     }
     if !frame::looks_torn(bytes, sequence, bad) {
-        return Err(corrupt(&location(sequence, bad), "damage that no lost write explains"));
+        return Err(corrupt(
+            &location(sequence, bad),
+            "invalid record; the damage is not a torn write",
+        ));
     }
     Ok(())
 }

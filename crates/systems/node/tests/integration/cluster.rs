@@ -119,7 +119,7 @@ impl Runner {
             let config = &mut self.world.config;
             match name {
                 "snapshot_every" => config.snapshot_every = arg.parse()?,
-                "snapshot_piece_bytes" => config.snapshot_piece_bytes = arg.parse()?,
+                "snapshot_chunk_bytes" => config.snapshot_chunk_bytes = arg.parse()?,
                 "catch_up_entries" => config.catch_up_entries = arg.parse()?,
                 "sessions_max" => config.sessions_max = arg.parse()?,
                 "uncommitted_bytes_max" => config.uncommitted_bytes_max = arg.parse()?,

@@ -40,7 +40,7 @@ fn run_seed(seed: u64) -> u64 {
         pre_vote: rng.below(3) > 0,
         check_quorum: rng.below(3) > 0,
         // Odd seeds use chunked snapshots.
-        snapshot_piece_bytes: if seed.is_multiple_of(2) { u64::MAX } else { 1 + seed % 7 },
+        snapshot_chunk_bytes: if seed.is_multiple_of(2) { u64::MAX } else { 1 + seed % 7 },
         catch_up_bytes: if seed.is_multiple_of(3) { u64::MAX } else { 1_000 },
         async_persist: seed % 4 == 1,
         ..Config::default()

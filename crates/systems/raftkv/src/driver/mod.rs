@@ -442,7 +442,7 @@ impl Driver {
                          index {first_index}, snapshot index {snapshot_index}"
                 );
             }
-            RaftEvent::TailCut { bytes } => {
+            RaftEvent::TornTail { bytes } => {
                 slog::warn!(log, "truncated a torn write of {bytes} bytes at the end of the log");
             }
             RaftEvent::Conf { index, voters, outgoing, learners } => {

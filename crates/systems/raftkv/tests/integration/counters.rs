@@ -26,7 +26,7 @@ fn counters_survive_chunked_snapshot_and_full_restart() {
         "{} is missing; run `cargo build --example counters`",
         example.display()
     );
-    let flags = ["--snapshot-every=10", "--catch-up-entries=2", "--snapshot-piece-bytes=64"];
+    let flags = ["--snapshot-every=10", "--catch-up-entries=2", "--snapshot-chunk-bytes=64"];
     let mut cluster = Cluster::new(3, "http", &flags);
     cluster.nodes.iter_mut().for_each(|node| node.program.clone_from(&example));
     cluster.nodes[..2].iter_mut().for_each(Node::start);

@@ -54,7 +54,10 @@ fn missing_log_is_not_mistaken_for_a_new_node() {
     fs::remove_dir_all(node.directory.join("wal")).unwrap();
     node.start();
     assert_eq!(node.wait().code(), Some(1));
-    assert!(node.log().contains("the files of an earlier life are gone"));
+    assert!(node.log().contains(
+        "the data directory is empty, but this node has run before and may have lost its vote \
+         or log"
+    ));
 }
 
 #[test]

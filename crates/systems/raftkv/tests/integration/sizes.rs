@@ -57,7 +57,7 @@ fn a_full_store_refuses_writes_until_something_is_deleted() {
 /// The chunks are so small that the transfer takes hundreds of them.
 #[test]
 fn new_member_receives_chunked_snapshot_during_writes() {
-    let options = ["--snapshot-piece-bytes", "10000", "--snapshot-bytes", "500000"];
+    let options = ["--snapshot-chunk-bytes", "10000", "--snapshot-bytes", "500000"];
     let options = [&options[..], &["--catch-up-bytes", "100000"]].concat();
     let cluster = Cluster::started(3, &options);
     let leader = cluster.node(cluster.node(1).wait_for_leader());

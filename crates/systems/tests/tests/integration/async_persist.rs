@@ -44,7 +44,7 @@ fn with_fault(target: &str, what: &str, is_async: bool) -> Scenario {
         name = "one"
         about = "A disk that fails for a second."
         cluster = {{ nodes = 3 }}
-        limits = {{ storm = "4s" }}
+        limits = {{ duration = "4s" }}
         node = {{ async-persist = {is_async} }}
         fault = [{{ disk = {{ at = "1s", for = "1s", {target}, what = "{what}" }} }}]
         "#

@@ -117,7 +117,7 @@ fn failures(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
             continue;
         }
         if let Some(storm) = storm {
-            scenario.limits.storm = storm;
+            scenario.limits.duration = storm;
             // Triggers may not fire in the shortened run.
             scenario.faults.retain(|fault| fault.at < storm && fault.when.is_none());
         }

@@ -72,7 +72,7 @@ fn shards_cover_all_crash_points() {
 /// Each of these bugs only causes damage if a node crashes at a specific point.
 #[test]
 fn finds_crash_timing_bugs() {
-    let no_leader = "vote-kept/forgotten";
+    let no_leader = "vote-persistence/forgotten";
     for (id, signature) in [
         ("send-before-persist-votes", no_leader),
         ("vote-not-persisted", no_leader),
@@ -82,7 +82,8 @@ fn finds_crash_timing_bugs() {
         ("hardstate-before-snapshot", "sut/halt#corrupt"),
         ("restore-after-replay", "state-machine-safety/apply-mismatch"),
     ] {
-        let plan = short(24, &[("flaw", id)]).unwrap_or_else(|unfit| panic!("{id}: {unfit:?}"));
+        let plan =
+            short(24, &[("inject-bug", id)]).unwrap_or_else(|unfit| panic!("{id}: {unfit:?}"));
         let mut found = BTreeSet::new();
         // Stop at the first shard that finds the bug.
         for part in 1..=16 {
@@ -99,7 +100,7 @@ fn finds_crash_timing_bugs() {
 
 #[test]
 fn failing_or_idle_plan_is_rejected() {
-    let fails = short(24, &[("flaw", "no-fsync")]);
+    let fails = short(24, &[("inject-bug", "no-fsync")]);
     assert!(matches!(fails, Err(ScriptError::AlreadyFails(_))), "{fails:?}");
     assert_eq!(short(0, &[]), Err(ScriptError::NoOperations));
 }
@@ -109,7 +110,7 @@ fn nodes_that_join_later_are_crashed_too() {
     let join = "[{ reconfigure = { at = '10ms', add = ['n2'] } }]";
     let cluster = [("cluster.nodes", "1"), ("cluster.spares", "2"), ("fault", join)];
     let mut plan = short(1, &cluster).expect("the run passes without crashes");
-    plan.scenario.limits.storm += 300_000_000;
+    plan.scenario.limits.duration += 300_000_000;
     let found = covered(&plan, CrashTestOptions { max_outcomes: 1, shard: (1, 32), ..EXTENT });
     // n3 never starts, so it has no effects to list.
     assert_eq!(found.effects.keys().copied().collect::<Vec<_>>(), [1, 2]);

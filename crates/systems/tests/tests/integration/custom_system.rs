@@ -6,7 +6,7 @@ use squall_scenario::{Pace, Scenario};
 use squall_trace::EventKind;
 
 fn scenario() -> Scenario {
-    let text = "about = 'a stranger'\n[cluster]\nnodes = 3\nclients = 3\n[limits]\nstorm = '1s'";
+    let text = "about = 'a stranger'\n[cluster]\nnodes = 3\nclients = 3\n[limits]\nduration = '1s'";
     let mut scenario = squall_scenario::parse_scenario("stranger.toml", text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     scenario.workload.sessions = false;

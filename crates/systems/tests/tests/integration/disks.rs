@@ -23,7 +23,7 @@ fn with_fault(fault: &str) -> Scenario {
         name = "one"
         about = "One fault of a disk."
         cluster = {{ nodes = 3 }}
-        limits = {{ storm = "4s" }}
+        limits = {{ duration = "4s" }}
         budget = {{ data-loss = 1 }}
         fault = [
           {{ disk = {{ at = "1s", node = "n2", {fault} }} }},
@@ -147,7 +147,7 @@ fn restore_rolls_back_log() {
     // The node cannot detect the rollback, so the simulator keeps it down.
     let (report, events) = restored(0, "age = \"500ms\"");
     assert_eq!(report.verdict, Verdict::Pass);
-    assert_eq!((report.counters.disks_restored, report.counters.kept_out), (1, 1));
+    assert_eq!((report.counters.disks_restored, report.counters.quarantined), (1, 1));
     assert_eq!(lifecycle_of_n2(&events), ["start", "crash", "start"]);
     let (_, events) = restored(1, "age = \"500ms\"");
     let (had, has) = logs_of_n2(&events);
@@ -219,7 +219,7 @@ fn every_disk_fault_takes_effect() {
         let name = format!("disk-{}", what.name());
         assert!(injected[name.as_str()] > 0, "{name} never took effect");
     }
-    for name in ["torn-writes", "lost-names", "tails-cut", "disk-kept-out"] {
+    for name in ["torn-writes", "lost-dir-entries", "torn-tails", "disk-quarantined"] {
         assert!(injected[name] > 0, "{name} never occurred");
     }
 }
@@ -299,8 +299,8 @@ fn node_with_silent_loss_is_kept_down() {
         let fault = format!("what = \"{what}\", for = \"2s\", chance = 1");
         let (report, _) = run(&with_fault(&fault), 1);
         assert_eq!(report.verdict, Verdict::Pass, "{what}");
-        let kept_out = report.counters.kept_out + report.counters.halts;
-        assert!(kept_out > 0, "{what}: the node rejoined");
+        let quarantined = report.counters.quarantined + report.counters.halts;
+        assert!(quarantined > 0, "{what}: the node rejoined");
     }
 }
 
@@ -313,7 +313,7 @@ fn wipe_spares_last_quorum_of_shrunk_cluster() {
             name = "shrunk"
             about = "A cluster of three becomes one of one, and its disk breaks."
             cluster = {{ nodes = 3 }}
-            limits = {{ storm = "4s" }}
+            limits = {{ duration = "4s" }}
             budget = {{ data-loss = {budget} }}
             fault = [
               {{ reconfigure = {{ at = "{change_at}", for = "1s", remove = ["n1", "n3"] }} }},

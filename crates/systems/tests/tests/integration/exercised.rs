@@ -31,8 +31,8 @@ fn idle(report: &squall_testbed::RunReport) -> Vec<&'static str> {
 
 #[test]
 fn faults_exercise_checks_that_fault_free_run_does_not() {
-    let quiet = report("[limits]\nstorm = \"2s\"", None);
-    let waits = ["config-safety", "log-kept", "lease", "admin-answers"];
+    let quiet = report("[limits]\nduration = \"2s\"", None);
+    let waits = ["config-safety", "log-persistence", "lease", "admin-responses"];
     assert_eq!(quiet.verdict, Verdict::Pass);
     assert!(waits.iter().all(|check| idle(&quiet).contains(check)), "{:?}", idle(&quiet));
     assert!(!idle(&quiet).contains(&"linearizable"), "{:?}", idle(&quiet));
@@ -49,16 +49,16 @@ fn faults_exercise_checks_that_fault_free_run_does_not() {
 fn truncated_run_does_not_exercise_liveness() {
     let is_idle =
         |limits: &str| idle(&report(&format!("[limits]\n{limits}"), None)).contains(&"liveness");
-    assert!(!is_idle("storm = \"1s\""));
+    assert!(!is_idle("duration = \"1s\""));
     // The run hits its event limit before healing.
-    assert!(is_idle("storm = \"1s\"\nevents-max = 500"));
+    assert!(is_idle("duration = \"1s\"\nevents-max = 500"));
 }
 
 #[test]
 fn node_without_raft_events_is_checked_by_history() {
-    let mute = report("[limits]\nstorm = \"2s\"", Some(NO_NOTES));
+    let mute = report("[limits]\nduration = \"2s\"", Some(NO_NOTES));
     let idle = idle(&mute);
-    for check in ["vote-kept", "log-matching", "commit-quorum", "convergence"] {
+    for check in ["vote-persistence", "log-matching", "commit-quorum", "convergence"] {
         assert!(idle.contains(&check), "{check}: {idle:?}");
     }
     assert!(!idle.contains(&"linearizable") && !idle.contains(&"durability"), "{idle:?}");
@@ -66,7 +66,7 @@ fn node_without_raft_events_is_checked_by_history() {
 
 #[test]
 fn vacuous_run_is_inconclusive() {
-    let text = "[workload]\nmix = { get = 1 }\n[limits]\nstorm = \"2s\"";
+    let text = "[workload]\nmix = { get = 1 }\n[limits]\nduration = \"2s\"";
     let Verdict::Unknown(reason) = report(text, Some(NO_NOTES)).verdict else {
         panic!("a run that only reads an empty store should be inconclusive");
     };

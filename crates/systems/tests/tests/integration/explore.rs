@@ -28,7 +28,7 @@ fn events(plan: &Plan) -> Vec<(u64, String)> {
 #[test]
 fn branch_matches_original_until_reseed() {
     let text = include_str!("../../../../../scenarios/chaos.toml");
-    let storm = ("limits.storm".to_owned(), "2s".to_owned());
+    let storm = ("limits.duration".to_owned(), "2s".to_owned());
     let scenario = parse_scenario("chaos.toml", text, &[storm]).expect("valid built-in scenario");
     let plan = squall_testbed::plan(&scenario, 7);
     let run = events(&plan);

@@ -12,7 +12,7 @@ const MAX_SEEDS: u64 = 20;
 
 /// The counters of faults that affect individual messages and files.
 const COUNTERS: [&str; 7] = [
-    "lost-names",
+    "lost-dir-entries",
     "messages-lost",
     "messages-corrupted",
     "messages-refused",

@@ -16,7 +16,7 @@ const LOST_WRITES: &str = r#"
     profile = "raftexample"
     cluster = { nodes = 3, clients = 1 }
     workload = { sessions = false }
-    limits = { storm = "3s" }
+    limits = { duration = "3s" }
     op = [
         { client = 1, at = "1010ms", to = "n3", put = { key = "$a", value = "1" } },
         { client = 1, at = "1020ms", to = "n3", put = { key = "$b", value = "2" } },
@@ -27,7 +27,7 @@ const LOST_WRITES: &str = r#"
 /// Two clients write to `$a` and `$b` across a leader crash.
 const FAILOVER: &str = r#"
     cluster = { nodes = 3, clients = 2 }
-    limits = { storm = "2s" }
+    limits = { duration = "2s" }
     op = [
         { client = 1, at = "500ms", put = { key = "$a", value = "1" } },
         { client = 2, at = "590ms", append = { key = "$b", value = "2" } },
@@ -111,7 +111,7 @@ fn read_back_covers_scripted_keys_and_final_writes_avoid_them() {
 fn scripted_objects_are_read_through_their_own_model() {
     let text = r#"
         cluster = { nodes = 3, clients = 1 }
-        limits = { storm = "1s" }
+        limits = { duration = "1s" }
         op = [
             { client = 1, at = "500ms", call = { key = "$a", value = "queue.enqueue 1" } },
             { client = 1, at = "600ms", call = { key = "$b", value = "counter.add 2" } },
@@ -143,7 +143,7 @@ fn key_that_is_too_large_to_read_is_not_a_liveness_failure() {
     });
     let text = r#"
         cluster = { nodes = 3, clients = 1 }
-        limits = { storm = "1s" }
+        limits = { duration = "1s" }
         op = [
             { client = 1, at = "500ms", put = { key = "$a", value = "1" } },
             { client = 1, at = "600ms", get = { key = "$b" } },

@@ -120,7 +120,7 @@ fn found(verdict: Verdict) -> (String, String) {
 
 #[test]
 fn detects_missing_election_in_fault_phase() {
-    let quiet = scenario("[limits]\nstorm = \"8s\"");
+    let quiet = scenario("[limits]\nduration = \"8s\"");
     let (signature, message) = found(verdict(NO_VOTES, &quiet, 1));
     assert_eq!(signature, "liveness/no-progress");
     assert!(message.contains("{n1 n2 n3 n4 n5} had been up"), "{message}");
@@ -130,7 +130,7 @@ fn detects_missing_election_in_fault_phase() {
 
 #[test]
 fn detects_missing_commits_in_fault_phase() {
-    let quiet = scenario("[limits]\nstorm = \"8s\"");
+    let quiet = scenario("[limits]\nduration = \"8s\"");
     let (signature, message) = found(verdict(NO_ACKNOWLEDGEMENTS, &quiet, 1));
     assert_eq!(signature, "liveness/no-progress");
     assert!(message.contains("(commit index 0 of"), "{message}");
@@ -142,7 +142,7 @@ fn each_kind_of_operation_must_make_progress() {
     // forwarding.
     for forward in ["true", "false"] {
         let quiet = scenario(&format!(
-            "[cluster]\nclients = 8\n[node]\nforward = {forward}\n[limits]\nstorm = \"8s\""
+            "[cluster]\nclients = 8\n[node]\nforward = {forward}\n[limits]\nduration = \"8s\""
         ));
         assert_eq!(verdict(NOTHING, &quiet, 1), Verdict::Pass);
         let (signature, message) = found(verdict(NO_WRITES, &quiet, 1));
@@ -162,7 +162,7 @@ fn each_kind_of_operation_must_make_progress() {
 fn detects_stalled_admin_requests() {
     let with = |fault: &str| {
         scenario(&format!(
-            "[cluster]\nspares = 1\n[[fault]]\n{fault}\noptional = true\n[limits]\nstorm = \"9s\""
+            "[cluster]\nspares = 1\n[[fault]]\n{fault}\noptional = true\n[limits]\nduration = \"9s\""
         ))
     };
     let change = with("reconfigure = { at = \"1s\", for = \"7s\", learner = [\"n6\"] }");
@@ -186,7 +186,7 @@ fn detects_stalled_admin_requests() {
 #[test]
 fn detects_failed_final_write() {
     // Disable the liveness check during the fault phase.
-    let text = "[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
+    let text = "[limits]\nduration = \"2s\"\navailable-within = \"0s\"";
     let silent = scenario(text);
     assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_WRITES, &silent, 1));
@@ -204,7 +204,7 @@ fn detects_failed_final_write() {
 
 #[test]
 fn detects_failed_final_read() {
-    let silent = scenario("[limits]\nstorm = \"2s\"\navailable-within = \"0s\"");
+    let silent = scenario("[limits]\nduration = \"2s\"\navailable-within = \"0s\"");
     let (signature, message) = found(verdict(NO_READS, &silent, 1));
     assert_eq!(signature, "liveness/no-read");
     assert!(message.ends_with("failed, although the cluster was healed"), "{message}");
@@ -212,7 +212,7 @@ fn detects_failed_final_read() {
 
 #[test]
 fn detects_unanswered_request() {
-    let text = "[node]\nforward = false\n[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
+    let text = "[node]\nforward = false\n[limits]\nduration = \"2s\"\navailable-within = \"0s\"";
     let silent = scenario(text);
     assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_HINTS, &silent, 1));
@@ -222,7 +222,7 @@ fn detects_unanswered_request() {
 
 #[test]
 fn violation_cites_start_of_stall() {
-    let quiet = scenario("[limits]\nstorm = \"4s\"");
+    let quiet = scenario("[limits]\nduration = \"4s\"");
     let mut times = Vec::new();
     let verdict = run(STARVED_N3, &quiet, 1, &mut |event| times.push(event.at));
     let Verdict::Fail(found) = verdict else { panic!("{verdict:?}") };
@@ -242,7 +242,7 @@ fn proven(bug: Option<InjectionPoint>, text: &str) -> Violation {
 
 #[test]
 fn violation_names_affected_nodes_and_operations() {
-    let soon = "[limits]\nstorm = \"2s\"\navailable-within = \"0s\"";
+    let soon = "[limits]\nduration = \"2s\"\navailable-within = \"0s\"";
     assert_eq!(proven(NO_VOTES, soon).nodes, [1, 2, 3, 4, 5]);
     assert_eq!(proven(NO_WRITES, soon).ops.len(), 1);
     assert_eq!(proven(NO_READS, soon).ops.len(), 1);
@@ -252,7 +252,7 @@ fn violation_names_affected_nodes_and_operations() {
 
 #[test]
 fn lagging_node_is_reported_with_stall_time() {
-    let quiet = scenario("[limits]\nstorm = \"4s\"");
+    let quiet = scenario("[limits]\nduration = \"4s\"");
     let (signature, message) = found(verdict(STARVED_N3, &quiet, 1));
     assert_eq!(signature, "liveness/not-converged");
     // The node stalls long before the fault phase ends.
@@ -264,7 +264,9 @@ fn lagging_node_is_reported_with_stall_time() {
 fn no_progress_required_without_quorum() {
     let with = |groups: &str| {
         let fault = format!("partition = {{ at = \"0s\", for = \"8s\", groups = {groups} }}");
-        scenario(&format!("[cluster]\nnodes = 4\n[[fault]]\n{fault}\n[limits]\nstorm = \"8s\"\n"))
+        scenario(&format!(
+            "[cluster]\nnodes = 4\n[[fault]]\n{fault}\n[limits]\nduration = \"8s\"\n"
+        ))
     };
     // Neither half has a quorum until the partition heals.
     let halves = with("[[\"n1\", \"n2\"], [\"n3\", \"n4\"]]");
@@ -278,14 +280,14 @@ fn no_progress_required_without_quorum() {
 
 #[test]
 fn zero_bound_disables_fault_phase_check() {
-    let none = scenario("[limits]\nstorm = \"8s\"\navailable-within = \"0s\"");
+    let none = scenario("[limits]\nduration = \"8s\"\navailable-within = \"0s\"");
     let (signature, _) = found(verdict(NO_VOTES, &none, 1));
     assert_eq!(signature, "liveness/no-leader");
 }
 
 #[test]
 fn a_healed_quorum_must_elect() {
-    let short = scenario("[limits]\nstorm = \"1s\"\nheal = \"quorum\"");
+    let short = scenario("[limits]\nduration = \"1s\"\nheal = \"quorum\"");
     let (signature, message) = found(verdict(NO_VOTES, &short, 1));
     assert_eq!(signature, "liveness/no-leader");
     assert!(message.contains("were healed"), "{message}");
@@ -310,7 +312,7 @@ fn unhealed_nodes_stay_down_or_isolated() {
             squall_bugs::run(
                 &squall_testbed::plan(&scenario, seed),
                 &mut |event| match &event.kind {
-                    EventKind::FaultStart { name, detail, .. } if name == "broken" => {
+                    EventKind::FaultStart { name, detail, .. } if name == "unhealed" => {
                         broken = Some(detail.nodes);
                     }
                     EventKind::Start { node, .. } => {
@@ -350,7 +352,7 @@ fn unhealed_nodes_stay_down_or_isolated() {
 #[test]
 fn recoveries_are_measured() {
     let crashes = "[[swarm]]\ncrash = { on = 1, every = \"1s\", for = [\"100ms\", \"300ms\"], \
-                   target = \"all\" }\n[limits]\nstorm = \"8s\"";
+                   target = \"all\" }\n[limits]\nduration = \"8s\"";
     let scenario = scenario(crashes);
     let mut all = squall_trace::Histogram::default();
     for seed in 0..5 {
@@ -368,7 +370,7 @@ fn recoveries_are_measured() {
 #[test]
 fn detects_unbounded_backlog() {
     let text = "[node]\nuncommitted-bytes-max = 2048\n[cluster]\nclients = 12\n\
-                [workload]\nkeys = 12\nvalue-bytes = 500\nmix = { put = 1 }\n[limits]\nstorm = \"2s\"";
+                [workload]\nkeys = 12\nvalue-bytes = 500\nmix = { put = 1 }\n[limits]\nduration = \"2s\"";
     let sound = scenario(text);
     assert_eq!(verdict(NOTHING, &sound, 1), Verdict::Pass);
     let bug = squall_bugs::named("unbounded-uncommitted").expect("the bug exists");
@@ -402,7 +404,7 @@ fn random_changes_keep_an_intact_majority() {
     let text = "[cluster]\nspares = 1\n[budget]\ndata-loss = 1\n\
                 [[fault]]\noptional = true\ndisk = { at = \"500ms\", for = \"50ms\", node = \"n3\", what = \"wipe\" }\n\
                 [[swarm]]\nmembership = { on = 1, every = \"300ms\", for = \"300ms\", kind = [\"demote\", \"remove\", \"add\"], voters = [1, 6] }\n\
-                [limits]\nstorm = \"6s\"";
+                [limits]\nduration = \"6s\"";
     let scenario = scenario(text);
     for seed in 0..30 {
         let mut last = (0, NodeSet::EMPTY);

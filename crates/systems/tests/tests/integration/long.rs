@@ -18,7 +18,7 @@ const SCENARIO: &str = r#"
 about = "Crashes for a long time."
 cluster = { nodes = 3 }
 node = { snapshot-every = 60, catch-up-entries = 10 }
-limits = { storm = "150s" }
+limits = { duration = "150s" }
 [workload]
 pace = { closed = { think = "5ms" } }
 mix = { get = 40, put = 25, cas = 15, append = 12, delete = 8 }

@@ -20,7 +20,7 @@ fn run(scenario: &Scenario) -> RunReport {
 
 /// Asserts that only the last fault has no effect, and returns the reason.
 fn why(faults: &[&str], more: &str) -> String {
-    let report = run(&scenario(faults, &format!("[limits]\nstorm = \"4s\"\n{more}")));
+    let report = run(&scenario(faults, &format!("[limits]\nduration = \"4s\"\n{more}")));
     let [MissedFault { id, reason: why, optional: false, .. }] = &report.missed[..] else {
         panic!("{:?}", report.missed)
     };
@@ -108,7 +108,7 @@ fn deferred_fault_that_fires_is_not_missed() {
 #[test]
 fn missed_optional_fault_passes() {
     let late = "optional = true\npause = { at = \"4001ms\", for = \"1s\", node = \"n1\" }";
-    let report = run(&scenario(&[late], "[limits]\nstorm = \"4s\""));
+    let report = run(&scenario(&[late], "[limits]\nduration = \"4s\""));
     assert_eq!(report.verdict, Verdict::Pass);
     let [MissedFault { optional: true, reason, .. }] = &report.missed[..] else {
         panic!("{:?}", report.missed)

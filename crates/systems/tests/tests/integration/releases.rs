@@ -78,7 +78,7 @@ fn upgraded<N: System<Config = squall_node::Config>>() -> (RunReport, Vec<Event>
     };
     let faults = [("1s", "n1", 2), ("2s", "n2", 2), ("3s", "n3", 2), ("4s", "n1", 1)];
     let faults = faults.map(|(at, node, release)| restart(at, node, release)).concat();
-    let text = format!("about = 'upgraded'\ncluster.nodes = 3\nlimits.storm = '6s'\n{faults}");
+    let text = format!("about = 'upgraded'\ncluster.nodes = 3\nlimits.duration = '6s'\n{faults}");
     let scenario = squall_scenario::parse_scenario("upgraded.toml", &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let node = squall_node::Config::from_settings(&scenario.node_settings());
@@ -111,7 +111,7 @@ fn incompatible_rolling_upgrade_fails() {
 
 #[test]
 fn release_change_is_skipped_without_second_release() {
-    let text = "about = 'one'\ncluster.nodes = 3\nlimits.storm = '2s'\n[[fault]]\n\
+    let text = "about = 'one'\ncluster.nodes = 3\nlimits.duration = '2s'\n[[fault]]\n\
                 restart = { at = '1s', for = '100ms', node = 'n1', setup = { release = 2 } }";
     let scenario = squall_scenario::parse_scenario("one.toml", text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));

@@ -67,7 +67,7 @@ impl System for Idle {
 
 #[test]
 fn liveness_bound_follows_the_effective_election_timeout() {
-    let plan = squall_testbed::plan(&scenario("limits = { storm = '20s' }"), 1);
+    let plan = squall_testbed::plan(&scenario("limits = { duration = '20s' }"), 1);
     let detected_at = |election_timeout| {
         let report = squall_testbed::run_system::<Idle>(&plan, &election_timeout, &mut |_| {});
         assert!(report.verdict.signature().is_some_and(|found| found.starts_with("liveness/")));

@@ -7,7 +7,7 @@ use squall_testbed::shrink::{ShrinkProgress, ShrinkResult, shrink};
 /// Returns the built-in `swarm` scenario with the given bug injected.
 fn swarm(bug: &str) -> Scenario {
     let text = include_str!("../../../../../scenarios/swarm.toml");
-    let bug = ("flaw".to_owned(), bug.to_owned());
+    let bug = ("inject-bug".to_owned(), bug.to_owned());
     parse_scenario("swarm.toml", text, &[bug]).expect("valid built-in scenario")
 }
 
@@ -68,7 +68,8 @@ fn shrunk_runs_pass_without_the_bug() {
     assert!(signature.starts_with("liveness/"), "{signature}");
     let small = shrunk(&plan, &signature, &mut |_| true);
     for (signature, found) in small.other_failures.into_iter().chain([(signature, small.best)]) {
-        let sound = squall_testbed::plan(&Scenario { flaw: None, ..found.scenario }, found.seed);
+        let sound =
+            squall_testbed::plan(&Scenario { injected_bug: None, ..found.scenario }, found.seed);
         assert_eq!(squall_bugs::run(&sound, &mut |_| {}).verdict.signature(), None, "{signature}");
     }
 }
@@ -76,7 +77,7 @@ fn shrunk_runs_pass_without_the_bug() {
 #[test]
 fn generic_failure_shrinks_to_named_anomaly() {
     let text = include_str!("../../../../../scenarios/single-node.toml");
-    let bug = ("flaw".to_owned(), "single-voter-early-ack".to_owned());
+    let bug = ("inject-bug".to_owned(), "single-voter-early-ack".to_owned());
     let scenario =
         parse_scenario("single-node.toml", text, &[bug]).expect("valid built-in scenario");
     let unnamed = "linearizable/not-linearizable";

@@ -241,13 +241,13 @@ pub(crate) fn cut(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Ex
     let life = trace.start(node, start).map_or(start, |event| event.seq);
     let from = life.min(after.start);
     let mut notes = trace.notes(node, from..after.end);
-    let tail = notes.find(|(_, note)| matches!(note, RaftEvent::TailCut { .. }));
+    let tail = notes.find(|(_, note)| matches!(note, RaftEvent::TornTail { .. }));
     let (preceding_disk_fault, what) = disk::corruption(trace, node, after.end)?;
     let by =
         fault(preceding_disk_fault).map_or("random error".into(), |fault| format!("fault {fault}"));
     let what = what.name();
     let (cut, how) = match tail {
-        Some((event, RaftEvent::TailCut { bytes })) => (
+        Some((event, RaftEvent::TornTail { bytes })) => (
             Some(Reason::of(event)),
             format!("truncated its log at the damage, discarding {bytes} bytes,"),
         ),

@@ -99,9 +99,9 @@ type Rule = fn(&TraceIndex<'_>, &Event, &Violation) -> Option<Explanation>;
 /// The rules, keyed by check name or by signature. The first match wins.
 const RULES: &[(&str, Rule)] = &[
     ("commit-quorum", |trace, _, found| commits::explain_commit(trace, found)),
-    ("vote-kept", |trace, _, found| votes::forgotten(trace, found)),
+    ("vote-persistence", |trace, _, found| votes::forgotten(trace, found)),
     ("term-monotonic", |trace, _, found| votes::forgotten(trace, found)),
-    ("log-kept", |trace, _, found| votes::forgotten(trace, found)),
+    ("log-persistence", |trace, _, found| votes::forgotten(trace, found)),
     ("commit-monotonic", |trace, _, found| votes::forgotten(trace, found)),
     ("election-safety", |trace, _, found| votes::two_leaders(trace, found)),
     ("leader-completeness", |trace, _, found| votes::incomplete(trace, found)),
@@ -111,7 +111,7 @@ const RULES: &[(&str, Rule)] = &[
     ("config-safety/elected-without-quorum", |trace, _, found| {
         votes::elected_without_quorum(trace, found)
     }),
-    ("admin-answers", |trace, _, found| members::answered(trace, found)),
+    ("admin-responses", |trace, _, found| members::answered(trace, found)),
     ("log-matching", different_states),
     ("state-machine-safety", different_states),
     ("snapshot-prefix", different_states),

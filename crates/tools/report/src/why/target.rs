@@ -10,7 +10,7 @@ use squall_trace::{FaultId, MessageId};
 /// The subject of an explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExplainTarget {
-    /// The violation with this signature, such as `vote-kept/forgotten`, or the first violation if
+    /// The violation with this signature, such as `vote-persistence/forgotten`, or the first violation if
     /// `None`.
     Violation(Option<String>),
     /// The event with this sequence number.
@@ -30,7 +30,7 @@ pub enum ExplainTarget {
 impl ExplainTarget {
     /// A description of the syntax that [`parse`](Self::parse) accepts, for help and error
     /// messages.
-    pub const FORMS: &str = "`violation`, a signature (vote-kept/forgotten), an event (its seq), a fault (f3), a \
+    pub const FORMS: &str = "`violation`, a signature (vote-persistence/forgotten), an event (its seq), a fault (f3), a \
          node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5)";
 
     /// Parses a target, such as `n2` or `c2.5`.

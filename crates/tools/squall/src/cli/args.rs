@@ -51,7 +51,7 @@ pub(crate) struct OverrideArgs {
     keys: SetArgs,
     /// Inject a bug into every node (see `squall list bugs`). Short for --set inject-bug=ID.
     #[arg(long, value_name = "ID")]
-    flaw: Option<String>,
+    inject_bug: Option<String>,
     /// The system under test: a name from `squall list systems`, or 'exec:PATH ARGUMENTS' to run a
     /// subprocess adapter. Short for --set sut=NAME.
     #[arg(long, value_name = "NAME")]
@@ -62,7 +62,7 @@ impl OverrideArgs {
     /// Returns the `--set` overrides as key-value pairs, followed by those implied by the shorthand
     /// flags.
     pub(crate) fn to_pairs(&self) -> Vec<(String, String)> {
-        let named = [("flaw", &self.flaw), ("sut", &self.sut)];
+        let named = [("inject-bug", &self.inject_bug), ("sut", &self.sut)];
         let named = named.into_iter().filter_map(|(key, name)| Some((key.into(), name.clone()?)));
         self.keys.set.iter().cloned().chain(named).collect()
     }

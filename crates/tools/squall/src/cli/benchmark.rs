@@ -1,7 +1,7 @@
 //! The detection benchmark: injects each known bug and measures how long it takes to detect.
 //!
 //! The bugs are those that the selected system declares. Searches are independent and run on several
-//! threads; a search's result depends only on the bug, the scenario and the base seed.
+//! threads; a search's result depends only on the bug, the scenario and the trial number.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -32,7 +32,7 @@ const DEFAULT_SCENARIO: &str = "swarm";
 /// Runs the benchmark, prints the results, and returns the exit code.
 pub(crate) fn bench_detection(args: &BenchmarkArgs, color: Color) -> Result<u8, CommandError> {
     let sut = program::of(&find::stock(DEFAULT_SCENARIO, &args.keys.set, color)?);
-    let bugs = selected_bugs(sut, &args.flaws)?;
+    let bugs = selected_bugs(sut, &args.bugs)?;
     let before = args.against.as_deref().map(read_results).transpose()?;
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let scenarios = BenchmarkScenarios::read(args, &bugs, color)?;
@@ -40,8 +40,8 @@ pub(crate) fn bench_detection(args: &BenchmarkArgs, color: Color) -> Result<u8, 
     if !args.output.quiet {
         let what = format!(
             "   bench  {}, {} each, starting with {}",
-            format::count(bugs.len() as u64, "flaw", "flaws"),
-            format::count(args.bases, "hunt", "hunts"),
+            format::count(bugs.len() as u64, "bug", "bugs"),
+            format::count(args.trials, "trial", "trials"),
             args.scenario.first().map_or(DEFAULT_SCENARIO, String::as_str),
         );
         output::eprint_line(&what);
@@ -90,8 +90,8 @@ fn run_benchmark(
     let mut rows = run_trials(args, &pairs, scenarios, signals)?;
     if args.scenario.is_empty() && !signals.received() {
         let missed = |bug: &InjectedBug| {
-            let row = rows.iter().find(|row| row.flaw == bug.id);
-            args.both || row.is_some_and(|row| row.detections() < row.hunts.len())
+            let row = rows.iter().find(|row| row.bug == bug.id);
+            args.both || row.is_some_and(|row| row.detections() < row.trials.len())
         };
         let second: Vec<(&InjectedBug, &str)> = bugs
             .iter()
@@ -99,7 +99,7 @@ fn run_benchmark(
             .map(|bug| (*bug, bug.scenario))
             .collect();
         rows.extend(run_trials(args, &second, scenarios, signals)?);
-        rows.sort_by_key(|row| bugs.iter().position(|bug| bug.id == row.flaw));
+        rows.sort_by_key(|row| bugs.iter().position(|bug| bug.id == row.bug));
     }
     Ok(rows)
 }
@@ -112,8 +112,8 @@ fn run_trials(
     scenarios: &BenchmarkScenarios,
     signals: &Signals,
 ) -> Result<Vec<BugTrials>, CommandError> {
-    let bases = args.bases as usize;
-    let total = pairs.len() * bases;
+    let trials = args.trials as usize;
+    let total = pairs.len() * trials;
     let bar = bar(args, total as u64);
     let next = AtomicUsize::new(0);
     let done: Mutex<Vec<(usize, Trial)>> = Mutex::default();
@@ -126,12 +126,14 @@ fn run_trials(
                     if number >= total {
                         break;
                     }
-                    let (bug, name) = pairs[number / bases];
-                    let (base, seeds_max) = (number % bases, args.seeds.unwrap_or(bug.max_seeds));
-                    match run_trial(bug, scenarios.scenario(name), base as u64, seeds_max, signals)
+                    let (bug, name) = pairs[number / trials];
+                    let (trial, seeds_max) = (number % trials, args.seeds.unwrap_or(bug.max_seeds));
+                    match run_trial(bug, scenarios.scenario(name), trial as u64, seeds_max, signals)
                     {
                         Ok(None) => break,
-                        Ok(Some(hunt)) => done.lock().expect("lock poisoned").push((number, hunt)),
+                        Ok(Some(trial)) => {
+                            done.lock().expect("lock poisoned").push((number, trial))
+                        }
                         Err(stop) => {
                             failed.lock().expect("lock poisoned").get_or_insert(stop);
                             next.store(total, Ordering::Relaxed);
@@ -151,19 +153,19 @@ fn run_trials(
     let mut done = done.into_iter().peekable();
     let mut rows = Vec::new();
     for (place, (bug, name)) in pairs.iter().enumerate() {
-        let own = std::iter::from_fn(|| done.next_if(|(number, _)| number / bases == place));
-        rows.push(row(bug, name, own.map(|(_, hunt)| hunt)));
+        let own = std::iter::from_fn(|| done.next_if(|(number, _)| number / trials == place));
+        rows.push(row(bug, name, own.map(|(_, trial)| trial)));
     }
-    rows.retain(|row| !row.hunts.is_empty());
+    rows.retain(|row| !row.trials.is_empty());
     Ok(rows)
 }
 
-fn row(bug: &InjectedBug, scenario: &str, hunts: impl Iterator<Item = Trial>) -> BugTrials {
+fn row(bug: &InjectedBug, scenario: &str, trials: impl Iterator<Item = Trial>) -> BugTrials {
     BugTrials {
-        flaw: bug.id.to_owned(),
+        bug: bug.id.to_owned(),
         scenario: scenario.to_owned(),
         expected: bug.expected.iter().map(ToString::to_string).collect(),
-        hunts: hunts.collect(),
+        trials: trials.collect(),
     }
 }
 
@@ -172,9 +174,9 @@ fn jobs(args: &BenchmarkArgs) -> usize {
     args.jobs.map_or_else(processors, |jobs| jobs as usize)
 }
 
-fn bar(args: &BenchmarkArgs, hunts: u64) -> ProgressBar {
+fn bar(args: &BenchmarkArgs, trials: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{pos:>8} of {len} trials  {wide_bar}  {elapsed}");
-    let bar = ProgressBar::new(hunts).with_style(style.expect("the template is valid"));
+    let bar = ProgressBar::new(trials).with_style(style.expect("the template is valid"));
     if args.output.quiet {
         bar.set_draw_target(ProgressDrawTarget::hidden());
     }
@@ -242,7 +244,7 @@ fn print(
         format::wall_time(started.elapsed())
     ));
     let odd = table.misidentified_bugs();
-    for (word, bugs) in [("missed", missed), ("misnamed", odd)] {
+    for (word, bugs) in [("missed", missed), ("mismatch", odd)] {
         if !bugs.is_empty() {
             let label = output::label(word, Style::Failure, color.on_stdout());
             text.push_str(&format!("{label}  {}\n", bugs.join(", ")));
@@ -260,12 +262,12 @@ fn print(
 #[derive(Debug, ClapArgs)]
 pub(crate) struct BenchmarkArgs {
     /// The bugs to inject (see `squall list bugs`). Defaults to all of them.
-    #[arg(value_name = "FLAW")]
-    pub(crate) flaws: Vec<String>,
+    #[arg(value_name = "BUG")]
+    pub(crate) bugs: Vec<String>,
     /// Number of independent trials per bug. Each trial uses different seeds.
     #[arg(long, value_name = "N", default_value = "1")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=10_000))]
-    pub(crate) bases: u64,
+    pub(crate) trials: u64,
     /// Give up on a trial after this many seeds. Defaults to each bug's own limit.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub(crate) seeds: Option<u64>,
@@ -294,7 +296,7 @@ pub(crate) struct BenchmarkArgs {
     pub(crate) output: OutputArgs,
 }
 
-/// Runs up to `seeds_max` seeds of trial number `base`, stopping at the first detection. Returns
+/// Runs up to `seeds_max` seeds of trial number `trial`, stopping at the first detection. Returns
 /// `None` if interrupted by a signal.
 ///
 /// # Errors
@@ -304,12 +306,12 @@ pub(crate) struct BenchmarkArgs {
 fn run_trial(
     bug: &InjectedBug,
     scenario: &Scenario,
-    base: u64,
+    trial: u64,
     seeds_max: u64,
     signals: &Signals,
 ) -> Result<Option<Trial>, CommandError> {
-    let with_bug = Scenario { flaw: Some(bug.id.to_owned()), ..scenario.clone() };
-    let first = base * TRIAL_SEED_STRIDE;
+    let with_bug = Scenario { injected_bug: Some(bug.id.to_owned()), ..scenario.clone() };
+    let first = trial * TRIAL_SEED_STRIDE;
     let mut detector = Detector::new(bug, scenario);
     let before = thread_cpu_time();
     for seed in first..first + seeds_max {
@@ -320,11 +322,11 @@ fn run_trial(
             let cpu_us = micros(thread_cpu_time().saturating_sub(before));
             check_passes_without_bug(bug, scenario, first..=seed)?;
             let found = Some(Detection { seed, sig });
-            return Ok(Some(Trial { base, seeds: seed - first + 1, cpu_us, found }));
+            return Ok(Some(Trial { number: trial, seeds: seed - first + 1, cpu_us, found }));
         }
     }
     let cpu_us = micros(thread_cpu_time().saturating_sub(before));
-    Ok(Some(Trial { base, seeds: seeds_max, cpu_us, found: None }))
+    Ok(Some(Trial { number: trial, seeds: seeds_max, cpu_us, found: None }))
 }
 
 fn run(scenario: &Scenario, seed: u64) -> RunReport {
@@ -465,7 +467,7 @@ impl BenchmarkScenarios {
         }
         let ids: Vec<&str> = hidden.iter().map(|bug| bug.id).collect();
         let (ids, scenarios) = (ids.join(", "), args.scenario.join(", "));
-        if !args.flaws.is_empty() {
+        if !args.bugs.is_empty() {
             return Err(CommandError::bad_input(format!(
                 "cannot detect {ids}: no `[expect] recovery` bounds in {scenarios}"
             )));

@@ -43,8 +43,8 @@ impl CaseOutcome {
     /// Returns the name used in JSON output.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            CaseOutcome::AsExpected => "held",
-            CaseOutcome::NotReproduced => "gone",
+            CaseOutcome::AsExpected => "ok",
+            CaseOutcome::NotReproduced => "not-reproduced",
             CaseOutcome::Failed => "failed",
             CaseOutcome::Unknown => "unknown",
             CaseOutcome::Nondeterministic => "differs",

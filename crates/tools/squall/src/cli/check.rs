@@ -449,7 +449,7 @@ impl CheckResult<'_> {
             "the first {} of {} on key {} are linearizable; adding the response to {} makes \
                  the history invalid",
             format::thousands(proof.explained as u64),
-            format::count(proof.responses as u64, "answer", "answers"),
+            format::count(proof.responses as u64, "response", "responses"),
             format::bytes(&proof.key),
             proof.failing_op,
         );
@@ -458,7 +458,7 @@ impl CheckResult<'_> {
             out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
         }
         let meaning = format!("{} explain {}", program::command(), violation.signature());
-        out + &detail("meaning", &meaning)
+        out + &detail("explain", &meaning)
     }
 
     fn operation(&self, id: OpId) -> Option<&Operation> {

@@ -473,16 +473,16 @@ pub(crate) fn verify(
         output::print_result(&text)?;
     }
     let code = worst_exit_code(&outcomes);
-    let held = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::AsExpected).count();
+    let passed = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::AsExpected).count();
     let text = match args.result.format {
         Format::Human => format!(
-            "{}  {held} of {} verified in {}\n",
+            "{}  {passed} of {} verified in {}\n",
             output::label("corpus", Style::Plain, color.on_stdout()),
             format::count(outcomes.len() as u64, "file", "files"),
             format::wall_time(started.elapsed()),
         ),
         Format::Json => {
-            let line = json!({ "type": "corpus_end", "files": outcomes.len(), "held": held, "exit": code });
+            let line = json!({ "type": "corpus_end", "files": outcomes.len(), "ok": passed, "exit": code });
             format!("{line}\n")
         }
     };
@@ -535,9 +535,9 @@ fn worst_exit_code(outcomes: &[CaseOutcome]) -> u8 {
 fn render_text(verified: &VerifiedFile, color: bool) -> String {
     let VerifiedFile { path, expect, outcome, actual: now, note } = verified;
     let (label, style, what) = match outcome {
-        CaseOutcome::AsExpected => ("held", Style::Success, format!("{expect}{note}")),
+        CaseOutcome::AsExpected => ("ok", Style::Success, format!("{expect}{note}")),
         CaseOutcome::NotReproduced => {
-            ("GONE", Style::Warning, format!("expected {expect}, got {now}{note}"))
+            ("NO-REPRO", Style::Warning, format!("expected {expect}, got {now}{note}"))
         }
         CaseOutcome::Failed => {
             ("FAIL", Style::Failure, format!("expected {expect}, got {now}{note}"))

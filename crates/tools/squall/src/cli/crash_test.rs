@@ -36,7 +36,7 @@ pub(crate) struct CrashTestArgs {
     /// Maximum number of disk states to try for each power failure. Each unsynced write can end up
     /// in 2 or 4 states; if there are more than N combinations, N evenly spaced ones are tested.
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
-    outcomes: u64,
+    disk_states: u64,
     /// Number of additional runs in which two nodes crash at random points.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pairs: u64,
@@ -84,7 +84,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
         output::eprint_line(&format!("{label}  {}", banner(&plan)));
     }
     let extent = CrashTestOptions {
-        max_outcomes: args.outcomes,
+        max_outcomes: args.disk_states,
         pairs: args.pairs,
         downtime: u64::try_from(args.down.as_nanos()).unwrap_or(u64::MAX),
         shard: args.part,
@@ -229,7 +229,7 @@ fn render_text(
         text.push_str(&output::detail("pairs", &format::thousands(found.pairs)));
     }
     let left = format!(
-        "{} disk states; raise --outcomes to test them",
+        "{} disk states; raise --disk-states to test them",
         format::thousands(found.skipped_outcomes)
     );
     if found.skipped_outcomes > 0 {
@@ -249,8 +249,8 @@ fn to_json(
     });
     let effects = found.effects.iter().map(|(node, effects)| (format!("n{node}"), *effects));
     json!({
-        "type": "certificate",
-        "v": "1.0",
+        "type": "crash_test",
+        "v": "2.0",
         "squall": crate::VERSION,
         "scenario": plan.scenario.name,
         "seed": plan.seed,
@@ -262,7 +262,7 @@ fn to_json(
         "points": found.points,
         "pairs": found.pairs,
         "runs": found.runs(),
-        "left_out": found.skipped_outcomes,
+        "skipped": found.skipped_outcomes,
         "undecided": found.inconclusive.0,
         "failures": failures.collect::<Vec<_>>(),
     })

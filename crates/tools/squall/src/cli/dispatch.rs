@@ -29,10 +29,9 @@ use crate::cli::{completions, exit, explain, interrupt, progress, settings};
 /// run.
 #[derive(Debug, Parser)]
 #[command(name = "squall", version = crate::VERSION, long_version = crate::cli::BUILD)]
-#[command(after_help = exit::help())]
+#[command(help_template = help_template(), after_help = exit::help())]
 #[command(propagate_version = false, disable_help_subcommand = true)]
 pub(crate) struct Args {
-    /// The corpus operation to perform.
     #[command(subcommand)]
     command: Command,
     /// When to use color: auto, always or never.
@@ -69,17 +68,18 @@ enum Command {
     /// Manage saved cases and regression tests
     Corpus(CorpusArgs),
     /// Run many seeds in parallel and group the failures
-    Sweep(Box<SweepArgs>),
-    /// Write a sweep plan that several machines can share
-    Plan(PlanArgs),
-    /// Combine the results of a sharded sweep into one verdict
-    Merge(MergeArgs),
-    /// Show the progress of a sweep
-    Status(StatusArgs),
+    #[command(args_conflicts_with_subcommands = true)]
+    Sweep {
+        #[command(subcommand)]
+        command: Option<SweepCommand>,
+        #[command(flatten)]
+        args: Box<SweepArgs>,
+    },
     /// Rerun a short workload with a crash at every possible point
-    Certify(CrashTestArgs),
+    CrashTest(CrashTestArgs),
     /// Measure how quickly each injected bug is detected
-    Gauntlet(Box<BenchmarkArgs>),
+    #[command(hide = true)]
+    BenchDetection(Box<BenchmarkArgs>),
     /// Run a scenario against real processes and check the history
     Torture(Box<TortureArgs>),
     /// Set up a project with a scenario, a CI workflow or an adapter
@@ -100,7 +100,7 @@ enum Command {
     },
     /// Explain an error code, signature, check, exit code or key
     Explain {
-        /// The term to explain, such as S012, vote-kept/changed, check/durability, exit/100,
+        /// The term to explain, such as S012, vote-persistence/changed, check/durability, exit/100,
         /// coverage/all-down, bug/no-fsync or cluster.nodes.
         code: String,
     },
@@ -123,6 +123,41 @@ enum Command {
     Worker,
 }
 
+#[derive(Debug, Subcommand)]
+enum SweepCommand {
+    /// Write a sweep plan that several machines can share
+    Plan(PlanArgs),
+    /// Combine the results of a sharded sweep into one verdict
+    Merge(MergeArgs),
+    /// Show the progress of a sweep
+    Status(StatusArgs),
+}
+
+/// The visible commands, grouped by task for `--help`.
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Find bugs", &["run", "sweep", "crash-test", "torture"]),
+    ("Debug a failure", &["replay", "inspect", "report", "shrink", "diff", "explore"]),
+    ("Check and keep results", &["check", "export", "corpus"]),
+    ("Look things up", &["list", "explain", "schema"]),
+    ("Set up", &["init", "completions", "man"]),
+];
+
+/// Builds the top-level help by hand, because clap can't group subcommands under headings.
+fn help_template() -> String {
+    let all = Command::augment_subcommands(clap::Command::new("squall"));
+    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
+    let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    for (title, names) in GROUPS {
+        text.push_str(&format!("\n{header}{title}:{header:#}\n"));
+        for name in names {
+            let about = all.find_subcommand(name).and_then(clap::Command::get_about);
+            let about = about.expect("every grouped command exists and is documented");
+            text.push_str(&format!("  {literal}{name:<12}{literal:#} {about}\n"));
+        }
+    }
+    text + &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}")
+}
+
 /// Sets up signal handling and the progress line, and warns about misspelled `SQUALL_*` variables.
 fn prepare(command: &Command) -> Result<(), CommandError> {
     match command {
@@ -130,7 +165,10 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
         Command::Worker | Command::Hash(_) => return Ok(()),
         // These commands handle signals themselves in order to shut down cleanly. Except for
         // `torture`, they also draw their own progress.
-        Command::Sweep(_) | Command::Gauntlet(_) | Command::Shrink(_) | Command::Certify(_) => {
+        Command::Sweep { command: None, .. }
+        | Command::BenchDetection(_)
+        | Command::Shrink(_)
+        | Command::CrashTest(_) => {
             progress::end();
         }
         Command::Torture(_) => {}
@@ -154,7 +192,7 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Shrink(args) => shrink::shrink(&args, color),
         Command::Diff(args) => diff::diff(&args, color),
         Command::Explore(args) => explore::explore(&args, color),
-        Command::Certify(args) => crash_test::crash_test(&args, color),
+        Command::CrashTest(args) => crash_test::crash_test(&args, color),
         Command::Inspect(args) => inspect::inspect(&args, color),
         Command::Report(args) => report::report(&args, color),
         Command::Corpus(args) => corpus::corpus(&args, color),
@@ -166,11 +204,13 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Explain { code } => explain::explain(&code),
         Command::Completions { shell } => completions::completions(&Args::command(), shell),
         Command::Man { directory } => completions::man(Args::command(), &directory),
-        Command::Sweep(args) => sweep::sweep(&args, color),
-        Command::Plan(args) => sweep::plan(&args, color),
-        Command::Merge(args) => sweep::merge(&args),
-        Command::Status(args) => sweep::status(&args),
-        Command::Gauntlet(args) => benchmark::bench_detection(&args, color),
+        Command::Sweep { command, args } => match command {
+            None => sweep::sweep(&args, color),
+            Some(SweepCommand::Plan(args)) => sweep::plan(&args, color),
+            Some(SweepCommand::Merge(args)) => sweep::merge(&args),
+            Some(SweepCommand::Status(args)) => sweep::status(&args),
+        },
+        Command::BenchDetection(args) => benchmark::bench_detection(&args, color),
         Command::Torture(args) => torture::torture(&args, color),
         Command::Worker => sweep::worker(),
         Command::Hash(args) => fresh::print_hashes(&args, color),
@@ -180,4 +220,18 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         error.code
     })
     .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_visible_command_is_in_a_help_group() {
+        let squall = Args::command();
+        for command in squall.get_subcommands().filter(|command| !command.is_hide_set()) {
+            let name = command.get_name();
+            assert!(GROUPS.iter().any(|(_, names)| names.contains(&name)), "{name}");
+        }
+    }
 }

@@ -50,13 +50,13 @@ const fn code(code: u8, verdicts: &'static [&'static str], about: &'static str) 
 /// All documented exit codes. The Rust runtime uses 101 for a panic, and 130 and 143 follow the
 /// shell convention for signals.
 pub(crate) const CODES: &[ExitCodeInfo] = &[
-    code(PASS, &["PASS", "held"], "passed"),
+    code(PASS, &["PASS", "ok"], "passed"),
     code(ENVIRONMENT, &[], "system error, such as a file that can't be written"),
     code(BAD_INPUT, &[], "invalid arguments or input file"),
     code(NOTHING_TO_RUN, &["NOTHING"], "there was nothing to run"),
     code(UNKNOWN, &["UNKNOWN"], "inconclusive: a limit was reached, or there was nothing to check"),
-    code(VACUOUS, &["BLIND"], "vacuous pass: a sweep missed its canary bug or required coverage"),
-    code(NOT_REPRODUCED, &["GONE"], "the recorded failure no longer reproduces"),
+    code(VACUOUS, &["VACUOUS"], "vacuous pass: a sweep missed its canary bug or required coverage"),
+    code(NOT_REPRODUCED, &["NO-REPRO"], "the recorded failure no longer reproduces"),
     code(
         NONDETERMINISM,
         &["NONDET", "NONDETERMINISTIC"],

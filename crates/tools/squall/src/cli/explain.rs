@@ -32,8 +32,8 @@ fn explanation(word: &str) -> Result<String, CommandError> {
         return Ok(text);
     }
     match word.split_once('/') {
-        Some(("situation", name)) => return coverage_point(name),
-        Some(("flaw", id)) => {
+        Some(("coverage", name)) => return coverage_point(name),
+        Some(("bug", id)) => {
             return Ok(match program::injected_bugs().find(|(bug, _)| bug.id == id) {
                 Some((bug, sut_flag)) => injected_bug(bug, &sut_flag),
                 None => injected_bug(program::default().injected_bug(id)?, ""),
@@ -203,11 +203,11 @@ fn injected_bug(bug: &InjectedBug, sut_flag: &str) -> String {
     });
     let run = match bug.only_slows_recovery() {
         true => String::new(),
-        false => format!("{program} run swarm --flaw {id}{sut_flag}\n"),
+        false => format!("{program} run swarm --inject-bug {id}{sut_flag}\n"),
     };
     format!(
-        "flaw/{id}: {about}\n  made by   {origin}\n  does harm when {trigger}\n  found by  {}, \
-         within {} seeds\nTo plant it:\n\n{run}{program} sweep {scenario} --flaw {id}{sut_flag}\n",
+        "bug/{id}: {about}\n  origin       {origin}\n  trigger      {trigger}\n  detected by  {}, \
+         within {} seeds\nTo inject it:\n\n{run}{program} sweep {scenario} --inject-bug {id}{sut_flag}\n",
         names.collect::<Vec<_>>().join(", "),
         bug.max_seeds,
     )
@@ -222,7 +222,7 @@ fn coverage_point(name: &str) -> Result<String, CommandError> {
         };
         return Err(CommandError::bad_input(format!("unknown coverage point `{name}`; {help}")));
     };
-    let mut text = format!("situation/{name}: {}\n", point.description());
+    let mut text = format!("coverage/{name}: {}\n", point.description());
     for need in point.preconditions() {
         text.push_str(&format!("  needs {need}\n"));
     }

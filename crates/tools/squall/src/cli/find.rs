@@ -107,7 +107,7 @@ pub(crate) fn check_settings(
     )
 }
 
-/// Checks that every signature in `[expect]` and every check named in `[excuse]` exists. A
+/// Checks that every signature in `[expect]` and every check named in `[exempt]` exists. A
 /// misspelled name would otherwise be ignored silently.
 fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
     let expected: &[String] = match &scenario.expect {
@@ -116,7 +116,7 @@ fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), Com
     };
     let is_check = |name: &str| squall_testbed::checks().any(|(check, _)| check == name);
     let mut wrong = expected.iter().filter(|signature| !explain::is_signature(signature));
-    let wrong = wrong.next().or_else(|| scenario.excuse.keys().find(|name| !is_check(name)));
+    let wrong = wrong.next().or_else(|| scenario.exempt.keys().find(|name| !is_check(name)));
     let Some(wrong) = wrong else { return Ok(()) };
     let text = String::from_utf8_lossy(bytes);
     let line = text.lines().position(|line| line.contains(wrong));
@@ -138,9 +138,9 @@ mod tests {
     #[test]
     fn overrides_are_split_at_the_first_equals_sign() {
         let pair = |key: &str, value: &str| Ok((key.to_owned(), value.to_owned()));
-        assert_eq!(parse_override("limits.storm = 20s"), pair("limits.storm", "20s"));
+        assert_eq!(parse_override("limits.duration = 20s"), pair("limits.duration", "20s"));
         assert_eq!(parse_override("a=b=c"), pair("a", "b=c"));
         assert!(parse_override("=3").is_err());
-        assert!(parse_override("limits.storm").is_err());
+        assert!(parse_override("limits.duration").is_err());
     }
 }

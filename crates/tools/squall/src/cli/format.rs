@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn quotes_arguments_for_the_shell() {
-        assert_eq!(shell_quote("limits.storm=20s"), "limits.storm=20s");
+        assert_eq!(shell_quote("limits.duration=20s"), "limits.duration=20s");
         assert_eq!(shell_quote("my scenario.toml"), "'my scenario.toml'");
         assert_eq!(shell_quote("it's"), r"'it'\''s'");
         assert_eq!(shell_quote("a=[1]"), "'a=[1]'");

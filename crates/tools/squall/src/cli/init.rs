@@ -43,7 +43,7 @@ pub(crate) struct InitArgs {
     squall: Option<String>,
 }
 
-const SCENARIO: &str = "scenarios/storm.toml";
+const SCENARIO: &str = "scenarios/basic.toml";
 
 const WORKFLOW: &str = ".github/workflows/squall.yml";
 
@@ -96,9 +96,9 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
             )
         }
         None if args.histories => format!("    next  {here}squall check {EXAMPLE}\n"),
-        None if squall.is_some() => format!("    next  {here}squall run storm\n"),
+        None if squall.is_some() => format!("    next  {here}squall run basic\n"),
         None => format!(
-            "    next  {here}squall run storm\n      CI  squall init --squall \
+            "    next  {here}squall run basic\n      CI  squall init --squall \
                  GIT_URL\n          adds a GitHub workflow that installs squall from that \
                  repository\n"
         ),
@@ -187,7 +187,7 @@ fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
         ("Cargo.toml", manifest),
         ("src/lib.rs", named(include_str!("init/system/lib.rs"))),
         ("src/main.rs", named(include_str!("init/system/main.rs"))),
-        ("tests/storm.rs", named(include_str!("init/system/test.rs"))),
+        ("tests/simulation.rs", named(include_str!("init/system/test.rs"))),
     ]);
     files
 }

@@ -21,13 +21,13 @@ pub(crate) enum ListTopic {
     /// The faults that a scenario can inject.
     Faults,
     /// Coverage points: rare cluster states that a thorough sweep should reach.
-    Situations,
+    Coverage,
     /// Known bugs that can be injected with --inject-bug.
-    Flaws,
+    Bugs,
     /// Trace event kinds, for filters such as `inspect TRACE 'k:KIND'`.
     Events,
     /// The Raft events that an adapter can report, and the checks that use each one.
-    Notes,
+    RaftEvents,
     /// Data types that clients can operate on, for `workload.model` and `check --model`.
     Models,
     /// The systems under test that this binary includes.
@@ -72,12 +72,12 @@ pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
                 }
             }
         }
-        ListTopic::Situations => {
+        ListTopic::Coverage => {
             for point in CoveragePoint::ALL {
                 text.push_str(&format!("{:<32} {}\n", point.name(), point.description()));
             }
         }
-        ListTopic::Flaws => {
+        ListTopic::Bugs => {
             for (bug, sut_flag) in program::injected_bugs() {
                 let expected = bug.expected.join(", ");
                 text.push_str(&format!("{:<32} {}\n", bug.id, bug.about));
@@ -90,7 +90,7 @@ pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
                 }
             }
         }
-        ListTopic::Notes => text = raft_events(),
+        ListTopic::RaftEvents => text = raft_events(),
         ListTopic::Events => {
             for (name, about) in EventKind::all() {
                 text.push_str(&format!("{name:<32} {about}\n"));
@@ -136,32 +136,56 @@ fn raft_events() -> String {
     text
 }
 
-/// Lists the local scenarios, then the built-in ones. A built-in scenario is omitted if an
-/// identical local file shadows it, as in a checkout of Squall itself.
+/// The built-in scenarios by topic. Any that are missing here are listed under "Other".
+const SCENARIO_TOPICS: [(&str, &str); 8] = [
+    ("Start here", "steady crashes partitions chaos swarm"),
+    ("Network", "network-storm lasting-cuts quorum-only regions long-tails"),
+    (
+        "Processes and disks",
+        "processes power-cuts crash-points moments disk-storm lost-disks upgrades",
+    ),
+    ("Snapshots", "snapshots snapshot-storm"),
+    ("Membership", "membership membership-storm grow-and-shrink single-node two-nodes seven-nodes"),
+    ("Reads and clocks", "follower-reads read-storm lease-reads lease-storm clock-storm"),
+    ("Workloads", "bounds large-values objects overload rush-hour patient-clients"),
+    ("Expected to fail", "lease-drift lying-disk no-checksum wiped-majority raftexample"),
+];
+
+/// Lists the built-in scenarios by topic, followed by the local ones. A local file is omitted if it
+/// is identical to the built-in scenario of the same name, as in a checkout of Squall itself.
 fn scenarios(color: Color) -> String {
-    let mut text = String::new();
-    let local = lookup::local();
-    for file in &local {
+    let mut local = lookup::local();
+    local.retain(|file| {
+        let built_in = stock::named(&lookup::stem(file)).map(str::as_bytes);
+        built_in.is_none() || lookup::read(file).ok().as_deref() != built_in
+    });
+    let row = |name: &str, about: &str| format!("  {name:<18} {}\n", format::one_line(about));
+    let built_in_row = |name: &str| {
+        let about = match local.iter().find(|file| lookup::stem(file) == name) {
+            Some(file) => format!("(shadowed by {})", file.display()),
+            None => find::stock(name, &[], color)
+                .map_or_else(|_| "not supported by this binary".to_owned(), |s| s.description),
+        };
+        row(name, &about)
+    };
+    let mut sections: Vec<(&str, String)> = SCENARIO_TOPICS
+        .iter()
+        .map(|(title, names)| (*title, names.split(' ').map(built_in_row).collect()))
+        .collect();
+    let has_topic =
+        |name: &&str| SCENARIO_TOPICS.iter().any(|t| t.1.split(' ').any(|n| n == *name));
+    let others = stock::ALL.iter().map(|(name, _)| *name).filter(|name| !has_topic(name));
+    sections.push(("Other", others.map(built_in_row).collect()));
+    let local_rows = local.iter().map(|file| {
         let about = match find::scenario(&file.display().to_string(), &[], color) {
-            Ok(scenario) => format::one_line(&scenario.description),
+            Ok(scenario) => scenario.description,
             Err(_) => format!("invalid; for details, use `squall run {}`", file.display()),
         };
-        text.push_str(&format!("{:<32} {about}\n", lookup::stem(file)));
-    }
-    for (name, stock) in stock::ALL {
-        let first = local.iter().find(|file| lookup::stem(file) == *name);
-        let place = match first {
-            Some(file) if lookup::read(file).is_ok_and(|here| here == stock.as_bytes()) => continue,
-            Some(file) => format!("built in, shadowed by {}", file.display()),
-            None => "built in".to_owned(),
-        };
-        let about = match find::stock(name, &[], color) {
-            Ok(scenario) => format::one_line(&scenario.description),
-            Err(_) => "not supported by this binary".to_owned(),
-        };
-        text.push_str(&format!("{name:<32} ({place}) {about}\n"));
-    }
-    text
+        row(&lookup::stem(file), &about)
+    });
+    sections.push(("In this directory", local_rows.collect()));
+    sections.retain(|(_, rows)| !rows.is_empty());
+    sections.iter().map(|(title, rows)| format!("{title}:\n{rows}")).collect::<Vec<_>>().join("\n")
 }
 
 /// Runs `squall schema`.

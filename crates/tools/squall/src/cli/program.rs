@@ -131,8 +131,8 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), CommandError> {
 }
 
 /// Returns the bug that a scenario injects, if any.
-pub(crate) fn flaw(scenario: &Scenario) -> Option<&'static InjectedBug> {
-    of(scenario).injected_bug(scenario.flaw.as_ref()?).ok()
+pub(crate) fn injected_bug(scenario: &Scenario) -> Option<&'static InjectedBug> {
+    of(scenario).injected_bug(scenario.injected_bug.as_ref()?).ok()
 }
 
 /// Returns the name under which this binary was invoked, for printing commands.

@@ -157,7 +157,7 @@ impl ReplayResult<'_> {
             return format!(
                 "{}  does not reproduce: expected {was}, but the verdict is now \
                      {now}\n          {built}; first difference at event {} (sim {})\n{again}",
-                output::label("GONE", Style::Warning, color),
+                output::label("NO-REPRO", Style::Warning, color),
                 difference.seq,
                 squall_trace::text::time(difference.at),
             );
@@ -265,7 +265,7 @@ fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: boo
         (CaseOutcome::NotReproduced, _) => {
             let text =
                 format!("does not reproduce: expected {expect}, but the verdict is now {now}");
-            ("GONE", Style::Warning, format!("{text}\n          {same}"))
+            ("NO-REPRO", Style::Warning, format!("{text}\n          {same}"))
         }
         (CaseOutcome::Failed, _) => {
             ("FAIL", Style::Failure, format!("{now}  expected pass, {same}"))

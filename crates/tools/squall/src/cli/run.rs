@@ -191,19 +191,19 @@ fn banner(plan: &Plan, seed: Seed, is_stock: bool, color: Color) -> String {
         "{}{}  seed {seed}{}  {} {}  {}, {}, duration {}",
         scenario.name,
         if is_stock { " (built in)" } else { "" },
-        scenario.flaw.as_ref().map_or(String::new(), |bug| format!("  injected bug {bug}")),
+        scenario.injected_bug.as_ref().map_or(String::new(), |bug| format!("  injected bug {bug}")),
         build.system,
         build.system_version,
         format::count(scenario.cluster.nodes, "node", "nodes"),
         format::count(scenario.cluster.clients, "client", "clients"),
-        squall_trace::text::time(scenario.limits.storm),
+        squall_trace::text::time(scenario.limits.duration),
     );
     let label = output::label("run", Style::Plain, color.on_stderr());
     let banner = format!("{label}  {}", format::wrap(&about, 10, 10));
     match format::sampled_settings(plan) {
         lines if lines.is_empty() => banner,
         lines => {
-            let label = output::label("drawn", Style::Plain, color.on_stderr());
+            let label = output::label("sampled", Style::Plain, color.on_stderr());
             format!("{banner}\n{label}  {}", lines.join("\n          "))
         }
     }

@@ -16,6 +16,7 @@ use std::sync::OnceLock;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
+use squall_scenario::aliases;
 use toml::{Table, Value};
 
 use super::{exit, output, progress};
@@ -74,7 +75,7 @@ static SETTINGS: OnceLock<Vec<Setting>> = OnceLock::new();
 ///
 /// Returns the exit code after printing a usage error, the help text or the version.
 pub(crate) fn parse<Args: Parser>() -> Result<Args, ExitCode> {
-    let typed: Vec<OsString> = std::env::args_os().collect();
+    let typed: Vec<OsString> = rename_old_arguments(std::env::args_os());
     let stop = |stop: CommandError| {
         output::eprint_line(&stop.message);
         ExitCode::from(stop.code)
@@ -105,6 +106,37 @@ pub(crate) fn parse<Args: Parser>() -> Result<Args, ExitCode> {
         }
         ExitCode::from(if error.use_stderr() { exit::BAD_INPUT } else { exit::PASS })
     })
+}
+
+/// Replaces the former names of commands, flags and topics with the current ones.
+fn rename_old_arguments(mut typed: impl Iterator<Item = OsString>) -> Vec<OsString> {
+    let mut renamed: Vec<OsString> = typed.next().into_iter().collect();
+    let mut command = None;
+    while let Some(argument) = typed.next() {
+        match argument.to_str() {
+            Some("--") => renamed.extend([argument].into_iter().chain(&mut typed)),
+            // Skip the values of global flags, which may precede the command.
+            Some("--color" | "--profile") => {
+                renamed.extend([argument].into_iter().chain(typed.next()));
+            }
+            Some(word) if word.starts_with("--") => {
+                let (flag, value) = word.split_at(word.find('=').unwrap_or(word.len()));
+                renamed.push(format!("--{}{value}", aliases::flag(&flag[2..])).into());
+            }
+            Some(word) if command.is_none() => {
+                renamed.extend(aliases::command(word).split(' ').map(OsString::from));
+                command = Some(word.to_owned());
+            }
+            Some(word) if matches!(command.as_deref(), Some("list" | "explain")) => {
+                let word = aliases::key("", word);
+                let names: Vec<String> =
+                    aliases::name(&word).split('/').map(aliases::name).collect();
+                renamed.push(names.join("/").into());
+            }
+            _ => renamed.push(argument),
+        }
+    }
+    renamed
 }
 
 /// Returns whether the innermost subcommand was given `--quiet`.
@@ -158,10 +190,11 @@ fn find(
 ) -> Result<Vec<Setting>, CommandError> {
     let names = names(squall);
     let of_environment = names.iter().filter_map(|name| {
-        let variable = env_variable(name);
-        // CI systems often represent an unset variable as an empty one.
-        let value = std::env::var(&variable).ok().filter(|value| !value.is_empty())?;
-        Some(Setting { name: name.clone(), values: vec![value], origin: variable })
+        env_variables(name).find_map(|variable| {
+            // CI systems often represent an unset variable as an empty one.
+            let value = std::env::var(&variable).ok().filter(|value| !value.is_empty())?;
+            Some(Setting { name: name.clone(), values: vec![value], origin: variable })
+        })
     });
     let mut found: Vec<Setting> = of_environment.collect();
     let is_scenario = typed.iter().any(|argument| Path::new(argument).ends_with(NAME));
@@ -231,9 +264,11 @@ fn names(command: &Command) -> BTreeSet<String> {
     own.chain(visible.flat_map(names)).collect()
 }
 
-/// Returns the environment variable for a flag, such as `SQUALL_WALL_LIMIT` for `wall-limit`.
-fn env_variable(name: &str) -> String {
-    format!("{ENV_PREFIX}{}", name.replace('-', "_").to_uppercase())
+/// Returns the environment variables for a flag's current and former names, such as
+/// `SQUALL_WALL_LIMIT` for `wall-limit`.
+fn env_variables(name: &str) -> impl Iterator<Item = String> {
+    let names = [name].into_iter().chain(aliases::former_flag(name));
+    names.map(|name| format!("{ENV_PREFIX}{}", name.replace('-', "_").to_uppercase()))
 }
 
 /// Formats each setting with its value and origin, for `squall list settings`.
@@ -250,7 +285,8 @@ pub(crate) fn list() -> String {
 /// Warns about each `SQUALL_*` variable that doesn't correspond to a flag, since it would be
 /// ignored silently.
 pub(crate) fn warn_unknown_variables(squall: &Command) {
-    let known: BTreeSet<String> = names(squall).iter().map(|name| env_variable(name)).collect();
+    let known: BTreeSet<String> =
+        names(squall).iter().flat_map(|name| env_variables(name)).collect();
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();
         if name.starts_with(ENV_PREFIX)
@@ -334,6 +370,7 @@ fn setting(
     table_name: &str,
     names: &BTreeSet<String>,
 ) -> Result<Setting, String> {
+    let key = aliases::flag(key);
     if !names.contains(key) || key == "profile" {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let hint = squall_trace::closest_match(key, &names);

@@ -276,7 +276,7 @@ fn slipped(
     for (signature, candidate) in &shrunk.other_failures {
         let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
         let name: String = signature.chars().map(plain).collect();
-        let to = path.with_file_name(format!("slipped-{name}.case.toml"));
+        let to = path.with_file_name(format!("other-{name}.case.toml"));
         let title = format!("{signature}, found while shrinking {}", failure.signature);
         write(&to, &candidate_case(&title, signature, candidate, RunSize::default()), &[])?;
         written.push((signature.clone(), to));
@@ -380,7 +380,7 @@ fn render_text(result: &ShrinkOutput, color: bool) -> String {
         text.push_str(&format!("{}  {range}\n", label(word)));
     }
     for (signature, path) in &result.other_failures {
-        text.push_str(&format!("{}  {signature}  {}\n", label("slipped"), path.display()));
+        text.push_str(&format!("{}  {signature}  {}\n", label("also"), path.display()));
     }
     let path = result.path.display().to_string();
     let quoted = format::shell_quote(&path);
@@ -411,7 +411,7 @@ fn to_json(result: &ShrinkOutput) -> Value {
         .map(|(signature, path)| json!({ "sig": signature, "case": path.display().to_string() }));
     json!({
         "type": "shrink",
-        "v": "1.0",
+        "v": "2.0",
         "squall": crate::VERSION,
         "scenario": result.failure.plan.scenario.name,
         "sig": result.failure.signature,
@@ -422,7 +422,7 @@ fn to_json(result: &ShrinkOutput) -> Value {
         "ranges": result.shrunk.ranges,
         "runs": result.shrunk.runs,
         "wall_ms": u64::try_from(result.wall.as_millis()).unwrap_or(u64::MAX),
-        "slipped": slipped.collect::<Vec<_>>(),
+        "other_failures": slipped.collect::<Vec<_>>(),
         "case": result.path.display().to_string(),
         "report": result.html_report.as_ref().map(|page| page.display().to_string()),
     })

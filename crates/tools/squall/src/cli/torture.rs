@@ -195,7 +195,7 @@ fn banner(plan: &Plan, seed: Seed, program: &Path, color: Color) {
         program.display(),
         format::count(scenario.cluster.nodes, "node", "nodes"),
         format::count(scenario.cluster.clients, "client", "clients"),
-        squall_trace::text::time(scenario.limits.storm),
+        squall_trace::text::time(scenario.limits.duration),
         format::count(plan.faults.len() as u64, "fault planned", "faults planned"),
     ));
     output::eprint_line(
@@ -283,7 +283,7 @@ pub(crate) struct TortureArgs {
     /// Write N MiB of filler data before the fault phase and read it back afterwards, to test
     /// snapshots and restarts with a large state.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=4_000))]
-    pub(crate) ballast_mib: u64,
+    pub(crate) filler_mib: u64,
     /// Keep the data, logs and history in this directory, which must be empty. By default, only the
     /// history and logs of a failure are saved.
     #[arg(long, value_name = "DIR")]
@@ -339,7 +339,7 @@ impl TortureArgs {
             ));
         }
         let interface = self.interface.interface.clone();
-        Ok(TortureOptions { interface, client_tls: self.client_tls, ballast_mib: self.ballast_mib })
+        Ok(TortureOptions { interface, client_tls: self.client_tls, filler_mib: self.filler_mib })
     }
 
     /// Returns each flag that affects the run, with the scenario keys that it overrides. `--set`
@@ -351,7 +351,7 @@ impl TortureArgs {
         let mut changes = Vec::new();
         if let Some(time) = self.time {
             let time = format!("{}ms", time.as_millis());
-            changes.push((format!("--time {time}"), set(&[("limits.storm", &time)])));
+            changes.push((format!("--time {time}"), set(&[("limits.duration", &time)])));
         }
         if let Some(nodes) = self.nodes {
             let keys = set(&[("cluster.nodes", &nodes.to_string())]);
@@ -360,8 +360,8 @@ impl TortureArgs {
         if self.client_tls {
             changes.push(("--client-tls".to_owned(), Vec::new()));
         }
-        if self.ballast_mib > 0 {
-            changes.push((format!("--ballast-mib {}", self.ballast_mib), Vec::new()));
+        if self.filler_mib > 0 {
+            changes.push((format!("--filler-mib {}", self.filler_mib), Vec::new()));
         }
         let name = &self.interface.name[..];
         let is_described = self.interface.interface != ServerInterface::Raftkv;

@@ -106,7 +106,7 @@ impl WorkerPool {
         self.shared.activity().clone()
     }
 
-    /// Stops starting new chunks, and lets those in flight finish.
+    /// Stops starting new chunks, and lets those in flight resume.
     pub fn close(&self) {
         self.shared.closing.store(true, Ordering::Relaxed);
     }

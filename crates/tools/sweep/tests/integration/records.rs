@@ -232,7 +232,7 @@ fn failures_are_grouped_by_signature() {
     assert_eq!((stale.sig.as_str(), stale.seeds), ("linearizable/stale-read", 20));
     assert_eq!((stale.first.seed, stale.first.scenario.as_str()), (3, "a"));
     // Seed 14 is the lowest that both fails (14 % 11 == 3) and does so at time 0 (14 % 7 == 0).
-    assert_eq!((stale.best.seed, stale.t), (14, Some(0)));
+    assert_eq!((stale.earliest.seed, stale.t), (14, Some(0)));
     assert_eq!(stale.reproduce, "squall run a --seed 14");
     let examples: Vec<u64> = stale.examples.iter().map(|index| index.seed).collect();
     assert_eq!(examples, [3, 3, 14, 14]);
@@ -249,7 +249,7 @@ fn failures_are_grouped_by_signature() {
     };
     assert!(within(recovery.p50, 55) && within(recovery.p99, 108), "{recovery:?}");
     assert!(within(recovery.max, 109), "{recovery:?}");
-    let seen = summary.scenarios[0].situations["two-leaders"];
+    let seen = summary.scenarios[0].coverage["two-leaders"];
     assert_eq!((seen.seeds, seen.first), (37, 0));
     let canary = summary.canary.as_ref().expect("the canary was run");
     assert_eq!((canary.caught, canary.seed, canary.seeds), (true, Some(3), 4));
@@ -322,7 +322,7 @@ fn missing_chunks_are_listed_with_resume_command() {
     let summary = summarize(&plan, &texts);
     assert_eq!(summary.conclusion, SweepVerdict::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
-    assert_eq!(summary.chunks.finish.as_deref(), Some("RESUME"));
+    assert_eq!(summary.chunks.resume.as_deref(), Some("RESUME"));
     let text = squall_sweep::text::render(&summary);
     assert!(text.contains("missing  2 of 4 chunks: 0 2\n  resume  RESUME"), "{text}");
 }
@@ -353,7 +353,7 @@ fn passing_canary_makes_the_sweep_vacuous() {
         alive.push(RunRecord { finding: None, ..run(&plan, 1, "canary", seed) });
     }
     let summary = summarize(&plan, &[record(&plan, 0).to_json_lines(), alive.to_json_lines()]);
-    assert_eq!(summary.conclusion, SweepVerdict::Blind);
+    assert_eq!(summary.conclusion, SweepVerdict::Vacuous);
     assert!(summary.canary.is_some_and(|canary| !canary.caught && canary.seeds == 9));
 }
 

@@ -9,8 +9,8 @@ use crate::coverage::script::Script;
 
 pub(crate) const CASES: &[Case] = &[
     (
-        S::TornTailCut,
-        |run| run.report(1, RaftEvent::TailCut { bytes: 3 }),
+        S::TornTailDiscarded,
+        |run| run.report(1, RaftEvent::TornTail { bytes: 3 }),
         |run| run.restart(1, 1, 0, 2),
     ),
     (
@@ -19,13 +19,13 @@ pub(crate) const CASES: &[Case] = &[
         |run| run.halt(1, HaltReason::Removed),
     ),
     (
-        S::DamageFound,
+        S::CorruptionDetected,
         |run| run.halt(1, HaltReason::Corrupt),
         |run| run.halt(1, HaltReason::DiskFailed),
     ),
     (S::DiskFull, |run| fails(run, DiskError::Full), |run| fails(run, DiskError::Io)),
     (
-        S::CorruptMessageRefused,
+        S::CorruptMessageDiscarded,
         |run| run.lose(MessageKind::Append, DropReason::Corrupt),
         |run| run.lose(MessageKind::Append, DropReason::Loss),
     ),

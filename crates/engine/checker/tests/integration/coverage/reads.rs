@@ -36,9 +36,9 @@ pub(crate) const CASES: &[Case] = &[
         |run| run.report(1, RaftEvent::LeaseRefused { request: 1 }),
         |run| run.serve(1, 1, ReadPath::Lease),
     ),
-    (S::ForwardDoubled, |run| run.double(Propose), |run| run.double(Append)),
+    (S::ForwardDuplicated, |run| run.double(Propose), |run| run.double(Append)),
     (
-        S::RetryRemembered,
+        S::RetryDeduplicated,
         |run| run.answer(1, ReadPath::Session),
         |run| run.answer(1, ReadPath::Log),
     ),

@@ -13,7 +13,7 @@ pub(crate) const CASES: &[Case] = &[
         |run| run.lose(Snapshot, DropReason::Loss),
         |run| run.lose(Append, DropReason::Loss),
     ),
-    (S::SnapshotDoubled, |run| run.double(Snapshot), |run| run.double(Append)),
+    (S::SnapshotDuplicated, |run| run.double(Snapshot), |run| run.double(Append)),
     (S::SnapshotInstalled, |run| run.install(2, 9), |run| run.receive(1, 2, Snapshot)),
     (
         S::SnapshotInstalledInPartition,

@@ -6,9 +6,9 @@ use squall_trace::EventKind;
 
 use super::run::Run;
 
-const NOT_IN_FORCE: &str = "admin-answers/not-in-force";
-const STILL_JOINT: &str = "admin-answers/still-joint";
-const NOT_MOVED: &str = "admin-answers/not-moved";
+const NOT_IN_FORCE: &str = "admin-responses/not-applied";
+const STILL_JOINT: &str = "admin-responses/still-joint";
+const NOT_MOVED: &str = "admin-responses/not-moved";
 
 const ID: OpId = OpId { client: 0, number: 1 };
 
@@ -34,7 +34,7 @@ impl Run {
     }
 
     fn given_up(&mut self) -> &mut Self {
-        self.event(EventKind::AdminFailed { id: ID, error: "gave up".into() })
+        self.event(EventKind::AdminFailed { id: ID, error: "timeout".into() })
     }
 
     fn start_transfer(&mut self, from: NodeId, to: NodeId) -> &mut Self {

@@ -1,4 +1,4 @@
-//! Tests for the checks on disk contents: `log-kept` at each restart, and `durability` at the end
+//! Tests for the checks on disk contents: `log-persistence` at each restart, and `durability` at the end
 //! of a run.
 
 use squall_history::linearizability::SearchLimits;
@@ -30,7 +30,7 @@ fn persisted_entries_survive_restart() {
     run.assert_ok();
     let mut run = three_entries(3);
     restart(&mut run, 2);
-    run.assert_violation("log-kept/forgotten");
+    run.assert_violation("log-persistence/forgotten");
     // Entries that were never persisted may be lost.
     let mut run = three_entries(2);
     restart(&mut run, 2);
@@ -49,7 +49,7 @@ fn persisted_entries_survive_restart() {
     let mut run = three_entries(3);
     run.report(1, RaftEvent::Truncate { from: 2 });
     restart(&mut run, 0);
-    run.assert_violation("log-kept/forgotten");
+    run.assert_violation("log-persistence/forgotten");
     // A snapshot replaced the whole log.
     let mut run = three_entries(3);
     run.report(1, RaftEvent::SnapshotInstalled { index: 2, term: 1, digest: 5 });
@@ -59,7 +59,7 @@ fn persisted_entries_survive_restart() {
 
 #[test]
 fn recovered_entries_match_persisted_ones() {
-    let changed = "log-kept/changed";
+    let changed = "log-persistence/changed";
     // Restarts n1 with recovered entries that have the given terms.
     let recovers = |run: &mut Run, terms: &[u64]| {
         run.crash(1).start(1).recover(1, 2, 0);
@@ -94,7 +94,7 @@ fn recovered_entries_match_persisted_ones() {
     // matching.
     let mut run = three_entries(3);
     run.crash(1).start(1).recover(1, 1, 0).append_as(1, 1, 1, 7).append(1, 2, 1).append(1, 3, 1);
-    run.assert_violations(&["log-kept/changed", "log-matching/diverged"]);
+    run.assert_violations(&["log-persistence/changed", "log-matching/diverged"]);
     // An interrupted recovery must not make the checker forget the durable entries.
     let mut run = replaced(3);
     run.crash(1).start(1).recover(1, 2, 0).append(1, 1, 1);
@@ -108,7 +108,7 @@ fn recovered_entries_match_persisted_ones() {
         let mut run = three_entries(3);
         run.report(1, RaftEvent::SnapshotInstalled { index, term: 2, digest: 5 });
         recovers(&mut run, terms);
-        if is_right { run.assert_ok() } else { run.assert_violation("log-kept/forgotten") }
+        if is_right { run.assert_ok() } else { run.assert_violation("log-persistence/forgotten") }
     }
     // The term of the entry just before the start of the log is checked too.
     let mut run = replaced(3);
@@ -144,7 +144,7 @@ fn node_with_damaged_disk_is_exempt() {
         run
     };
     lost_by(DiskFault::LyingSync).assert_ok();
-    lost_by(DiskFault::Stall).assert_violation("log-kept/forgotten");
+    lost_by(DiskFault::Stall).assert_violation("log-persistence/forgotten");
 }
 
 fn acknowledged(index: u64) -> History {

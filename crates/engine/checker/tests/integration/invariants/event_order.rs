@@ -5,7 +5,7 @@ use squall_trace::{Event, EventKind};
 
 use crate::invariants::run::Run;
 
-const OUT_OF_ORDER: &str = "adapter/note-order";
+const OUT_OF_ORDER: &str = "adapter/event-order";
 
 const LEADS: RaftEvent = RaftEvent::Role { role: Role::Leader, term: 2, leader: 1 };
 const FOLLOWS: RaftEvent = RaftEvent::Role { role: Role::Follower, term: 1, leader: 2 };

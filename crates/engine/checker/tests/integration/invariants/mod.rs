@@ -118,7 +118,7 @@ fn unreplicated_entry_lost_in_crash_is_forgotten() {
     let durable = RaftEvent::Persisted { term: 1, vote: 1, commit: 0, last_index: 1 };
     let mut run = Run::new();
     again(run.append(1, 1, 2).report(1, durable));
-    run.assert_violations(&["log-kept/changed", "log-matching/diverged"]);
+    run.assert_violations(&["log-persistence/changed", "log-matching/diverged"]);
     // The node didn't crash.
     Run::new().append(1, 1, 2).append_as(1, 1, 2, 7).assert_violation("log-matching/diverged");
 }
@@ -134,10 +134,10 @@ fn matching_entries_have_matching_predecessors() {
 #[test]
 fn terms_in_log_never_decrease() {
     Run::new().append(1, 1, 2).append(1, 2, 2).append(1, 3, 3).assert_ok();
-    Run::new().append(1, 1, 2).append(1, 2, 1).assert_violation("log-matching/terms-fall");
+    Run::new().append(1, 1, 2).append(1, 2, 1).assert_violation("log-matching/term-decreased");
     // The preceding term comes from a snapshot.
     let installed = RaftEvent::SnapshotInstalled { index: 4, term: 3, digest: 9 };
-    Run::new().report(1, installed).append(1, 5, 2).assert_violation("log-matching/terms-fall");
+    Run::new().report(1, installed).append(1, 5, 2).assert_violation("log-matching/term-decreased");
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn commit_index_stays_within_log() {
 #[test]
 fn term_never_decreases() {
     Run::new().follow(1, 3).follow(1, 3).follow(1, 4).assert_ok();
-    Run::new().follow(1, 3).follow(1, 2).assert_violation("term-monotonic/went-back");
+    Run::new().follow(1, 3).follow(1, 2).assert_violation("term-monotonic/decreased");
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn only_persisted_term_must_survive_restart() {
     Run::new().persist(1, 2, 0).follow(1, 3).crash(1).start(1).recover(1, 2, 0).assert_ok();
     let mut run = Run::new();
     run.persist(1, 3, 0).crash(1).start(1).recover(1, 2, 0);
-    run.assert_violation("term-monotonic/went-back");
+    run.assert_violation("term-monotonic/decreased");
 }
 
 #[test]
@@ -238,7 +238,7 @@ fn commit_index_never_decreases_within_incarnation() {
         run
     };
     entries().crash(1).start(1).recover(1, 1, 0).append(1, 1, 1).commit(1, 1).assert_ok();
-    entries().commit(1, 1).assert_violation("commit-monotonic/went-back");
+    entries().commit(1, 1).assert_violation("commit-monotonic/decreased");
     entries().append(1, 3, 1).report(1, RaftEvent::Truncate { from: 3 }).assert_ok();
     let cut = RaftEvent::Truncate { from: 2 };
     entries().report(1, cut).assert_violation("commit-monotonic/truncated-committed");
@@ -250,7 +250,7 @@ fn commit_index_never_decreases_within_incarnation() {
         run
     };
     installed().commit(1, 6).assert_ok();
-    installed().commit(1, 4).assert_violation("commit-monotonic/went-back");
+    installed().commit(1, 4).assert_violation("commit-monotonic/decreased");
     let cut = RaftEvent::Truncate { from: 5 };
     installed().report(1, cut).assert_violation("commit-monotonic/truncated-committed");
 }
@@ -258,19 +258,19 @@ fn commit_index_never_decreases_within_incarnation() {
 #[test]
 fn vote_is_binding_once_persisted_or_sent() {
     Run::new().vote(1, 2, 3).vote(1, 3, 2).assert_ok();
-    Run::new().vote(1, 2, 3).vote(1, 2, 2).assert_violation("vote-kept/changed");
+    Run::new().vote(1, 2, 3).vote(1, 2, 2).assert_violation("vote-persistence/changed");
     // The first vote was neither persisted nor sent.
     let mut run = Run::new();
     run.vote(1, 2, 3).crash(1).start(1).recover(1, 1, 0).vote(1, 2, 2).assert_ok();
     let mut run = Run::new();
     run.vote(1, 2, 3).send_vote(1, 3, 2).crash(1).start(1).recover(1, 1, 0);
-    run.assert_violation("vote-kept/forgotten");
+    run.assert_violation("vote-persistence/forgotten");
     let mut run = Run::new();
     run.vote(1, 2, 3).persist(1, 2, 3).crash(1).start(1).recover(1, 2, 0);
-    run.assert_violation("vote-kept/forgotten");
+    run.assert_violation("vote-persistence/forgotten");
     let mut run = Run::new();
     run.vote(1, 2, 3).persist(1, 2, 3).crash(1).start(1).recover(1, 2, 3).vote(1, 2, 2);
-    run.assert_violation("vote-kept/changed");
+    run.assert_violation("vote-persistence/changed");
 }
 
 #[test]

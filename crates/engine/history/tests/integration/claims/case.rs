@@ -269,7 +269,7 @@ impl Case<'_> {
                     "the lost write was observed"
                 );
             }
-            AnomalyKind::ValueCameBack => {
+            AnomalyKind::ValueReappeared => {
                 assert!(saw(by).is_some_and(|held| held != seen));
                 let was_there = |o: &Operation| {
                     saw(o).as_ref() == Some(&seen)

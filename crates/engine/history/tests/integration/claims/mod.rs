@@ -177,7 +177,7 @@ fn register_claims_hold() {
     });
     expect(
         &kinds,
-        &[AnomalyKind::StaleRead, AnomalyKind::ValueNeverWritten, AnomalyKind::ValueCameBack],
+        &[AnomalyKind::StaleRead, AnomalyKind::ValueNeverWritten, AnomalyKind::ValueReappeared],
     );
     expect(
         &kinds,

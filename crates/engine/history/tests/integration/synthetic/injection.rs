@@ -54,7 +54,7 @@ impl Anomaly {
             Anomaly::LostWrite | Anomaly::SwappedTwice => "lost-update",
             Anomaly::NeverWritten => "value-never-written",
             Anomaly::DirtyRead => "dirty-read",
-            Anomaly::CameBack => "value-came-back",
+            Anomaly::CameBack => "value-reappeared",
             Anomaly::NonMonotonic => "non-monotonic-reads",
             Anomaly::AppliedTwice => "duplicate-application",
         }

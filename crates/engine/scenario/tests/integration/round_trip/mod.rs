@@ -189,7 +189,7 @@ fn end() -> impl Strategy<Value = (Limits, Expect)> {
         |(fault_phase, settle, heal, available_within, numbers)| {
             let (events_max, steps_max, check_max, witness, stop_on_violation) = numbers;
             Limits {
-                storm: fault_phase,
+                duration: fault_phase,
                 settle,
                 heal,
                 available_within,
@@ -253,7 +253,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 p99: description.len().is_multiple_of(2).then_some(5_000_000_000),
                 max: None,
             };
-            let excuse = match name.len() % 2 {
+            let exempt = match name.len() % 2 {
                 0 => BTreeMap::new(),
                 _ => BTreeMap::from([("lease".to_owned(), format!("No: {description}"))]),
             };
@@ -268,7 +268,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 name,
                 description,
                 profile: if correct { Profile::Correct } else { Profile::Raftexample },
-                flaw: (require.len() == 1).then(|| "no-fsync".to_owned()),
+                injected_bug: (require.len() == 1).then(|| "no-fsync".to_owned()),
                 sut: (require.len() == 2).then(|| "exec:./node --id 'a b'".to_owned()),
                 cluster: ClusterOptions {
                     nodes: NODES - 3,
@@ -291,7 +291,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 limits: end.0,
                 expect: end.1,
                 recovery,
-                excuse,
+                exempt,
             }
         },
     )
@@ -329,7 +329,7 @@ proptest! {
         let expect = CaseExpect::Pass { former_signature: Some("a/b".to_owned()) };
         // Add a fault that starts as the fault phase ends, as shrinking can produce.
         let last = |fault: &ScriptedFault| ScriptedFault {
-            id: "last".to_owned(), at: scenario.limits.storm, optional: false, ..fault.clone()
+            id: "last".to_owned(), at: scenario.limits.duration, optional: false, ..fault.clone()
         };
         let faults: Vec<_> = faults.iter().cloned().chain(faults.first().map(last)).collect();
         let case = Case::from_run("A \"case\".".to_owned(), expect, &scenario, (seed, &faults), recorded);

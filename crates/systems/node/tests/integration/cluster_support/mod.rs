@@ -327,7 +327,7 @@ fn event_text(event: &RaftEvent, all: bool) -> Option<String> {
             "recovered t{term} vote={vote} commit={commit} first={first_index} \
              snapshot={snapshot_index}"
         ),
-        RaftEvent::TailCut { bytes } => format!("cut {bytes} bytes"),
+        RaftEvent::TornTail { bytes } => format!("cut {bytes} bytes"),
         RaftEvent::Truncate { from } => format!("truncates from {from}"),
         RaftEvent::Conf { index, voters, outgoing, learners } => {
             let mut text = format!("conf@{index} {voters}");

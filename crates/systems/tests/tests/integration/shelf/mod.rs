@@ -205,7 +205,7 @@ fn scenario(kind: DiskFaultKind, (keys, value_bytes): Load) -> Scenario {
         about = "One node, one kind of fault of its disk."
         cluster = {{ nodes = 1, clients = 4 }}
         workload = {{ keys = {keys}, value-bytes = {value_bytes}, sessions = false }}
-        limits = {{ storm = "5s" }}
+        limits = {{ duration = "5s" }}
         budget = {{ data-loss = 1 }}
         swarm = [
           {{ crash = {{ on = 1, every = "400ms", for = ["10ms", "100ms"], how = ["power", "kill"], at-effect = 0.9, of = ["write", "sync", "name", "send"] }} }},

@@ -8,7 +8,7 @@ const MS: u64 = 1_000_000;
 /// during the fault, and the number of operations after it.
 fn asked(load: &str) -> (Vec<u64>, usize) {
     let text = format!(
-        "about = 'asked'\ncluster.nodes = 3\nlimits.storm = '2s'\n[[fault]]\n\
+        "about = 'asked'\ncluster.nodes = 3\nlimits.duration = '2s'\n[[fault]]\n\
          load = {{ at = '1s', for = '500ms', {load} }}"
     );
     let scenario = squall_scenario::parse_scenario("asked.toml", &text, &[])

@@ -39,7 +39,7 @@ fn crashes(events: &[Event]) -> Vec<(u64, CrashKind, Option<EffectKind>, u64)> {
 fn kill_loses_no_data() {
     let crash = |how| {
         format!(
-            "[limits]\nstorm = '2s'\n[[fault]]\ncrash = {{ at = '1s', for = '100ms', \
+            "[limits]\nduration = '2s'\n[[fault]]\ncrash = {{ at = '1s', for = '100ms', \
              node = 'n1', how = '{how}', effect = 3, place = 'inside' }}"
         )
     };
@@ -53,7 +53,7 @@ fn crash_fires_at_specified_effect() {
     for effect in 1..=12 {
         for stage in ["before", "inside", "after"] {
             let crash = format!(
-                "[limits]\nstorm = '1500ms'\n[[fault]]\ncrash = {{ at = '1s', for = '100ms', \
+                "[limits]\nduration = '1500ms'\n[[fault]]\ncrash = {{ at = '1s', for = '100ms', \
                  target = 'leader', effect = {effect}, place = '{stage}' }}"
             );
             let crashes = crashes(&run(&scenario(&crash)));
@@ -70,7 +70,7 @@ fn crash_fires_at_specified_effect() {
 #[test]
 fn crash_loop_repeats_until_fault_ends() {
     let events = run(&scenario(
-        "[limits]\nstorm = '3s'\n[[fault]]\ncrash-loop = { at = '1s', for = '1s', node = 'n2', \
+        "[limits]\nduration = '3s'\n[[fault]]\ncrash-loop = { at = '1s', for = '1s', node = 'n2', \
          how = 'power', up = ['1ms', '60ms'] }",
     ));
     let crashes = crashes(&events);
@@ -88,7 +88,7 @@ fn crash_loop_repeats_until_fault_ends() {
 #[test]
 fn restart_applies_new_settings() {
     let events = run(&scenario(
-        "[node]\nsnapshot-every = 0\n[limits]\nstorm = '3s'\n[[fault]]\nrestart = { at = '1s', \
+        "[node]\nsnapshot-every = 0\n[limits]\nduration = '3s'\n[[fault]]\nrestart = { at = '1s', \
          for = '50ms', node = 'n2', setup = { snapshot-every = 20, segment-bytes = 1024 } }",
     ));
     let snapshots: Vec<u64> = events
@@ -135,7 +135,7 @@ fn max_unavailable(events: &[Event]) -> usize {
 
 #[test]
 fn budget_limits_unavailable_nodes() {
-    let crashes = "[limits]\nstorm = '4s'\n[[swarm]]\ncrash = { every = '50ms', \
+    let crashes = "[limits]\nduration = '4s'\n[[swarm]]\ncrash = { every = '50ms', \
                    for = ['100ms', '400ms'], target = ['any', 'all'] }\n";
     assert_eq!(
         max_unavailable(&run(&scenario(crashes))),
@@ -146,10 +146,10 @@ fn budget_limits_unavailable_nodes() {
     assert_eq!(max_unavailable(&bound(2)), 2);
     assert_eq!(max_unavailable(&bound(1)), 1);
     assert_eq!(max_unavailable(&bound(0)), 0);
-    let pauses = "[limits]\nstorm = '4s'\n[budget]\nunavailable = 1\n[[swarm]]\npause = { \
+    let pauses = "[limits]\nduration = '4s'\n[budget]\nunavailable = 1\n[[swarm]]\npause = { \
                   every = '100ms', for = ['100ms', '400ms'], target = ['any', 'all'] }\n";
     assert_eq!(max_unavailable(&run(&scenario(pauses))), 1);
-    let cuts = "[limits]\nstorm = '4s'\n[budget]\nunavailable = 1\n[[swarm]]\npartition = { \
+    let cuts = "[limits]\nduration = '4s'\n[budget]\nunavailable = 1\n[[swarm]]\npartition = { \
                 every = '100ms', for = ['100ms', '400ms'], shape = ['halves', 'bridge'] }\n";
     let small = run(&scenario(cuts)).into_iter().filter_map(|event| match event.kind {
         EventKind::FaultStart { detail, .. } if detail.how != "bridge" => {

@@ -4,7 +4,7 @@ use squall_trace::{DropReason, Event, EventKind};
 
 fn run(lines: &str) -> Vec<Event> {
     let text = format!(
-        "about = 'heavy'\ncluster.nodes = 3\nlimits.storm = '3s'\n{lines}\n[workload]\nkeys = 3\n\
+        "about = 'heavy'\ncluster.nodes = 3\nlimits.duration = '3s'\n{lines}\n[workload]\nkeys = 3\n\
          value-bytes = 10000\nmix = {{ put = 1 }}"
     );
     let scenario = squall_scenario::parse_scenario("heavy.toml", &text, &[])

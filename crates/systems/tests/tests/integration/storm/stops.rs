@@ -60,7 +60,7 @@ fn cut_off(how: &str) -> String {
     format!(
         "[cluster]\nnodes = 3\nclients = 4\n[node]\nforward = false\n[workload]\n\
          sessions = false\nmix = {{ append = 1 }}\nattempt-timeout = '3s'\nop-timeout = '3s'\n\
-         [limits]\nstorm = '5s'\n\
+         [limits]\nduration = '5s'\n\
          [[fault]]\npartition = {{ at = '1s', for = '1s', shape = 'deaf-leader' }}\n\
          [[fault]]\ncrash = {{ at = '1020ms', for = '300ms', target = 'leader', how = '{how}' }}"
     )
@@ -104,7 +104,7 @@ fn stop_events_form_a_causal_chain() {
 
 #[test]
 fn stop_waits_for_sync_in_flight() {
-    let text = "[disk]\nsync = '40ms'\n[limits]\nstorm = '3s'\n[[fault]]\n\
+    let text = "[disk]\nsync = '40ms'\n[limits]\nduration = '3s'\n[[fault]]\n\
                 crash = { at = '1s', for = '200ms', target = 'leader', how = 'stop' }";
     let mut waited = 0;
     for seed in 0..8 {
@@ -134,7 +134,7 @@ fn stop_waits_for_sync_in_flight() {
 fn paused_node_stops_on_resume_or_is_killed() {
     let paused = |duration: &str| {
         events(&format!(
-            "[limits]\nstorm = '9s'\n[[fault]]\npause = {{ at = '1s', for = '{duration}', \
+            "[limits]\nduration = '9s'\n[[fault]]\npause = {{ at = '1s', for = '{duration}', \
              node = 'n2' }}\n[[fault]]\ncrash = {{ at = '1200ms', for = '100ms', node = 'n2', \
              how = 'stop' }}"
         ))
@@ -161,7 +161,7 @@ fn node_ignoring_stop_is_killed_after_timeout() {
 #[test]
 fn node_stopping_at_heal_restarts_immediately() {
     let events = events(
-        "[limits]\nstorm = '2s'\nsettle = '10s'\n[[fault]]\npause = { at = '1s', for = '4s', \
+        "[limits]\nduration = '2s'\nsettle = '10s'\n[[fault]]\npause = { at = '1s', for = '4s', \
          node = 'n2' }\n[[fault]]\ncrash = { at = '1500ms', for = '50s', node = 'n2', \
          how = 'stop' }",
     );
@@ -172,7 +172,7 @@ fn node_stopping_at_heal_restarts_immediately() {
 #[test]
 fn crash_loop_supports_graceful_stops() {
     let events = events(
-        "[limits]\nstorm = '4s'\n[[fault]]\ncrash-loop = { at = '1s', for = '2s', node = 'n2', \
+        "[limits]\nduration = '4s'\n[[fault]]\ncrash-loop = { at = '1s', for = '2s', node = 'n2', \
          how = 'stop', up = ['20ms', '200ms'] }",
     );
     let stops = stops(&events);
@@ -184,7 +184,7 @@ fn crash_loop_supports_graceful_stops() {
 #[test]
 fn a_restart_may_begin_with_a_stop() {
     let events = events(
-        "[node]\nsnapshot-every = 0\n[limits]\nstorm = '3s'\n[[fault]]\nrestart = { at = '1s', \
+        "[node]\nsnapshot-every = 0\n[limits]\nduration = '3s'\n[[fault]]\nrestart = { at = '1s', \
          for = '50ms', node = 'n2', how = 'stop', setup = { snapshot-every = 20 } }",
     );
     assert_eq!(stops(&events).len(), 1);
@@ -196,7 +196,7 @@ fn a_restart_may_begin_with_a_stop() {
     assert_eq!(snapshots.into_iter().collect::<Vec<_>>(), [2]);
 }
 
-const STORM: &str = "[limits]\nstorm = '6s'\n[budget]\nunavailable = 2\n\
+const STORM: &str = "[limits]\nduration = '6s'\n[budget]\nunavailable = 2\n\
     [[swarm]]\ncrash = { every = '300ms', for = ['50ms', '400ms'], target = ['leader', 'any'], \
     how = ['stop', 'kill', 'power'], at-effect = 0.5 }\n\
     [[swarm]]\npause = { every = '500ms', for = ['50ms', '600ms'], target = 'any' }\n";
@@ -247,7 +247,7 @@ fn max_unavailable(events: &[Event]) -> (usize, u64) {
 
 #[test]
 fn stopping_node_counts_as_unavailable() {
-    let stops = "[disk]\nsync = '80ms'\n[limits]\nstorm = '6s'\n[[swarm]]\ncrash = { \
+    let stops = "[disk]\nsync = '80ms'\n[limits]\nduration = '6s'\n[[swarm]]\ncrash = { \
                  every = '20ms', for = '200ms', target = 'any', how = 'stop' }\n";
     let max = |lines: &str| max_unavailable(&events(&format!("{lines}{stops}"))).0;
     assert!(max("") > 1, "without a budget, several nodes should be down at once");

@@ -51,14 +51,14 @@ fn everything() -> Vec<Event> {
 }
 
 const CHECKS: [&str; 23] = [
-    "vote-kept/forgotten",
-    "log-kept/forgotten",
+    "vote-persistence/forgotten",
+    "log-persistence/forgotten",
     "commit-quorum/not-durable",
     "election-safety/two-leaders-one-term",
     "leader-completeness/missing-committed",
     "config-safety/two-at-once",
     "config-safety/diverged",
-    "admin-answers/not-in-force",
+    "admin-responses/not-applied",
     "log-matching/diverged",
     "sut/panic#x",
     "sut/halt#x",

@@ -18,7 +18,7 @@ fn start_without_vote(trace: &mut TraceBuilder, promise: u64) {
     trace.crash(1, CrashKind::Power);
     trace.start(1, 1);
     let now = trace.recovered(1, 1, 0);
-    trace.violation("vote-kept", "forgotten", &[promise, now], &[]);
+    trace.violation("vote-persistence", "forgotten", &[promise, now], &[]);
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn forgotten_vote() -> TraceBuilder {
     trace.crash(1, CrashKind::Power);
     trace.start(1, 1);
     trace.recovered(1, 1, 0);
-    trace.violation("vote-kept", "forgotten", &[11, 15], &[]);
+    trace.violation("vote-persistence", "forgotten", &[11, 15], &[]);
     trace
 }
 

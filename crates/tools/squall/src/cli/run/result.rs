@@ -148,8 +148,10 @@ impl RunResult<'_> {
         if reached.is_empty() {
             return String::new();
         }
-        let mut text =
-            format!("          {}: ", count(reached.len() as u64, "situation", "situations"));
+        let mut text = format!(
+            "          {}: ",
+            count(reached.len() as u64, "coverage point", "coverage points")
+        );
         for (shown, point) in reached.iter().enumerate() {
             let name = point.point.name();
             if text.len() + name.len() > LINE_MAX {
@@ -163,22 +165,22 @@ impl RunResult<'_> {
 
     /// Lists the checks that the run gave nothing to check.
     fn not_exercised(&self) -> String {
-        let excuse = &self.plan.scenario.excuse;
+        let exempt = &self.plan.scenario.exempt;
         let idle = self
             .report
             .exercised
             .iter()
             .filter(|(_, exercised)| !exercised)
             .map(|(check, _)| *check);
-        let (excused, unexcused): (Vec<&str>, Vec<&str>) =
-            idle.partition(|check| excuse.contains_key(*check));
+        let (excused, unexpected): (Vec<&str>, Vec<&str>) =
+            idle.partition(|check| exempt.contains_key(*check));
         let mut text = String::new();
-        if !unexcused.is_empty() {
-            let names = wrap(&unexcused.join(", "), TEXT_COLUMN + 15, TEXT_COLUMN + 15);
+        if !unexpected.is_empty() {
+            let names = wrap(&unexpected.join(", "), TEXT_COLUMN + 15, TEXT_COLUMN + 15);
             text = format!("          not exercised: {names}\n");
         }
         for check in excused {
-            let message = format!("excused: {check}: {}", excuse[check]);
+            let message = format!("excused: {check}: {}", exempt[check]);
             text.push_str(&format!("          {}\n", wrap(&message, TEXT_COLUMN, TEXT_COLUMN + 2)));
         }
         text
@@ -220,9 +222,12 @@ impl RunResult<'_> {
         if self.is_expected() {
             head.push_str("\n          the scenario expects this failure");
         }
-        if let Some(bug) = program::flaw(&self.plan.scenario) {
-            let planted = format!("planted: {}: {}", bug.id, bug.about);
-            head.push_str(&format!("\n          {}", wrap(&planted, TEXT_COLUMN, TEXT_COLUMN + 2)));
+        if let Some(bug) = program::injected_bug(&self.plan.scenario) {
+            let injected = format!("injected bug: {}: {}", bug.id, bug.about);
+            head.push_str(&format!(
+                "\n          {}",
+                wrap(&injected, TEXT_COLUMN, TEXT_COLUMN + 2)
+            ));
         }
         let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
         let explanation: Vec<String> = self
@@ -285,24 +290,24 @@ impl RunResult<'_> {
             Verification::FreshProcess => (Some(true), None),
             Verification::Diverged(difference) => (Some(false), Some(difference)),
         };
-        let check = |(check, exercised): &(&'static str, bool)| match scenario.excuse.get(*check) {
+        let check = |(check, exercised): &(&'static str, bool)| match scenario.exempt.get(*check) {
             _ if *exercised => (*check, "exercised".to_owned()),
             Some(reason) => (*check, format!("excused: {reason}")),
             None => (*check, "not exercised".to_owned()),
         };
-        let situations = report.coverage.iter().map(|reached| {
+        let coverage = report.coverage.iter().map(|reached| {
             let seen = json!({ "hits": reached.hits, "faults": reached.faults });
             (reached.point.name(), seen)
         });
         let set = self.overrides.iter().map(|(key, value)| format!("{key}={value}"));
         json!({
             "type": "run",
-            "v": "1.0",
+            "v": "2.0",
             "squall": crate::VERSION,
             "scenario": scenario.name,
             "seed": self.plan.seed,
             "set": set.collect::<Vec<_>>(),
-            "flaw": program::flaw(scenario).map(|bug| bug.id),
+            "injected_bug": program::injected_bug(scenario).map(|bug| bug.id),
             "verdict": report.verdict.name(),
             "exit": self.exit_code(),
             "reason": reason,
@@ -310,13 +315,13 @@ impl RunResult<'_> {
             "expected": self.is_expected(),
             "violations": violations.iter().map(violation_json).collect::<Vec<_>>(),
             "missed": report.missed.iter().map(missed_fault_json).collect::<Vec<_>>(),
-            "left_out": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
+            "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
             "checks": report.exercised.iter().map(check).collect::<BTreeMap<_, _>>(),
             "t": report.end_time,
             "events": report.events,
             "hash": format!("{:016x}", report.hash),
             "counters": report.counters.entries().into_iter().collect::<BTreeMap<_, _>>(),
-            "situations": situations.collect::<BTreeMap<_, _>>(),
+            "coverage": coverage.collect::<BTreeMap<_, _>>(),
             "verified": verified,
             "diverged": diverged,
             "trace": self.trace.as_ref().map(|path| path.display().to_string()),
@@ -347,7 +352,7 @@ fn evidence(violation: &Violation) -> String {
             parts.push(format!("{name} {}{more}", shown.join(", ")));
         }
     }
-    if parts.is_empty() { String::new() } else { detail("proof", &parts.join("   ")) }
+    if parts.is_empty() { String::new() } else { detail("evidence", &parts.join("   ")) }
 }
 
 /// Summarizes the violations after the first one, or returns `None` if there are no others.

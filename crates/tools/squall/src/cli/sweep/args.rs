@@ -73,7 +73,7 @@ pub(crate) struct SweepArgs {
     pub(crate) what: PlanContentArgs,
     /// Run a plan written by `squall sweep plan`.
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["scenarios", "seeds", "number", "set", "flaw", "sut", "chunk", "canary", "worker_fault"])]
+    #[arg(conflicts_with_all = ["scenarios", "seeds", "number", "set", "inject_bug", "sut", "chunk", "canary", "worker_fault"])]
     pub(crate) plan: Option<PathBuf>,
     /// The results directory, or `-` for stdout. Rerunning with the same directory resumes the
     /// sweep.

@@ -25,8 +25,8 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
         true => order.into_iter().filter(|chunk| set.contains(*chunk)).collect(),
         false => order,
     };
-    let finish = result::resume_command(&plan, &path, &args.from[0]);
-    let mut summary = squall_sweep::merge(&set, &counted, &finish);
+    let resume = result::resume_command(&plan, &path, &args.from[0]);
+    let mut summary = squall_sweep::merge(&set, &counted, &resume);
     if counted.len() < all {
         summary.stopped = Some(format!("{} of {all} chunks (--allow-partial)", counted.len()));
     }
@@ -47,8 +47,8 @@ pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
     for from in &sweeps {
         let (plan, path) = plan(args.plan.as_deref(), from)?;
         let set = read(&plan, from)?;
-        let finish = result::resume_command(&plan, &path, &from[0]);
-        let summary = squall_sweep::merge(&set, &Shard::WHOLE.chunks(&plan), &finish);
+        let resume = result::resume_command(&plan, &path, &from[0]);
+        let summary = squall_sweep::merge(&set, &Shard::WHOLE.chunks(&plan), &resume);
         let chunks = &summary.chunks;
         let mut text = format!(
             "  status  plan {}  {} of {} chunks, {} of {} runs, {} in {}\n",
@@ -60,8 +60,8 @@ pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
             format::count(summary.failures().count() as u64, "signature", "signatures"),
             format::count(summary.fail, "seed", "seeds"),
         );
-        if let Some(finish) = &chunks.finish {
-            text.push_str(&format!("  resume  {finish}\n"));
+        if let Some(resume) = &chunks.resume {
+            text.push_str(&format!("  resume  {resume}\n"));
             code = exit::INCOMPLETE;
         }
         output::print_result(&text)?;

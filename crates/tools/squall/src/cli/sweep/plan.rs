@@ -23,8 +23,8 @@ const CANARY: &str = "raftexample";
 const DEMO_CANARY: &str = r#"
 about = "The demo system loses acknowledged writes."
 sut = "squall-demo"
-flaw = "lost-writes"
-limits.storm = "200ms"
+inject-bug = "lost-writes"
+limits.duration = "200ms"
 expect = { verdict = "fail", signatures = ["linearizable/*"], within = 5 }
 "#;
 

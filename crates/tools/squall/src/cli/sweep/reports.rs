@@ -36,11 +36,11 @@ pub(crate) struct SweepReportArgs {
     pub(crate) baseline: Option<PathBuf>,
     /// Require that some seed reaches this coverage point, in addition to the scenarios' own
     /// requirements. Can be repeated.
-    #[arg(long, value_name = "SITUATION", value_parser = parse_coverage_point)]
-    pub(crate) require: Vec<CoveragePoint>,
+    #[arg(long, value_name = "POINT", value_parser = parse_coverage_point)]
+    pub(crate) require_coverage: Vec<CoveragePoint>,
     /// Ignore the scenarios' coverage requirements.
-    #[arg(long, conflicts_with = "require")]
-    pub(crate) no_require: bool,
+    #[arg(long, conflicts_with = "require_coverage")]
+    pub(crate) no_require_coverage: bool,
 }
 
 /// The value of `--github`.
@@ -55,7 +55,7 @@ pub(crate) enum GitHub {
 }
 
 fn parse_coverage_point(name: &str) -> Result<CoveragePoint, String> {
-    CoveragePoint::from_name(name).ok_or_else(|| {
+    CoveragePoint::from_name(&squall_scenario::aliases::name(name)).ok_or_else(|| {
         let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
         match squall_trace::closest_match(name, &names) {
             Some(near) => format!("did you mean `{near}`?"),
@@ -69,7 +69,7 @@ impl SweepReportArgs {
     /// coverage point must be reachable in at least one scenario.
     pub(crate) fn check(&self, plan: &SweepPlan) -> Result<(), CommandError> {
         self.read_baseline()?;
-        for point in &self.require {
+        for point in &self.require_coverage {
             let scenarios = plan.scenarios.iter().map(|planned| planned.parse());
             let mut needs = Vec::new();
             for scenario in scenarios {
@@ -105,10 +105,10 @@ impl SweepReportArgs {
         if let Some(earlier) = self.read_baseline()? {
             summary.apply_baseline(&earlier);
         }
-        if self.no_require {
+        if self.no_require_coverage {
             summary.clear_required_coverage();
         }
-        summary.require_coverage(&self.require).map_err(CommandError::bad_input)
+        summary.require_coverage(&self.require_coverage).map_err(CommandError::bad_input)
     }
 
     /// Writes the requested reports. GitHub output is suppressed unless `github` is true.

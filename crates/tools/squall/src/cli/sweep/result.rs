@@ -83,13 +83,13 @@ pub(crate) fn end(
 ) -> Result<u8, CommandError> {
     let budget = args.budget.map(format::wall_time).unwrap_or_default();
     let (counted, stopped) = stop.counted(set, &budget);
-    let finish = match sink {
+    let resume = match sink {
         RecordSink::Store(store) => {
             resume_command(set.plan(), &store.directory().join(store::PLAN), store.directory())
         }
         RecordSink::Stdout => "run the same command again".to_owned(),
     };
-    let mut summary = squall_sweep::merge(set, &counted, &finish);
+    let mut summary = squall_sweep::merge(set, &counted, &resume);
     summary.stopped = stopped;
     args.reports.require(&mut summary)?;
     if stop.was_interrupted() && !summary.chunks.missing.is_empty() {
@@ -146,7 +146,7 @@ pub(crate) fn exit_code(summary: &SweepSummary, worker: bool, no_seeds: NoSeeds)
         SweepVerdict::Failure if worker && !summary.chunks.missing.is_empty() => exit::INCOMPLETE,
         SweepVerdict::Failure => result(exit::FAIL),
         SweepVerdict::Unknown => result(exit::UNKNOWN),
-        SweepVerdict::Blind => result(exit::VACUOUS),
+        SweepVerdict::Vacuous => result(exit::VACUOUS),
         SweepVerdict::Nothing if worker || no_seeds == NoSeeds::Pass => exit::PASS,
         SweepVerdict::Nothing if no_seeds == NoSeeds::Warn => {
             output::eprint_line("warning: there were no seeds to run");

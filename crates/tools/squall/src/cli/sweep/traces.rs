@@ -37,7 +37,7 @@ pub(crate) fn save(
 ) -> Result<SavedTraces, CommandError> {
     let mut saved = SavedTraces::default();
     for signature in summary.failures().take(TRACES_MAX) {
-        let (name, seed) = (&signature.best.scenario, signature.best.seed);
+        let (name, seed) = (&signature.earliest.scenario, signature.earliest.seed);
         let Some(hash) = hash(set, name, seed) else { continue };
         let path = path(store, name, seed);
         if !path.is_file() {

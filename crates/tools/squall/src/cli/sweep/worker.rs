@@ -155,7 +155,7 @@ impl Worker<'_> {
             Some(found) if found.verdict == FindingVerdict::Fail => {
                 let rerun = fresh::rerun(&header)?;
                 again = Some(rerun.hash);
-                (found.t, found.story) = (Some(rerun.at), rerun.explanation);
+                (found.t, found.explanation) = (Some(rerun.at), rerun.explanation);
                 found.verified = Some(true);
             }
             _ => {}

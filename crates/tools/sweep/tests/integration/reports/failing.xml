@@ -16,11 +16,11 @@
         <testcase name="sut" classname="chaos"/>
         <testcase name="situation two-leaders-at-once" classname="chaos"/>
         <testcase name="situation joint-survives-leader" classname="chaos">
-            <failure message="joint-survives-leader was not reached in 10,000 runs" type="situation/not-reached">joint-survives-leader was not reached in 10,000 runs</failure>
+            <failure message="joint-survives-leader was not reached in 10,000 runs" type="coverage/not-reached">joint-survives-leader was not reached in 10,000 runs</failure>
         </testcase>
         <testcase name="decided" classname="chaos">
             <failure message="1 runs: the budget &lt;img src=x&gt; | was spent" type="unknown">1 runs: the budget &lt;img src=x&gt; | was spent
-squall run chaos --seed 41 --set limits.storm=20s</failure>
+squall run chaos --seed 41 --set limits.duration=20s</failure>
         </testcase>
         <testcase name="determinism" classname="chaos"/>
     </testsuite>

@@ -33,7 +33,7 @@ fn annotations(summary: &SweepSummary) -> Vec<String> {
 #[test]
 fn text_report_matches_golden_file() {
     golden("failing.txt", &squall_sweep::text::render(&failing()));
-    golden("blind.txt", &squall_sweep::text::render(&vacuous()));
+    golden("vacuous.txt", &squall_sweep::text::render(&vacuous()));
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn markdown_report_matches_golden_file() {
     assert!(rows.clone().all(|row| !row.contains("<img")), "{text}");
     assert!(rows.clone().any(|row| row.contains("&lt;img src=x> \\| was spent")), "{text}");
     assert_eq!(text.matches("```").count() % 2, 0, "{text}");
-    golden("blind.md", &markdown(&vacuous()));
+    golden("vacuous.md", &markdown(&vacuous()));
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn html_report_links_failures_and_escapes_scripts() {
 #[test]
 fn markdown_is_truncated_to_github_limit() {
     let mut summary = failing();
-    summary.signatures[0].story = vec!["ü".repeat(100_000); 10];
+    summary.signatures[0].explanation = vec!["ü".repeat(100_000); 10];
     let text = markdown(&summary);
     assert!(text.len() < 1 << 20 && text.ends_with("was truncated.\n"), "{}", text.len());
 }
@@ -116,7 +116,7 @@ fn junit_test_names_are_stable() {
 #[test]
 fn github_annotations_are_limited_to_ten() {
     golden("failing.github", &(annotations(&failing()).join("\n") + "\n"));
-    golden("blind.github", &(annotations(&vacuous()).join("\n") + "\n"));
+    golden("vacuous.github", &(annotations(&vacuous()).join("\n") + "\n"));
     assert_eq!(annotations(&passing()), [""; 0]);
     let mut many = failing();
     let one = many.signatures[0].clone();
@@ -157,13 +157,13 @@ fn one_scenario_suffices_to_exercise_a_check() {
 #[test]
 fn required_coverage_determines_the_verdict() {
     assert_eq!(passing().conclusion, SweepVerdict::Pass);
-    assert_eq!(vacuous().conclusion, SweepVerdict::Blind);
+    assert_eq!(vacuous().conclusion, SweepVerdict::Vacuous);
     let mut forgiven = vacuous();
     forgiven.clear_required_coverage();
     assert_eq!(forgiven.conclusion, SweepVerdict::Pass);
     let mut requested = passing();
     requested.require_coverage(&[squall_trace::CoveragePoint::AllDown]).unwrap();
-    assert_eq!(requested.conclusion, SweepVerdict::Blind);
+    assert_eq!(requested.conclusion, SweepVerdict::Vacuous);
     assert!(requested.missed_coverage().iter().all(|(_, name)| *name == "all-down"));
     let refused = passing().require_coverage(&[squall_trace::CoveragePoint::DiskFull]).unwrap_err();
     assert!(refused.contains("needs faults of disks"), "{refused}");

@@ -10,10 +10,10 @@ use squall_sweep::{RecoveryStats, SweepSummary};
 /// scenarios.
 fn summary(value: serde_json::Value) -> SweepSummary {
     let mut summary: SweepSummary = serde_json::from_value(value).unwrap();
-    let disks = ["halted-by-disk", "damage-found", "disk-full"];
+    let disks = ["halted-by-disk", "corruption-detected", "disk-full"];
     let needs = |name: &str| (name.to_owned(), "faults of disks".to_owned());
     for scenario in &mut summary.scenarios {
-        scenario.impossible = disks.iter().map(|name| needs(name)).collect();
+        scenario.unreachable = disks.iter().map(|name| needs(name)).collect();
     }
     // Recompute the conclusion.
     summary.require_coverage(&[]).unwrap();
@@ -27,14 +27,14 @@ fn scenario(name: &str, run: u64, fail: u64, unknown: u64) -> serde_json::Value 
         "digest": "00000000000000aa",
         "counters": { "elections": { "sum": 3 * run, "least": 1, "most": 9, "bits": { "2": run } } },
         "require": ["two-leaders-at-once", "joint-survives-leader"],
-        "impossible": {},
-        "situations": {
+        "unreachable": {},
+        "coverage": {
             "two-leaders-at-once": { "seeds": run / 2, "hits": run, "first": 7 },
             "joint-survives-leader": { "seeds": 2, "hits": 3, "first": 90 },
             "snapshot-lost": { "seeds": 1, "hits": 1, "first": 8 },
         },
         "checks": { "linearizable": run, "election-safety": 0, "lease": 0, "sut": run },
-        "excuse": { "lease": "reads go | through the log" },
+        "exempt": { "lease": "reads go | through the log" },
         "matrix": {
             "two-leaders-at-once": { "partition": run / 2, "crash": 12 },
             "snapshot-lost": { "none": 1 },
@@ -48,13 +48,13 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
     let sum = |key: &str| scenarios.iter().map(|s| s[key].as_u64().unwrap()).sum::<u64>();
     let run = sum("run");
     json!({
-        "type": "summary", "v": "1.0", "plan": "0123456789abcdef", "squall": "0.1.0",
+        "type": "summary", "v": "2.0", "plan": "0123456789abcdef", "squall": "0.1.0",
         "build": "fedcba9876543210", "system": "raft-rs", "system_version": "0.7.0",
-        "set": [["limits.storm", "20s"]], "seeds": { "first": 0, "end": 10_000 },
+        "set": [["limits.duration", "20s"]], "seeds": { "first": 0, "end": 10_000 },
         "conclusion": "pass",
         "chunks": { "planned": 201, "found": 201, "missing": [] },
         "planned": run, "run": run, "pass": sum("pass"), "fail": sum("fail"),
-        "unknown": sum("unknown"), "twice": 200, "differed": 0, "digest": "00000000000000bb",
+        "unknown": sum("unknown"), "repeated": 200, "differed": 0, "digest": "00000000000000bb",
         "canary": {
             "scenario": "raftexample", "seeds": 1, "caught": true,
             "sig": "linearizable/stale-read", "seed": 0,
@@ -68,9 +68,9 @@ fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) ->
     let place = json!({ "seed": 2_417_721_923_u64, "scenario": "lease-read" });
     json!({
         "sig": sig, "seeds": seeds, "scenarios": { "lease-read": seeds }, "expected": false,
-        "first": place, "best": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
+        "first": place, "earliest": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
         "t": 911_000_000, "examples": [place], "message": message,
-        "story": ["c3.1  put x 7   invoked 0.900s  ok 0.905s", "c2.1  get x     -> 3"],
+        "explanation": ["c3.1  put x 7   invoked 0.900s  ok 0.905s", "c2.1  get x     -> 3"],
         "times": times, "reproduce": "squall run lease-read --seed 2417739004",
     })
 }
@@ -79,7 +79,7 @@ fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) ->
 /// requirement.
 pub(crate) fn failing() -> SweepSummary {
     let mut chaos = scenario("chaos", 10_000, 0, 1);
-    chaos["situations"].as_object_mut().unwrap().remove("joint-survives-leader");
+    chaos["coverage"].as_object_mut().unwrap().remove("joint-survives-leader");
     let mut lease = scenario("lease-read", 10_000, 34, 0);
     lease["knobs"] = json!({
         "crash": { "seeds": 5_000, "failing": { "linearizable/stale-read": 16 } },
@@ -101,7 +101,7 @@ pub(crate) fn failing() -> SweepSummary {
     value["unknowns"] = json!([{
         "reason": "the budget <img src=x> | was spent", "seeds": 1,
         "examples": [{ "seed": 41, "scenario": "chaos" }],
-        "reproduce": "squall run chaos --seed 41 --set limits.storm=20s",
+        "reproduce": "squall run chaos --seed 41 --set limits.duration=20s",
     }]);
     summary(value)
 }
@@ -109,7 +109,7 @@ pub(crate) fn failing() -> SweepSummary {
 /// Returns a summary without failures, in which one scenario misses a required coverage point.
 pub(crate) fn vacuous() -> SweepSummary {
     let mut chaos = scenario("chaos", 10_000, 0, 0);
-    chaos["situations"].as_object_mut().unwrap().remove("joint-survives-leader");
+    chaos["coverage"].as_object_mut().unwrap().remove("joint-survives-leader");
     summary(sweep(&[chaos, scenario("lease-read", 10_000, 0, 0)]))
 }
 

@@ -2,6 +2,6 @@
 //! --release`.
 
 #[test]
-fn storm() {
-    squall::test(my_raft::sut(), "storm", 20);
+fn basic_scenario_passes() {
+    squall::test(my_raft::sut(), "basic", 20);
 }

@@ -17,7 +17,7 @@ defaults:
     shell: bash
 
 jobs:
-  storm:
+  sweep:
     runs-on: ubuntu-latest
     outputs:
       again: ${{ steps.again.outputs.commands }}
@@ -58,9 +58,9 @@ jobs:
           } >> "$GITHUB_OUTPUT"
 
   comment:
-    needs: storm
+    needs: sweep
     # A pull request from a fork gets no such permission.
-    if: ${{ failure() && needs.storm.outputs.again != '' && github.event.pull_request.head.repo.full_name == github.repository }}
+    if: ${{ failure() && needs.sweep.outputs.again != '' && github.event.pull_request.head.repo.full_name == github.repository }}
     runs-on: ubuntu-latest
     permissions:
       pull-requests: write
@@ -69,7 +69,7 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
           PULL_REQUEST: ${{ github.event.pull_request.html_url }}
-          COMMANDS: ${{ needs.storm.outputs.again }}
+          COMMANDS: ${{ needs.sweep.outputs.again }}
         run: |
           printf 'A sweep of this revision has failed. To run it again:\n\n```text\n%s\n```\n' "$COMMANDS" |
             gh pr comment "$PULL_REQUEST" --body-file -
