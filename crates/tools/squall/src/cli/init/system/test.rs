@@ -1,5 +1,4 @@
-//! Runs 20 seeds of the `storm` scenario. To run more, use `SQUALL_SEEDS=1000 cargo test
-//! --release`.
+//! Runs 20 seeds of the `basic` scenario. Set `SQUALL_SEEDS=1000` to run more.
 
 #[test]
 fn basic_scenario_passes() {
