@@ -48,8 +48,8 @@ pub const NO_FAULT: &str = "none";
 /// Call [`observe`](Self::observe) for every event in order, and then [`reached`](Self::reached).
 #[derive(Debug)]
 pub struct CoverageTracker {
-    nodes: PerNode<NodeProgress>,
-    cluster: Cluster,
+    nodes: PerNode<NodeCoverage>,
+    cluster: ClusterCoverage,
     counts: HitCounts,
     /// The latest operation of each client, indexed by client ID. Client 0 is the nemesis.
     last_ops: Vec<LastOperation>,
@@ -58,7 +58,7 @@ pub struct CoverageTracker {
 
 /// The per-node state that is needed to detect coverage points.
 #[derive(Clone, Copy, Debug, Default)]
-struct NodeProgress {
+struct NodeCoverage {
     role: Role,
     term: u64,
     /// The node has started but has not reported a role yet.
@@ -81,20 +81,20 @@ struct NodeProgress {
     votes: bool,
     /// The write-ahead log has unsynced writes.
     is_unsynced: bool,
-    file: SnapshotFile,
+    file: SnapshotSave,
     /// The number of snapshots installed in this incarnation.
     installs: u32,
     /// The nodes to which a snapshot from this node is in flight.
     sent: NodeSet,
 }
 
-impl NodeProgress {
+impl NodeCoverage {
     const NOT_YET: u64 = u64::MAX;
 }
 
 /// A node's progress in saving a snapshot file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum SnapshotFile {
+enum SnapshotSave {
     /// No snapshot is being saved.
     #[default]
     None,
@@ -108,7 +108,7 @@ enum SnapshotFile {
 
 /// The cluster-wide state that is needed to detect coverage points.
 #[derive(Debug, Default)]
-struct Cluster {
+struct ClusterCoverage {
     live: NodeSet,
     leaders: NodeSet,
     candidates: NodeSet,
@@ -168,7 +168,8 @@ impl CoverageTracker {
             fault_masks: [0; CoveragePoint::COUNT],
             faults: ActiveFaults::new(),
         };
-        let cluster = Cluster { configuration: members.into(), ..Cluster::default() };
+        let cluster =
+            ClusterCoverage { configuration: members.into(), ..ClusterCoverage::default() };
         CoverageTracker {
             nodes: PerNode::default(),
             cluster,
@@ -335,10 +336,10 @@ impl CoverageTracker {
 /// Handles a change of a node's role, term or known leader.
 fn on_role(
     id: NodeId,
-    node: &mut NodeProgress,
+    node: &mut NodeCoverage,
     role: Role,
     term: u64,
-    cluster: &mut Cluster,
+    cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
     let (old, old_term) = (node.role, node.term);
@@ -358,14 +359,19 @@ fn on_role(
             cluster.candidates.insert(id);
         }
         Role::Leader if is_new => {
-            (node.first_of_term, node.own) = (NodeProgress::NOT_YET, 0);
+            (node.first_of_term, node.own) = (NodeCoverage::NOT_YET, 0);
             on_elected(id, term, cluster, counts);
         }
         _ => {}
     }
 }
 
-fn on_step_down(id: NodeId, is_deposed: bool, cluster: &mut Cluster, counts: &mut HitCounts) {
+fn on_step_down(
+    id: NodeId,
+    is_deposed: bool,
+    cluster: &mut ClusterCoverage,
+    counts: &mut HitCounts,
+) {
     cluster.leaders.remove(id);
     cluster.lost_leader_while_joint |= !cluster.configuration.outgoing.is_empty();
     let is_voter = cluster.configuration.all_voters().contains(id);
@@ -378,7 +384,7 @@ fn on_step_down(id: NodeId, is_deposed: bool, cluster: &mut Cluster, counts: &mu
     }
 }
 
-fn on_campaign(term: u64, cluster: &mut Cluster, counts: &mut HitCounts) {
+fn on_campaign(term: u64, cluster: &mut ClusterCoverage, counts: &mut HitCounts) {
     let last = cluster.candidate_term;
     let is_second = term == last && !cluster.candidates.is_empty();
     counts.hit_if(is_second, CoveragePoint::TwoCandidatesOneTerm);
@@ -386,7 +392,7 @@ fn on_campaign(term: u64, cluster: &mut Cluster, counts: &mut HitCounts) {
     cluster.candidate_term = last.max(term);
 }
 
-fn on_elected(id: NodeId, term: u64, cluster: &mut Cluster, counts: &mut HitCounts) {
+fn on_elected(id: NodeId, term: u64, cluster: &mut ClusterCoverage, counts: &mut HitCounts) {
     cluster.leaders.remove(id);
     counts.hit_if(!cluster.leaders.is_empty(), CoveragePoint::TwoLeadersAtOnce);
     cluster.leaders.insert(id);
@@ -401,17 +407,17 @@ fn on_elected(id: NodeId, term: u64, cluster: &mut Cluster, counts: &mut HitCoun
 }
 
 /// Handles a proposal that a node accepts while several nodes believe that they are leader.
-fn on_proposal(node: &NodeProgress, cluster: &Cluster, counts: &mut HitCounts) {
+fn on_proposal(node: &NodeCoverage, cluster: &ClusterCoverage, counts: &mut HitCounts) {
     let is_deposed = node.role == Role::Leader && node.term < cluster.leader_term;
     counts.hit_if(is_deposed, CoveragePoint::ProposalAtDeposedLeader);
 }
 
 #[inline]
-fn on_append(node: &mut NodeProgress, index: u64, kind: EntryKind) {
+fn on_append(node: &mut NodeCoverage, index: u64, kind: EntryKind) {
     node.last = index;
     if node.role == Role::Leader {
         node.own = index;
-        if node.first_of_term == NodeProgress::NOT_YET {
+        if node.first_of_term == NodeCoverage::NOT_YET {
             node.first_of_term = index;
         }
     }
@@ -421,7 +427,7 @@ fn on_append(node: &mut NodeProgress, index: u64, kind: EntryKind) {
 }
 
 #[inline]
-fn on_commit(node: &mut NodeProgress, index: u64, counts: &mut HitCounts) {
+fn on_commit(node: &mut NodeCoverage, index: u64, counts: &mut HitCounts) {
     if node.role == Role::Leader {
         let first = node.first_of_term;
         let is_first = node.commit < first && index >= first;
@@ -430,7 +436,7 @@ fn on_commit(node: &mut NodeProgress, index: u64, counts: &mut HitCounts) {
     node.commit = index;
 }
 
-fn on_truncate(node: &mut NodeProgress, from: u64, counts: &mut HitCounts) {
+fn on_truncate(node: &mut NodeCoverage, from: u64, counts: &mut HitCounts) {
     let left = from.saturating_sub(1);
     counts.hit(CoveragePoint::TailTruncated);
     counts.hit_if(from <= node.recovered, CoveragePoint::RestartedTailTruncated);
@@ -444,7 +450,7 @@ fn on_truncate(node: &mut NodeProgress, from: u64, counts: &mut HitCounts) {
 }
 
 /// Handles a node installing a snapshot from the leader.
-fn on_snapshot_installed(node: &mut NodeProgress, index: u64, counts: &mut HitCounts) {
+fn on_snapshot_installed(node: &mut NodeCoverage, index: u64, counts: &mut HitCounts) {
     node.installs += 1;
     counts.hit(CoveragePoint::SnapshotInstalled);
     counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::SnapshotInstalledInPartition);
@@ -463,18 +469,18 @@ struct Loss {
     torn: u32,
 }
 
-fn on_start(id: NodeId, incarnation: u64, node: &mut NodeProgress, cluster: &mut Cluster) {
+fn on_start(id: NodeId, incarnation: u64, node: &mut NodeCoverage, cluster: &mut ClusterCoverage) {
     let again = incarnation > 0;
-    *node = NodeProgress { is_recovering: true, is_rejoining: again, ..NodeProgress::default() };
+    *node = NodeCoverage { is_recovering: true, is_rejoining: again, ..NodeCoverage::default() };
     cluster.live.insert(id);
 }
 
 /// Handles the first role that a node reports after starting, which marks the end of recovery.
 fn on_recovered(
     id: NodeId,
-    node: &mut NodeProgress,
+    node: &mut NodeCoverage,
     term: u64,
-    cluster: &Cluster,
+    cluster: &ClusterCoverage,
     counts: &mut HitCounts,
 ) {
     node.recovered = node.last;
@@ -486,8 +492,8 @@ fn on_recovered(
 fn on_crash(
     id: NodeId,
     loss: Loss,
-    nodes: &mut PerNode<NodeProgress>,
-    cluster: &mut Cluster,
+    nodes: &mut PerNode<NodeCoverage>,
+    cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
     counts.faults.crash(id);
@@ -495,10 +501,10 @@ fn on_crash(
     counts.hit_if(loss.torn > 0, CoveragePoint::WriteTorn);
     counts.hit_if(loss.bytes > 0, CoveragePoint::UnsyncedLost);
     counts.hit_if(loss.during == Some(EffectKind::Sync), CoveragePoint::CrashInSync);
-    let renames = loss.during == Some(EffectKind::Rename) || node.file == SnapshotFile::Renamed;
+    let renames = loss.during == Some(EffectKind::Rename) || node.file == SnapshotSave::Renamed;
     counts.hit_if(renames, CoveragePoint::CrashInRename);
-    counts.hit_if(node.file == SnapshotFile::Written, CoveragePoint::CrashInSnapshotFile);
-    counts.hit_if(node.file == SnapshotFile::Unreferenced, CoveragePoint::CrashBeforeSnapshotMark);
+    counts.hit_if(node.file == SnapshotSave::Written, CoveragePoint::CrashInSnapshotFile);
+    counts.hit_if(node.file == SnapshotSave::Unreferenced, CoveragePoint::CrashBeforeSnapshotMark);
     counts.hit_if(node.is_rejoining, CoveragePoint::CrashBeforeRejoining);
     counts.hit_if(node.role == Role::Candidate, CoveragePoint::CandidateCrashes);
     counts.hit_if(node.votes, CoveragePoint::CrashBetweenVoteAndSync);
@@ -515,8 +521,8 @@ fn on_crash(
 
 fn on_leader_crash(
     id: NodeId,
-    nodes: &PerNode<NodeProgress>,
-    cluster: &mut Cluster,
+    nodes: &PerNode<NodeCoverage>,
+    cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
     let node = &nodes[id];
@@ -532,24 +538,24 @@ fn on_leader_crash(
 }
 
 /// Resets the state of a node that has crashed, halted or panicked.
-fn on_stop(id: NodeId, node: &mut NodeProgress, cluster: &mut Cluster) {
+fn on_stop(id: NodeId, node: &mut NodeCoverage, cluster: &mut ClusterCoverage) {
     if node.role == Role::Leader {
         cluster.lost_leader_while_joint |= !cluster.configuration.outgoing.is_empty();
     }
     for set in [&mut cluster.live, &mut cluster.leaders, &mut cluster.candidates] {
         set.remove(id);
     }
-    *node = NodeProgress {
+    *node = NodeCoverage {
         commit: node.commit,
         last: node.last,
         sent: NodeSet::EMPTY,
-        ..NodeProgress::default()
+        ..NodeCoverage::default()
     };
 }
 
 /// Tracks unsynced log writes and the progress of snapshot files as disk operations complete.
 fn on_disk_op(
-    node: &mut NodeProgress,
+    node: &mut NodeCoverage,
     act: EffectKind,
     path: &str,
     files: FilePrefixes,
@@ -560,8 +566,8 @@ fn on_disk_op(
             Append | Write => node.is_unsynced = true,
             Sync => {
                 node.is_unsynced = false;
-                if node.file == SnapshotFile::Unreferenced {
-                    node.file = SnapshotFile::None;
+                if node.file == SnapshotSave::Unreferenced {
+                    node.file = SnapshotSave::None;
                 }
             }
             // Files that recovery removes are leftovers, not compacted segments.
@@ -570,9 +576,9 @@ fn on_disk_op(
         }
     } else if path.starts_with(files.snapshot) {
         node.file = match act {
-            Append | Write => SnapshotFile::Written,
-            Rename => SnapshotFile::Renamed,
-            SyncDir if node.file == SnapshotFile::Renamed => SnapshotFile::Unreferenced,
+            Append | Write => SnapshotSave::Written,
+            Rename => SnapshotSave::Renamed,
+            SyncDir if node.file == SnapshotSave::Renamed => SnapshotSave::Unreferenced,
             _ => node.file,
         };
     }
@@ -595,7 +601,7 @@ fn on_invoke(id: OpId, is_read: bool, last_ops: &mut Vec<LastOperation>) {
 /// Handles a node receiving a request.
 fn on_request(
     id: NodeId,
-    node: &NodeProgress,
+    node: &NodeCoverage,
     op: OpId,
     last_ops: &mut [LastOperation],
     counts: &mut HitCounts,
@@ -609,7 +615,7 @@ fn on_request(
 /// Handles a node serving a read.
 fn on_read(
     id: NodeId,
-    node: &NodeProgress,
+    node: &NodeCoverage,
     request: RequestId,
     path: ReadPath,
     last_ops: &mut [LastOperation],
@@ -636,8 +642,8 @@ fn current_op(op: OpId, last_ops: &mut [LastOperation]) -> Option<&mut LastOpera
 fn on_configuration(
     id: NodeId,
     conf: Configuration,
-    nodes: &PerNode<NodeProgress>,
-    cluster: &mut Cluster,
+    nodes: &PerNode<NodeCoverage>,
+    cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
     if conf.index == 0 {
@@ -654,8 +660,8 @@ fn on_configuration(
 /// Handles the first report of a configuration by any node.
 fn on_new_configuration(
     conf: Configuration,
-    nodes: &PerNode<NodeProgress>,
-    cluster: &mut Cluster,
+    nodes: &PerNode<NodeCoverage>,
+    cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
     counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::ChangeInPartition);

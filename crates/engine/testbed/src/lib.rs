@@ -48,7 +48,7 @@ pub use nemesis::missed::MissedFault;
 pub use nemesis::network::resolve_shape;
 pub use nemesis::{describe_admin, resolve_target, unavailable};
 pub use plan::{PlannedOp, operations, plan};
-pub use run::{Divergence, run_system, run_twice};
+pub use run::{RunDivergence, run_system, run_twice};
 pub use squall_checker::liveness::is_permanent_refusal;
 pub use workload::{GeneratedOp, WorkloadGenerator, final_reads, key_name};
 pub use world::RunReport;

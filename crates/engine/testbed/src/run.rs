@@ -669,7 +669,7 @@ fn rerun_without_pruning<S: System>(
 
 /// The first difference between two runs of the same plan.
 #[derive(Clone, Debug)]
-pub struct Divergence {
+pub struct RunDivergence {
     /// The sequence number of the first event that differs.
     pub seq: u64,
     /// The first run's event, or `None` if that run had already ended.
@@ -685,7 +685,10 @@ pub struct Divergence {
 ///
 /// Returns the first difference. Typical causes are the wall clock, unseeded randomness and hash
 /// map iteration order.
-pub fn run_twice<S: System>(plan: &Plan, config: &S::Config) -> Result<RunReport, Box<Divergence>> {
+pub fn run_twice<S: System>(
+    plan: &Plan,
+    config: &S::Config,
+) -> Result<RunReport, Box<RunDivergence>> {
     let mut events = Vec::new();
     let report = run_system::<S>(plan, config, &mut |event| events.push(event.clone()));
     let mut events = events.into_iter();
@@ -693,10 +696,10 @@ pub fn run_twice<S: System>(plan: &Plan, config: &S::Config) -> Result<RunReport
     run_system::<S>(plan, config, &mut |event| {
         let first = events.next();
         if divergence.is_none() && first.as_ref() != Some(event) {
-            divergence = Some(Divergence { seq: event.seq, first, second: Some(event.clone()) });
+            divergence = Some(RunDivergence { seq: event.seq, first, second: Some(event.clone()) });
         }
     });
-    let shorter = |event: Event| Divergence { seq: event.seq, first: Some(event), second: None };
+    let shorter = |event: Event| RunDivergence { seq: event.seq, first: Some(event), second: None };
     match divergence.or_else(|| events.next().map(shorter)) {
         None => Ok(report),
         Some(divergence) => Err(Box::new(divergence)),

@@ -2,11 +2,11 @@
 //!
 //! To run an existing storage engine in the simulator, make it import this module instead of
 //! `std::fs`. The functions, types and error kinds match those of the standard library. Run the
-//! engine inside [`Disk::enter`]:
+//! engine inside [`MountedDisk::enter`]:
 //!
 //! ```
 //! # fn node(effects: &squall_system::Effects<()>) -> std::io::Result<()> {
-//! let disk = squall_kit::fs::Disk::new(effects.disk());
+//! let disk = squall_kit::fs::MountedDisk::new(effects.disk());
 //! disk.enter(|| squall_kit::fs::write("data/greeting", "hello"))?;
 //! # Ok(())
 //! # }
@@ -15,7 +15,7 @@
 //! * Every operation takes simulated time and can fail. The node can crash before, during or after
 //!   it. See [`DiskHandle`].
 //! * Files are `Send` and `Sync` to satisfy trait bounds, but only work on the node's thread.
-//! * Outside [`Disk::enter`], every operation fails. An engine's destructors therefore cannot flush
+//! * Outside [`MountedDisk::enter`], every operation fails. An engine's destructors therefore cannot flush
 //!   or clean up after a crash.
 //! * Paths are relative to the node's data directory. A directory exists if it was created
 //!   explicitly or contains a file.
@@ -37,8 +37,8 @@ use std::{io, vec};
 
 use squall_system::{DiskError, DiskHandle, FilePath};
 
-/// A node's disk, which this module's functions use during [`Disk::enter`].
-pub struct Disk(Rc<Mount>);
+/// A node's disk, which this module's functions use during [`MountedDisk::enter`].
+pub struct MountedDisk(Rc<Mount>);
 
 /// A disk together with the state that an operating system would keep in memory.
 struct Mount {
@@ -62,12 +62,12 @@ thread_local! {
     static CURRENT: RefCell<Option<Rc<Mount>>> = const { RefCell::new(None) };
 }
 
-impl Disk {
+impl MountedDisk {
     /// Wraps a node's disk handle.
     #[must_use]
     pub fn new(disk: DiskHandle) -> Self {
         let (open, made) = (RefCell::default(), RefCell::default());
-        Disk(Rc::new(Mount { disk, open, created_dirs: made }))
+        MountedDisk(Rc::new(Mount { disk, open, created_dirs: made }))
     }
 
     /// Calls `run` with this disk as the current thread's file system.
@@ -86,12 +86,12 @@ impl Drop for EnterGuard {
     }
 }
 
-/// Returns the current thread's disk, or an error outside [`Disk::enter`].
+/// Returns the current thread's disk, or an error outside [`MountedDisk::enter`].
 fn current() -> io::Result<Rc<Mount>> {
     let current = CURRENT.with_borrow(Clone::clone);
     current.ok_or_else(|| {
         io::Error::other(
-            "no simulated disk is active; call this inside `squall_kit::fs::Disk::enter`",
+            "no simulated disk is active; call this inside `squall_kit::fs::MountedDisk::enter`",
         )
     })
 }

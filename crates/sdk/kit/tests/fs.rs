@@ -7,7 +7,7 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use squall_kit::fs::{self, Disk};
+use squall_kit::fs::{self, MountedDisk};
 use squall_sim::{DiskOptions, KeyedRng, RngStream, SharedDisk, StreamKey};
 use squall_system::Effects;
 
@@ -153,7 +153,7 @@ fn random_operations_match_std_fs() {
         let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
         let rng = KeyedRng::new(seed).stream(StreamKey::Other(1));
         let mut both = Both { root: root.clone(), open: Vec::new(), rng };
-        Disk::new(effects.disk()).enter(|| {
+        MountedDisk::new(effects.disk()).enter(|| {
             fs::create_dir_all("data").expect("directory can be created");
             for step in 0..60 {
                 let [ours, theirs] = both.step();
@@ -170,7 +170,7 @@ fn directory_exists_only_after_creation() {
     std::fs::create_dir_all(&root).expect("directory can be created");
     let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(1));
     let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
-    Disk::new(effects.disk()).enter(|| {
+    MountedDisk::new(effects.disk()).enter(|| {
         for is_created in [false, true] {
             if is_created {
                 fs::create_dir_all("a/b").expect("directories");
@@ -192,10 +192,10 @@ fn directory_exists_only_after_creation() {
 fn operations_fail_outside_disk_enter() {
     let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(1));
     let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
-    let node = Disk::new(effects.disk());
+    let node = MountedDisk::new(effects.disk());
     let mut file = node.enter(|| fs::File::create("data/a")).expect("file can be created");
-    let error = file.write_all(b"late").expect_err("writes outside `Disk::enter` fail");
-    assert!(error.to_string().contains("Disk::enter"), "{error}");
+    let error = file.write_all(b"late").expect_err("writes outside `MountedDisk::enter` fail");
+    assert!(error.to_string().contains("MountedDisk::enter"), "{error}");
     assert_eq!(node.enter(|| fs::read("data/a")).expect("directory exists"), b"");
     assert_eq!(outcome(node.enter(|| fs::read("../other"))), "Err(InvalidInput)");
 }

@@ -57,9 +57,9 @@ pub(crate) struct Node {
     id: u64,
     voters: NodeSet,
     settings: PortableSettings,
-    raft: Replica<Network, Store, Transition, Commands>,
-    network: Arc<Mutex<Network>>,
-    store: Arc<Mutex<Store>>,
+    raft: Replica<Mailboxes, Proposals, Transition, Commands>,
+    network: Arc<Mutex<Mailboxes>>,
+    store: Arc<Mutex<Proposals>>,
     /// The channels that notify the library of new messages (index 0) and new proposals (index 1).
     signals: [crossbeam_channel::Sender<()>; 2],
     receivers: [crossbeam_channel::Receiver<()>; 2],
@@ -233,7 +233,7 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The library's message queues, and its view of the current leader.
 #[derive(Default)]
-struct Network {
+struct Mailboxes {
     inbox: Vec<Packet>,
     outbox: Vec<(usize, Packet)>,
     leader: Option<usize>,
@@ -241,7 +241,7 @@ struct Network {
     turns: Cell<u32>,
 }
 
-impl Cluster<Transition, Commands> for Network {
+impl Cluster<Transition, Commands> for Mailboxes {
     fn send_message(&mut self, to: usize, message: Packet) {
         self.outbox.push((to, message));
     }
@@ -263,13 +263,13 @@ impl Cluster<Transition, Commands> for Network {
 
 /// The proposals that are pending, applied or abandoned.
 #[derive(Default)]
-struct Store {
+struct Proposals {
     pending: Vec<Transition>,
     applied: Vec<Transition>,
     abandoned: Vec<(Bytes, TransitionAbandonedReason)>,
 }
 
-impl StateMachine<Transition, Commands> for Store {
+impl StateMachine<Transition, Commands> for Proposals {
     fn register_transition_state(&mut self, id: Bytes, state: TransitionState) {
         if let TransitionState::Abandoned(reason) = state {
             self.abandoned.push((id, reason));

@@ -36,20 +36,20 @@ pub(crate) struct AccessArgs {
 
 /// The credentials that clients must present.
 #[derive(Clone, Debug)]
-pub(crate) struct Access {
+pub(crate) struct Credentials {
     /// SHA-256 of the token. Comparing hashes keeps timing from leaking the token.
     token: Option<Digest>,
     pub(crate) tls: Option<Arc<ServerConfig>>,
 }
 
-impl Access {
+impl Credentials {
     /// Loads the credentials for a client listener bound to `host`.
     ///
     /// # Errors
     ///
     /// Fails if a file is invalid, or if other machines could connect without authentication.
-    pub(crate) fn read(args: &AccessArgs, host: std::net::IpAddr) -> Result<Access, String> {
-        let mut access = Access { token: None, tls: None };
+    pub(crate) fn read(args: &AccessArgs, host: std::net::IpAddr) -> Result<Credentials, String> {
+        let mut access = Credentials { token: None, tls: None };
         if let Some(path) = &args.client_token_file {
             let token = credentials::bearer_token("--client-token-file", path)?;
             access.token = Some(digest(&SHA256, token.as_bytes()));

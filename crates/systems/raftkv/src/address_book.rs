@@ -58,7 +58,7 @@ impl MemberRecord {
 
 /// The source of an address, in increasing order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
+enum AddressSource {
     /// The peer's handshake.
     Hello,
     /// The `--cluster` flag.
@@ -71,7 +71,7 @@ enum Source {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct KnownAddress {
-    source: Source,
+    source: AddressSource,
     url: Url,
 }
 
@@ -91,10 +91,10 @@ impl AddressBook {
     pub(crate) fn new(cluster: &[Url], overrides: &[(NodeId, Url)]) -> Self {
         let mut book = AddressBook::default();
         for (id, url) in (1..).zip(cluster) {
-            book.learn(id, url, Source::Cluster);
+            book.learn(id, url, AddressSource::Cluster);
         }
         for (id, url) in overrides {
-            book.learn(*id, url, Source::Override);
+            book.learn(*id, url, AddressSource::Override);
         }
         book
     }
@@ -114,13 +114,13 @@ impl AddressBook {
         } else {
             self.removed.remove(id);
         }
-        self.learn(id, &record.url, Source::Store) || changed
+        self.learn(id, &record.url, AddressSource::Store) || changed
     }
 
     /// Records the addresses from a peer's handshake. Returns true if its peer address changed.
     pub(crate) fn record_hello(&mut self, id: NodeId, url: &Url, client: &str) -> bool {
         self.record_client_url(id, client.to_owned());
-        self.learn(id, url, Source::Hello)
+        self.learn(id, url, AddressSource::Hello)
     }
 
     /// Records a peer's client address. Always returns false, because no connection depends on it.
@@ -144,7 +144,7 @@ impl AddressBook {
         self.disk(id).is_some_and(|known| known != disk)
     }
 
-    fn learn(&mut self, id: NodeId, url: &Url, source: Source) -> bool {
+    fn learn(&mut self, id: NodeId, url: &Url, source: AddressSource) -> bool {
         let better = self.known.get(&id).is_none_or(|known| {
             source > known.source || source == known.source && known.url != *url
         });

@@ -15,7 +15,7 @@ use squall_node::store::{Effects, Store};
 use squall_system::Files;
 
 use crate::args::InspectArgs;
-use crate::disk::{DirMetadata, DirState, Disk};
+use crate::disk::{DirMetadata, DirState, RealDisk};
 use crate::metrics::Metrics;
 
 /// Exit code: a node would refuse to start on this directory.
@@ -38,7 +38,7 @@ pub(crate) fn inspect(args: &InspectArgs) -> ExitCode {
 /// Writes the report. Returns true if a node could start.
 fn write(dir: &Path, out: &mut impl Write) -> Result<bool, String> {
     let log = crate::log::logger(0, true, crate::args::LogFormat::Text);
-    let disk = Rc::new(Disk::new(dir, Arc::new(Metrics::default()), log));
+    let disk = Rc::new(RealDisk::new(dir, Arc::new(Metrics::default()), log));
     let [segments, snapshots] = DIRECTORIES;
     if disk.list(segments).is_ok_and(|names| names.is_empty()) {
         let path = dir.join(segments);
@@ -53,7 +53,7 @@ fn write(dir: &Path, out: &mut impl Write) -> Result<bool, String> {
 
 fn write_all(
     dir: &Path,
-    disk: &Rc<Disk>,
+    disk: &Rc<RealDisk>,
     [segments, snapshots]: [&str; 2],
     out: &mut impl Write,
 ) -> io::Result<bool> {
@@ -116,7 +116,7 @@ fn write_all(
 }
 
 /// Runs recovery without executing its effects, and prints the result.
-fn verdict(disk: &Rc<Disk>, out: &mut impl Write) -> io::Result<bool> {
+fn verdict(disk: &Rc<RealDisk>, out: &mut impl Write) -> io::Result<bool> {
     let effects = Effects::new(disk.clone());
     match Store::open(&Config::default(), &effects) {
         Ok((store, recovered)) => {
@@ -142,11 +142,11 @@ fn verdict(disk: &Rc<Disk>, out: &mut impl Write) -> io::Result<bool> {
     }
 }
 
-fn list(disk: &Disk, dir: &str) -> io::Result<Vec<squall_system::FilePath>> {
+fn list(disk: &RealDisk, dir: &str) -> io::Result<Vec<squall_system::FilePath>> {
     disk.list(dir).map_err(|error| io::Error::other(format!("{dir}: {}", error.name())))
 }
 
-fn content(disk: &Disk, path: &str) -> io::Result<Vec<u8>> {
+fn content(disk: &RealDisk, path: &str) -> io::Result<Vec<u8>> {
     let bytes = disk.read(path);
     let bytes = bytes.map_err(|error| io::Error::other(format!("{path}: {}", error.name())))?;
     Ok(bytes.unwrap_or_default())

@@ -19,7 +19,7 @@ use crate::metrics::Metrics;
 use crate::peers::{Tls, accept, dial};
 use crate::service::Service;
 use crate::settings::Settings;
-use crate::shared::{Event, MAILBOX_EVENTS, Shared};
+use crate::shared::{DriverEvent, MAILBOX_EVENTS, Shared};
 
 /// Exit code: the node halted because of a disk failure, corruption, inconsistency or Raft library
 /// error.
@@ -119,7 +119,7 @@ async fn run(
     shared: Arc<Shared>,
     tls: Option<Tls>,
     directory: DataDir,
-    mailbox: Receiver<Event>,
+    mailbox: Receiver<DriverEvent>,
     (peers, clients): (TcpListener, TcpListener),
     stop_with_stdin: bool,
 ) -> Result<ExitCode, String> {
@@ -147,10 +147,10 @@ async fn run(
         reason = &mut asked => {
             slog::info!(shared.log, "stopping: {reason}");
             let (reply_to, resigned) = oneshot::channel();
-            shared.post(Event::Resign { reply_to });
+            shared.post(DriverEvent::Resign { reply_to });
             // Stop even if the transfer does not complete.
             let _ = timeout(RESIGN_TIMEOUT, resigned).await;
-            while !shared.post(Event::Stop) && !ended.is_terminated() {
+            while !shared.post(DriverEvent::Stop) && !ended.is_terminated() {
                 sleep(Duration::from_millis(10)).await;
             }
             exit_code(&shared, ended.await)
@@ -165,7 +165,7 @@ async fn run(
 fn start_node(
     shared: &Arc<Shared>,
     directory: DataDir,
-    mailbox: Receiver<Event>,
+    mailbox: Receiver<DriverEvent>,
 ) -> Result<oneshot::Receiver<Result<Halt, String>>, String> {
     let (sender, receiver) = oneshot::channel();
     let shared = Arc::clone(shared);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use squall_node::Config;
 use squall_system::{NodeId, NodeSet, StartMode};
 
-use crate::access::Access;
+use crate::access::Credentials;
 use crate::args::{Compat, ServeArgs};
 use crate::cluster_id::ClusterId;
 use crate::credentials;
@@ -34,7 +34,7 @@ pub(crate) struct Settings {
     pub(crate) client_url: String,
     /// Host names that clients may use, in addition to IP addresses and `localhost`.
     pub(crate) client_names: Vec<String>,
-    pub(crate) access: Access,
+    pub(crate) access: Credentials,
     /// Peer URL overrides from `--peer`.
     pub(crate) peers: Vec<(NodeId, Url)>,
     /// The host and port on which to listen for peers.
@@ -75,7 +75,7 @@ impl Settings {
                 ));
             }
         };
-        let access = Access::read(&args.access, args.host)?;
+        let access = Credentials::read(&args.access, args.host)?;
         let token = args.token_file.as_ref().map(|path| credentials::token("--token-file", path));
         let client_address = SocketAddr::new(args.host, args.port);
         let client_url = match &args.client_url {

@@ -18,7 +18,7 @@ use crate::cluster_id::ClusterId;
 use crate::disk::DirMetadata;
 use crate::log::LogRateLimiter;
 use crate::metrics::{DropReason, Metrics};
-use crate::peers::Frame;
+use crate::peers::PeerFrame;
 use crate::settings::Settings;
 
 /// A Raft message.
@@ -32,7 +32,7 @@ pub(crate) struct StoreScan {
 }
 
 /// An event in the driver's mailbox.
-pub(crate) enum Event {
+pub(crate) enum DriverEvent {
     /// A message from a peer, with the permit that accounts for its memory while it is queued.
     Message { from: NodeId, message: Message, capacity: OwnedSemaphorePermit },
     /// The delivery status of a message for which the node requested a report.
@@ -91,7 +91,7 @@ pub(crate) const QUEUE_BYTES: usize = 32 << 20;
 const REQUEST_BYTES: usize = 128 << 20;
 
 /// An outgoing frame, with the permit that accounts for its memory while it is queued.
-pub(crate) type QueuedFrame = (Frame, OwnedSemaphorePermit);
+pub(crate) type QueuedFrame = (PeerFrame, OwnedSemaphorePermit);
 
 /// The send queue for one peer.
 pub(crate) struct Outbox {
@@ -114,7 +114,7 @@ pub(crate) struct Shared {
     pub(crate) log: slog::Logger,
     /// Limits log lines about rejected connections.
     rejection_log_limit: LogRateLimiter,
-    mailbox: SyncSender<Event>,
+    mailbox: SyncSender<DriverEvent>,
     /// The mailbox's remaining capacity for messages, in bytes.
     mailbox_capacity: Arc<Semaphore>,
     /// The remaining capacity for request bodies, in bytes.
@@ -139,7 +139,7 @@ impl Shared {
         meta: &DirMetadata,
         metrics: Arc<Metrics>,
         log: slog::Logger,
-        mailbox: SyncSender<Event>,
+        mailbox: SyncSender<DriverEvent>,
     ) -> Self {
         let book = AddressBook::new(&settings.cluster, &settings.peers);
         Shared {
@@ -165,7 +165,7 @@ impl Shared {
 
     /// Queues an event for the driver. Returns false if the mailbox is full or the driver has
     /// stopped.
-    pub(crate) fn post(&self, event: Event) -> bool {
+    pub(crate) fn post(&self, event: DriverEvent) -> bool {
         match self.mailbox.try_send(event) {
             Ok(()) => true,
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => false,
@@ -174,15 +174,15 @@ impl Shared {
 
     /// Queues an event that must not be lost, blocking while the mailbox is full. Returns false if
     /// the driver has stopped.
-    pub(crate) fn post_blocking(&self, event: Event) -> bool {
+    pub(crate) fn post_blocking(&self, event: DriverEvent) -> bool {
         self.mailbox.send(event).is_ok()
     }
 
     /// Queues a peer's message for the driver. Returns false if the message was dropped.
     pub(crate) fn post_message(&self, from: NodeId, message: Message) -> bool {
         let capacity = reserve_capacity(&self.mailbox_capacity, &message);
-        let taken =
-            capacity.is_some_and(|capacity| self.post(Event::Message { from, message, capacity }));
+        let taken = capacity
+            .is_some_and(|capacity| self.post(DriverEvent::Message { from, message, capacity }));
         if !taken {
             self.metrics.drop_frame(DropReason::MailboxFull);
         }
@@ -256,13 +256,13 @@ impl Shared {
     }
 
     /// Queues a frame for a peer. Returns false if the frame was dropped.
-    pub(crate) fn send(&self, to: NodeId, frame: Frame) -> bool {
+    pub(crate) fn send(&self, to: NodeId, frame: PeerFrame) -> bool {
         let dropped = {
             let outboxes = self.outboxes();
             match outboxes.get(&to) {
                 Some(outbox) if outbox.up.load(Ordering::Relaxed) => {
                     let capacity = match &frame {
-                        Frame::Message { message, .. } => {
+                        PeerFrame::Message { message, .. } => {
                             reserve_capacity(&outbox.capacity, message)
                         }
                         _ => Arc::clone(&outbox.capacity).try_acquire_many_owned(0).ok(),

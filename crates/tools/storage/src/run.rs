@@ -71,8 +71,8 @@ impl StorageRun {
         let (mut counts, mut starts) = (FaultCounts::default(), 0);
         while starts < MAX_FAILED_STARTS {
             let calls = self.calls;
-            let end =
-                squall_kit::fs::Disk::new(self.effects.disk()).enter(|| self.run_incarnation(open));
+            let end = squall_kit::fs::MountedDisk::new(self.effects.disk())
+                .enter(|| self.run_incarnation(open));
             // Discard anything that the storage wrote in its destructor, which a crash wouldn't
             // run.
             self.effects.clear();

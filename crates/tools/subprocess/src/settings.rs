@@ -42,7 +42,7 @@ struct DeclaredOption {
     key: String,
     about: String,
     #[serde(rename = "type")]
-    kind: OptionType,
+    kind: DeclaredType,
     default: Json,
     min: Option<u64>,
     max: Option<u64>,
@@ -52,7 +52,7 @@ struct DeclaredOption {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum OptionType {
+enum DeclaredType {
     Boolean,
     Integer,
     Duration,
@@ -107,11 +107,11 @@ impl DeclaredOption {
         }
         let (min, max) = (min.unwrap_or(0), max.unwrap_or(INT_MAX));
         let (kind, value) = match kind {
-            OptionType::Boolean => (OptionKind::Flag, default.as_bool().map(OptionValue::Flag)),
-            OptionType::Integer => {
+            DeclaredType::Boolean => (OptionKind::Flag, default.as_bool().map(OptionValue::Flag)),
+            DeclaredType::Integer => {
                 (OptionKind::Int(min, max), default.as_u64().map(OptionValue::Int))
             }
-            OptionType::Duration => {
+            DeclaredType::Duration => {
                 (OptionKind::Duration(min), default.as_u64().map(OptionValue::Duration))
             }
         };

@@ -16,7 +16,7 @@ use squall_system::{
 };
 
 use super::{Receiver, Runtime, Sender, channel, spawn};
-use crate::fs::Disk;
+use crate::fs::MountedDisk;
 
 const WAKE: Timer = Timer("runtime");
 
@@ -157,7 +157,7 @@ impl<M: 'static> Host<M> {
 
 /// An adapter that implements [`System`] for an [`AsyncSystem`].
 pub struct AsyncNode<P: AsyncSystem> {
-    disk: Disk,
+    disk: MountedDisk,
     host: Host<P::Message>,
     inputs: Sender<Input<P::Message>>,
     end: Receiver<Halt>,
@@ -240,7 +240,7 @@ impl<P: AsyncSystem> System for AsyncNode<P> {
                 drop(halt_sender.send(main_task.await));
             });
         });
-        let disk = Disk::new(effects.disk());
+        let disk = MountedDisk::new(effects.disk());
         let clock = Clock { now: 0, host: boot.now, wake: None };
         let mut node = AsyncNode { disk, host, inputs, end, clock, runtime };
         node.run_tasks(0).map_or(Ok(node), Err)

@@ -20,7 +20,7 @@ use args::{
     CasArgs, ClientCommand, ConfArgs, ConfCommand, DeleteArgs, GetArgs, Servers, StatusArgs,
     TransferArgs, WriteArgs, value,
 };
-use request::{Call, Client, Outcome};
+use request::{Call, Client, RequestOutcome};
 
 /// Exit code: the key does not exist, or a comparison failed.
 const NO_MATCH: u8 = 1;
@@ -48,25 +48,25 @@ impl Failure {
     }
 }
 
-impl From<Outcome> for Failure {
-    fn from(outcome: Outcome) -> Self {
+impl From<RequestOutcome> for Failure {
+    fn from(outcome: RequestOutcome) -> Self {
         match outcome {
-            Outcome::Answered { status, body } => {
+            RequestOutcome::Answered { status, body } => {
                 let body = String::from_utf8_lossy(&body);
                 Failure::new(FAILED, format!("unexpected response: {status} {}", body.trim()))
             }
-            Outcome::Refused { reason, maybe_applied: true, .. } => {
+            RequestOutcome::Refused { reason, maybe_applied: true, .. } => {
                 let reason = format!("{reason}; an earlier attempt may have taken effect");
                 Failure::new(UNKNOWN, reason)
             }
-            Outcome::Refused { status: 400 | 413, reason, .. } => {
+            RequestOutcome::Refused { status: 400 | 413, reason, .. } => {
                 Failure::new(BAD_ARGUMENT, reason)
             }
-            Outcome::Refused { reason, .. } => Failure::new(FAILED, reason),
-            Outcome::Unreachable(reason) => {
+            RequestOutcome::Refused { reason, .. } => Failure::new(FAILED, reason),
+            RequestOutcome::Unreachable(reason) => {
                 Failure::new(FAILED, format!("the request did not take effect: {reason}"))
             }
-            Outcome::Unknown(reason) => {
+            RequestOutcome::Unknown(reason) => {
                 let reason = format!("the outcome of the request is unknown: {reason}");
                 Failure::new(UNKNOWN, reason)
             }
@@ -107,7 +107,7 @@ fn get(args: &GetArgs) -> Result<(), Failure> {
     let mode = args.consistency.to_possible_value().expect("no consistency level is hidden");
     let target = format!("{}?consistency={}", key_path(&args.key), mode.get_name());
     match Client::new(&args.servers)?.call(&Call { target, ..Call::default() }) {
-        Outcome::Answered { status: 200, mut body } => {
+        RequestOutcome::Answered { status: 200, mut body } => {
             // Add a newline only on a terminal, so that scripts get the exact value.
             if std::io::stdout().is_terminal() {
                 body.push(b'\n');
@@ -115,7 +115,7 @@ fn get(args: &GetArgs) -> Result<(), Failure> {
             print(&body);
             Ok(())
         }
-        Outcome::Answered { status: 404, .. } => Err(Failure::new(NO_MATCH, "no such key")),
+        RequestOutcome::Answered { status: 404, .. } => Err(Failure::new(NO_MATCH, "no such key")),
         outcome => Err(outcome.into()),
     }
 }
@@ -157,26 +157,28 @@ fn write(
     let session = match open_session(&mut client) {
         Ok(session) => session,
         // The write was never sent, so it had no effect even if the session was opened.
-        Err(Outcome::Unknown(reason)) => return Err(Outcome::Unreachable(reason).into()),
+        Err(RequestOutcome::Unknown(reason)) => {
+            return Err(RequestOutcome::Unreachable(reason).into());
+        }
         Err(outcome) => return Err(outcome.into()),
     };
     let (body, session) = (body.unwrap_or_default(), Some((session, 1)));
     match client.call(&Call { method, target, body, session }) {
-        Outcome::Answered { status: 200..=299, .. } => Ok(()),
-        Outcome::Answered { status: 412, .. } => {
+        RequestOutcome::Answered { status: 200..=299, .. } => Ok(()),
+        RequestOutcome::Answered { status: 412, .. } => {
             Err(Failure::new(NO_MATCH, "the key does not have the expected value"))
         }
         outcome => Err(outcome.into()),
     }
 }
 
-fn open_session(client: &mut Client) -> Result<u64, Outcome> {
+fn open_session(client: &mut Client) -> Result<u64, RequestOutcome> {
     let target = "/v1/session".to_owned();
     match client.call(&Call { method: Method::POST, target, ..Call::default() }) {
-        Outcome::Answered { status: 201, body } => {
+        RequestOutcome::Answered { status: 201, body } => {
             let json: Option<serde_json::Value> = serde_json::from_slice(&body).ok();
             let session = json.and_then(|json| json["session"].as_u64());
-            session.ok_or(Outcome::Answered { status: 201, body })
+            session.ok_or(RequestOutcome::Answered { status: 201, body })
         }
         outcome => Err(outcome),
     }
@@ -249,7 +251,7 @@ fn change_membership(
 ) -> Result<(), Failure> {
     let mut client = Client::new(servers)?;
     let outcome = client.call(&Call { method, target, body: body.into(), session: None });
-    if matches!(outcome, Outcome::Refused { maybe_applied: true, .. }) {
+    if matches!(outcome, RequestOutcome::Refused { maybe_applied: true, .. }) {
         let mut lists = client.servers().iter().map(|s| client.document(s, "/v1/members"));
         if lists.any(|list| list.is_ok_and(|list| expected.holds(&list))) {
             return Ok(());
@@ -273,7 +275,7 @@ fn list_members(servers: &Servers) -> Result<(), Failure> {
     let best = found.iter().max_by_key(|status| {
         (status["role"] == "leader", number(status, "term"), number(status, "applied"))
     });
-    print(members_table(best.ok_or(Outcome::Unreachable(error))?).as_bytes());
+    print(members_table(best.ok_or(RequestOutcome::Unreachable(error))?).as_bytes());
     Ok(())
 }
 
@@ -294,9 +296,9 @@ fn members_table(document: &Json) -> String {
     text
 }
 
-fn expect_success(outcome: Outcome) -> Result<(), Failure> {
+fn expect_success(outcome: RequestOutcome) -> Result<(), Failure> {
     match outcome {
-        Outcome::Answered { status: 200..=299, .. } => Ok(()),
+        RequestOutcome::Answered { status: 200..=299, .. } => Ok(()),
         outcome => Err(outcome.into()),
     }
 }

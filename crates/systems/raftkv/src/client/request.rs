@@ -46,7 +46,7 @@ pub(super) struct Call {
 
 /// The final outcome of a request, after retries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum RequestOutcome {
     /// The request was executed. `status` may still be 404 (no such key) or 412 (comparison
     /// failed).
     Answered { status: u16, body: Vec<u8> },
@@ -71,7 +71,7 @@ pub(super) struct Client {
 
 /// The result of sending a request to one server.
 enum Attempt {
-    Final(Outcome),
+    Final(RequestOutcome),
     /// The request had no effect, and another server may accept it.
     TryNext {
         reason: String,
@@ -144,7 +144,7 @@ impl Client {
     }
 
     /// Sends the request until its outcome is known or the deadline passes.
-    pub(super) fn call(&mut self, call: &Call) -> Outcome {
+    pub(super) fn call(&mut self, call: &Call) -> RequestOutcome {
         let mut unknown: Option<String> = None;
         let mut last = "timed out before the first attempt".to_owned();
         let mut asked = 0;
@@ -152,14 +152,18 @@ impl Client {
             let left = self.until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return match unknown {
-                    Some(reason) => Outcome::Unknown(reason),
-                    None => Outcome::Unreachable(last),
+                    Some(reason) => RequestOutcome::Unknown(reason),
+                    None => RequestOutcome::Unreachable(last),
                 };
             }
             let server = self.servers[self.at].clone();
             match self.attempt(&server, call, left.min(ATTEMPT_TIMEOUT)) {
-                Attempt::Final(Outcome::Refused { status, reason, .. }) => {
-                    return Outcome::Refused { status, reason, maybe_applied: unknown.is_some() };
+                Attempt::Final(RequestOutcome::Refused { status, reason, .. }) => {
+                    return RequestOutcome::Refused {
+                        status,
+                        reason,
+                        maybe_applied: unknown.is_some(),
+                    };
                 }
                 Attempt::Final(outcome) => return outcome,
                 Attempt::TryNext { reason, leader } => {
@@ -234,11 +238,11 @@ impl Client {
         let reason = || String::from_utf8_lossy(&body).trim().to_owned();
         match outcome.as_deref() {
             None if status.is_server_error() => Attempt::Unknown(format!("HTTP {status}")),
-            None => Attempt::Final(Outcome::Answered { status: status.as_u16(), body }),
+            None => Attempt::Final(RequestOutcome::Answered { status: status.as_u16(), body }),
             Some("failed") if status == StatusCode::SERVICE_UNAVAILABLE => {
                 Attempt::TryNext { reason: reason(), leader }
             }
-            Some("failed") => Attempt::Final(Outcome::Refused {
+            Some("failed") => Attempt::Final(RequestOutcome::Refused {
                 status: status.as_u16(),
                 reason: reason(),
                 maybe_applied: false,

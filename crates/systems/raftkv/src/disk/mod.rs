@@ -29,17 +29,17 @@ pub(crate) use directory::{DataDir, DirMetadata, DirState, sync_parent};
 const OPEN_MAX: usize = 4;
 
 /// The files under one data directory.
-pub(crate) struct Disk {
+pub(crate) struct RealDisk {
     root: PathBuf,
     open: RefCell<BTreeMap<FilePath, File>>,
     metrics: Arc<Metrics>,
     log: slog::Logger,
 }
 
-impl Disk {
+impl RealDisk {
     /// Creates a handle for the existing directory `root`.
     pub(crate) fn new(root: &Path, metrics: Arc<Metrics>, log: slog::Logger) -> Self {
-        Disk { root: root.to_owned(), open: RefCell::default(), metrics, log }
+        RealDisk { root: root.to_owned(), open: RefCell::default(), metrics, log }
     }
 
     /// Executes a file effect.
@@ -175,7 +175,7 @@ fn unreported_error(called: &ResolvedEffect) -> Result<(), DiskFailure> {
 
 /// Calls are executed immediately. They may overtake messages that the node queued earlier, which
 /// is safe: delaying a message never acknowledges anything too early.
-impl Files for Disk {
+impl Files for RealDisk {
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
         self.optional(path, fs::read(self.root.join(path)))
     }
@@ -270,8 +270,8 @@ mod tests {
             TempDir(path)
         }
 
-        fn disk(&self) -> Disk {
-            Disk::new(&self.0, Arc::default(), slog::Logger::root(slog::Discard, slog::o!()))
+        fn disk(&self) -> RealDisk {
+            RealDisk::new(&self.0, Arc::default(), slog::Logger::root(slog::Discard, slog::o!()))
         }
     }
 

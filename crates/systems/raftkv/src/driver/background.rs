@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use squall_system::{DiskFailure, Effect, FileEffect};
 
-use crate::disk::Disk;
-use crate::shared::{Event, Shared};
+use crate::disk::RealDisk;
+use crate::shared::{DriverEvent, Shared};
 
 /// A completion token and the file effects to execute.
 type Submission = (u64, Vec<FileEffect>);
@@ -48,13 +48,13 @@ fn run(shared: &Shared, submissions: &Receiver<Submission>) {
         // Use a fresh handle each time, because a deleted file keeps its disk space while it is
         // open.
         let root = &shared.settings.data_dir;
-        let disk = Disk::new(root, Arc::clone(&shared.metrics), shared.log.clone());
+        let disk = RealDisk::new(root, Arc::clone(&shared.metrics), shared.log.clone());
         let (start, log_syncs) = (Instant::now(), shared.metrics.file_syncs.count());
         let mut remaining = effects.iter();
         let failure = remaining.find_map(|effect| disk.perform(effect).err());
         let failure = failure.map(|failure| DiskFailure { dropped: remaining.len(), ..failure });
         let elapsed = start.elapsed();
-        if !shared.post_blocking(Event::Saved { token, failure }) {
+        if !shared.post_blocking(DriverEvent::Saved { token, failure }) {
             return;
         }
         if shared.metrics.file_syncs.count() > log_syncs {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use squall_system::{NodeId, System};
 
 use super::Driver;
-use crate::peers::Frame;
+use crate::peers::PeerFrame;
 use crate::shared::StateComparison;
 
 /// The number of recent digests to retain. A peer that lags further behind is compared once it has
@@ -91,7 +91,7 @@ impl Driver {
         // Send even if this node is about to halt, because the peers may not have its digest yet.
         if let Some((index, digest)) = self.digests.last() {
             for peer in members.iter().filter(|&peer| self.shared.is_up(peer)) {
-                self.shared.send(peer, Frame::Digest { index, digest });
+                self.shared.send(peer, PeerFrame::Digest { index, digest });
             }
         }
         if !voters.is_empty() && voters.has_majority_in(differing) {

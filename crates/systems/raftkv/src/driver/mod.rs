@@ -37,10 +37,10 @@ use tokio::sync::oneshot;
 
 use crate::address_book;
 use crate::address_book::MemberRecord;
-use crate::disk::{DataDir, DirState, Disk};
-use crate::peers::Frame;
+use crate::disk::{DataDir, DirState, RealDisk};
+use crate::peers::PeerFrame;
 use crate::random::OsRandom;
-use crate::shared::{Event, Expulsion, Message, Shared, StoreScan};
+use crate::shared::{DriverEvent, Expulsion, Message, Shared, StoreScan};
 use background::Background;
 use digests::Digests;
 use timers::Timers;
@@ -55,7 +55,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 struct Driver {
     shared: Arc<Shared>,
     directory: DataDir,
-    disk: Rc<Disk>,
+    disk: Rc<RealDisk>,
     background: Background,
     effects: Effects,
     node: RaftNode,
@@ -86,7 +86,7 @@ struct Driver {
 pub(crate) fn run(
     shared: Arc<Shared>,
     directory: DataDir,
-    mailbox: &Receiver<Event>,
+    mailbox: &Receiver<DriverEvent>,
 ) -> Result<Halt, String> {
     let meta = directory.meta();
     let boot = Boot {
@@ -98,7 +98,7 @@ pub(crate) fn run(
         random: Box::new(OsRandom::new()),
     };
     let root = &shared.settings.data_dir;
-    let disk = Rc::new(Disk::new(root, Arc::clone(&shared.metrics), shared.log.clone()));
+    let disk = Rc::new(RealDisk::new(root, Arc::clone(&shared.metrics), shared.log.clone()));
     let effects = Effects::new(disk.clone());
     let node = match (shared.settings.service.boot)(&shared.settings.config, boot, &effects) {
         Ok(node) => node,
@@ -155,7 +155,7 @@ impl Driver {
         self.directory.count_start().map_err(disk_failed)
     }
 
-    fn run(mut self, mailbox: &Receiver<Event>) -> Halt {
+    fn run(mut self, mailbox: &Receiver<DriverEvent>) -> Halt {
         if let Err(halt) = self.recover() {
             return halt;
         }
@@ -178,7 +178,7 @@ impl Driver {
                 match mailbox.recv_timeout(self.timers.wait(Instant::now())) {
                     Ok(event) => Some(event),
                     Err(RecvTimeoutError::Timeout) => None,
-                    Err(RecvTimeoutError::Disconnected) => Some(Event::Stop),
+                    Err(RecvTimeoutError::Disconnected) => Some(DriverEvent::Stop),
                 }
             } else {
                 None
@@ -188,7 +188,7 @@ impl Driver {
     }
 
     /// Passes a batch of pending events and expired timers to the node, then flushes it.
-    fn process_batch(&mut self, first: Option<Event>, mailbox: &Receiver<Event>) {
+    fn process_batch(&mut self, first: Option<DriverEvent>, mailbox: &Receiver<DriverEvent>) {
         let mut count = self.inputs.len() as u64;
         while let Some(input) = self.inputs.pop_front() {
             self.deliver(input);
@@ -222,9 +222,9 @@ impl Driver {
         self.node.handle(self.now(), input, &self.effects);
     }
 
-    fn handle_event(&mut self, event: Event) {
+    fn handle_event(&mut self, event: DriverEvent) {
         let input = match event {
-            Event::Message { from, message, capacity } => {
+            DriverEvent::Message { from, message, capacity } => {
                 drop(capacity);
                 // A joining node must be bound to its cluster before it stores any of its entries.
                 let adopted = self.shared.cluster_id.get().copied();
@@ -236,13 +236,15 @@ impl Driver {
                 }
                 Input::Message { from, message }
             }
-            Event::Delivery { to, token, delivered } => Input::Delivery { to, token, delivered },
-            Event::Link { peer, up } => {
+            DriverEvent::Delivery { to, token, delivered } => {
+                Input::Delivery { to, token, delivered }
+            }
+            DriverEvent::Link { peer, up } => {
                 self.expelled_by.remove(peer);
                 self.foreign_peers.remove(peer);
                 Input::Link { peer, up }
             }
-            Event::Request { request, reply_to } => {
+            DriverEvent::Request { request, reply_to } => {
                 let admin = match &request {
                     Request::Admin(admin) => Some(admin.clone()),
                     _ => None,
@@ -250,33 +252,33 @@ impl Driver {
                 let id = self.requesters.register(Requester::Client { reply_to, admin });
                 Input::Request { id, request }
             }
-            Event::Pairs { from, reply_to } => {
+            DriverEvent::Pairs { from, reply_to } => {
                 let index = self.node.status().applied;
                 let pairs = Box::new(self.node.pairs(&from));
                 // The client may have disconnected.
                 return drop(reply_to.send(StoreScan { index, pairs }));
             }
-            Event::ForwardedAdmin { from, id, admin } => {
+            DriverEvent::ForwardedAdmin { from, id, admin } => {
                 let id = self.requesters.register(Requester::Peer { from, id });
                 Input::Request { id, request: Request::Admin(admin) }
             }
-            Event::AdminReply { id, reply } => {
+            DriverEvent::AdminReply { id, reply } => {
                 return self.requesters.complete_forwarded(id, reply);
             }
-            Event::ForeignPeer { peer } => {
+            DriverEvent::ForeignPeer { peer } => {
                 self.foreign_peers.insert(peer);
                 return self.halt_if_in_wrong_cluster();
             }
-            Event::Expelled { by, why } => {
+            DriverEvent::Expelled { by, why } => {
                 self.expelled_by.insert(by);
                 return self.halt_if_expelled(why);
             }
-            Event::Digest { from, index, digest } => {
+            DriverEvent::Digest { from, index, digest } => {
                 return self.digests.record_peer(from, index, digest);
             }
-            Event::Saved { token, failure } => Input::Completed { token, failure },
-            Event::Resign { reply_to } => return self.resign(reply_to),
-            Event::Stop => Input::Stop,
+            DriverEvent::Saved { token, failure } => Input::Completed { token, failure },
+            DriverEvent::Resign { reply_to } => return self.resign(reply_to),
+            DriverEvent::Stop => Input::Stop,
         };
         self.deliver(input);
     }
@@ -288,7 +290,7 @@ impl Driver {
                 Effect::RaftEvent(note) => self.observe(note),
                 Effect::Send { to, message, report } => {
                     if self.ensure_marked_active()
-                        && !self.shared.send(to, Frame::Message { message, report })
+                        && !self.shared.send(to, PeerFrame::Message { message, report })
                         && let Some(token) = report
                     {
                         self.inputs.push_back(Input::Delivery { to, token, delivered: false });
@@ -383,7 +385,7 @@ impl Driver {
                 }
             }
             Some(Requester::Peer { from, id }) => {
-                self.shared.send(from, Frame::AdminReply { id, reply });
+                self.shared.send(from, PeerFrame::AdminReply { id, reply });
             }
             Some(Requester::Address(id)) => self.on_address_lookup(id, reply),
             Some(Requester::Disk(id)) => self.on_disk_lookup(id, reply),
@@ -403,7 +405,7 @@ impl Driver {
         refused: Reply,
     ) {
         let id = self.requesters.forward(reply_to);
-        if !self.shared.send(leader, Frame::Admin { id, admin }) {
+        if !self.shared.send(leader, PeerFrame::Admin { id, admin }) {
             self.requesters.complete_forwarded(id, refused);
         }
     }
@@ -557,7 +559,7 @@ impl Driver {
         let connected = self.members().iter().filter(|&id| self.shared.is_up(id)).collect();
         if let Some(to) = self.node.successor(connected) {
             slog::info!(self.shared.log, "transferring leadership to node {to}");
-            self.handle_event(Event::Request {
+            self.handle_event(DriverEvent::Request {
                 request: Request::Admin(AdminRequest::Transfer { to }),
                 reply_to,
             });

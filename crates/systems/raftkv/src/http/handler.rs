@@ -28,7 +28,7 @@ use crate::args::Compat;
 use crate::http::response::HttpResponse;
 use crate::http::response::KeyListing;
 use crate::http::route::{HttpError, Route};
-use crate::shared::{Event, Shared, StateComparison};
+use crate::shared::{DriverEvent, Shared, StateComparison};
 use crate::url::Url;
 
 /// The maximum size of a request body, which equals the node's limit for values.
@@ -184,7 +184,7 @@ async fn list(shared: &Shared, prefix: Bytes) -> HttpResponse {
         Err(response) => return *response,
     }
     let (reply_to, receiver) = oneshot::channel();
-    let is_taken = shared.post(Event::Pairs { from: prefix.clone(), reply_to });
+    let is_taken = shared.post(DriverEvent::Pairs { from: prefix.clone(), reply_to });
     match receiver.await {
         Ok(copy) if is_taken => response::lines(KeyListing::new(copy, prefix)),
         _ => response::unavailable(shared, "the node is overloaded or has stopped"),
@@ -196,7 +196,7 @@ async fn list(shared: &Shared, prefix: Bytes) -> HttpResponse {
 async fn submit(shared: &Shared, request: Request) -> Result<Reply, Box<HttpResponse>> {
     let is_read = matches!(&request, Request::Op { op, .. } if op.is_read());
     let (sender, receiver) = oneshot::channel();
-    if !shared.post(Event::Request { request, reply_to: sender }) {
+    if !shared.post(DriverEvent::Request { request, reply_to: sender }) {
         return Err(Box::new(response::unavailable(
             shared,
             "the node is overloaded or has stopped",

@@ -75,7 +75,7 @@ impl HttpError {
 /// Returns a 4xx error if the path, method, key or query string is invalid.
 pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
     let path = uri.path();
-    let mut query = Query::parse(uri.query().unwrap_or_default())?;
+    let mut query = QueryParams::parse(uri.query().unwrap_or_default())?;
     let route = match path {
         "/metrics" => only(method, &Method::GET, Route::Metrics)?,
         "/health" => only(method, &Method::GET, Route::Health)?,
@@ -123,7 +123,7 @@ fn not_allowed(allowed: &[&Method]) -> HttpError {
 }
 
 /// Parses the short paths of the raftexample API.
-fn short(method: &Method, rest: &str, query: &mut Query) -> Result<Route, HttpError> {
+fn short(method: &Method, rest: &str, query: &mut QueryParams) -> Result<Route, HttpError> {
     match *method {
         Method::GET | Method::PUT => pair(method, rest, query),
         Method::POST | Method::DELETE => member(method, rest, query),
@@ -131,7 +131,7 @@ fn short(method: &Method, rest: &str, query: &mut Query) -> Result<Route, HttpEr
     }
 }
 
-fn member(method: &Method, id: &str, query: &mut Query) -> Result<Route, HttpError> {
+fn member(method: &Method, id: &str, query: &mut QueryParams) -> Result<Route, HttpError> {
     let id = node(id.as_bytes())?;
     match *method {
         Method::POST => {
@@ -143,7 +143,7 @@ fn member(method: &Method, id: &str, query: &mut Query) -> Result<Route, HttpErr
     }
 }
 
-fn pair(method: &Method, key: &str, query: &mut Query) -> Result<Route, HttpError> {
+fn pair(method: &Method, key: &str, query: &mut QueryParams) -> Result<Route, HttpError> {
     let key = checked(decode(key)?)?;
     let mut kinds =
         OpKind::ALL.into_iter().filter(|kind| kind.http_method() == Some(method.as_str()));
@@ -207,16 +207,16 @@ fn decode(text: &str) -> Result<Bytes, HttpError> {
 }
 
 /// The query parameters that have not been consumed yet.
-struct Query(Vec<(Bytes, Bytes)>);
+struct QueryParams(Vec<(Bytes, Bytes)>);
 
-impl Query {
-    fn parse(text: &str) -> Result<Query, HttpError> {
+impl QueryParams {
+    fn parse(text: &str) -> Result<QueryParams, HttpError> {
         let parts = text.split('&').filter(|part| !part.is_empty());
         let pair = |part: &str| {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
             Ok((decode(name)?, decode(value)?))
         };
-        parts.map(pair).collect::<Result<_, _>>().map(Query)
+        parts.map(pair).collect::<Result<_, _>>().map(QueryParams)
     }
 
     fn take(&mut self, name: &str) -> Option<Bytes> {

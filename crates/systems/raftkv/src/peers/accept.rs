@@ -11,10 +11,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
-use super::wire::{self, ConnectionError, Frame};
+use super::wire::{self, ConnectionError, PeerFrame};
 use super::{Connection, Stream, Tls};
 use crate::metrics::DropReason;
-use crate::shared::{Event, Shared};
+use crate::shared::{DriverEvent, Shared};
 
 /// The maximum number of incoming peer connections, including unauthenticated ones.
 const CONNECTIONS_MAX: usize = 256;
@@ -108,32 +108,32 @@ async fn receive(
         };
         shared.metrics.frames_received.add(1);
         shared.metrics.bytes_received.add(content.len() as u64 + 9);
-        let Some(frame) = Frame::decode(kind, &content) else {
+        let Some(frame) = PeerFrame::decode(kind, &content) else {
             return Err(ConnectionError::Bad(DropReason::Malformed));
         };
         match frame {
-            Frame::Message { message, report } => {
+            PeerFrame::Message { message, report } => {
                 if message.from != peer || message.to != shared.settings.id {
                     return Err(ConnectionError::Bad(DropReason::Forged));
                 }
                 let taken = shared.post_message(peer, message);
                 if let Some(token) = report.filter(|_| taken) {
-                    Frame::Ack { token }.encode(&mut out);
+                    PeerFrame::Ack { token }.encode(&mut out);
                 }
             }
-            Frame::Admin { id, admin } => {
-                shared.post(Event::ForwardedAdmin { from: peer, id, admin });
+            PeerFrame::Admin { id, admin } => {
+                shared.post(DriverEvent::ForwardedAdmin { from: peer, id, admin });
             }
-            Frame::AdminReply { id, reply } => {
-                shared.post(Event::AdminReply { id, reply });
+            PeerFrame::AdminReply { id, reply } => {
+                shared.post(DriverEvent::AdminReply { id, reply });
             }
-            Frame::Digest { index, digest } => {
-                shared.post(Event::Digest { from: peer, index, digest });
+            PeerFrame::Digest { index, digest } => {
+                shared.post(DriverEvent::Digest { from: peer, index, digest });
             }
-            Frame::Ping => {
-                Frame::Pong.encode(&mut out);
+            PeerFrame::Ping => {
+                PeerFrame::Pong.encode(&mut out);
             }
-            Frame::Pong | Frame::Ack { .. } => {
+            PeerFrame::Pong | PeerFrame::Ack { .. } => {
                 return Err(ConnectionError::Bad(DropReason::Malformed));
             }
         }

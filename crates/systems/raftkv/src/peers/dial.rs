@@ -16,10 +16,10 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
-use super::wire::{self, ConnectionError, Frame};
+use super::wire::{self, ConnectionError, PeerFrame};
 use super::{Connection, Stream, Tls};
 use crate::metrics::DropReason;
-use crate::shared::{Event, Outbox, QUEUE_BYTES, QueuedFrame, Shared};
+use crate::shared::{DriverEvent, Outbox, QUEUE_BYTES, QueuedFrame, Shared};
 use crate::url::Url;
 
 /// Timeout for connecting and completing the handshake.
@@ -73,11 +73,11 @@ pub(super) async fn run(link: Link, mut frames: mpsc::Receiver<QueuedFrame>) {
                 None
             }
             Ok(Err(HandshakeError::Expelled(why))) => {
-                link.shared.post(Event::Expelled { by: link.peer, why });
+                link.shared.post(DriverEvent::Expelled { by: link.peer, why });
                 Some(HandshakeError::Expelled(why).to_string())
             }
             Ok(Err(HandshakeError::Foreign(reason))) => {
-                link.shared.post(Event::ForeignPeer { peer: link.peer });
+                link.shared.post(DriverEvent::ForeignPeer { peer: link.peer });
                 Some(reason)
             }
             Ok(Err(failure)) => Some(failure.to_string()),
@@ -112,7 +112,7 @@ impl Link {
         if up {
             self.shared.metrics.peers_connected.add(1);
         }
-        self.shared.post(Event::Link { peer: self.peer, up });
+        self.shared.post(DriverEvent::Link { peer: self.peer, up });
     }
 
     /// Sends queued frames until the connection fails. Returns `Ok` if the queue was closed.
@@ -135,17 +135,17 @@ impl Link {
                 }
                 answer = reader.next() => {
                     let (kind, content) = answer?;
-                    match Frame::decode(kind, &content) {
-                        Some(Frame::Pong) => {}
-                        Some(Frame::Ack { token }) => {
+                    match PeerFrame::decode(kind, &content) {
+                        Some(PeerFrame::Pong) => {}
+                        Some(PeerFrame::Ack { token }) => {
                             let to = self.peer;
-                            self.shared.post(Event::Delivery { to, token, delivered: true });
+                            self.shared.post(DriverEvent::Delivery { to, token, delivered: true });
                         }
                         _ => return Err(ConnectionError::Bad(DropReason::Malformed)),
                     }
                 }
                 _ = pings.tick() => {
-                    Frame::Ping.encode(&mut out);
+                    PeerFrame::Ping.encode(&mut out);
                 }
             }
             if !out.is_empty() {
@@ -165,7 +165,7 @@ impl Link {
         }
     }
 
-    fn encode(&self, frame: &Frame, out: &mut Vec<u8>) {
+    fn encode(&self, frame: &PeerFrame, out: &mut Vec<u8>) {
         if frame.encode(out) {
             self.shared.metrics.frames_sent.add(1);
         } else {
@@ -194,9 +194,9 @@ impl Link {
         }
     }
 
-    fn report_lost(&self, frame: &Frame) {
-        if let Frame::Message { report: Some(token), .. } = *frame {
-            self.shared.post(Event::Delivery { to: self.peer, token, delivered: false });
+    fn report_lost(&self, frame: &PeerFrame) {
+        if let PeerFrame::Message { report: Some(token), .. } = *frame {
+            self.shared.post(DriverEvent::Delivery { to: self.peer, token, delivered: false });
         }
     }
 }

@@ -19,7 +19,7 @@
 //! other has the token. Without `--token-file`, both sides use an empty token.
 //!
 //! A `REFUSAL` is not authenticated, so the dialer only logs it. Any decision that can make the
-//! dialer halt is an [`Admission`] in an authenticated `RESPONSE`.
+//! dialer halt is an [`HandshakeDecision`] in an authenticated `RESPONSE`.
 //!
 //! Later frames are not authenticated, so use TLS if an attacker can tamper with the traffic.
 
@@ -74,7 +74,7 @@ impl From<std::io::Error> for HandshakeError {
 
 /// The acceptor's decision about a dialer that has the token and the right cluster name.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-enum Admission {
+enum HandshakeDecision {
     Accepted,
     Expelled(Expulsion),
     /// The two nodes have different cluster ids.
@@ -144,9 +144,9 @@ pub(super) async fn dial(
     if !proofs.verify(b"accept", content, proof) {
         return Err(HandshakeError::Rejected("the peer's token is wrong or missing".into()));
     }
-    let response: Response = serde_json::from_slice(content).map_err(|_| malformed())?;
+    let response: HelloResponse = serde_json::from_slice(content).map_err(|_| malformed())?;
     match response.admission {
-        Admission::Foreign => {
+        HandshakeDecision::Foreign => {
             Err(HandshakeError::Foreign(foreign(shared, to, response.cluster_id)))
         }
         // A peer on an unexpected disk has no authority to expel this node. Otherwise one stale data
@@ -154,13 +154,13 @@ pub(super) async fn dial(
         _ if shared.book(|book| book.has_lost_disk(to, response.disk)) => {
             Err(HandshakeError::Rejected(lost_disk(to)))
         }
-        Admission::Expelled(why) => Err(HandshakeError::Expelled(why)),
-        Admission::NotJoined => Err(HandshakeError::Refused(
+        HandshakeDecision::Expelled(why) => Err(HandshakeError::Expelled(why)),
+        HandshakeDecision::NotJoined => Err(HandshakeError::Refused(
             "this node has not joined yet; add it with `raftkv conf add`, and the members will \
              connect to it"
                 .into(),
         )),
-        Admission::Accepted => {
+        HandshakeDecision::Accepted => {
             reader.trust();
             shared.update_book(|book| book.record_client_url(to, response.client));
             Ok((reader, writer))
@@ -170,8 +170,8 @@ pub(super) async fn dial(
 
 /// The acceptor's authenticated response to a [`Hello`].
 #[derive(Serialize, Deserialize)]
-struct Response {
-    admission: Admission,
+struct HelloResponse {
+    admission: HandshakeDecision,
     disk: u64,
     cluster_id: Option<ClusterId>,
     client: String,
@@ -197,38 +197,40 @@ pub(super) async fn accept(
     };
     let admission = admit(shared, &hello);
     let (cluster_id, client) = (shared.cluster_id.get().copied(), settings.client_url.clone());
-    let response = Response { admission, disk: shared.disk, cluster_id, client };
+    let response = HelloResponse { admission, disk: shared.disk, cluster_id, client };
     send(&mut writer, wire::RESPONSE, &proofs.sign(b"accept", &response)).await?;
     let from = hello.from;
     Err(HandshakeError::Rejected(match admission {
-        Admission::Accepted => {
+        HandshakeDecision::Accepted => {
             reader.trust();
             shared.update_book(|book| book.record_hello(from, &url, &hello.client));
             return Ok(((from, hello.disk), (reader, writer)));
         }
-        Admission::Expelled(Expulsion::Removed) => {
+        HandshakeDecision::Expelled(Expulsion::Removed) => {
             format!("node {from} was removed from the cluster")
         }
-        Admission::Expelled(Expulsion::LostDisk) => lost_disk(from),
-        Admission::Foreign => foreign(shared, from, hello.cluster_id),
-        Admission::NotJoined => format!("node {from} has not joined the cluster yet"),
+        HandshakeDecision::Expelled(Expulsion::LostDisk) => lost_disk(from),
+        HandshakeDecision::Foreign => foreign(shared, from, hello.cluster_id),
+        HandshakeDecision::NotJoined => format!("node {from} has not joined the cluster yet"),
     }))
 }
 
 /// Decides whether to accept an authenticated dialer. A joining acceptor adopts its cluster id.
-fn admit(shared: &Shared, hello: &Hello) -> Admission {
+fn admit(shared: &Shared, hello: &Hello) -> HandshakeDecision {
     // Node ids mean nothing across clusters, so only a possible former member can be expelled. A
     // wiped member has either no cluster id or the one that it derived from the flags again.
     let may_be_former_member = hello.cluster_id.is_none_or(|theirs| {
         shared.cluster_id.get() == Some(&theirs) || theirs == shared.settings.bootstrap_id()
     });
     if may_be_former_member && let Some(why) = shared.expulsion(hello.from, hello.disk) {
-        return Admission::Expelled(why);
+        return HandshakeDecision::Expelled(why);
     }
     match hello.cluster_id {
-        None => Admission::NotJoined,
-        Some(theirs) if *shared.cluster_id.get_or_init(|| theirs) == theirs => Admission::Accepted,
-        Some(_) => Admission::Foreign,
+        None => HandshakeDecision::NotJoined,
+        Some(theirs) if *shared.cluster_id.get_or_init(|| theirs) == theirs => {
+            HandshakeDecision::Accepted
+        }
+        Some(_) => HandshakeDecision::Foreign,
     }
 }
 

@@ -24,7 +24,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::args::ServeArgs;
 use crate::credentials;
 
-pub(crate) use wire::Frame;
+pub(crate) use wire::PeerFrame;
 
 /// A bidirectional byte stream, with or without TLS.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send {}

@@ -68,8 +68,8 @@ const WRITE_BYTES: usize = 128 << 10;
 
 /// A frame exchanged after the handshake.
 #[derive(Debug)]
-pub(crate) enum Frame {
-    /// A Raft message. If `report` holds a token, the receiver responds with [`Frame::Ack`].
+pub(crate) enum PeerFrame {
+    /// A Raft message. If `report` holds a token, the receiver responds with [`PeerFrame::Ack`].
     Message { message: Message, report: Option<u64> },
     /// An administrative request, forwarded to the leader.
     Admin { id: u64, admin: AdminRequest },
@@ -79,49 +79,49 @@ pub(crate) enum Frame {
     Digest { index: u64, digest: u64 },
     /// A liveness probe.
     Ping,
-    /// The response to [`Frame::Ping`], sent back on the same connection.
+    /// The response to [`PeerFrame::Ping`], sent back on the same connection.
     Pong,
     /// Confirms, on the same connection, that a message reached the receiver's mailbox.
     Ack { token: u64 },
 }
 
-impl Frame {
+impl PeerFrame {
     /// Appends the encoded frame to `out`. Returns false, leaving `out` unchanged, if the frame is
     /// too large.
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         let kind = match self {
-            Frame::Message { report: None, .. } => MESSAGE,
-            Frame::Message { report: Some(_), .. } => REPORTED,
-            Frame::Admin { .. } => ADMIN,
-            Frame::AdminReply { .. } => ADMIN_REPLY,
-            Frame::Ping => PING,
-            Frame::Pong => PONG,
-            Frame::Ack { .. } => ACK,
-            Frame::Digest { .. } => DIGEST,
+            PeerFrame::Message { report: None, .. } => MESSAGE,
+            PeerFrame::Message { report: Some(_), .. } => REPORTED,
+            PeerFrame::Admin { .. } => ADMIN,
+            PeerFrame::AdminReply { .. } => ADMIN_REPLY,
+            PeerFrame::Ping => PING,
+            PeerFrame::Pong => PONG,
+            PeerFrame::Ack { .. } => ACK,
+            PeerFrame::Digest { .. } => DIGEST,
         };
         begin(out, kind);
         match self {
-            Frame::Message { message, report } => {
+            PeerFrame::Message { message, report } => {
                 if let Some(token) = report {
                     out.extend_from_slice(&token.to_le_bytes());
                 }
                 RaftNode::encode(message, out);
             }
-            Frame::Admin { id, admin } => {
+            PeerFrame::Admin { id, admin } => {
                 out.extend_from_slice(&id.to_le_bytes());
                 admin::encode(admin, out);
             }
-            Frame::AdminReply { id, reply } => {
+            PeerFrame::AdminReply { id, reply } => {
                 out.extend_from_slice(&id.to_le_bytes());
                 admin::encode_reply(reply, out);
             }
-            Frame::Ack { token } => out.extend_from_slice(&token.to_le_bytes()),
-            Frame::Digest { index, digest } => {
+            PeerFrame::Ack { token } => out.extend_from_slice(&token.to_le_bytes()),
+            PeerFrame::Digest { index, digest } => {
                 out.extend_from_slice(&index.to_le_bytes());
                 out.extend_from_slice(&digest.to_le_bytes());
             }
-            Frame::Ping | Frame::Pong => {}
+            PeerFrame::Ping | PeerFrame::Pong => {}
         }
         if out.len() - start - HEAD_BYTES > FRAME_BYTES_MAX {
             out.truncate(start);
@@ -132,22 +132,24 @@ impl Frame {
     }
 
     /// Decodes a frame from its kind and payload, or returns `None` if it is malformed.
-    pub(super) fn decode(kind: u8, mut content: &[u8]) -> Option<Frame> {
+    pub(super) fn decode(kind: u8, mut content: &[u8]) -> Option<PeerFrame> {
         let mut number = || content.try_get_u64_le().ok();
         let frame = match kind {
-            MESSAGE => Frame::Message { message: RaftNode::decode(content).ok()?, report: None },
+            MESSAGE => {
+                PeerFrame::Message { message: RaftNode::decode(content).ok()?, report: None }
+            }
             REPORTED => {
                 let report = Some(number()?);
-                Frame::Message { message: RaftNode::decode(content).ok()?, report }
+                PeerFrame::Message { message: RaftNode::decode(content).ok()?, report }
             }
-            ADMIN => Frame::Admin { id: number()?, admin: admin::decode(content)? },
+            ADMIN => PeerFrame::Admin { id: number()?, admin: admin::decode(content)? },
             ADMIN_REPLY => {
-                Frame::AdminReply { id: number()?, reply: admin::decode_reply(content)? }
+                PeerFrame::AdminReply { id: number()?, reply: admin::decode_reply(content)? }
             }
-            PING => Frame::Ping,
-            PONG => Frame::Pong,
-            ACK => Frame::Ack { token: number()? },
-            DIGEST => Frame::Digest { index: number()?, digest: number()? },
+            PING => PeerFrame::Ping,
+            PONG => PeerFrame::Pong,
+            ACK => PeerFrame::Ack { token: number()? },
+            DIGEST => PeerFrame::Digest { index: number()?, digest: number()? },
             _ => return None,
         };
         Some(frame)
@@ -277,15 +279,15 @@ fn timed_out() -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::wire::Frame;
+    use crate::peers::wire::PeerFrame;
     use squall_system::AdminRequest;
 
     #[test]
     fn decoding_garbage_does_not_panic() {
         for kind in 0..=255 {
             for len in 0..40 {
-                let _ = Frame::decode(kind, &vec![0xff; len]);
-                let _ = Frame::decode(kind, &vec![0x08; len]);
+                let _ = PeerFrame::decode(kind, &vec![0xff; len]);
+                let _ = PeerFrame::decode(kind, &vec![0x08; len]);
             }
         }
     }
@@ -306,15 +308,15 @@ mod tests {
     fn frames_round_trip() {
         let admin = AdminRequest::Transfer { to: 3 };
         let mut bytes = Vec::new();
-        assert!(Frame::Admin { id: 7, admin: admin.clone() }.encode(&mut bytes));
-        assert!(Frame::Ack { token: 9 }.encode(&mut bytes));
+        assert!(PeerFrame::Admin { id: 7, admin: admin.clone() }.encode(&mut bytes));
+        assert!(PeerFrame::Ack { token: 9 }.encode(&mut bytes));
         let mut reader = FrameReader::new(&bytes[..]);
         run(async {
             let (kind, content) = reader.next().await.unwrap();
-            let frame = Frame::decode(kind, &content).unwrap();
-            assert!(matches!(frame, Frame::Admin { id: 7, admin: read } if read == admin));
+            let frame = PeerFrame::decode(kind, &content).unwrap();
+            assert!(matches!(frame, PeerFrame::Admin { id: 7, admin: read } if read == admin));
             let (kind, content) = reader.next().await.unwrap();
-            assert!(matches!(Frame::decode(kind, &content), Some(Frame::Ack { token: 9 })));
+            assert!(matches!(PeerFrame::decode(kind, &content), Some(PeerFrame::Ack { token: 9 })));
             assert!(matches!(reader.next().await, Err(ConnectionError::Closed(_))));
         });
     }
@@ -322,7 +324,7 @@ mod tests {
     #[test]
     fn every_bit_flip_is_detected() {
         let mut bytes = Vec::new();
-        Frame::Ack { token: 9 }.encode(&mut bytes);
+        PeerFrame::Ack { token: 9 }.encode(&mut bytes);
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);

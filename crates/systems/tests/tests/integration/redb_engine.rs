@@ -7,7 +7,7 @@ use redb::{
     BackendError, Database, Durability, ReadableDatabase, ReadableTable, StorageBackend,
     TableDefinition,
 };
-use squall_kit::fs::{Disk, File, FileExt, OpenOptions};
+use squall_kit::fs::{File, FileExt, MountedDisk, OpenOptions};
 use squall_scenario::DiskFaultKind;
 use squall_system::{DiskHandle, Halt, Key, Value};
 
@@ -45,7 +45,7 @@ impl StorageBackend for Backend {
 
 /// A key-value store backed by redb.
 struct Redb {
-    disk: Disk,
+    disk: MountedDisk,
     database: Database,
 }
 
@@ -58,7 +58,7 @@ fn broken(error: impl Into<redb::Error>) -> Halt {
 
 impl Engine for Redb {
     fn open(disk: DiskHandle, has_lived: bool) -> Result<Self, Halt> {
-        let disk = Disk::new(disk);
+        let disk = MountedDisk::new(disk);
         let database = disk.enter(|| {
             let open = || -> io::Result<(File, bool)> {
                 let file = OpenOptions::new()

@@ -6,7 +6,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use squall_kit::fs::{self, Disk, File};
+use squall_kit::fs::{self, File, MountedDisk};
 use squall_scenario::DiskFaultKind;
 use squall_system::{DiskHandle, Halt, Key, Value};
 use walogs::{Wal, WalConfig, WalError};
@@ -21,7 +21,7 @@ const LOG: &str = "data/log";
 /// A key-value store on top of walogs. With `SYNCS`, it syncs the log's files after opening them,
 /// which walogs itself doesn't do.
 struct Logged<const SYNCS: bool> {
-    disk: Disk,
+    disk: MountedDisk,
     log: Wal,
     store: BTreeMap<Key, Value>,
 }
@@ -35,7 +35,7 @@ fn broken(error: WalError) -> Halt {
 
 impl<const SYNCS: bool> Engine for Logged<SYNCS> {
     fn open(disk: DiskHandle, has_lived: bool) -> Result<Self, Halt> {
-        let disk = Disk::new(disk);
+        let disk = MountedDisk::new(disk);
         let (log, store) = disk.enter(|| {
             if has_lived && !fs::exists(LOG).map_err(disk_failed)? {
                 return Err(corrupt("the log is gone"));
