@@ -52,6 +52,11 @@ impl HistoryBuilder {
         }
     }
 
+    /// Returns the request of operation `id`, if that operation is open.
+    pub(crate) fn open_request(&self, id: OpId) -> Option<&Op> {
+        self.open.get(&id).map(|&pos| &self.operations[pos].op)
+    }
+
     /// Returns the operations on `key`, in invocation order. Open operations have an unknown
     /// outcome.
     pub fn on_key<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Operation> {

@@ -322,6 +322,11 @@ impl<'a> JsonFields<'a> {
         self.parsed(key, "16 hex digits", |text| parse_hex(text, 16))
     }
 
+    /// Reads bytes or `null`, in the encoding of [`FieldSink::optional_bytes`].
+    pub fn optional_bytes(self, key: &str) -> Result<Option<Bytes>, String> {
+        if self.require(key)?.is_null() { Ok(None) } else { Ok(Some(self.bytes(key)?.into())) }
+    }
+
     /// Reads bytes in the encoding of [`FieldSink::bytes`].
     pub fn bytes(self, key: &str) -> Result<Vec<u8>, String> {
         let value = self.require(key)?;

@@ -35,10 +35,7 @@ pub fn parse_op(line: JsonFields<'_>) -> Result<Option<Op>, String> {
     let kind = OpKind::named(line.text("f")?);
     let key = line.bytes("key")?.into();
     let Some(kind) = kind else { return Ok(None) };
-    let expect = match kind.takes_expected() && *line.require("expect")? != Value::Null {
-        true => Some(line.bytes("expect")?.into()),
-        false => None,
-    };
+    let expect = if kind.takes_expected() { line.optional_bytes("expect")? } else { None };
     let value = if kind.takes_value() { line.bytes("in")?.into() } else { Bytes::new() };
     Ok(Some(kind.op(key, expect, value)))
 }
@@ -68,9 +65,8 @@ pub fn parse_outcome(name: &str, line: JsonFields<'_>) -> Result<Outcome, String
     }
     let output = match line.get("out") {
         None => Output::Done,
-        Some(Value::Null) => Output::Value(None),
         Some(Value::Bool(swapped)) => Output::Swapped(*swapped),
-        Some(_) => Output::Value(Some(line.bytes("out")?.into())),
+        Some(_) => Output::Value(line.optional_bytes("out")?),
     };
     let path = line.parsed("serve", "the name of a read path", ReadPath::named)?;
     Ok(Outcome::Ok { output, path, index: line.number_or_zero("index")? })

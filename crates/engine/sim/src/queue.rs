@@ -130,14 +130,6 @@ impl<T> EventQueue<T> {
         self.now
     }
 
-    /// Returns the time of the earliest pending event.
-    #[inline]
-    #[must_use]
-    pub fn peek_time(&self) -> Option<Nanos> {
-        let far = self.heap.peek().map(|Reverse(key)| *key);
-        self.wheel.first(self.now).into_iter().chain(far).min().map(Key::at)
-    }
-
     /// Asserts that the pending events and the free slots add up to the size of the slab.
     #[inline]
     fn assert_slots(&self) {

@@ -83,8 +83,6 @@ pub enum StreamKey {
     Swarm(u64),
     /// The target of one fault, identified by the fault's number.
     Target(u64),
-    /// One component of the workload.
-    Workload(u64),
     /// The choice of whether the linearizability check may use the log-order shortcut.
     LogOrder,
     /// Any other purpose.
@@ -124,7 +122,6 @@ impl StreamKey {
             StreamKey::Client(client) => [5, client, 0],
             StreamKey::Nemesis(number) => [6, number, 0],
             StreamKey::Target(number) => [7, number, 0],
-            StreamKey::Workload(number) => [8, number, 0],
             StreamKey::Other(number) => [9, number, 0],
             StreamKey::LogOrder => [40, 0, 0],
             StreamKey::Corruption { from, to } => [20, from, to],

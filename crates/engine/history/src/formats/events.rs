@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use squall_system::{Op, Output, ReadPath};
 
 use super::HistoryFileError;
-use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
+use crate::{History, HistoryBuilder, OpId, Outcome, UNTIMED};
 
 /// The meaning of an event, corresponding to Jepsen's `:type`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,11 +23,9 @@ pub(super) enum EventKind {
 /// Builds a history from events, matching completions to invocations by process.
 #[derive(Debug, Default)]
 pub(super) struct Events {
-    operations: Vec<Operation>,
-    /// The number of operations that each process has invoked.
-    numbers: BTreeMap<u64, u64>,
-    /// Each process's open operation, as its index in `operations` and its line number.
-    open: BTreeMap<u64, (usize, u64)>,
+    builder: HistoryBuilder,
+    /// Each process's most recent operation, and the line on which it was invoked.
+    latest: BTreeMap<u64, (OpId, u64)>,
     seq: u64,
     timed: bool,
 }
@@ -45,66 +43,39 @@ impl Events {
         self.seq += 1;
         self.timed |= at.is_some();
         let at = at.unwrap_or(seq | UNTIMED);
-        let kind = match kind {
-            EventKind::Invoke(op) => return self.invoke(line, process, at, op, seq),
-            other => other,
-        };
-        let Some((pos, _)) = self.open.remove(&process) else {
-            return Err(HistoryFileError::new(
-                line,
-                format!("process {process} completes an operation that it did not invoke"),
-            ));
-        };
-        let operation = &mut self.operations[pos];
-        operation.returned_at = at;
-        operation.outcome = match kind {
+        let is_open = self.open(process).is_some();
+        let (id, since) =
+            self.latest.entry(process).or_insert((OpId { client: process, number: 0 }, 0));
+        let error =
+            |message| Err(HistoryFileError::new(line, format!("process {process} {message}")));
+        let outcome = match kind {
+            EventKind::Invoke(_) if is_open => {
+                return error(format!(
+                    "invokes an operation while the one from line {since} is still open"
+                ));
+            }
+            EventKind::Invoke(op) => {
+                id.number += 1;
+                *since = line;
+                self.builder.invoke(*id, &op, seq, at);
+                return Ok(());
+            }
+            _ if !is_open => return error("completes an operation that it did not invoke".into()),
             EventKind::Ok(output) => Outcome::Ok { output, path: ReadPath::Log, index: 0 },
             EventKind::Fail => Outcome::Failed("fail".into()),
-            _ => return Ok(()),
+            EventKind::Info => Outcome::Unknown("info".into()),
         };
-        operation.returned_seq = seq;
-        Ok(())
-    }
-
-    fn invoke(
-        &mut self,
-        line: u64,
-        process: u64,
-        at: u64,
-        op: Op,
-        seq: u64,
-    ) -> Result<(), HistoryFileError> {
-        let number = self.numbers.entry(process).or_default();
-        *number += 1;
-        let open = (self.operations.len(), line);
-        if let Some((_, since)) = self.open.insert(process, open) {
-            return Err(HistoryFileError::new(
-                line,
-                format!(
-                    "process {process} invokes an operation while the one from line {since} is \
-                     still open"
-                ),
-            ));
-        }
-        self.operations.push(Operation {
-            id: OpId { client: process, number: *number },
-            op,
-            invoked_seq: seq,
-            invoked_at: at,
-            returned_seq: u64::MAX,
-            returned_at: u64::MAX,
-            outcome: Outcome::Unknown("info".into()),
-        });
+        self.builder.end(*id, &outcome, seq, at);
         Ok(())
     }
 
     /// Returns the open operation of `process`, if it has one.
     pub(super) fn open(&self, process: u64) -> Option<&Op> {
-        self.open.get(&process).map(|(pos, _)| &self.operations[*pos].op)
+        self.builder.open_request(self.latest.get(&process)?.0)
     }
 
     /// Returns the history, and whether any event had a timestamp.
     pub(super) fn finish(self, initial: Option<squall_system::Value>) -> (History, bool) {
-        (History { initial, operations: self.operations }, self.timed)
+        (History { initial, ..self.builder.finish() }, self.timed)
     }
 }

@@ -11,8 +11,6 @@
 //! The header line is optional, as are the fields `t` (time in nanoseconds), `serve` and `index`.
 //! Other trace fields, such as `seq`, `node` and `err`, are ignored.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
@@ -20,9 +18,9 @@ use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 use super::{
     FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, unsupported,
 };
-use crate::json::{JsonFields, parse_bytes as json_bytes};
+use crate::json::JsonFields;
 use crate::line::{parse_id, parse_op};
-use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
+use crate::{History, HistoryBuilder, Outcome, UNTIMED};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
     let mut initial: Option<Value> = None;
@@ -44,11 +42,11 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
         }
         state.take(JsonFields(&fields)).map_err(error_at)?;
     }
-    if state.operations.is_empty() {
+    if state.builder.retained() == 0 {
         return Err(HistoryFileError::new(0, "the history contains no operations"));
     }
     let initial = hints.initial.clone().map(Bytes::from).or(initial);
-    let history = History { initial, operations: state.operations };
+    let history = History { initial, ..state.builder.finish() };
     let model = hints.model.unwrap_or_else(|| HistoryModel::infer(&history));
     Ok(ImportedHistory {
         history,
@@ -69,19 +67,12 @@ fn header(fields: JsonFields<'_>, line: u64) -> Result<Option<Value>, String> {
     if !version.starts_with("1.") {
         return Err(format!("unsupported history format version {version}; this build reads 1.x"));
     }
-    match fields.get("initial") {
-        None | Some(Json::Null) => Ok(None),
-        Some(value) => match json_bytes(value) {
-            Some(bytes) => Ok(Some(bytes.into())),
-            None => Err("field `initial` should be null, a string or {\"hex\":\"...\"}".to_owned()),
-        },
-    }
+    fields.get("initial").map_or(Ok(None), |_| fields.optional_bytes("initial"))
 }
 
 #[derive(Debug, Default)]
 struct LineParser {
-    operations: Vec<Operation>,
-    open: BTreeMap<OpId, usize>,
+    builder: HistoryBuilder,
     seq: u64,
     timed: bool,
 }
@@ -102,80 +93,38 @@ impl LineParser {
         };
         self.timed |= line.get("t").is_some();
         let id = parse_id(line)?;
-        match name {
-            "invoke" => self.invoke(id, line, seq, at),
-            "ok" | "fail" | "info" => self.end(id, name, line, seq, at),
-            "attempt" | "request" => Ok(()),
-            _ => Err(format!("unknown event kind `{kind}`")),
-        }
-    }
-
-    fn invoke(&mut self, id: OpId, line: JsonFields<'_>, seq: u64, at: u64) -> Result<(), String> {
-        let op = parse_op(line)?
-            .ok_or_else(|| format!("field `f` should be one of {}", OpKind::NAMES.join(", ")))?;
-        if self.open.insert(id, self.operations.len()).is_some() {
-            return Err(format!("operation c{}.{} is already open", id.client, id.number));
-        }
-        self.operations.push(Operation {
-            id,
-            op,
-            invoked_seq: seq,
-            invoked_at: at,
-            returned_seq: u64::MAX,
-            returned_at: u64::MAX,
-            outcome: Outcome::Unknown("open".into()),
-        });
-        Ok(())
-    }
-
-    fn end(
-        &mut self,
-        id: OpId,
-        name: &str,
-        line: JsonFields<'_>,
-        seq: u64,
-        at: u64,
-    ) -> Result<(), String> {
-        let Some(pos) = self.open.remove(&id) else {
-            return Err(format!(
-                "operation c{}.{} completes but was not invoked",
-                id.client, id.number
-            ));
-        };
-        let operation = &mut self.operations[pos];
-        operation.returned_at = at;
-        operation.outcome = match name {
-            "ok" => Outcome::Ok {
-                output: output(&operation.op, line)?,
+        let outcome = match (name, self.builder.open_request(id)) {
+            ("attempt" | "request", _) => return Ok(()),
+            ("invoke", Some(_)) => return Err(format!("operation {id} is already open")),
+            ("invoke", None) => {
+                let unknown = || format!("field `f` should be one of {}", OpKind::NAMES.join(", "));
+                self.builder.invoke(id, &parse_op(line)?.ok_or_else(unknown)?, seq, at);
+                return Ok(());
+            }
+            ("ok" | "fail" | "info", None) => {
+                return Err(format!("operation {id} completes but was not invoked"));
+            }
+            ("ok", Some(op)) => Outcome::Ok {
+                output: output(op, line)?,
                 path: path(line)?,
                 index: line.number_or_zero("index")?,
             },
-            "fail" => Outcome::Failed("fail".into()),
-            _ => return Ok(()),
+            ("fail", _) => Outcome::Failed("fail".into()),
+            ("info", _) => Outcome::Unknown("open".into()),
+            _ => return Err(format!("unknown event kind `{kind}`")),
         };
-        operation.returned_seq = seq;
+        self.builder.end(id, &outcome, seq, at);
         Ok(())
     }
 }
 
 fn output(op: &Op, line: JsonFields<'_>) -> Result<Output, String> {
-    let name = op.name();
-    match (op.output_kind(), line.get("out")) {
-        (OutputKind::Value, Some(Json::Null)) => Ok(Output::Value(None)),
-        (OutputKind::Value, Some(value)) => match json_bytes(value) {
-            Some(bytes) => Ok(Output::Value(Some(bytes.into()))),
-            None => Err(format!(
-                "field `out` of `{name}` should be null, a string or {{\"hex\":\"...\"}}"
-            )),
-        },
-        (OutputKind::Value, None) => {
-            Err(format!("field `out` is missing: expected the value that `{name}` returned"))
-        }
-        (OutputKind::Swapped, Some(Json::Bool(swapped))) => Ok(Output::Swapped(*swapped)),
-        (OutputKind::Swapped, _) => Err(format!("field `out` of `{name}` should be true or false")),
-        (OutputKind::Done, None) => Ok(Output::Done),
-        (OutputKind::Done, Some(_)) => {
-            Err(format!("unexpected field `out`: `{name}` returns no value"))
+    match op.output_kind() {
+        OutputKind::Value => line.optional_bytes("out").map(Output::Value),
+        OutputKind::Swapped => line.flag("out").map(Output::Swapped),
+        OutputKind::Done if line.get("out").is_none() => Ok(Output::Done),
+        OutputKind::Done => {
+            Err(format!("unexpected field `out`: `{}` returns no value", op.name()))
         }
     }
 }

@@ -20,7 +20,7 @@ use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 use super::{
     FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, unsupported,
 };
-use crate::json::{JsonFields, parse_bytes as json_bytes};
+use crate::json::JsonFields;
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
@@ -117,25 +117,15 @@ fn object<'a>(fields: JsonFields<'a>, name: &str) -> Result<JsonFields<'a>, Stri
     object.map(JsonFields).ok_or_else(|| format!("field `{name}` should be an object"))
 }
 
-fn text(fields: JsonFields<'_>, name: &str) -> Result<Option<Value>, String> {
-    match fields.require(name)? {
-        Json::Null => Ok(None),
-        value => match json_bytes(value) {
-            Some(bytes) => Ok(Some(bytes.into())),
-            None => Err(format!("field `{name}` should be null, a string or {{\"hex\":\"...\"}}")),
-        },
-    }
-}
-
 fn op(input: JsonFields<'_>) -> Result<Op, String> {
-    let key = text(input, "Key")?.ok_or("field `Key` is null")?;
+    let key = input.bytes("Key")?.into();
     let name = input.text("Op")?;
     let kind = OpKind::named(name).ok_or_else(|| {
         format!("`Op` should be one of {}, found `{name}`", OpKind::NAMES.join(", "))
     })?;
-    let expect = if kind.takes_expected() { text(input, "Expect")? } else { None };
+    let expect = if kind.takes_expected() { input.optional_bytes("Expect")? } else { None };
     let value = match kind.takes_value() {
-        true => text(input, "Value")?.ok_or("field `Value` is null")?,
+        true => input.bytes("Value")?.into(),
         false => Value::new(),
     };
     Ok(kind.op(key, expect, value))
@@ -143,7 +133,7 @@ fn op(input: JsonFields<'_>) -> Result<Op, String> {
 
 fn output(op: &Op, output: JsonFields<'_>) -> Result<Output, String> {
     Ok(match op.output_kind() {
-        OutputKind::Value => Output::Value(text(output, "Value")?),
+        OutputKind::Value => Output::Value(output.optional_bytes("Value")?),
         OutputKind::Swapped => Output::Swapped(output.flag("Swapped")?),
         OutputKind::Done => Output::Done,
     })

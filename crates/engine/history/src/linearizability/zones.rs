@@ -451,9 +451,11 @@ impl Zones {
         }
     }
 
+    /// Sorts by key and left end. Zones arrive almost in order, which the stable sort exploits.
     fn sort(&mut self) {
-        sort_nearly_sorted(&mut self.forward);
-        sort_nearly_sorted(&mut self.backward);
+        for zones in [&mut self.forward, &mut self.backward] {
+            zones.sort_by_key(|zone| (zone.key, zone.left));
+        }
     }
 
     fn check_overlaps(&self, decisions: &mut [KeyDecision]) {
@@ -477,49 +479,6 @@ impl Zones {
             }
         }
     }
-}
-
-/// Sorts zones by key and left end. Within a key they are usually almost sorted, so this uses
-/// insertion sort, and falls back to the standard sort after 16 moves per zone.
-fn sort_nearly_sorted(zones: &mut Vec<Zone>) {
-    let order = |zone: &Zone| (zone.key, zone.left);
-    if zones.iter().any(|zone| zone.key != 0) {
-        *zones = group_by_key(zones);
-    }
-    let mut moves_left = zones.len() * 16;
-    for pos in 1..zones.len() {
-        let zone = zones[pos];
-        let mut at = pos;
-        while at > 0 && order(&zones[at - 1]) > order(&zone) {
-            zones[at] = zones[at - 1];
-            at -= 1;
-        }
-        zones[at] = zone;
-        moves_left = moves_left.saturating_sub(pos - at);
-        if moves_left == 0 {
-            zones.sort_unstable_by_key(order);
-            return;
-        }
-    }
-}
-
-/// Groups zones by key with a stable counting sort.
-fn group_by_key(zones: &[Zone]) -> Vec<Zone> {
-    let keys = zones.iter().map(|zone| zone.key).max().map_or(0, |key| key as usize + 1);
-    let mut starts = vec![0usize; keys + 1];
-    for zone in zones {
-        starts[zone.key as usize + 1] += 1;
-    }
-    for key in 0..keys {
-        starts[key + 1] += starts[key];
-    }
-    let mut spread = zones.to_vec();
-    for zone in zones {
-        let pos = &mut starts[zone.key as usize];
-        spread[*pos] = *zone;
-        *pos += 1;
-    }
-    spread
 }
 
 /// Runs the zone test on all keys in one pass, without building models. Decisions are in order of
@@ -555,12 +514,7 @@ pub(super) fn of_key(
     operations: &[&Operation],
     horizon: u64,
 ) -> KeyDecision {
-    let mut builder = ClusterBuilder::new(operations.len(), horizon);
-    let key = builder.keys.add(KEYS, Some(b""));
-    for operation in operations {
-        builder.take(key, operation);
-    }
-    builder.decide(initial).pop().unwrap_or(KeyDecision::Yes)
+    ClusterBuilder::of_key(operations, horizon).decide(initial).pop().unwrap_or(KeyDecision::Yes)
 }
 
 /// Returns the operations of the conflicting blocks, if the zone test finds a violation.
@@ -569,18 +523,14 @@ pub(super) fn conflict<'a>(
     operations: &[&'a Operation],
     horizon: u64,
 ) -> Option<Vec<&'a Operation>> {
-    let mut builder = ClusterBuilder::new(operations.len(), horizon);
-    let key = builder.keys.add(KEYS, Some(b""));
-    for operation in operations {
-        builder.take(key, operation);
-    }
+    let mut builder = ClusterBuilder::of_key(operations, horizon);
     builder.set_initial(initial);
     let ClusterBuilder { values, mut clusters, .. } = builder;
     let mut decisions = clusters.decide();
     let KeyDecision::No(one, other) = decisions.pop()? else { return None };
     let block = |cluster: u32| clusters.list[cluster as usize].block;
     let chosen = |value: Option<&[u8]>| {
-        values.find(key + 1, value).is_some_and(|cluster| {
+        values.find(KEYS + 1, value).is_some_and(|cluster| {
             let is_chained = block(cluster) != NONE
                 && (block(cluster) == block(one) || block(cluster) == block(other));
             cluster == one || cluster == other || is_chained
@@ -617,6 +567,14 @@ impl<'a> ClusterBuilder<'a> {
             latest: Vec::new(),
             horizon,
         }
+    }
+
+    /// Builds the clusters of a single key, which gets number 0.
+    fn of_key(operations: &[&'a Operation], horizon: u64) -> Self {
+        let mut builder = ClusterBuilder::new(operations.len(), horizon);
+        let key = builder.keys.add(KEYS, Some(b""));
+        operations.iter().for_each(|operation| builder.take(key, operation));
+        builder
     }
 
     fn take(&mut self, key: u32, operation: &'a Operation) {

@@ -11,10 +11,7 @@ fn drive(steps: &[(u64, usize)]) -> Vec<(u64, u64)> {
     for (number, &(after, pops)) in steps.iter().enumerate() {
         queue.push(queue.now() + after, number as u64);
         for _ in 0..pops {
-            let due = queue.peek_time();
-            let next = queue.pop();
-            assert_eq!(next.map(|(at, _)| at), due);
-            taken.extend(next);
+            taken.extend(queue.pop());
         }
     }
     while let Some(next) = queue.pop() {

@@ -16,7 +16,7 @@ const NAMES: [StreamKey; 17] = [
     StreamKey::Client(1),
     StreamKey::Nemesis(1),
     StreamKey::Target(1),
-    StreamKey::Workload(1),
+    StreamKey::Swarm(1),
     StreamKey::Other(1),
     StreamKey::Corruption { from: 1, to: 2 },
     StreamKey::Corruption { from: 2, to: 1 },
