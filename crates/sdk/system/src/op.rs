@@ -46,7 +46,7 @@ pub enum Op {
         /// The bytes to append.
         value: Value,
     },
-    /// Invokes an operation of a [`Model`](crate::Model) on the object stored under the key.
+    /// Invokes an operation of a [`Model`] on the object stored under the key.
     Call {
         /// The key that identifies the object.
         key: Key,
@@ -217,7 +217,7 @@ impl Op {
     }
 
     /// Returns whether the observed output `answer` is equivalent to the `expected` one. Models can
-    /// accept outputs that are not identical; see [`Model::accepts`](crate::Model::accepts).
+    /// accept outputs that are not identical; see [`Model::accepts`].
     #[must_use]
     pub fn accepts(&self, expected: &Output, answer: &Output) -> bool {
         match (expected, answer) {

@@ -1,6 +1,6 @@
 //! Self-describing option structs.
 //!
-//! The [`options!`] macro declares a struct, its defaults, and a table with the key, description,
+//! The [`options!`](crate::options!) macro declares a struct, its defaults, and a table with the key, description,
 //! unit and range of each field. Parsers, schema generators and the shrinker work from that table
 //! ([`Options::FIELDS`]) and don't need to know the struct. This module is independent of any file
 //! format and performs no I/O.
@@ -61,7 +61,7 @@ pub struct OptionField<S: 'static, T: 'static = OptionValue, K = OptionKind> {
     pub set: fn(&mut S, T),
 }
 
-/// A struct declared with [`options!`].
+/// A struct declared with [`options!`](crate::options!).
 pub trait Options: Clone + Default + 'static {
     /// The struct's documentation, taken from its doc comment.
     const DESCRIPTION: &'static str;

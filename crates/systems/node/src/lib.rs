@@ -23,7 +23,7 @@
 //!   [`StateMachine`].
 //! * [`Config`] holds the node's settings. [`Semantics`] switches on the unsafe behaviors of other
 //!   systems, for use as injected bugs.
-//! * [`store::ResultsDir`] is the durable state: write-ahead log, snapshots and crash recovery.
+//! * [`store::Store`] is the durable state: write-ahead log, snapshots and crash recovery.
 //!
 //! The state machine, client sessions and record framing come from `squall-kit`.
 
