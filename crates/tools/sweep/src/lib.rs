@@ -1,7 +1,7 @@
 //! Plans, runs and summarizes *sweeps*: large batches of seeds over one or more scenarios.
 //!
 //! ```text
-//! SweepPlan -> chunks -> worker processes -> ChunkRecords -> merge -> Summary -> reports
+//! SweepPlan -> chunks -> worker processes -> ChunkRecords -> merge -> SweepSummary -> reports
 //! ```
 //!
 //! 1. A [`SweepPlan`] lists the scenarios and seeds, and divides the runs into numbered *chunks*.
@@ -11,7 +11,7 @@
 //! 3. Each chunk produces a [`ChunkRecord`]: one [`SeedFinding`] for every seed that didn't pass, and a
 //!    checksummed [`ChunkFooter`] with totals.
 //! 4. A [`RecordSet`] collects and deduplicates records from any number of shards and attempts, and
-//!    [`merge()`] reduces it to a [`Summary`].
+//!    [`merge()`] reduces it to a [`SweepSummary`].
 //! 5. The summary is rendered as [`text`], or with [`markdown()`], [`html()`], [`junit()`] or
 //!    [`github::annotations`].
 //!

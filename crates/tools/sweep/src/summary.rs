@@ -390,7 +390,7 @@ impl SweepSummary {
     }
 }
 
-/// Returns the JSON Schema of a [`Summary`], which is the last line of
+/// Returns the JSON Schema of a [`SweepSummary`], which is the last line of
 /// `squall sweep --format json`.
 #[must_use]
 pub fn summary_schema() -> Value {
