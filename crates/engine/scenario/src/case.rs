@@ -29,6 +29,7 @@ use serde_json::{Map, Value};
 
 use crate::expect::{Expect, RecoveryBounds};
 use crate::faults::{ScriptedFault, fault_document};
+use crate::parse::quantity::write_seed;
 use crate::scenario::Scenario;
 
 /// The version of the case format that is written. The parser accepts any version with the same
@@ -73,7 +74,7 @@ impl CaseExpect {
     #[must_use]
     pub fn signature(&self) -> Option<&str> {
         match self {
-            CaseExpect::Pass { former_signature: was } => was.as_deref(),
+            CaseExpect::Pass { former_signature } => former_signature.as_deref(),
             CaseExpect::Fail { signature } => Some(signature),
         }
     }
@@ -144,9 +145,7 @@ impl Case {
         write_key(&mut out, "squall-case", &CASE_VERSION.into());
         write_key(&mut out, "title", &self.title.as_str().into());
         write_key(&mut out, "expect", &expect_document(&self.expect));
-        let seed =
-            i64::try_from(self.seed).map_or_else(|_| self.seed.to_string().into(), Value::from);
-        write_key(&mut out, "seed", &seed);
+        write_key(&mut out, "seed", &write_seed(self.seed));
         if let Some(recorded) = &self.recorded {
             write_key(&mut out, "recorded", &recorded_document(recorded));
         }

@@ -136,7 +136,9 @@ pub const CODES: &[(&str, &str)] = &[
     ),
     (
         "S033",
-        "The system under test does not support this setting.\nAn unsupported setting in a scenario file is reported and skipped, because one file can run on many systems. With `--set` it is an error, because the run would not test what you asked for.",
+        "The system under test does not support this setting.\nAn unsupported setting in a \
+         scenario file is reported and skipped, because one file can run on many systems. With \
+         `--set` it is an error, because the run would not test what you asked for.",
     ),
     (
         "S040",

@@ -7,7 +7,9 @@ use squall_system::options::INT_MAX;
 use crate::parse::quantity::write_duration;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, int, one_of, one_or_more, reference, table as table_of};
+use crate::schema::build::{
+    described, int, one_of, one_or_more, property, reference, table as table_of,
+};
 
 /// The result that a scenario expects from a sweep.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -103,7 +105,7 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
     let keys = ["p50", "p99", "max"];
     let table = reader.table(node, "`recovery`", &keys);
     if keys.iter().all(|key| table.get(key).is_none()) && matches!(node.value, Value::Table(_)) {
-        let message = "`recovery` sets no bounds".to_owned();
+        let message = "`recovery` sets no bounds";
         reader.error("S024", message, node.span, "expected `p50`, `p99` or `max`");
     }
     let mut bound = |key| reader.optional(table, key, |r, n| r.duration_at_least(n, 1_000_000));
@@ -152,16 +154,16 @@ pub(crate) fn expect_schema() -> Json {
         ("p99", bound("Upper bound on the 99th percentile of recovery times.")),
         ("max", bound("Upper bound on the longest recovery time.")),
     ];
-    let description = "Bounds on recovery time across a sweep, measured from the moment a quorum is available \
-         again to the first client response.";
+    let description = "Bounds on recovery time across a sweep, measured from the moment a quorum \
+        is available again to the first client response.";
     let signatures =
         "The failure signatures that the sweep must find, each as check/kind or check/*.";
-    let within = "The number of seeds, starting at 0, within which all signatures must appear. Default: \
-         50.";
+    let within = "The number of seeds, starting at 0, within which all signatures must appear. \
+        Default: 50.";
     let fields = [
         ("verdict", one_of(&["pass", "fail"])),
-        ("recovery", described(table_of(&[], recovery), description)),
-        ("signatures", described(one_or_more(signature), signatures)),
+        property("recovery", table_of(&[], recovery), description),
+        property("signatures", one_or_more(signature), signatures),
         ("within", int(1, INT_MAX, within)),
     ];
     described(table_of(&[], fields), "The expected result. By default, every seed must pass.")

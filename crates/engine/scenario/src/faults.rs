@@ -28,6 +28,7 @@ use std::convert::Infallible;
 
 use serde_json::{Value as Json, json};
 use squall_sim::{LinkConditions as LinkFault, RngStream};
+use squall_system::options::Ppm;
 use squall_system::{ConfChange, ConfigOverrides, MessageKind, Nanos, NodeId, Transition};
 
 use crate::parse::reader::{Reader, Table};
@@ -39,18 +40,15 @@ pub use entry::{ScriptedFault, Swarm, fault_document};
 pub(crate) use entry::{fault_schema, scripted, swarm, swarm_document, swarm_schema};
 pub use field::KnobValues;
 use field::{FaultField, part};
-pub use links::LinkOptions;
-pub use links::LinkRange;
+pub use links::{LinkOptions, LinkRange};
 pub use load::{LoadChange, PaceOverride};
 pub use members::{MemberChange, MemberChangeKind, MemberRange, VoterBounds};
 pub use process::{
     CRASH_EFFECTS, CrashMode, CrashPoint, CrashPointRange, EffectClass, EffectStage,
 };
 pub use setup::SetupChoices;
-pub use shape::LinkShape;
-pub use shape::Target;
 pub(crate) use shape::endpoint_schemas;
-use squall_system::options::Ppm;
+pub use shape::{LinkShape, Target};
 pub use when::{Trigger, When};
 
 faults! { $

@@ -6,9 +6,7 @@
 use squall_system::{ConfChange, ReadMode, Transition};
 use squall_trace::{CoveragePoint, Precondition};
 
-use crate::faults::{
-    Crash, CrashLoop, CrashMode, Fault, FaultRange, Links, Reconfigure, Restart, Swarm,
-};
+use crate::faults::{Crash, CrashLoop, CrashMode, Fault, FaultRange, Links, Reconfigure, Restart};
 use crate::scenario::Scenario;
 
 impl Scenario {
@@ -17,33 +15,32 @@ impl Scenario {
     /// The analysis is conservative: `None` doesn't guarantee that the point is reachable.
     #[must_use]
     pub fn unmet_requirement(&self, point: CoveragePoint) -> Option<Precondition> {
-        point.preconditions().iter().copied().find(|need| !self.may_satisfy(*need))
+        point.preconditions().iter().copied().find(|precondition| !self.may_satisfy(*precondition))
     }
 
     /// Returns `true` if the scenario meets the prerequisite, either as written or with one of its
     /// `[[draw]]` choices applied.
     #[must_use]
-    pub fn may_satisfy(&self, need: Precondition) -> bool {
-        satisfies(self, need) || self.variants().any(|variant| satisfies(&variant, need))
+    pub fn may_satisfy(&self, precondition: Precondition) -> bool {
+        satisfies(self, precondition)
+            || self.variants().any(|variant| satisfies(&variant, precondition))
     }
 }
 
-fn satisfies(scenario: &Scenario, need: Precondition) -> bool {
-    let (net, node, work) = (&scenario.net, &scenario.node, &scenario.workload);
-    match need {
+fn satisfies(scenario: &Scenario, precondition: Precondition) -> bool {
+    let (net, node, workload) = (&scenario.net, &scenario.node, &scenario.workload);
+    match precondition {
         Precondition::Voters(min) => scenario.cluster.nodes >= min || changes_membership(scenario),
         Precondition::AnyFault => net.loss > 0 || has_faults(scenario),
         // A graceful stop doesn't count as a crash.
         Precondition::Crash => has_crash(scenario, |how| how != CrashMode::Stop),
         Precondition::Power => has_crash(scenario, |how| how == CrashMode::Power),
-        Precondition::Partition => {
-            has_fault_kind(scenario, "partition") || has_fault_kind(scenario, "flap")
-        }
+        Precondition::Partition => has_fault_kind(scenario, &["partition", "flap"]),
         Precondition::Net => {
             net.loss > 0
                 || net.duplicate > 0
                 || net.reorder > 0
-                || ["links", "clog"].iter().any(|kind| has_fault_kind(scenario, kind))
+                || has_fault_kind(scenario, &["links", "clog"])
         }
         Precondition::Disk => {
             let disk = &scenario.disk;
@@ -51,12 +48,10 @@ fn satisfies(scenario: &Scenario, need: Precondition) -> bool {
             fails
                 || disk.misdirect > 0
                 || disk.capacity.is_some()
-                || has_fault_kind(scenario, "disk")
+                || has_fault_kind(scenario, &["disk"])
         }
-        Precondition::Pause => has_fault_kind(scenario, "pause"),
-        Precondition::Clock => {
-            ["drift", "jump", "tick-stall"].iter().any(|kind| has_fault_kind(scenario, kind))
-        }
+        Precondition::Pause => has_fault_kind(scenario, &["pause"]),
+        Precondition::Clock => has_fault_kind(scenario, &["drift", "jump", "tick-stall"]),
         Precondition::Corruption => {
             net.checksum && (net.corrupt > 0 || corrupts_messages(scenario))
         }
@@ -65,38 +60,39 @@ fn satisfies(scenario: &Scenario, need: Precondition) -> bool {
         Precondition::Snapshots => node.snapshot_every > 0,
         Precondition::Membership => changes_membership(scenario),
         Precondition::Joint => {
-            has_random_membership(scenario) || changes(scenario).any(|(joint, n)| joint || n > 1)
+            has_fault_kind(scenario, &["membership"])
+                || changes(scenario).any(|(joint, n)| joint || n > 1)
         }
         Precondition::Learners => {
             let promotes = changes(scenario).next().is_some() && scenario.cluster.learners > 0;
-            has_random_membership(scenario) || promotes || scripted_learner(scenario)
+            has_fault_kind(scenario, &["membership"]) || promotes || scripted_learner(scenario)
         }
-        Precondition::Transfer => {
-            let is_one = |fault: &Fault| matches!(fault, Fault::Transfer(_));
-            has_random_membership(scenario)
-                || scenario.faults.iter().any(|fault| is_one(&fault.fault))
-        }
-        Precondition::Reads => work.mix.get > 0 || !work.script.is_empty(),
+        Precondition::Transfer => has_fault_kind(scenario, &["membership", "transfer"]),
+        Precondition::Reads => workload.mix.get > 0 || !workload.script.is_empty(),
         Precondition::IndexReads => {
-            let confirmed = matches!(work.read, ReadMode::ReadIndex | ReadMode::Lease);
+            let confirmed = matches!(workload.read, ReadMode::ReadIndex | ReadMode::Lease);
             confirmed && satisfies(scenario, Precondition::Reads)
         }
         Precondition::LeaseReads => {
-            work.read == ReadMode::Lease && satisfies(scenario, Precondition::Reads)
+            workload.read == ReadMode::Lease && satisfies(scenario, Precondition::Reads)
         }
-        Precondition::Sessions => work.sessions,
+        Precondition::Sessions => workload.sessions,
     }
 }
 
 fn has_faults(scenario: &Scenario) -> bool {
-    !scenario.faults.is_empty() || scenario.swarm.iter().any(|swarm| swarm.probability > 0)
+    !scenario.faults.is_empty() || random_faults(scenario).next().is_some()
 }
 
-/// Returns `true` if the scenario can inject a fault of this kind.
-fn has_fault_kind(scenario: &Scenario, kind: &str) -> bool {
-    let scripted = scenario.faults.iter().any(|fault| fault.fault.kind() == kind);
-    scripted
-        || scenario.swarm.iter().any(|swarm| swarm.probability > 0 && swarm.fault.kind() == kind)
+/// Returns `true` if the scenario can inject a fault of one of these kinds.
+fn has_fault_kind(scenario: &Scenario, kinds: &[&str]) -> bool {
+    scenario.faults.iter().any(|fault| kinds.contains(&fault.fault.kind()))
+        || random_faults(scenario).any(|fault| kinds.contains(&fault.kind()))
+}
+
+/// Returns the `[[swarm]]` entries that a seed can enable.
+fn random_faults(scenario: &Scenario) -> impl Iterator<Item = &FaultRange> {
+    scenario.swarm.iter().filter(|swarm| swarm.probability > 0).map(|swarm| &swarm.fault)
 }
 
 fn has_crash(scenario: &Scenario, matches_mode: fn(CrashMode) -> bool) -> bool {
@@ -106,15 +102,13 @@ fn has_crash(scenario: &Scenario, matches_mode: fn(CrashMode) -> bool) -> bool {
         | Fault::Restart(Restart { how, .. }) => matches_mode(*how),
         _ => false,
     });
-    let drawn = scenario.swarm.iter().any(|swarm| match &swarm.fault {
+    let random = random_faults(scenario).any(|fault| match fault {
         FaultRange::Crash { how, .. }
         | FaultRange::CrashLoop { how, .. }
-        | FaultRange::Restart { how, .. } => {
-            swarm.probability > 0 && how.iter().any(|how| matches_mode(*how))
-        }
+        | FaultRange::Restart { how, .. } => how.iter().any(|how| matches_mode(*how)),
         _ => false,
     });
-    scripted || drawn
+    scripted || random
 }
 
 /// Returns `true` if a `links` fault can corrupt messages.
@@ -125,24 +119,15 @@ fn corrupts_messages(scenario: &Scenario) -> bool {
         }
         _ => false,
     });
-    let drawn = scenario.swarm.iter().any(|swarm| match &swarm.fault {
-        FaultRange::Links { quality: conditions, .. } => {
-            swarm.probability > 0 && conditions.corrupt.is_some()
-        }
+    let random = random_faults(scenario).any(|fault| match fault {
+        FaultRange::Links { quality: conditions, .. } => conditions.corrupt.is_some(),
         _ => false,
     });
-    scripted || drawn
-}
-
-/// Returns `true` if the scenario can make random membership changes.
-fn has_random_membership(scenario: &Scenario) -> bool {
-    let scripted = scenario.faults.iter().any(|f| matches!(f.fault, Fault::Membership(_)));
-    let is_one = |swarm: &Swarm| swarm.probability > 0 && swarm.fault.kind() == "membership";
-    scripted || scenario.swarm.iter().any(is_one)
+    scripted || random
 }
 
 fn changes_membership(scenario: &Scenario) -> bool {
-    has_random_membership(scenario) || changes(scenario).next().is_some()
+    has_fault_kind(scenario, &["membership"]) || changes(scenario).next().is_some()
 }
 
 /// Returns, for each `reconfigure` fault, whether it forces joint consensus and how many changes it
@@ -176,19 +161,21 @@ mod tests {
         let unmet = |point: CoveragePoint, more: &str| {
             let text = format!("about = \"A test.\"\n{more}");
             let scenario = parse_scenario("t.toml", &text, &[]).expect("valid scenario");
-            scenario.unmet_requirement(point).map(|need| need.to_string())
+            scenario.unmet_requirement(point).map(|precondition| precondition.to_string())
         };
         let links = |own: &str| {
             format!("[[swarm]]\nlinks = {{ every = \"1s\", for = [\"1s\", \"2s\"], {own} }}")
         };
         let damage = CoveragePoint::CorruptMessageDiscarded;
-        assert!(unmet(damage, "").is_some_and(|need| need.contains("damage")));
+        assert!(unmet(damage, "").is_some_and(|precondition| precondition.contains("damage")));
         assert!(unmet(damage, &links("loss = 0.1")).is_some());
         assert_eq!(unmet(damage, &links("corrupt = 0.1")), None);
         assert!(unmet(CoveragePoint::DiskFull, "").is_some());
         assert_eq!(unmet(CoveragePoint::HaltedByDisk, "[disk]\nio-error = 0.1"), None);
         assert!(unmet(CoveragePoint::LeaseRead, "").is_some());
         assert_eq!(unmet(CoveragePoint::LeaseRead, "[workload]\nread = \"lease\""), None);
-        assert!(unmet(CoveragePoint::AllDown, "").is_some_and(|need| need == "crashes"));
+        assert!(
+            unmet(CoveragePoint::AllDown, "").is_some_and(|precondition| precondition == "crashes")
+        );
     }
 }

@@ -23,6 +23,8 @@ mod set;
 pub(crate) mod settings;
 pub(crate) mod source;
 
+use std::ops::Range;
+
 use serde_json::{Value, json};
 use toml::de::DeTable;
 
@@ -63,7 +65,7 @@ fn text_of<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Diagnostics>
             "file is not valid UTF-8: byte {at} is 0x{:02x}",
             bytes.get(at).copied().unwrap_or_default()
         );
-        single_error(file_name, "", problem("S001", message, at..at + 1))
+        single_error(file_name, "", "S001", message, at..at + 1)
     })
 }
 
@@ -81,15 +83,9 @@ pub fn parse_scenario(
     text: &str,
     overrides: &[(String, String)],
 ) -> Result<Scenario, Diagnostics> {
-    if text.len() > SCENARIO_BYTES_MAX {
-        return Err(too_large(file_name, text.len()));
-    }
-    let mut root =
-        parse_tree(text).map_err(|diagnostic| single_error(file_name, text, *diagnostic))?;
+    let mut root = parse_tree(file_name, text, 0)?;
     let mut reader = Reader::new();
-    for (position, flag) in overrides.iter().enumerate() {
-        set::apply(&mut reader, &mut root, position + 1, flag);
-    }
+    set::apply_all(&mut reader, &mut root, overrides);
     let mut scenario = sections::scenario(&mut reader, &root, stem(file_name));
     if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty()) {
         scenario.draws = draw::draws(&mut reader, &root, stem(file_name), overrides);
@@ -141,26 +137,37 @@ pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, String
     }
 }
 
-/// Parses TOML or JSON text into a tree, stopping at the first syntax error.
-fn parse_tree(text: &str) -> Result<Node, Box<Diagnostic>> {
-    parse_tree_of(text, Origin { source: 0, shift: 0 })
-}
-
-fn parse_tree_of(text: &str, origin: Origin) -> Result<Node, Box<Diagnostic>> {
-    let mut root = if text.trim_start().starts_with('{') {
+/// Parses TOML or JSON text into a tree whose spans refer to the given source number.
+fn parse_tree(file_name: &str, text: &str, source: usize) -> Result<Node, Diagnostics> {
+    if text.len() > SCENARIO_BYTES_MAX {
+        return Err(too_large(file_name, text.len()));
+    }
+    let origin = Origin { source, shift: 0 };
+    if text.trim_start().starts_with('{') {
         json::parse(text, origin).map_err(|error| {
             let message = format!("invalid JSON: {}", error.message);
-            Box::new(problem("S004", message, error.at..error.at + 1))
+            single_error(file_name, text, "S004", message, error.at..error.at + 1)
         })
     } else {
         DeTable::parse(text).map(|table| origin.toml_table(table)).map_err(|error| {
-            let span = error.span().unwrap_or(0..0);
             let message = format!("invalid TOML: {}", error.message());
-            Box::new(problem("S003", message, span))
+            single_error(file_name, text, "S003", message, error.span().unwrap_or(0..0))
         })
-    }?;
-    root.rename_old_keys("");
-    Ok(root)
+    }
+}
+
+/// Creates the report for an error that prevents the file from being parsed at all.
+fn single_error(
+    file_name: &str,
+    text: &str,
+    code: &'static str,
+    message: String,
+    span: Range<usize>,
+) -> Diagnostics {
+    let label = String::new();
+    let list =
+        vec![Diagnostic { code, message, source: 0, span, label, related: None, help: None }];
+    Diagnostics { file: file_name.to_owned(), text: text.to_owned(), flags: Vec::new(), list }
 }
 
 /// Returns a file name without its directory and its last extension.
@@ -169,22 +176,9 @@ fn stem(file_name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(stem, _)| stem)
 }
 
-fn problem(code: &'static str, message: String, span: std::ops::Range<usize>) -> Diagnostic {
-    Diagnostic { code, message, source: 0, span, label: String::new(), related: None, help: None }
-}
-
 fn too_large(file_name: &str, bytes: usize) -> Diagnostics {
     let message = format!("file is too large: {bytes} bytes (the limit is {SCENARIO_BYTES_MAX})");
-    single_error(file_name, "", problem("S002", message, 0..0))
-}
-
-fn single_error(file_name: &str, text: &str, diagnostic: Diagnostic) -> Diagnostics {
-    Diagnostics {
-        file: file_name.to_owned(),
-        text: text.to_owned(),
-        flags: Vec::new(),
-        list: vec![diagnostic],
-    }
+    single_error(file_name, "", "S002", message, 0..0)
 }
 
 impl Scenario {

@@ -41,30 +41,20 @@ pub struct Reseed {
     pub only: Option<RandomSource>,
 }
 
-/// A source of randomness in a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RandomSource {
-    /// Message delays, losses and reordering.
-    Links,
-    /// Disk latencies and the outcomes of power failures.
-    Disks,
-    /// The nodes' own random numbers, which mainly determine election timeouts.
-    Timers,
-    /// Generated client operations and their start times.
-    Clients,
-    /// The choice of the nodes and links that faults affect.
-    Nemesis,
-}
-
-impl RandomSource {
-    /// All sources with their display names.
-    pub const ALL: [(RandomSource, &'static str); 5] = [
-        (RandomSource::Links, "links"),
-        (RandomSource::Disks, "disks"),
-        (RandomSource::Timers, "timers"),
-        (RandomSource::Clients, "clients"),
-        (RandomSource::Nemesis, "nemesis"),
-    ];
+squall_system::named! {
+    /// A source of randomness in a run.
+    pub enum RandomSource {
+        /// Message delays, losses and reordering.
+        Links = "links",
+        /// Disk latencies and the outcomes of power failures.
+        Disks = "disks",
+        /// The nodes' own random numbers, which mainly determine election timeouts.
+        Timers = "timers",
+        /// Generated client operations and their start times.
+        Clients = "clients",
+        /// The choice of the nodes and links that faults affect.
+        Nemesis = "nemesis",
+    }
 }
 
 impl Plan {

@@ -17,22 +17,23 @@ use crate::parse::draw::DRAW_SECTIONS;
 use crate::parse::settings::write_option;
 use crate::scenario::{Budget, ClusterOptions, DiskOptions, Limits};
 use crate::workload::{Workload, op_schema};
-use build::{described, int, list, one_of, one_or_more, reference, table, text};
+use build::{described, int, list, one_of, one_or_more, property, reference, seed, table, text};
 
-const PROFILE: &str = "The behavior of the reference node: `correct`, or `raftexample` to imitate etcd's \
-     raftexample as of 2018, which loses acknowledged writes.";
+const PROFILE: &str = "The behavior of the reference node: `correct`, or `raftexample` to imitate \
+    etcd's raftexample as of 2018, which loses acknowledged writes.";
 
 const SUT: &str =
     "The system under test. See `squall list systems`; the default is the first one listed.";
 
-const DRAW: &str = "Options that each seed samples. An entry maps quoted key paths, such as \"cluster.nodes\", \
-     to lists of values. With several keys, a seed uses the same index in every list.";
+const DRAW: &str = "Options that each seed samples. An entry maps quoted key paths, such as \
+    \"cluster.nodes\", to lists of values. With several keys, a seed uses the same index in every \
+    list.";
 
-const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. majority-ring: every \
-     node reaches a different majority. bridge: two groups that only one node can reach. pair: \
-     two random nodes cannot reach each other. one-way: one random link fails in one direction. \
-     isolate-<target>, mute-<target>, deaf-<target>: the target cannot communicate, send or \
-     receive, respectively.";
+const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. \
+    majority-ring: every node reaches a different majority. bridge: two groups that only one node \
+    can reach. pair: two random nodes cannot reach each other. one-way: one random link fails in \
+    one direction. isolate-<target>, mute-<target>, deaf-<target>: the target cannot communicate, \
+    send or receive, respectively.";
 
 /// Returns the JSON Schema of scenario files for a system with the given system-specific `options`.
 ///
@@ -42,27 +43,24 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
     let mut top = table(
         &["about"],
         [
-            (
+            property(
                 "name",
-                described(
-                    text(),
-                    "The scenario's name. Default: the file name without its extension.",
-                ),
+                text(),
+                "The scenario's name. Default: the file name without its extension.",
             ),
-            (
+            property(
                 "about",
-                described(text(), "A one- or two-sentence description of what the scenario tests."),
+                text(),
+                "A one- or two-sentence description of what the scenario tests.",
             ),
-            ("profile", described(one_of(&["correct", "raftexample"]), PROFILE)),
-            (
+            property("profile", one_of(&["correct", "raftexample"]), PROFILE),
+            property(
                 "inject-bug",
-                described(
-                    text(),
-                    "The id of a bug to inject into the system under test. See `squall list \
+                text(),
+                "The id of a bug to inject into the system under test. See `squall list \
                          bugs`.",
-                ),
             ),
-            ("sut", described(text(), SUT)),
+            property("sut", text(), SUT),
             ("cluster", ClusterOptions::schema()),
             ("node", PortableSettings::schema()),
             ("workload", Workload::schema()),
@@ -70,7 +68,8 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
                 "op",
                 list(
                     op_schema(),
-                    "Scripted client operations. If there are any, they replace the random workload.",
+                    "Scripted client operations. If there are any, they replace the random \
+                     workload.",
                 ),
             ),
             ("net", LinkOptions::network_schema()),
@@ -150,8 +149,8 @@ fn exempt() -> Value {
     json!({
         "type": "object",
         "additionalProperties": { "type": "string", "minLength": 1 },
-        "description": "Checks that a sweep need not exercise, each mapped to the reason. Violations of \
-             these checks still fail the run.",
+        "description": "Checks that a sweep need not exercise, each mapped to the reason. \
+            Violations of these checks still fail the run.",
     })
 }
 
@@ -165,48 +164,41 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         &["verdict"],
         [
             ("verdict", one_of(&["pass", "fail"])),
-            (
+            property(
                 "sig",
-                described(
-                    signature,
-                    "The expected failure signature (check/kind) or, for a passing case, the former \
+                signature,
+                "The expected failure signature (check/kind) or, for a passing case, the former \
                  one.",
-                ),
             ),
         ],
     );
-    let seed = json!({ "anyOf": [
-        { "type": "integer", "minimum": 0 },
-        { "type": "string", "pattern": "^[0-9]+$" },
-    ]});
     let hash = json!({ "type": "string", "pattern": "^[0-9a-f]{12}$" });
     let recorded = table(
         &["squall", "system", "hash", "events"],
         [
-            ("squall", described(text(), "The version of Squall that performed the run.")),
-            ("system", described(text(), "The name and version of the system under test.")),
-            ("hash", described(hash, "The trace hash.")),
+            property("squall", text(), "The version of Squall that performed the run."),
+            property("system", text(), "The name and version of the system under test."),
+            property("hash", hash, "The trace hash."),
             ("events", int(0, INT_MAX, "The number of events in the trace.")),
         ],
     );
     let version = json!({ "type": "string", "pattern": "^1\\.[0-9]+$" });
     let own = [
-        ("squall-case", described(version, "The version of the case format: \"1.1\".")),
-        (
+        property("squall-case", version, "The version of the case format: \"1.1\"."),
+        property(
             "title",
-            described(text(), "A one-sentence summary of the behavior that the case demonstrates."),
+            text(),
+            "A one-sentence summary of the behavior that the case demonstrates.",
         ),
-        ("expect", described(expect, "The expected verdict.")),
-        (
+        property("expect", expect, "The expected verdict."),
+        property(
             "scenario",
-            described(
-                text(),
-                "The base scenario that this case overrides. Without it, the case must be a \
+            text(),
+            "The base scenario that this case overrides. Without it, the case must be a \
                      complete scenario.",
-            ),
         ),
-        ("seed", described(seed, "The seed to run the scenario with.")),
-        ("recorded", described(recorded, "Metadata about the run that the case was saved from.")),
+        property("seed", seed(), "The seed to run the scenario with."),
+        property("recorded", recorded, "Metadata about the run that the case was saved from."),
     ];
     for (key, value) in own {
         schema["properties"][key] = value;
@@ -237,7 +229,8 @@ fn definitions() -> Value {
             ],
             "description": "A probability: 0.02, \"2%\" or \"20000ppm\".",
         },
-        "node": { "type": "string", "pattern": "^n[1-9][0-9]*$", "description": "A node name, such as \"n2\"." },
+        "node": { "type": "string", "pattern": "^n[1-9][0-9]*$", "description": "A node name, \
+            such as \"n2\"." },
         "target": {
             "type": "string",
             "pattern": "^(leader|follower|any|all|n[1-9][0-9]*)$",
@@ -247,15 +240,15 @@ fn definitions() -> Value {
             "type": "array",
             "minItems": 1,
             "items": one_or_more(reference("node")),
-            "description": "Groups of nodes. Selects the links between different groups, and all links of \
-                 nodes that are in no group.",
+            "description": "Groups of nodes. Selects the links between different groups, and all \
+                links of nodes that are in no group.",
         },
         "pairs": {
             "type": "array",
             "minItems": 1,
             "items": { "type": "array", "items": reference("node"), "minItems": 2, "maxItems": 2 },
-            "description": "Pairs of nodes. Selects the links between the two nodes of each pair, in both \
-                 directions.",
+            "description": "Pairs of nodes. Selects the links between the two nodes of each pair, \
+                in both directions.",
         },
         "shape": {
             "anyOf": [

@@ -1,5 +1,6 @@
 //! The client workload: the `[workload]` section and scripted `[[op]]` entries.
 
+use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use squall_system::options::{MILLI, OptionKind, Ppm, SECOND};
 use squall_system::{Model, Nanos, NodeId, Op, OpKind, ReadMode, model, options};
@@ -8,8 +9,7 @@ use crate::parse::codec::{Choice, Section as _, ValueCodec, section};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::Reader;
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{int, one_kind, one_of, reference, table, table as table_of};
-use bytes::Bytes;
+use crate::schema::build::{int, one_kind, one_of, reference, table};
 
 /// The value of `model` that selects the plain key-value store.
 const STORE: &str = "kv";
@@ -124,6 +124,15 @@ pub enum Pace {
         /// The mean interval between operations, in nanoseconds.
         every: Nanos,
     },
+}
+
+impl Pace {
+    /// Returns the mean pause between operations.
+    #[must_use]
+    pub fn mean_interval(self) -> Nanos {
+        let (Pace::Closed { think: interval } | Pace::Open { every: interval }) = self;
+        interval
+    }
 }
 
 /// The distribution from which clients choose keys.
@@ -245,7 +254,7 @@ pub(crate) struct LargeValuesCodec;
 impl ValueCodec<Option<LargeValues>> for LargeValuesCodec {
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<LargeValues>> {
         let keys = ["chance", "bytes"];
-        let table = reader.table_of(node, "`large-values`", &keys, ("S010", "key"));
+        let table = reader.table(node, "`large-values`", &keys);
         let chance = reader.required(table, "chance", Reader::ppm);
         let bytes = reader.required(table, "bytes", |r, n| r.int32(n, 1..=1 << 20));
         Some(Some(LargeValues { probability: chance?, bytes: bytes? }))
@@ -253,7 +262,7 @@ impl ValueCodec<Option<LargeValues>> for LargeValuesCodec {
 
     fn write(&self, large: &Option<LargeValues>) -> Option<Json> {
         large.map(
-            |LargeValues { probability: chance, bytes }| json!({ "chance": write_ppm(chance), "bytes": bytes }),
+            |LargeValues { probability, bytes }| json!({ "chance": write_ppm(probability), "bytes": bytes }),
         )
     }
 
@@ -293,7 +302,7 @@ impl ValueCodec<Mix> for MixCodec {
         let mix = Mix::read(reader, table);
         let sum = mix.get + mix.put + mix.delete + mix.cas + mix.append;
         if sum == 0 && reader.diagnostics.len() == before {
-            let message = "all weights in `mix` are zero".to_owned();
+            let message = "all weights in `mix` are zero";
             reader.error("S024", message, node.span, "expected at least one positive weight");
         }
         Some(mix)
@@ -334,7 +343,7 @@ fn own_keys(kind: OpKind) -> &'static [&'static str] {
 /// Parses one `[[op]]` entry.
 pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp> {
     let known = [&["client", "at", "to"], OP_KINDS].concat();
-    let entry = reader.table_of(node, "[[op]]", &known, ("S010", "key"));
+    let entry = reader.table(node, "[[op]]", &known);
     let client = reader.required(entry, "client", client);
     let at = reader.required(entry, "at", Reader::duration);
     let to = reader.optional(entry, "to", Reader::node_id);
@@ -356,15 +365,12 @@ pub(crate) fn client(reader: &mut Reader, node: &Node) -> Option<u64> {
     let number = match &node.value {
         Value::Int(number) => u64::try_from(*number).ok(),
         Value::String(text) => text.strip_prefix('c').and_then(|digits| digits.parse().ok()),
-        _ => {
-            reader.wrong_type(node, "a client, such as 2 or \"c2\"");
-            return None;
-        }
+        _ => return reader.wrong_type(node, "a client, such as 2 or \"c2\""),
     };
     let known = number.filter(|number| (1..=reader.clients).contains(number));
     if known.is_none() {
         let label = format!("expected a client from 1 to {}", reader.clients);
-        reader.error("S025", "this client does not exist".to_owned(), node.span, label);
+        reader.error("S025", "this client does not exist", node.span, label);
     }
     known
 }
@@ -375,16 +381,11 @@ fn bytes(reader: &mut Reader, node: &Node) -> Option<Bytes> {
         return Some(Bytes::copy_from_slice(text.as_bytes()));
     }
     if !matches!(node.value, Value::Table(_)) {
-        reader.wrong_type(node, "a string, or { hex = \"...\" }");
-        return None;
+        return reader.wrong_type(node, "a string, or { hex = \"...\" }");
     }
     let table = reader.table(node, "this byte string", &["hex"]);
     let text = reader.required(table, "hex", Reader::text)?;
-    let bytes = decode_hex(&text);
-    if bytes.is_none() {
-        reader.wrong_type(node, "pairs of hexadecimal digits");
-    }
-    bytes
+    decode_hex(&text).or_else(|| reader.wrong_type(node, "pairs of hexadecimal digits"))
 }
 
 fn decode_hex(text: &str) -> Option<Bytes> {
@@ -434,7 +435,7 @@ pub(crate) fn op_schema() -> Json {
     let kinds = OpKind::ALL.map(|kind| {
         let keys = own_keys(kind);
         let needs: Vec<&str> = keys.iter().copied().filter(|key| *key != "expect").collect();
-        (kind.name(), table_of(&needs, keys.iter().map(|key| (*key, reference("bytes")))))
+        (kind.name(), table(&needs, keys.iter().map(|key| (*key, reference("bytes")))))
     });
     let common = [("client", client), ("at", reference("duration")), ("to", reference("node"))];
     one_kind(&common, &["client", "at"], &kinds)

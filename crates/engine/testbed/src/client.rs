@@ -533,7 +533,7 @@ impl LoadOverride {
     /// Scales a pause that was sampled for the workload's `pace` to the overriding pace.
     pub(crate) fn scale_pause(&self, default: Nanos, pace: Pace) -> Nanos {
         let PaceOverride::Custom(other) = self.pace else { return default };
-        let (new, old) = (u128::from(mean_interval(other)), u128::from(mean_interval(pace)));
+        let (new, old) = (u128::from(other.mean_interval()), u128::from(pace.mean_interval()));
         let pause = (u128::from(default) * new).checked_div(old).unwrap_or(new);
         Nanos::try_from(pause).unwrap_or(Nanos::MAX)
     }
@@ -541,13 +541,5 @@ impl LoadOverride {
     /// Returns the earliest time at which the next operation may start.
     pub(crate) fn earliest(&self) -> Nanos {
         if self.pace == PaceOverride::Paused { self.until } else { 0 }
-    }
-}
-
-/// Returns the mean interval between operations at this pace.
-pub(crate) fn mean_interval(pace: Pace) -> Nanos {
-    match pace {
-        Pace::Closed { think } => think,
-        Pace::Open { every } => every,
     }
 }

@@ -137,7 +137,7 @@ pub fn explore(
         }
         next = next_branch_time(&rates, first.end_time);
     }
-    let by_source = RandomSource::ALL.map(|(source, name)| (name, rate(0, Some(source)))).to_vec();
+    let by_source = RandomSource::ALL.map(|source| (source.name(), rate(0, Some(source)))).to_vec();
     Ok(Exploration { by_time: rates.into_iter().collect(), by_source, fails_at: first.end_time })
 }
 

@@ -278,7 +278,7 @@ impl<'a, S: System> Simulator<'a, S> {
                 )
             } else {
                 format!(
-                    "leader n{leader} has committed its whole log but is stalled_since in a joint \
+                    "leader n{leader} has committed its whole log but is still in a joint \
                      configuration"
                 )
             };

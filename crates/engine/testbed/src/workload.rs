@@ -13,8 +13,6 @@ use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::model::READ;
 use squall_system::{ClientId, Key, Model, Nanos, Op, OpKind, Output, Value, ValueChange};
 
-use crate::client::mean_interval;
-
 /// The number of random words reserved for each operation.
 const WORDS_PER_OP: u64 = 4;
 /// Replaces [`WORDS_PER_OP`] if the workload enables roaming or small values.
@@ -129,7 +127,7 @@ impl WorkloadGenerator {
     }
 
     fn draw_pause(&mut self, pace: Pace) -> Nanos {
-        let mean = mean_interval(pace);
+        let mean = pace.mean_interval();
         self.stream.between(mean / 2, mean + mean / 2)
     }
 

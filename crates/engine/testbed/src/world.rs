@@ -44,8 +44,8 @@ const PRUNE_AFTER: Nanos = 60_000_000_000;
 const PRUNE_INTERVAL: Nanos = 5_000_000_000;
 
 /// The reason why a run that exercised no meaningful check is inconclusive.
-const VACUOUS: &str = "the run tested nothing: no write succeeded, and no node reported a vote or a log entry; \
-     check that `workload.mix` includes writes";
+const VACUOUS: &str = "the run tested nothing: no write succeeded, and no node reported a vote or \
+    a log entry; check that `workload.mix` includes writes";
 
 /// The shared environment of a simulation whose nodes exchange messages of type `M`.
 pub(crate) struct World<'a, M> {

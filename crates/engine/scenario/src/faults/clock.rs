@@ -10,7 +10,7 @@ use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::{described, one_or_more, one_or_range, reference};
+use crate::schema::build::{one_or_more, one_or_range, property, reference};
 
 /// The maximum drift. It is below 100%, so a slow clock never stops.
 const RATE_MAX: Ppm = 900_000;
@@ -32,9 +32,8 @@ impl PerNodeRange for Rate {
     fn read(reader: &mut Reader, node: &Node) -> Option<(Ppm, Ppm)> {
         let range = reader.range(node, Reader::ppm)?;
         if range.1 > RATE_MAX {
-            let message = "clock drift rate is too high".to_owned();
-            reader.error("S018", message, node.span, "expected at most 0.9");
-            return None;
+            let message = "clock drift rate is too high";
+            return reader.reject("S018", message, node.span, "expected at most 0.9");
         }
         Some(range)
     }
@@ -60,8 +59,7 @@ impl PerNodeRange for Distance {
         let range = reader.range(node, Reader::duration)?;
         if range.1 > JUMP_MAX {
             let message = format!("clock jump of {} is too large", write_duration(range.1));
-            reader.error("S018", message, node.span, "expected at most \"60m\"");
-            return None;
+            return reader.reject("S018", message, node.span, "expected at most \"60m\"");
         }
         Some(range)
     }
@@ -91,9 +89,10 @@ impl FaultField for Vec<Direction> {
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let direction = one_or_more(DIRECTION.schema());
-        vec![(
+        vec![property(
             "direction",
-            described(direction, "The direction of the clock error. Default: chosen at random."),
+            direction,
+            "The direction of the clock error. Default: chosen at random.",
         )]
     }
 

@@ -74,8 +74,8 @@ macro_rules! faults {
         /// `for_fault!(fault, inner => inner.begin())`.
         #[macro_export]
         macro_rules! for_fault {
-            ($d fault:expr, $d one:ident => $d act:expr) => {
-                match $d fault { $($crate::Fault::$name($d one) => $d act,)+ }
+            ($d fault:expr, $d one:ident => $d body:expr) => {
+                match $d fault { $($crate::Fault::$name($d one) => $d body,)+ }
             };
         }
 
@@ -168,10 +168,10 @@ macro_rules! faults {
 
             /// Samples the knobs for one seed, narrows the ranges accordingly, and appends the
             /// sampled values to the given list.
-            pub fn sample_knobs(&mut self, knobs: &mut RngStream, strengths: &mut KnobValues) {
+            pub fn sample_knobs(&mut self, knobs: &mut RngStream, values: &mut KnobValues) {
                 match self {
                     $(FaultRange::$name { $($field),+ } => {
-                        $(<part!($one $(, $part)?)>::sample_knobs($field, knobs, strengths);)+
+                        $(<part!($one $(, $part)?)>::sample_knobs($field, knobs, values);)+
                     })+
                 }
             }

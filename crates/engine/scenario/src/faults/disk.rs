@@ -9,7 +9,7 @@ use super::field::FaultField;
 use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
-use crate::schema::build::{described, flag, int, one_or_more, reference};
+use crate::schema::build::{flag, int, one_or_more, property, reference};
 
 squall_system::named! {
     /// A kind of disk fault.
@@ -174,16 +174,16 @@ impl FaultField for DiskFaultOptions {
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         let chance = "The probability that a disk operation is affected. Applies to io-error, \
              sync-drops, sync-keeps, lying-sync and misdirect.";
-        let unnoticed = "For wipe: start the node as if it were new. By default, the node detects the data \
-             loss and refuses to start.";
+        let unnoticed = "For wipe: start the node as if it were new. By default, the node detects \
+            the data loss and refuses to start.";
         let age = "For restore: the age of the backup, measured back from `at` (even if the fault \
                  has a `when` condition).";
         let from = "For restore: the node whose files are restored. Default: the target itself.";
-        let files = "Restricts the fault to files whose path starts with this prefix; `*` matches any \
-             characters. Does not apply to stall, full, wipe and restore. Default: all files.";
+        let files = "Restricts the fault to files whose path starts with this prefix; `*` matches \
+            any characters. Does not apply to stall, full, wipe and restore. Default: all files.";
         vec![
             ("what", if is_swarm { one_or_more(KIND.schema()) } else { KIND.schema() }),
-            ("chance", described(reference("chance"), chance)),
+            property("chance", reference("chance"), chance),
             (
                 "room",
                 int(0, 1 << 40, "For full: the number of bytes by which files can still grow."),
@@ -192,29 +192,29 @@ impl FaultField for DiskFaultOptions {
                 "count",
                 int(1, 1_000, "For bit-rot and unreadable: the number of damaged locations."),
             ),
-            ("unnoticed", described(flag(), unnoticed)),
+            property("unnoticed", flag(), unnoticed),
             (
                 "times",
                 int(2, 1_000_000, "For slow: the factor by which disk operations slow down."),
             ),
-            ("sync", described(reference("duration"), "For slow: the minimum duration of a sync.")),
-            ("age", described(reference("duration"), age)),
-            ("from", described(reference("node"), from)),
-            ("files", described(json!({ "type": "string", "minLength": 1 }), files)),
+            property("sync", reference("duration"), "For slow: the minimum duration of a sync."),
+            property("age", reference("duration"), age),
+            property("from", reference("node"), from),
+            property("files", json!({ "type": "string", "minLength": 1 }), files),
         ]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<DiskFaultOptions>> {
-        let kinds =
-            reader.optional(table, "what", |r, n| r.nonempty_list(n, |r, n| KIND.read(r, n)));
+        let kinds = KIND.read_list(reader, table, "what");
         let kinds = kinds.unwrap_or_else(|| DiskFaultKind::ALL.to_vec());
-        let options = options(reader, table, &kinds);
-        Some(kinds.into_iter().map(|kind| options.fault(kind)).collect())
+        check_options(reader, table, &kinds);
+        Some(kinds.into_iter().map(|kind| read_options(reader, table, kind)).collect())
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<DiskFaultOptions> {
         let kind = reader.required(table, "what", |r, n| KIND.read(r, n))?;
-        Some(options(reader, table, &[kind]).fault(kind))
+        check_options(reader, table, &[kind]);
+        Some(read_options(reader, table, kind))
     }
 
     fn write_range(faults: &Vec<DiskFaultOptions>, table: &mut Json) {
@@ -266,43 +266,29 @@ fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
     }
 }
 
-/// The parameters that were given explicitly in the file.
-struct ExplicitOptions {
-    chance: Option<u32>,
-    room: Option<u64>,
-    count: Option<u32>,
-    unnoticed: Option<bool>,
-    times: Option<u32>,
-    sync: Option<Nanos>,
-    age: Option<Nanos>,
-    from: Option<NodeId>,
-    files: Option<PathPrefix>,
-}
-
-impl ExplicitOptions {
-    /// Builds a fault of the given kind from the parameters that apply to it.
-    fn fault(&self, kind: DiskFaultKind) -> DiskFaultOptions {
-        let default = DiskFaultOptions::new(kind);
-        let pick = |key| applies_to(key, kind);
-        DiskFaultOptions {
-            kind,
-            chance: self.chance.filter(|_| pick("chance")).unwrap_or(default.chance),
-            room: self.room.filter(|_| pick("room")).unwrap_or(default.room),
-            count: self.count.filter(|_| pick("count")).unwrap_or(default.count),
-            unnoticed: self.unnoticed.filter(|_| pick("unnoticed")).unwrap_or(default.unnoticed),
-            times: match self.sync {
-                Some(_) if kind == DiskFaultKind::Slow => self.times.unwrap_or(1),
-                _ => self.times.filter(|_| pick("times")).unwrap_or(default.times),
-            },
-            sync: self.sync.filter(|_| pick("sync")).unwrap_or(default.sync),
-            age: self.age.filter(|_| pick("age")).unwrap_or(default.age),
-            from: self.from.filter(|_| pick("from")),
-            files: self.files.clone().filter(|_| pick("files")),
-        }
+/// Parses the options that apply to `kind`, and uses the defaults for the rest.
+fn read_options(reader: &mut Reader, table: Table<'_>, kind: DiskFaultKind) -> DiskFaultOptions {
+    let default = DiskFaultOptions::new(kind);
+    let get = |key| table.get(key).filter(|_| applies_to(key, kind));
+    let sync = get("sync").and_then(|n| reader.duration_at_least(n, 1));
+    // A minimum sync time replaces the default slowdown.
+    let times = if sync.is_some() { 1 } else { default.times };
+    DiskFaultOptions {
+        kind,
+        chance: get("chance").and_then(|n| reader.ppm(n)).unwrap_or(default.chance),
+        room: get("room").and_then(|n| reader.int(n, 0..=1 << 40)).unwrap_or(default.room),
+        count: get("count").and_then(|n| reader.int32(n, 1..=1_000)).unwrap_or(default.count),
+        unnoticed: get("unnoticed").and_then(|n| reader.flag(n)).unwrap_or(default.unnoticed),
+        times: get("times").and_then(|n| reader.int32(n, 2..=1_000_000)).unwrap_or(times),
+        sync: sync.unwrap_or(default.sync),
+        age: get("age").and_then(|n| reader.duration_at_least(n, 1)).unwrap_or(default.age),
+        from: get("from").and_then(|n| reader.node_id(n)),
+        files: get("files").and_then(|n| reader.nonempty(n)).map(|text| PathPrefix::new(&text)),
     }
 }
 
-fn options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) -> ExplicitOptions {
+/// Reports options that apply to none of `kinds`, and required options that are missing.
+fn check_options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) {
     for key in OPTIONS {
         let fits = kinds.iter().any(|&kind| applies_to(key, kind));
         if let (Some(span), false) = (table.key_span(key), fits) {
@@ -312,24 +298,11 @@ fn options(reader: &mut Reader, table: Table<'_>, kinds: &[DiskFaultKind]) -> Ex
             reader.error("S014", message, span, format!("only applies to {}", names.join(", ")));
         }
     }
-    let read = ExplicitOptions {
-        chance: reader.optional(table, "chance", Reader::ppm),
-        room: reader.optional(table, "room", |r, n| r.int(n, 0..=1 << 40)),
-        count: reader.optional(table, "count", |r, n| r.int32(n, 1..=1_000)),
-        unnoticed: reader.optional(table, "unnoticed", Reader::flag),
-        times: reader.optional(table, "times", |r, n| r.int32(n, 2..=1_000_000)),
-        sync: reader.optional(table, "sync", |r, n| r.duration_at_least(n, 1)),
-        age: reader.optional(table, "age", |r, n| r.duration_at_least(n, 1)),
-        from: reader.optional(table, "from", Reader::node_id),
-        files: reader
-            .optional(table, "files", |r, n| r.nonempty(n).map(|text| PathPrefix::new(&text))),
-    };
     let is_given = |key| table.get(key).is_some();
     if kinds.contains(&DiskFaultKind::Restore) && !is_given("age") && !is_given("from") {
-        let message = "`restore` does not specify which backup to use".to_owned();
+        let message = "`restore` does not specify which backup to use";
         reader.error("S014", message, table.span(), "expected `age` or `from`");
     }
-    read
 }
 
 /// Returns `true` if the parameter `key` applies to this kind of fault.

@@ -15,7 +15,9 @@ use super::{FAULTS, Fault, FaultKind, FaultRange, When};
 use crate::parse::quantity::{write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::{described, flag, one_kind, one_or_more, reference, table, text};
+use crate::schema::build::{
+    described, flag, one_kind, one_or_more, property, reference, table, text,
+};
 
 /// A `[[swarm]]` entry: a generator of random faults of one kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,8 +182,8 @@ pub(crate) fn swarm_schema() -> Json {
          range, each seed samples its own mean.";
     let times = [
         ("when", one_or_more(When::schema())),
-        ("on", described(reference("chance"), "The probability that a seed enables this entry.")),
-        ("every", described(reference("durations"), every)),
+        property("on", reference("chance"), "The probability that a seed enables this entry."),
+        property("every", reference("durations"), every),
     ];
     one_kind(&[], &[], &kinds(true, "durations", &times))
 }
@@ -190,18 +192,16 @@ pub(crate) fn swarm_schema() -> Json {
 pub(crate) fn fault_schema() -> Json {
     let at = "When the fault starts. With `when`, this is when it starts waiting for the trigger, \
          and defaults to 0s.";
-    let at = ("at", described(reference("duration"), at));
-    let optional = "Allows the run to pass even if this fault has no effect. By default, such a run is \
-         inconclusive.";
+    let at = property("at", reference("duration"), at);
+    let optional = "Allows the run to pass even if this fault has no effect. By default, such a \
+        run is inconclusive.";
     let own = [
-        (
+        property(
             "id",
-            described(
-                text(),
-                "A unique name for the fault. Default: f1, f2 and so on, by position.",
-            ),
+            text(),
+            "A unique name for the fault. Default: f1, f2 and so on, by position.",
         ),
-        ("optional", described(flag(), optional)),
+        property("optional", flag(), optional),
     ];
     one_kind(&own, &[], &kinds(false, "duration", &[at, ("when", When::schema())]))
 }
@@ -218,7 +218,7 @@ fn kinds(
         let own = kind.required_keys[usize::from(!is_swarm)].concat();
         let needed = if is_swarm { Some("every") } else { None };
         let needs: Vec<&str> = needed.into_iter().chain(lasts).chain(own).collect();
-        let lasts = ("for", described(reference(duration), kind.timing.description()));
+        let lasts = property("for", reference(duration), kind.timing.description());
         let fields = times.iter().cloned().chain([lasts]).chain((kind.keys)(is_swarm));
         let mut schema = described(table(&needs, fields), kind.description);
         if !is_swarm {

@@ -6,7 +6,7 @@ use squall_system::NodeId;
 
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::described;
+use crate::schema::build::property;
 
 /// The knobs that a seed sampled for one `[[swarm]]` entry, as `(name, value)` pairs.
 pub type KnobValues = Vec<(&'static str, u64)>;
@@ -49,8 +49,7 @@ pub(crate) trait FaultField {
         Vec::new()
     }
     /// Samples the knobs for one seed and narrows the range accordingly.
-    fn sample_knobs(_range: &mut Self::Range, _knobs: &mut RngStream, _strengths: &mut KnobValues) {
-    }
+    fn sample_knobs(_range: &mut Self::Range, _knobs: &mut RngStream, _values: &mut KnobValues) {}
     /// Samples the value for one occurrence.
     fn draw(range: &Self::Range, stream: &mut RngStream) -> Self::One;
 
@@ -108,7 +107,7 @@ impl<T: PerNodeRange> FaultField for T {
     const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&[T::KEY], &[T::KEY]];
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        vec![(T::KEY, described(T::schema(), T::ABOUT))]
+        vec![property(T::KEY, T::schema(), T::ABOUT)]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Self::Range> {
@@ -132,9 +131,9 @@ impl<T: PerNodeRange> FaultField for T {
         vec![(T::KEY, (range.0.into(), range.1.into()))]
     }
 
-    fn sample_knobs(range: &mut Self::Range, knobs: &mut RngStream, knob_values: &mut KnobValues) {
+    fn sample_knobs(range: &mut Self::Range, knobs: &mut RngStream, values: &mut KnobValues) {
         let max = knobs.between(range.0.into(), range.1.into());
-        knob_values.push((T::KEY, max));
+        values.push((T::KEY, max));
         range.1 = T::Value::try_from(max).ok().expect("the sampled value is within the range");
     }
 

@@ -1,20 +1,19 @@
 //! Parameters of the `links` and `flap` faults, and the permanent link overrides in `[[net.link]]`.
 
-use super::shape::{ENDPOINT_KEYS, endpoint_key, endpoint_schemas, read_endpoints};
 use serde_json::{Value as Json, json};
 use squall_sim::network::BANDWIDTH_MAX;
 use squall_sim::{LinkConditions, NetworkOptions, RngStream};
 use squall_system::options::{Delay, MILLI, OptionKind, OptionValue, Options as _, Ppm};
 use squall_system::{MessageKind, Nanos};
 
+use super::shape::{ENDPOINT_KEYS, Shapes, endpoint_key, endpoint_schemas, read_endpoints};
 use super::{LinkShape, Target};
 use crate::faults::field::{FaultField, KnobValues};
 use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{delay, write_delay};
-use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::quantity::{delay, write_delay, write_duration, write_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::{described, one_or_more, one_or_range, reference, table};
+use crate::schema::build::{one_or_more, one_or_range, property, reference, table};
 
 const KIND: Choice<MessageKind> = Choice::new("message type");
 
@@ -128,10 +127,7 @@ impl FaultField for LinkConditions {
         let key = |field: &'static squall_system::options::OptionField<NetworkOptions>| {
             let one = ValueCodec::<OptionValue>::schema(&field.kind);
             let has_range = is_swarm && !matches!(field.kind, OptionKind::Delay | OptionKind::Flag);
-            (
-                field.key,
-                described(if has_range { one_or_range(one) } else { one }, field.description),
-            )
+            property(field.key, if has_range { one_or_range(one) } else { one }, field.description)
         };
         options.map(key).collect()
     }
@@ -214,12 +210,10 @@ impl FaultField for Period {
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         let kind = if is_swarm { "durations" } else { "duration" };
-        vec![(
+        vec![property(
             "period",
-            described(
-                reference(kind),
-                "How long the links stay cut, and then healed, in each cycle.",
-            ),
+            reference(kind),
+            "How long the links stay cut, and then healed, in each cycle.",
         )]
     }
 
@@ -265,10 +259,7 @@ impl FaultField for OptionalShape {
     type One = Option<LinkShape>;
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        match is_swarm {
-            true => vec![("shape", one_or_more(reference("shape")))],
-            false => [endpoint_schemas().to_vec(), vec![("shape", reference("shape"))]].concat(),
-        }
+        Shapes::<false>::keys(is_swarm)
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<LinkShape>> {
@@ -312,9 +303,10 @@ impl FaultField for Vec<MessageKind> {
     type One = Vec<MessageKind>;
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        vec![(
+        vec![property(
             "kind",
-            described(one_or_more(KIND.schema()), "The affected message types. Default: all."),
+            one_or_more(KIND.schema()),
+            "The affected message types. Default: all.",
         )]
     }
 
@@ -374,11 +366,11 @@ impl LinkOptions {
         if let LinkShape::FromTo(from, to) = &shape
             && from.iter().chain(to).any(|end| !matches!(end, Target::Node(_) | Target::All))
         {
-            let message = "[[net.link]] cannot select nodes by role".to_owned();
+            let message = "[[net.link]] cannot select nodes by role";
             reader.error("S023", message, node.span, "expected node names or \"all\"");
         }
-        if LinkConditions::keys(false).iter().all(|(key, _)| table.get(key).is_none()) {
-            let message = "this [[net.link]] entry changes nothing".to_owned();
+        if KEYS.iter().all(|key| table.get(key).is_none()) {
+            let message = "this [[net.link]] entry changes nothing";
             reader.error(
                 "S014",
                 message,
@@ -400,8 +392,8 @@ impl LinkOptions {
 
     /// Returns the JSON schema of `[net]`, including `[[net.link]]`.
     pub(crate) fn network_schema() -> Json {
-        let description = "Conditions for specific links that apply for the whole run, such as the latency \
-             between regions.";
+        let description = "Conditions for specific links that apply for the whole run, such as \
+            the latency between regions.";
         let mut schema = <NetworkOptions as crate::parse::codec::Section>::schema();
         schema["properties"]["link"] = crate::schema::build::list(table(&[], keys()), description);
         schema

@@ -8,7 +8,7 @@ use super::field::{FaultField, never_drawn};
 use crate::parse::codec::ValueCodec;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, one_of, one_or_more, reference, text};
+use crate::schema::build::{one_of, one_or_more, property, reference, text};
 use crate::workload::{Pace, PaceCodec, client};
 
 /// The pace of clients while a `load` fault is active.
@@ -43,17 +43,15 @@ impl FaultField for LoadChange {
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let clients = "The affected clients, such as \"c1\". Default: all.";
-        let pace = "The clients' pace during the fault: a value as in [workload], or \"none\" to pause \
-             them.";
+        let pace = "The clients' pace during the fault: a value as in [workload], or \"none\" to \
+            pause them.";
         vec![
-            ("clients", described(one_or_more(text()), clients)),
-            ("pace", described(json!({ "anyOf": [one_of(&[PAUSED]), PaceCodec.schema()] }), pace)),
-            (
+            property("clients", one_or_more(text()), clients),
+            property("pace", json!({ "anyOf": [one_of(&[PAUSED]), PaceCodec.schema()] }), pace),
+            property(
                 "to",
-                described(
-                    reference("node"),
-                    "The node that receives the first attempt of each operation.",
-                ),
+                reference("node"),
+                "The node that receives the first attempt of each operation.",
             ),
         ]
     }
@@ -63,7 +61,7 @@ impl FaultField for LoadChange {
         let pace = reader.optional(table, "pace", pace_override);
         let to = reader.optional(table, "to", Reader::node_id);
         if table.get("pace").is_none() && table.get("to").is_none() {
-            let message = "this `load` fault changes nothing".to_owned();
+            let message = "this `load` fault changes nothing";
             reader.error("S014", message, table.span(), "expected `pace` or `to`");
         }
         Some(LoadChange {
@@ -73,16 +71,16 @@ impl FaultField for LoadChange {
         })
     }
 
-    fn write(orders: &LoadChange, table: &mut Json) {
-        if !orders.clients.is_empty() {
-            table["clients"] = orders.clients.iter().map(|id| format!("c{id}")).collect();
+    fn write(change: &LoadChange, table: &mut Json) {
+        if !change.clients.is_empty() {
+            table["clients"] = change.clients.iter().map(|id| format!("c{id}")).collect();
         }
-        match &orders.pace {
+        match &change.pace {
             PaceOverride::Unchanged => {}
             PaceOverride::Paused => table["pace"] = PAUSED.into(),
             PaceOverride::Custom(pace) => table["pace"] = PaceCodec.write(pace).unwrap_or_default(),
         }
-        if let Some(to) = orders.to {
+        if let Some(to) = change.to {
             table["to"] = format!("n{to}").into();
         }
     }

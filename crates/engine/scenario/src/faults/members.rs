@@ -11,10 +11,10 @@ use squall_system::{ConfChange, NodeId, Transition};
 
 use crate::faults::field::{FaultField, never_drawn};
 use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::write_ppm;
+use crate::parse::quantity::{write_ppm, write_seed};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, flag, one_or_more, reference};
+use crate::schema::build::{described, flag, one_or_more, property, reference, seed};
 
 pub(super) const JOINT: &str = "Use joint consensus even for a single-node change.";
 
@@ -123,35 +123,25 @@ impl FaultField for MemberChange {
         if is_swarm {
             let joint = "The probability that a single-node change also uses joint consensus.";
             return vec![
-                (
+                property(
                     "kind",
-                    described(
-                        one_or_more(kind),
-                        "The kinds of change to choose from. Default: all.",
-                    ),
+                    one_or_more(kind),
+                    "The kinds of change to choose from. Default: all.",
                 ),
-                ("joint", described(reference("chance"), joint)),
+                property("joint", reference("chance"), joint),
                 ("voters", voters),
             ];
         }
-        let draw = json!({ "anyOf": [
-            { "type": "integer", "minimum": 0 },
-            { "type": "string", "pattern": "^[0-9]+$" },
-        ]});
         vec![
-            ("kind", described(kind, "The kind of change.")),
-            (
-                "draw",
-                described(draw, "The seed for choosing among the eligible nodes. Default: 0."),
-            ),
-            ("joint", described(flag(), JOINT)),
+            property("kind", kind, "The kind of change."),
+            property("draw", seed(), "The seed for choosing among the eligible nodes. Default: 0."),
+            property("joint", flag(), JOINT),
             ("voters", voters),
         ]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<MemberRange> {
-        let kinds =
-            reader.optional(table, "kind", |r, n| r.nonempty_list(n, |r, n| KIND.read(r, n)));
+        let kinds = KIND.read_list(reader, table, "kind");
         Some(MemberRange {
             kinds: kinds.unwrap_or_else(|| MemberChangeKind::ALL.to_vec()),
             joint: reader.optional(table, "joint", Reader::ppm).unwrap_or(0),
@@ -161,10 +151,10 @@ impl FaultField for MemberChange {
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<MemberChange> {
         let kind = reader.required(table, "kind", |r, n| KIND.read(r, n));
-        let draw = reader.optional(table, "draw", draw).unwrap_or(0);
+        let seed = reader.optional(table, "draw", Reader::seed).unwrap_or(0);
         let joint = reader.optional(table, "joint", Reader::flag).unwrap_or(false);
         let voters = reader.optional(table, "voters", voters).unwrap_or_default();
-        Some(MemberChange { kind: kind?, seed: draw, joint, voters })
+        Some(MemberChange { kind: kind?, seed, joint, voters })
     }
 
     fn write_range(swarm: &MemberRange, table: &mut Json) {
@@ -175,11 +165,7 @@ impl FaultField for MemberChange {
 
     fn write(change: &MemberChange, table: &mut Json) {
         table["kind"] = change.kind.name().into();
-        // TOML integers are signed, so larger values are written as strings.
-        table["draw"] = match i64::try_from(change.seed) {
-            Ok(draw) => json!(draw),
-            Err(_) => json!(change.seed.to_string()),
-        };
+        table["draw"] = write_seed(change.seed);
         table["joint"] = change.joint.into();
         table["voters"] = json!([change.voters.min, change.voters.max]);
     }
@@ -194,32 +180,12 @@ impl FaultField for MemberChange {
     }
 }
 
-/// Parses the seed of a membership change: an integer, or a decimal string for values above
-/// `i64::MAX`.
-fn draw(reader: &mut Reader, node: &Node) -> Option<u64> {
-    match &node.value {
-        Value::String(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),
-        _ => reader.int(node, 0..=u64::MAX),
-    }
-}
-
 /// Parses voter bounds such as `[3, 7]`.
 fn voters(reader: &mut Reader, node: &Node) -> Option<VoterBounds> {
-    let items = match &node.value {
-        Value::List(items) => &items[..],
-        _ => &[],
-    };
-    let [min, max] = items else {
-        reader.wrong_type(node, "the minimum and maximum number of voters, such as [3, 7]");
-        return None;
-    };
-    let (min, max) = (reader.int(min, 1..=63), reader.int(max, 1..=63));
-    let (min, max) = (min?, max?);
-    if min > max {
-        let message = "the minimum of this range exceeds its maximum".to_owned();
-        reader.error("S019", message, node.span, "expected the smaller value first");
-        return None;
+    if node.items().len() != 2 {
+        return reader.wrong_type(node, "the minimum and maximum number of voters, such as [3, 7]");
     }
+    let (min, max) = reader.range(node, |r, n| r.int(n, 1..=63))?;
     Some(VoterBounds { min, max })
 }
 
@@ -253,7 +219,7 @@ impl FaultField for Vec<ConfChange> {
         });
         changes.extend(listed.unwrap_or_default());
         if changes.is_empty() && !unread {
-            let message = "this `reconfigure` fault lists no changes".to_owned();
+            let message = "this `reconfigure` fault lists no changes";
             let label = "expected `add`, `learner` or `remove`";
             reader.error("S024", message, table.span(), label);
         }
@@ -293,8 +259,12 @@ fn change(reader: &mut Reader, node: &Node) -> Option<ConfChange> {
     let (verb, name) = text.split_once(' ').unwrap_or((&text, ""));
     let Some((_, make)) = LISTS.iter().find(|(known, _)| *known == verb) else {
         let label = "expected \"add n4\", \"learner n4\" or \"remove n4\"";
-        reader.error("S017", format!("invalid membership change `{text}`"), node.span, label);
-        return None;
+        return reader.reject(
+            "S017",
+            format!("invalid membership change `{text}`"),
+            node.span,
+            label,
+        );
     };
     let name = Node { span: node.span, value: Value::String(name.to_owned()) };
     reader.node_id(&name).map(make)
@@ -305,7 +275,7 @@ impl FaultField for Transition {
     never_drawn!();
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        vec![("joint", described(flag(), JOINT))]
+        vec![property("joint", flag(), JOINT)]
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<Transition> {

@@ -53,7 +53,7 @@ impl FaultField for CrashMode {
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<CrashMode>> {
-        let how = reader.optional(table, "how", |r, n| r.nonempty_list(n, |r, n| HOW.read(r, n)));
+        let how = HOW.read_list(reader, table, "how");
         Some(how.unwrap_or_else(|| vec![CrashMode::Power]))
     }
 
@@ -158,8 +158,8 @@ impl FaultField for CrashPoint {
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         if is_swarm {
-            let description = "The probability that the crash waits for an effect (a write, sync, send and so \
-                 on) and happens before, during or after it.";
+            let description = "The probability that the crash waits for an effect (a write, sync, \
+                send and so on) and happens before, during or after it.";
             let chance = described(reference("chance"), description);
             return vec![("at-effect", chance), ("of", one_or_more(EFFECT.schema()))];
         }
@@ -168,8 +168,8 @@ impl FaultField for CrashPoint {
             u32::MAX.into(),
             "Delays the crash until the node's n-th effect after the fault starts.",
         );
-        let description = "For power failures: selects which unsynced data survives, where 0 loses all of it. \
-             Default: random. See `squall crash-test`.";
+        let description = "For power failures: selects which unsynced data survives, where 0 \
+            loses all of it. Default: random. See `squall crash-test`.";
         let outcome = int(0, OUTCOME_MAX, description);
         vec![
             ("effect", effect),
@@ -181,14 +181,14 @@ impl FaultField for CrashPoint {
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<CrashPointRange> {
         let chance = reader.optional(table, "at-effect", Reader::ppm);
-        let of = reader.optional(table, "of", |r, n| r.nonempty_list(n, |r, n| EFFECT.read(r, n)));
-        Some(CrashPointRange { chance: chance.unwrap_or(0), classes: of.unwrap_or_default() })
+        let classes = EFFECT.read_list(reader, table, "of");
+        Some(CrashPointRange { chance: chance.unwrap_or(0), classes: classes.unwrap_or_default() })
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<CrashPoint> {
         let stage = reader.optional(table, "place", |r, n| PLACE.read(r, n));
         let effect = reader.optional(table, "effect", |r, n| r.int32(n, 1..=u32::MAX));
-        let of = reader.optional(table, "of", |r, n| EFFECT.read(r, n)).unwrap_or_default();
+        let class = reader.optional(table, "of", |r, n| EFFECT.read(r, n)).unwrap_or_default();
         let outcome = reader.optional(table, "outcome", |r, n| r.int(n, 0..=OUTCOME_MAX));
         for key in ["place", "of", "outcome"] {
             if let (Some(span), None) = (table.key_span(key), table.get("effect")) {
@@ -205,7 +205,7 @@ impl FaultField for CrashPoint {
         Some(match effect {
             Some(n) => {
                 let stage = stage.unwrap_or(EffectStage::Inside);
-                CrashPoint::Effect { n, class: of, stage, outcome }
+                CrashPoint::Effect { n, class, stage, outcome }
             }
             None => CrashPoint::Now,
         })
@@ -219,10 +219,10 @@ impl FaultField for CrashPoint {
     }
 
     fn write(point: &CrashPoint, table: &mut Json) {
-        if let CrashPoint::Effect { n, class: of, stage, outcome } = point {
+        if let CrashPoint::Effect { n, class, stage, outcome } = point {
             table["effect"] = (*n).into();
-            if *of != EffectClass::Any {
-                table["of"] = of.name().into();
+            if *class != EffectClass::Any {
+                table["of"] = class.name().into();
             }
             table["place"] = stage.name().into();
             if let Some(outcome) = outcome {
@@ -232,15 +232,15 @@ impl FaultField for CrashPoint {
     }
 
     fn draw(range: &CrashPointRange, stream: &mut RngStream) -> CrashPoint {
-        let CrashPointRange { chance, classes: of } = range;
+        let CrashPointRange { chance, classes } = range;
         if !stream.chance(*chance) {
             return CrashPoint::Now;
         }
-        let among = if of.is_empty() { CRASH_EFFECTS } else { CRASH_EFFECTS_PER_CLASS };
+        let among = if classes.is_empty() { CRASH_EFFECTS } else { CRASH_EFFECTS_PER_CLASS };
         let n = 1 + stream.below(among) as u32;
         let stage = *stream.pick(&EffectStage::ALL);
-        let of = if of.is_empty() { EffectClass::Any } else { *stream.pick(of) };
-        CrashPoint::Effect { n, class: of, stage, outcome: None }
+        let class = if classes.is_empty() { EffectClass::Any } else { *stream.pick(classes) };
+        CrashPoint::Effect { n, class, stage, outcome: None }
     }
 }
 

@@ -10,10 +10,10 @@ use squall_system::{ConfigOverrides, NodeSet, PortableSettings, ReadMode};
 use super::field::FaultField;
 use crate::parse::codec::ValueCodec;
 use crate::parse::reader::{Reader, Table};
-use crate::parse::settings::{cannot_change, open_table, read_option, write_option};
+use crate::parse::settings::{cannot_change, check_ticks, open_table, read_option, write_option};
 use crate::parse::source::Span;
 use crate::scenario::Scenario;
-use crate::schema::build::{described, int, one_or_more, reference, table as table_of};
+use crate::schema::build::{described, int, one_or_more, property, reference, table as table_of};
 
 /// Candidate values for each setting that a `restart` fault changes. Every occurrence picks one
 /// value per setting.
@@ -35,8 +35,8 @@ const SAMPLING_ORDER: [&str; 10] = [
     "format",
 ];
 
-const MEMBERS: &str = "Forces this set of voters for one start, overriding the log, to recover a cluster that has \
-     permanently lost its quorum. Data held only by the other nodes is lost.";
+const MEMBERS: &str = "Forces this set of voters for one start, overriding the log, to recover a \
+    cluster that has permanently lost its quorum. Data held only by the other nodes is lost.";
 
 /// The only portable setting that must be equal on all nodes.
 const TICK: &str = "tick";
@@ -71,22 +71,11 @@ impl SetupChoices {
         };
         let elections = ticks("election-ticks", scenario.node.election_ticks).into_iter().min();
         let heartbeats = ticks("heartbeat-ticks", scenario.node.heartbeat_ticks).into_iter().max();
-        if let (Some(election), Some(heartbeat)) = (elections, heartbeats)
-            && heartbeat >= election
-        {
-            let message = format!(
-                "the election timeout ({election} ticks) is not longer than the heartbeat \
-                     interval ({heartbeat} ticks)"
-            );
-            reader.error(
-                "S018",
-                message,
-                span,
-                "the election timeout must be longer than the heartbeat interval",
-            );
+        if let (Some(election), Some(heartbeat)) = (elections, heartbeats) {
+            check_ticks(reader, election, heartbeat, span);
         }
         if scenario.workload.read == ReadMode::Lease && of("election-ticks").next().is_some() {
-            let message = "lease reads require the same `election-ticks` on all nodes".to_owned();
+            let message = "lease reads require the same `election-ticks` on all nodes";
             reader.error("S018", message, span, "this restart changes it on some nodes");
         }
     }
@@ -106,12 +95,10 @@ impl FaultField for ConfigOverrides {
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let options = fields().map(|field| {
-            (
+            property(
                 field.key,
-                described(
-                    one_or_more(ValueCodec::<OptionValue>::schema(&field.kind)),
-                    field.description,
-                ),
+                one_or_more(ValueCodec::<OptionValue>::schema(&field.kind)),
+                field.description,
             )
         });
         let members = described(one_or_more(reference("node")), MEMBERS);
@@ -123,9 +110,9 @@ impl FaultField for ConfigOverrides {
         );
         let options = options
             .chain([(ConfigOverrides::RELEASE, release), (ConfigOverrides::MEMBERS, members)]);
-        let description = "The settings that apply after the restart. Given a list of values, one is chosen \
-             at random.";
-        vec![("setup", described(table_of(&[], options), description))]
+        let description = "The settings that apply after the restart. Given a list of values, one \
+            is chosen at random.";
+        vec![property("setup", table_of(&[], options), description)]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<SetupChoices> {

@@ -5,11 +5,9 @@ use std::fmt;
 use serde_json::{Value as Json, json};
 use squall_sim::RngStream;
 use squall_system::{NodeId, NodeSet};
-use squall_trace::closest_match;
 
 use crate::faults::field::FaultField;
-use crate::parse::reader::parse_node;
-use crate::parse::reader::{Reader, Table};
+use crate::parse::reader::{Reader, Table, parse_node, suggestion};
 use crate::parse::source::{Node, Span, Value};
 use crate::schema::build::{described, one_or_more, reference};
 
@@ -103,15 +101,15 @@ impl LinkShape {
         if let Some(shape) = PLAIN.into_iter().find(|shape| shape.name() == text) {
             return Some(shape);
         }
-        for aimed in TARGETED {
-            let rest = text.strip_prefix(aimed(Target::Any).name());
+        for targeted in TARGETED {
+            let rest = text.strip_prefix(targeted(Target::Any).name());
             if let Some(target) = rest.and_then(|rest| rest.strip_prefix('-')) {
-                return Target::parse(reader, target, node.span).map(aimed);
+                return Target::parse(reader, target, node.span).map(targeted);
             }
         }
         let names = PLAIN.iter().map(LinkShape::name).chain(["isolate-leader", "isolate-any"]);
-        let help = match closest_match(&text, &names.collect::<Vec<_>>()) {
-            Some(near) => format!("there is a shape named `{near}`"),
+        let help = match suggestion("shape", &text, &names.collect::<Vec<_>>()) {
+            Some(help) => help,
             None => "expected halves, majority-ring, bridge, pair, one-way, isolate-<target>, \
                  mute-<target> or deaf-<target> (for example, isolate-leader)"
                 .to_owned(),
@@ -167,13 +165,13 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
     /// Only partitions track their shapes as variants. Covering each shape again for clogs and
     /// flaps would add little.
     fn variants() -> Vec<&'static str> {
-        let aimed = TARGETED.map(|aimed| aimed(Target::Any));
+        let targeted = TARGETED.map(|targeted| targeted(Target::Any));
         let named = [
             LinkShape::Groups(vec![]),
             LinkShape::Pairs(vec![]),
             LinkShape::FromTo(vec![], vec![]),
         ];
-        let all = [&named[..], &PLAIN, &aimed].concat();
+        let all = [&named[..], &PLAIN, &targeted].concat();
         all.iter().filter(|_| HAS_DEFAULTS).map(LinkShape::name).collect()
     }
 
@@ -283,16 +281,10 @@ pub(super) fn write_endpoints(shape: &LinkShape, table: &mut Json) -> bool {
 /// Parses a list of disjoint groups of nodes.
 fn groups(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
     let Value::List(lists) = &node.value else {
-        reader.wrong_type(node, "a list of groups, such as [[\"n1\", \"n2\"], [\"n3\"]]");
-        return None;
+        return reader.wrong_type(node, "a list of groups, such as [[\"n1\", \"n2\"], [\"n3\"]]");
     };
     if lists.is_empty() {
-        reader.error(
-            "S024",
-            "`groups` is empty".to_owned(),
-            node.span,
-            "expected at least one group",
-        );
+        reader.error("S024", "`groups` is empty", node.span, "expected at least one group");
     }
     let mut seen = NodeSet::EMPTY;
     let mut groups = Vec::new();
@@ -316,29 +308,21 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
 /// Parses a list of node pairs.
 fn pairs(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
     let Value::List(lists) = &node.value else {
-        reader.wrong_type(node, "a list of pairs, such as [[\"n1\", \"n2\"]]");
-        return None;
+        return reader.wrong_type(node, "a list of pairs, such as [[\"n1\", \"n2\"]]");
     };
     if lists.is_empty() {
-        reader.error(
-            "S024",
-            "`pairs` is empty".to_owned(),
-            node.span,
-            "expected at least one pair",
-        );
+        reader.error("S024", "`pairs` is empty", node.span, "expected at least one pair");
     }
     let pair = |reader: &mut Reader, list: &Node| {
         let Value::List(ends) = &list.value else {
-            reader.wrong_type(list, "a pair of nodes, such as [\"n1\", \"n2\"]");
-            return None;
+            return reader.wrong_type(list, "a pair of nodes, such as [\"n1\", \"n2\"]");
         };
         let ids: Option<Vec<NodeId>> = ends.iter().map(|end| reader.node_id(end)).collect();
         match ids?[..] {
             [a, b] if a != b => Some((a, b)),
             _ => {
-                let message = "invalid pair of nodes".to_owned();
-                reader.error("S027", message, list.span, "expected two different nodes");
-                None
+                let message = "invalid pair of nodes";
+                reader.reject("S027", message, list.span, "expected two different nodes")
             }
         }
     };

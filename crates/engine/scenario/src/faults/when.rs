@@ -8,7 +8,7 @@ use crate::parse::quantity::write_duration;
 use crate::parse::reader::Reader;
 use crate::parse::sections::coverage_point;
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, int, reference, table, text};
+use crate::schema::build::{described, int, property, reference, table, text};
 
 /// A condition that starts a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,12 +51,12 @@ impl When {
     /// Parses a condition, given either as an event filter or as a table.
     pub(super) fn read(reader: &mut Reader, node: &Node) -> Option<When> {
         if !matches!(node.value, Value::Table(_)) {
-            let what = query(reader, node).map(Trigger::Event)?;
-            return Some(When { trigger: what, nth: 1, after: 0, times: 1, cooldown: 0 });
+            let trigger = query(reader, node).map(Trigger::Event)?;
+            return Some(When { trigger, nth: 1, after: 0, times: 1, cooldown: 0 });
         }
         let known = ["event", "coverage", "nth", "after", "times", "every"];
         let table = reader.table(node, "`when`", &known);
-        let what = match reader.exactly_one(table, &["event", "coverage"])? {
+        let trigger = match reader.exactly_one(table, &["event", "coverage"])? {
             "event" => reader.optional(table, "event", query).map(Trigger::Event),
             _ => reader.optional(table, "coverage", coverage_point).map(Trigger::Coverage),
         };
@@ -65,7 +65,7 @@ impl When {
         let times = reader.optional(table, "times", |r, n| r.int32(n, 1..=TIMES_MAX));
         let every = reader.optional(table, "every", Reader::duration).unwrap_or(0);
         let (nth, after, times) = (nth.unwrap_or(1), after.unwrap_or(0), times.unwrap_or(1));
-        Some(When { trigger: what?, nth, after, times, cooldown: every })
+        Some(When { trigger: trigger?, nth, after, times, cooldown: every })
     }
 
     /// Serializes the condition in scenario syntax.
@@ -94,18 +94,18 @@ impl When {
             reference("duration"),
             "The delay between the trigger and the start of the fault.",
         );
-        let every = "A cooldown after each trigger, during which matches are ignored. With \"1s\", the \
-             fault is injected at most once per second.";
+        let every = "A cooldown after each trigger, during which matches are ignored. With \
+            \"1s\", the fault is injected at most once per second.";
         let fields = [
-            ("event", described(text(), event)),
-            ("coverage", described(text(), point)),
+            property("event", text(), event),
+            property("coverage", text(), point),
             ("nth", int(1, u32::MAX.into(), "The number of matches to wait for. Default: 1.")),
             ("after", after),
             ("times", int(1, TIMES_MAX.into(), times)),
-            ("every", described(reference("duration"), every)),
+            property("every", reference("duration"), every),
         ];
-        let description = "The condition that triggers the fault: an event filter or a table. Matches before \
-             `at` are ignored.";
+        let description = "The condition that triggers the fault: an event filter or a table. \
+            Matches before `at` are ignored.";
         described(json!({ "anyOf": [text(), table(&[], fields)] }), description)
     }
 }
@@ -117,8 +117,7 @@ fn query(reader: &mut Reader, node: &Node) -> Option<Query> {
         Ok(query) => Some(query),
         Err(diagnostic) => {
             let label = "expected an event filter, such as \"k:msg.recv type:Snapshot to:n3\"";
-            reader.error("S032", diagnostic.to_string(), node.span, label);
-            None
+            reader.reject("S032", diagnostic.to_string(), node.span, label)
         }
     }
 }

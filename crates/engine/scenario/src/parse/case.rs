@@ -3,11 +3,8 @@
 use super::draw::draws;
 use super::reader::Reader;
 use super::sections::{TOP_KEYS, scenario};
-use super::source::{Field, Node, Origin, Span, Value};
-use super::{
-    SCENARIO_BYTES_MAX, finish, parse_scenario_bytes, parse_tree, parse_tree_of, set, single_error,
-    text_of, too_large,
-};
+use super::source::{Field, Node, Span, Value};
+use super::{finish, parse_scenario_bytes, parse_tree, set, text_of};
 use crate::case::{CASE_VERSION, Case, CaseExpect, CaseOrigin, scenario_expect};
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
@@ -63,10 +60,7 @@ pub fn parse_case(
     overrides: &[(String, String)],
     find: FindScenario<'_>,
 ) -> Result<Case, Diagnostics> {
-    if text.len() > SCENARIO_BYTES_MAX {
-        return Err(too_large(file_name, text.len()));
-    }
-    let root = parse_tree(text).map_err(|diagnostic| single_error(file_name, text, *diagnostic))?;
+    let root = parse_tree(file_name, text, 0)?;
     let mut reader = Reader::new();
     let case = case(&mut reader, &root, overrides, find, stem(file_name));
     finish(reader, case, file_name, text, overrides)
@@ -90,37 +84,37 @@ fn case(
     reader.required(top, "squall-case", version);
     let title = reader.required(top, "title", Reader::nonempty);
     let expect = reader.required(top, "expect", expect);
-    let seed = reader.required(top, "seed", seed);
+    let seed = reader.required(top, "seed", Reader::seed);
     let recorded = reader.optional(top, "recorded", recorded);
     let based_on = reader.optional(top, "scenario", Reader::nonempty);
 
     // Spans in the base scenario use a source number that no `--set` flag has.
-    let elsewhere = overrides.len() + 1;
+    let base_source = overrides.len() + 1;
     let span = top.key_span("scenario").unwrap_or(top.span());
     let mut tree = match &based_on {
-        Some(name) => base(reader, name, span, elsewhere, find)?,
+        Some(name) => base(reader, name, span, base_source, find)?,
         None => Node { span: top.span(), value: Value::Table(Vec::new()) },
     };
     let Value::Table(fields) = &root.value else { return None };
     let pinned = fields.iter().any(|field| field.name == "fault");
-    if let Value::Table(under) = &mut tree.value {
+    if let Value::Table(base_fields) = &mut tree.value {
         // A case never inherits the expected verdict, and pinned faults disable all sampling.
-        under.retain(|field| {
+        base_fields.retain(|field| {
             field.name != "expect" && !(pinned && ["draw", "swarm"].contains(&&*field.name))
         });
-        let ours = |field: &&Field| !CASE_KEYS.contains(&field.name.as_str());
-        for field in fields.iter().filter(ours).filter(|field| known.contains(&&*field.name)) {
-            put(under, field);
+        let is_scenario_key = |field: &&Field| !CASE_KEYS.contains(&field.name.as_str());
+        for field in
+            fields.iter().filter(is_scenario_key).filter(|field| known.contains(&&*field.name))
+        {
+            merge_field(base_fields, field);
         }
-        let has_about = under.iter().any(|field| field.name == "about");
+        let has_about = base_fields.iter().any(|field| field.name == "about");
         if let (false, Some(title)) = (has_about, fields.iter().find(|field| field.name == "title"))
         {
-            under.push(Field { name: "about".to_owned(), ..title.clone() });
+            base_fields.push(Field { name: "about".to_owned(), ..title.clone() });
         }
     }
-    for (position, flag) in overrides.iter().enumerate() {
-        set::apply(reader, &mut tree, position + 1, flag);
-    }
+    set::apply_all(reader, &mut tree, overrides);
     let name = based_on.as_deref().map_or(stem, super::stem);
     let mut scenario = scenario(reader, &tree, name);
     if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty() && !pinned) {
@@ -129,7 +123,7 @@ fn case(
     // The base scenario is valid by itself, so errors located in it are caused by the overrides.
     // Report them at the `scenario` key.
     for diagnostic in
-        reader.diagnostics.iter_mut().filter(|diagnostic| diagnostic.source == elsewhere)
+        reader.diagnostics.iter_mut().filter(|diagnostic| diagnostic.source == base_source)
     {
         diagnostic.source = span.source;
         diagnostic.span = span.start..span.end;
@@ -160,30 +154,26 @@ fn base(
         };
         parse_scenario_bytes(&file, &bytes, &[]).map_err(first)?;
         let text = String::from_utf8(bytes).expect("the file was just parsed as UTF-8");
-        Ok(parse_tree_of(&text, Origin { source, shift: 0 })
-            .expect("the file was just parsed successfully"))
+        Ok(parse_tree(&file, &text, source).expect("the file was just parsed successfully"))
     });
-    match read {
-        Ok(tree) => Some(tree),
-        Err(message) => {
-            reader.error("S040", message, span, "cannot load this scenario");
-            None
-        }
-    }
+    read.map_or_else(
+        |message| reader.reject("S040", message, span, "cannot load this scenario"),
+        Some,
+    )
 }
 
 /// Applies one field of the case to the base scenario. Sections are merged key by key; other
 /// values, including nested tables such as `workload.mix`, are replaced.
-fn put(under: &mut Vec<Field>, field: &Field) {
-    let old = under.iter_mut().find(|old| old.name == field.name);
+fn merge_field(base_fields: &mut Vec<Field>, field: &Field) {
+    let old = base_fields.iter_mut().find(|old| old.name == field.name);
     match old.map(|old| (&mut old.node.value, &field.node.value)) {
-        Some((Value::Table(section), Value::Table(over))) => {
-            section.retain(|old| over.iter().all(|field| field.name != old.name));
-            section.extend(over.iter().cloned());
+        Some((Value::Table(section), Value::Table(overrides))) => {
+            section.retain(|old| overrides.iter().all(|field| field.name != old.name));
+            section.extend(overrides.iter().cloned());
         }
         _ => {
-            under.retain(|old| old.name != field.name);
-            under.push(field.clone());
+            base_fields.retain(|old| old.name != field.name);
+            base_fields.push(field.clone());
         }
     }
 }
@@ -197,14 +187,6 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
         reader.error("S041", message, node.span, label);
     }
     Some(())
-}
-
-/// Parses a seed: an integer, or a decimal string for values above `i64::MAX`.
-fn seed(reader: &mut Reader, node: &Node) -> Option<u64> {
-    match &node.value {
-        Value::String(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),
-        _ => reader.int(node, 0..=u64::MAX),
-    }
 }
 
 fn expect(reader: &mut Reader, node: &Node) -> Option<CaseExpect> {

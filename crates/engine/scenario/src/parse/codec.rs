@@ -76,6 +76,16 @@ impl<T: Named> Choice<T> {
     pub(crate) const fn new(noun: &'static str) -> Self {
         Choice(noun, PhantomData)
     }
+
+    /// Parses the optional `key` of a table as one keyword or a non-empty list of them.
+    pub(crate) fn read_list(
+        &self,
+        reader: &mut Reader,
+        table: Table<'_>,
+        key: &str,
+    ) -> Option<Vec<T>> {
+        reader.nonempty_list(table.get(key)?, |reader, node| self.read(reader, node))
+    }
 }
 
 impl<T: Named> ValueCodec<T> for Choice<T> {

@@ -47,8 +47,7 @@ pub(super) fn draws(
 /// Validates the keys and list lengths of an entry, and returns its lists sorted by key.
 fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
     let Value::Table(fields) = &entry.value else {
-        reader.wrong_type(entry, "a table");
-        return None;
+        return reader.wrong_type(entry, "a table");
     };
     let mut lines = Lines::new();
     for field in fields {
@@ -69,45 +68,36 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
             Value::List(values) if !values.is_empty() => lines.push((field, values)),
             Value::List(_) => {
                 let message = format!("`{}` has no values to choose from", field.name);
-                reader.error("S024", message, field.node.span, "");
-                return None;
+                return reader.reject("S024", message, field.node.span, "");
             }
-            _ => {
-                reader.wrong_type(&field.node, "a list of values");
-                return None;
-            }
+            _ => return reader.wrong_type(&field.node, "a list of values"),
         }
     }
     // Sort, because the order of keys in a table is not significant.
     lines.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
     let Some(((first, values), rest)) = lines.split_first() else {
-        reader.error("S031", "this [[draw]] entry has no keys".to_owned(), entry.span, "");
-        return None;
+        return reader.reject("S031", "this [[draw]] entry has no keys", entry.span, "");
     };
-    if let Some((other, theirs)) = rest.iter().find(|(_, theirs)| theirs.len() != values.len()) {
+    if let Some((other, other_values)) =
+        rest.iter().find(|(_, other_values)| other_values.len() != values.len())
+    {
         let message = format!(
             "`{}` and `{}` have different numbers of values ({} and {})",
             first.name,
             other.name,
             values.len(),
-            theirs.len()
+            other_values.len()
         );
         let label = "all lists in an entry must have the same length";
-        reader.error("S031", message, other.node.span, label);
-        return None;
+        return reader.reject("S031", message, other.node.span, label);
     }
     Some(lines)
 }
 
 fn choice(reader: &mut Reader, lines: &Lines<'_>, nth: usize) -> Option<Vec<Json>> {
-    let values = lines.iter().map(|(_, values)| match json(&values[nth].value) {
-        Some(value) => Some(value),
-        None => {
-            reader.wrong_type(&values[nth], "a string, number, boolean, list or table");
-            None
-        }
-    });
-    values.collect()
+    let expected = "a string, number, boolean, list or table";
+    let nodes = lines.iter().map(|(_, values)| &values[nth]);
+    nodes.map(|node| json(&node.value).or_else(|| reader.wrong_type(node, expected))).collect()
 }
 
 /// Checks that each choice yields a valid scenario, and reports the first error of each invalid
@@ -176,8 +166,9 @@ impl Scenario {
             let mut document = document.clone();
             for (draw, choice) in picked {
                 for (key, value) in draw.keys.iter().zip(&draw.choices[*choice]) {
-                    let place = key.split('.').fold(&mut document, |place, key| &mut place[key]);
-                    *place = value.clone();
+                    let value_at =
+                        key.split('.').fold(&mut document, |value_at, key| &mut value_at[key]);
+                    *value_at = value.clone();
                 }
             }
             parse_scenario(&self.name, &document.to_string(), &[]).ok()

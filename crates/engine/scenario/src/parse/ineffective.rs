@@ -28,12 +28,13 @@ pub(crate) fn check(
     reader: &mut Reader,
     top: Table<'_>,
     faults: &[ScriptedFault],
-    world: &FaultContext<'_>,
+    context: &FaultContext<'_>,
 ) {
     let Some(Node { value: Value::List(items), .. }) = top.get("fault") else { return };
     assert_eq!(items.len(), faults.len(), "every fault entry was parsed");
     for (fault, item) in faults.iter().zip(items).filter(|(fault, _)| !fault.optional) {
-        let reason = check_alone(fault, world).or_else(|| check_target_down(fault, faults, world));
+        let reason =
+            check_alone(fault, context).or_else(|| check_target_down(fault, faults, context));
         if let Some((key, message, label)) = reason {
             let span = span_of(item, fault.fault.kind(), key);
             let diagnostic = reader.error("S032", message, span, label);
@@ -47,9 +48,9 @@ pub(crate) fn check(
 type FaultError = (&'static str, String, &'static str);
 
 /// Checks whether a fault is ineffective regardless of the other faults.
-fn check_alone(fault: &ScriptedFault, world: &FaultContext<'_>) -> Option<FaultError> {
-    if fault.at >= world.fault_phase {
-        let (at, fault_phase) = (write_duration(fault.at), write_duration(world.fault_phase));
+fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<FaultError> {
+    if fault.at >= context.fault_phase {
+        let (at, fault_phase) = (write_duration(fault.at), write_duration(context.fault_phase));
         let message =
             format!("this fault starts at {at}, but the fault phase ends at {fault_phase}");
         return Some(("at", message, "expected a time before `limits.duration`"));
@@ -60,12 +61,12 @@ fn check_alone(fault: &ScriptedFault, world: &FaultContext<'_>) -> Option<FaultE
     }
     if let Fault::Disk(Disk { fault, .. }) = &fault.fault
         && fault.loss() != DataLoss::Nothing
-        && world.budget.data_loss == 0
+        && context.budget.data_loss == 0
     {
         let message = format!("`{}` can lose data, but `budget.data-loss` is 0", fault.kind.name());
         return Some(("what", message, "not allowed by the budget"));
     }
-    if makes_unavailable(&fault.fault) && world.budget.unavailable == Some(0) {
+    if makes_unavailable(&fault.fault) && context.budget.unavailable == Some(0) {
         let message =
             "this fault makes a node unavailable, but `budget.unavailable` is 0".to_owned();
         return Some(("at", message, "not allowed by the budget"));
@@ -83,9 +84,9 @@ fn check_alone(fault: &ScriptedFault, world: &FaultContext<'_>) -> Option<FaultE
         return None;
     };
     let cuts_nothing = match shape {
-        LinkShape::Groups(groups) => groups[..] == [NodeSet::first_n(world.nodes)],
+        LinkShape::Groups(groups) => groups[..] == [NodeSet::first_n(context.nodes)],
         LinkShape::FromTo(from, to) => matches!(from[0], Target::Node(_)) && from[..] == to[..],
-        _ => world.nodes == 1,
+        _ => context.nodes == 1,
     };
     let (key, label) = match shape {
         LinkShape::FromTo(..) => ("to", "a node has no link to itself"),
@@ -98,11 +99,11 @@ fn check_alone(fault: &ScriptedFault, world: &FaultContext<'_>) -> Option<FaultE
 fn check_target_down(
     fault: &ScriptedFault,
     faults: &[ScriptedFault],
-    world: &FaultContext<'_>,
+    context: &FaultContext<'_>,
 ) -> Option<FaultError> {
     let node = required_node(&fault.fault)?;
     // The budget might suppress the other fault, and a triggered fault has no known start time.
-    if world.budget.unavailable.is_some() || fault.when.is_some() {
+    if context.budget.unavailable.is_some() || fault.when.is_some() {
         return None;
     }
     let keeps_down = |other: &&ScriptedFault| {
@@ -115,7 +116,7 @@ fn check_target_down(
         "n{node} is down at this time: fault {} keeps it down from {from} to {to}",
         other.id
     );
-    Some(("at", message, "not allowed by the budget"))
+    Some(("at", message, "the target is not running"))
 }
 
 /// Returns the node that must be running for the fault to have an effect, if the fault names one.
@@ -162,13 +163,5 @@ fn makes_unavailable(fault: &Fault) -> bool {
 /// Returns the span of the value under `key` in the fault's table, or of the table if the key is
 /// absent.
 fn span_of(item: &Node, kind: &str, key: &str) -> Span {
-    let under = |node: &Node, key: &str| match &node.value {
-        Value::Table(fields) => fields
-            .iter()
-            .find(|field| field.name == key)
-            .map(|field| (field.node.span, field.node.clone())),
-        _ => None,
-    };
-    let Some((span, table)) = under(item, kind) else { return item.span };
-    under(&table, key).map_or(span, |(span, _)| span)
+    item.get(kind).map_or(item.span, |table| table.get(key).unwrap_or(table).span)
 }

@@ -73,6 +73,11 @@ pub fn write_ppm(parts: Ppm) -> String {
     format!("{parts}ppm")
 }
 
+/// Serializes a seed. TOML integers are signed, so the largest seeds are written as strings.
+pub(crate) fn write_seed(seed: u64) -> Json {
+    i64::try_from(seed).map_or_else(|_| seed.to_string().into(), Json::from)
+}
+
 /// Multiplies the decimal number in `digits` by `scale`. Returns `None` unless the product is an
 /// integer that fits in a `u64`.
 fn scaled(digits: &str, scale: u128) -> Option<u64> {
@@ -98,26 +103,19 @@ fn scaled(digits: &str, scale: u128) -> Option<u64> {
     u64::try_from(product).ok()
 }
 
-#[derive(Clone, Copy)]
-enum Dist {
-    Fixed,
-    Uniform,
-    LongTail,
-}
-
 /// Parses a delay distribution. A plain duration is shorthand for a fixed delay.
 pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
     if matches!(node.value, Value::String(_)) {
         return reader.duration(node).map(Delay::Fixed);
     }
     let table = reader.table(node, "this delay", &["dist", "value", "min", "median", "max"]);
-    let dists = [("fixed", Dist::Fixed), ("uniform", Dist::Uniform), ("long-tail", Dist::LongTail)];
-    let dist = reader.required(table, "dist", |r, n| r.keyword(n, "distribution", &dists))?;
-    let keys: &[&str] = match dist {
-        Dist::Fixed => &["dist", "value"],
-        Dist::Uniform => &["dist", "min", "max"],
-        Dist::LongTail => &["dist", "min", "median", "max"],
-    };
+    let distributions: [(&str, &[&str]); 3] = [
+        ("fixed", &["value"]),
+        ("uniform", &["min", "max"]),
+        ("long-tail", &["min", "median", "max"]),
+    ];
+    let keys =
+        reader.required(table, "dist", |r, n| r.keyword(n, "distribution", &distributions))?;
     // The valid keys depend on `dist`, so they can only be checked now.
     for key in ["value", "min", "median", "max"] {
         if let (Some(span), false) = (table.key_span(key), keys.contains(&key)) {
@@ -126,14 +124,13 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
         }
     }
     let values: Vec<Option<Nanos>> =
-        keys[1..].iter().map(|key| reader.required(table, key, Reader::duration)).collect();
+        keys.iter().map(|key| reader.required(table, key, Reader::duration)).collect();
     let values: Vec<Nanos> = values.into_iter().collect::<Option<_>>()?;
     if !values.is_sorted() {
         let written: Vec<String> = values.iter().map(|nanos| write_duration(*nanos)).collect();
         let message = format!("the bounds of this delay are out of order: {}", written.join(" > "));
-        let label = format!("expected {}", keys[1..].join(" <= "));
-        reader.error("S019", message, node.span, label);
-        return None;
+        let label = format!("expected {}", keys.join(" <= "));
+        return reader.reject("S019", message, node.span, label);
     }
     Some(match values[..] {
         [value] => Delay::Fixed(value),

@@ -68,13 +68,13 @@ impl Reader {
     pub(crate) fn error(
         &mut self,
         code: &'static str,
-        message: String,
+        message: impl Into<String>,
         span: Span,
         label: impl Into<String>,
     ) -> &mut Diagnostic {
         self.diagnostics.push(Diagnostic {
             code,
-            message,
+            message: message.into(),
             source: span.source,
             span: span.start..span.end,
             label: label.into(),
@@ -82,6 +82,18 @@ impl Reader {
             help: None,
         });
         self.diagnostics.last_mut().expect("just pushed")
+    }
+
+    /// Reports an error that leaves no usable value, and returns `None`.
+    pub(crate) fn reject<T>(
+        &mut self,
+        code: &'static str,
+        message: impl Into<String>,
+        span: Span,
+        label: impl Into<String>,
+    ) -> Option<T> {
+        self.error(code, message, span, label);
+        None
     }
 
     /// Opens a table, reporting duplicate keys and keys that are not in `known`.
@@ -104,7 +116,7 @@ impl Reader {
         (code, noun): (&'static str, &str),
     ) -> Table<'a> {
         let Value::Table(fields) = &node.value else {
-            self.wrong_type(node, "a table");
+            self.wrong_type::<()>(node, "a table");
             return Table { span: node.span, ..Table::absent(what) };
         };
         let mut has_unknown_key = false;
@@ -114,10 +126,8 @@ impl Reader {
             if !known.contains(&name) {
                 has_unknown_key = true;
                 let message = format!("unknown {noun} `{name}` in {what}");
-                let help = match closest_match(name, known) {
-                    Some(near) => format!("there is {} named `{near}`", with_article(noun)),
-                    None => format!("valid {noun}s are {}", quoted(known)),
-                };
+                let help = suggestion(noun, name, known)
+                    .unwrap_or_else(|| format!("valid {noun}s are {}", quoted(known)));
                 self.error(code, message, field.span, "").help = Some(help);
             }
             if !seen.insert(name) {
@@ -145,14 +155,10 @@ impl Reader {
         read: impl FnOnce(&mut Reader, &Node) -> Option<T>,
     ) -> Option<T> {
         if table.get(key).is_none() && !table.is_invalid {
-            self.missing(table, key);
+            let message = format!("{} is missing the required key `{key}`", table.name);
+            self.error("S011", message, table.span, format!("expected `{key}`"));
         }
         self.optional(table, key, read)
-    }
-
-    fn missing(&mut self, table: Table<'_>, key: &str) {
-        let message = format!("{} is missing the required key `{key}`", table.name);
-        self.error("S011", message, table.span, format!("expected `{key}`"));
     }
 
     /// Returns the one key in `keys` that the table contains. Reports an error if there is none or
@@ -169,8 +175,7 @@ impl Reader {
             [] if table.is_invalid || table.has_unknown_key => None,
             [] => {
                 let message = format!("{} requires one of {}", table.name, quoted(keys));
-                self.error("S014", message, table.span, "none of these keys is present");
-                None
+                self.reject("S014", message, table.span, "none of these keys is present")
             }
             [first, second, ..] => {
                 let message = format!("`{first}` and `{second}` cannot be used together");
@@ -188,18 +193,15 @@ impl Reader {
     }
 
     /// Reports that a value has the wrong type.
-    pub(crate) fn wrong_type(&mut self, node: &Node, expected: &str) {
+    pub(crate) fn wrong_type<T>(&mut self, node: &Node, expected: &str) -> Option<T> {
         let message = format!("expected {expected}, found {}", node.value.kind());
-        self.error("S013", message, node.span, format!("expected {expected}"));
+        self.reject("S013", message, node.span, format!("expected {expected}"))
     }
 
     pub(crate) fn text(&mut self, node: &Node) -> Option<String> {
         match &node.value {
             Value::String(text) => Some(text.clone()),
-            _ => {
-                self.wrong_type(node, "a string");
-                None
-            }
+            _ => self.wrong_type(node, "a string"),
         }
     }
 
@@ -209,7 +211,7 @@ impl Reader {
         if text.trim().is_empty() {
             self.error(
                 "S020",
-                "this string must not be empty".to_owned(),
+                "this string must not be empty",
                 node.span,
                 "expected a non-empty string",
             );
@@ -220,17 +222,13 @@ impl Reader {
     pub(crate) fn flag(&mut self, node: &Node) -> Option<bool> {
         match &node.value {
             Value::Bool(value) => Some(*value),
-            _ => {
-                self.wrong_type(node, "true or false");
-                None
-            }
+            _ => self.wrong_type(node, "true or false"),
         }
     }
 
     pub(crate) fn int(&mut self, node: &Node, range: RangeInclusive<u64>) -> Option<u64> {
         let Value::Int(number) = node.value else {
-            self.wrong_type(node, "an integer");
-            return None;
+            return self.wrong_type(node, "an integer");
         };
         let value = u64::try_from(number).ok().filter(|number| range.contains(number));
         if value.is_none() {
@@ -241,24 +239,25 @@ impl Reader {
         value
     }
 
+    /// Parses a seed. TOML integers are signed, so the largest seeds are written as strings.
+    pub(crate) fn seed(&mut self, node: &Node) -> Option<u64> {
+        match &node.value {
+            Value::String(digits) if digits.parse::<u64>().is_ok() => digits.parse().ok(),
+            _ => self.int(node, 0..=u64::MAX),
+        }
+    }
+
     pub(crate) fn int32(&mut self, node: &Node, range: RangeInclusive<u32>) -> Option<u32> {
         let range = u64::from(*range.start())..=u64::from(*range.end());
         self.int(node, range).and_then(|number| u32::try_from(number).ok())
     }
 
     pub(crate) fn duration(&mut self, node: &Node) -> Option<Nanos> {
-        let written = match &node.value {
-            Value::String(text) => text.clone(),
-            Value::Int(number) => number.to_string(),
-            Value::Decimal(digits) => digits.clone(),
-            _ => {
-                self.wrong_type(node, "a duration");
-                return None;
-            }
-        };
-        let nanos = match &node.value {
-            Value::String(text) => parse_duration(text),
-            _ => None,
+        let (written, nanos) = match &node.value {
+            Value::String(text) => (text.clone(), parse_duration(text)),
+            Value::Int(number) => (number.to_string(), None),
+            Value::Decimal(digits) => (digits.clone(), None),
+            _ => return self.wrong_type(node, "a duration"),
         };
         if nanos.is_none() {
             let label = "expected a number with a unit, such as \"100ns\", \"5us\", \"10ms\", \
@@ -273,13 +272,12 @@ impl Reader {
         let nanos = self.duration(node)?;
         if nanos < min {
             let message = format!("duration {} is too short", write_duration(nanos));
-            self.error(
+            return self.reject(
                 "S018",
                 message,
                 node.span,
                 format!("expected at least {}", write_duration(min)),
             );
-            return None;
         }
         Some(nanos)
     }
@@ -294,15 +292,13 @@ impl Reader {
             return read(self, node).map(|value| (value, value));
         };
         let [first, second] = &items[..] else {
-            self.wrong_type(node, "a single value or a range [min, max]");
-            return None;
+            return self.wrong_type(node, "a single value or a range [min, max]");
         };
         let (first, second) = (read(self, first), read(self, second));
         let (first, second) = (first?, second?);
         if first > second {
-            let message = "the minimum of this range exceeds its maximum".to_owned();
-            self.error("S019", message, node.span, "expected the smaller value first");
-            return None;
+            let message = "the minimum of this range exceeds its maximum";
+            return self.reject("S019", message, node.span, "expected the smaller value first");
         }
         Some((first, second))
     }
@@ -315,14 +311,11 @@ impl Reader {
                 let parts = u32::try_from(*number).ok().filter(|number| *number <= 1);
                 (number.to_string(), parts.map(|number| number * PPM_ONE))
             }
-            _ => {
-                self.wrong_type(node, "a probability");
-                return None;
-            }
+            _ => return self.wrong_type(node, "a probability"),
         };
         if parts.is_none() {
-            let label = "expected a value from 0 to 1 with at most six decimals, such as 0.02, \"2%\" \
-                 or \"20000ppm\"";
+            let label = "expected a value from 0 to 1 with at most six decimals, such as 0.02, \
+                \"2%\" or \"20000ppm\"";
             self.error("S016", format!("invalid probability `{written}`"), node.span, label);
         }
         parts
@@ -335,23 +328,15 @@ impl Reader {
         noun: &str,
         words: &[(&str, T)],
     ) -> Option<T> {
-        let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        let index = self.keyword_index(node, noun, &names)?;
-        Some(words[index].1.clone())
-    }
-
-    fn keyword_index(&mut self, node: &Node, noun: &str, names: &[&str]) -> Option<usize> {
         let text = self.text(node)?;
-        let index = names.iter().position(|name| *name == text);
-        if index.is_none() {
-            let help = match closest_match(&text, names) {
-                Some(near) => format!("there is {} named `{near}`", with_article(noun)),
-                None => format!("expected one of {}", quoted(names)),
-            };
-            let message = format!("unknown {noun} `{text}`");
-            self.error("S017", message, node.span, "").help = Some(help);
+        if let Some((_, value)) = words.iter().find(|(word, _)| *word == text) {
+            return Some(value.clone());
         }
-        index
+        let names: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+        let help = suggestion(noun, &text, &names)
+            .unwrap_or_else(|| format!("expected one of {}", quoted(&names)));
+        self.error("S017", format!("unknown {noun} `{text}`"), node.span, "").help = Some(help);
+        None
     }
 
     /// Parses a list. A single value is treated as a list with one item.
@@ -360,11 +345,7 @@ impl Reader {
         node: &Node,
         mut read: impl FnMut(&mut Reader, &Node) -> Option<T>,
     ) -> Option<Vec<T>> {
-        let items = match &node.value {
-            Value::List(items) => &items[..],
-            _ => std::slice::from_ref(node),
-        };
-        let values: Vec<Option<T>> = items.iter().map(|item| read(self, item)).collect();
+        let values: Vec<Option<T>> = node.items().iter().map(|item| read(self, item)).collect();
         values.into_iter().collect()
     }
 
@@ -378,7 +359,7 @@ impl Reader {
         if items.is_empty() {
             self.error(
                 "S024",
-                "this list must not be empty".to_owned(),
+                "this list must not be empty",
                 node.span,
                 "expected at least one item",
             );
@@ -427,10 +408,11 @@ impl Reader {
     }
 }
 
-/// Prefixes a noun with "a" or "an".
-pub(crate) fn with_article(noun: &str) -> String {
+/// Returns a help message that suggests the name closest to a misspelled one, if there is one.
+pub(crate) fn suggestion(noun: &str, misspelled: &str, known: &[&str]) -> Option<String> {
+    let near = closest_match(misspelled, known)?;
     let article = if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
-    format!("{article} {noun}")
+    Some(format!("there is {article} {noun} named `{near}`"))
 }
 
 /// Formats names as a comma-separated list in backticks.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use squall_system::{NodeSet, OptionValues, PortableSettings};
-use squall_trace::{CoveragePoint, closest_match};
+use squall_trace::CoveragePoint;
 
 use super::codec::{Choice, Section, ValueCodec as _};
 use super::ineffective;
-use super::reader::{Reader, Table};
-use super::settings::node_table;
+use super::reader::{Reader, Table, suggestion};
+use super::settings::{check_ticks, node_table};
 use super::source::{Node, Value};
 use crate::expect::expect;
 use crate::faults::{
@@ -51,7 +51,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         Some(node) => reader.nonempty(node)?,
         None if stem.is_empty() => {
             let label = "add a `name` key, or give the file a name";
-            reader.error("S020", "this scenario has no name".to_owned(), top.span(), label);
+            reader.error("S020", "this scenario has no name", top.span(), label);
             String::new()
         }
         None => stem.to_owned(),
@@ -76,9 +76,9 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     let limits = limits(reader, top);
     if reader.diagnostics.is_empty() {
         let nodes = cluster.total_nodes();
-        let world =
+        let context =
             ineffective::FaultContext { nodes, fault_phase: limits.duration, budget: &budget };
-        ineffective::check(reader, top, &faults, &world);
+        ineffective::check(reader, top, &faults, &context);
     }
     let (expect, recovery) = expect(reader, top);
     let exempt = reader.optional(top, "exempt", exemptions).unwrap_or_default();
@@ -154,7 +154,7 @@ pub(super) fn entries<T>(
             (1..).zip(items).filter_map(|(number, item)| read(reader, item, number)).collect()
         }
         Some((node, _)) => {
-            reader.wrong_type(node, &format!("an array of tables ([[{key}]])"));
+            reader.wrong_type::<()>(node, &format!("an array of tables ([[{key}]])"));
             Vec::new()
         }
         None => Vec::new(),
@@ -168,7 +168,7 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
     let key = ["nodes", "learners", "spares"].into_iter().find(|key| table.get(key).is_some());
     let span = key.and_then(|key| table.get(key)).map_or(table.span(), |node| node.span);
     if cluster.nodes == 0 {
-        let message = "invalid cluster size 0".to_owned();
+        let message = "invalid cluster size 0";
         reader.error("S022", message, span, "expected 1 to 63 nodes");
     } else if total > NodeSet::MAX {
         let message = format!("invalid cluster size {total}");
@@ -186,21 +186,9 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
 
 fn node_options(reader: &mut Reader, top: Table<'_>) -> (PortableSettings, OptionValues) {
     let (node, options, table) = node_table(reader, top);
-    let PortableSettings { heartbeat_ticks, election_ticks, .. } = node;
-    if heartbeat_ticks >= election_ticks {
-        let key = ["election-ticks", "heartbeat-ticks"].into_iter().find_map(|key| table.get(key));
-        let span = key.map_or(table.span(), |node| node.span);
-        let message = format!(
-            "the election timeout ({election_ticks} ticks) is not longer than the heartbeat \
-                 interval ({heartbeat_ticks} ticks)"
-        );
-        reader.error(
-            "S018",
-            message,
-            span,
-            "the election timeout must be longer than the heartbeat interval",
-        );
-    }
+    let key = ["election-ticks", "heartbeat-ticks"].into_iter().find_map(|key| table.get(key));
+    let span = key.map_or(table.span(), |node| node.span);
+    check_ticks(reader, node.election_ticks.into(), node.heartbeat_ticks.into(), span);
     (node, options)
 }
 
@@ -228,8 +216,7 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
 /// that knows the available checks.
 fn exemptions(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, String>> {
     let Value::Table(fields) = &node.value else {
-        reader.wrong_type(node, "a table that maps check names to reasons");
-        return None;
+        return reader.wrong_type(node, "a table that maps check names to reasons");
     };
     let mut exemptions = BTreeMap::new();
     for field in fields {
@@ -246,10 +233,8 @@ pub(crate) fn coverage_point(reader: &mut Reader, node: &Node) -> Option<Coverag
     let found = CoveragePoint::from_name(&crate::aliases::name(&text));
     if found.is_none() {
         let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
-        let help = match closest_match(&text, &names) {
-            Some(near) => format!("there is a coverage point named `{near}`"),
-            None => "run `squall list coverage` to see all coverage points".to_owned(),
-        };
+        let help = suggestion("coverage point", &text, &names)
+            .unwrap_or_else(|| "run `squall list coverage` to see all coverage points".to_owned());
         reader.error("S030", format!("unknown coverage point `{text}`"), node.span, "").help =
             Some(help);
     }
@@ -262,19 +247,9 @@ fn check_ids(reader: &mut Reader, top: Table<'_>, faults: &[ScriptedFault]) {
     ids.sort_unstable();
     let duplicate = ids.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0].to_owned());
     if let (Some(id), Some(node)) = (duplicate, top.get("fault")) {
-        let mut spans = Vec::new();
-        if let Value::List(items) = &node.value {
-            for item in items {
-                if let Value::Table(fields) = &item.value {
-                    let named = fields.iter().filter(|field| {
-                        field.name == "id"
-                            && matches!(&field.node.value, Value::String(t) if *t == id)
-                    });
-                    spans.extend(named.map(|field| field.node.span));
-                }
-            }
-        }
-        let span = spans.last().copied().unwrap_or(node.span);
+        let mut explicit = node.items().iter().filter_map(|item| item.get("id"));
+        let last = explicit.rfind(|node| matches!(&node.value, Value::String(text) if *text == id));
+        let span = last.unwrap_or(node).span;
         reader.error("S029", format!("duplicate fault id `{id}`"), span, "used by another fault");
     }
 }

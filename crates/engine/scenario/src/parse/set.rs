@@ -13,8 +13,13 @@ pub(crate) fn flag_text((key, value): &(String, String)) -> String {
     format!("{key}={value}")
 }
 
+/// Applies the `--set` flags in order. Their spans use the source numbers from 1.
+pub(crate) fn apply_all(reader: &mut Reader, root: &mut Node, flags: &[(String, String)]) {
+    (1..).zip(flags).for_each(|(source, flag)| apply(reader, root, source, flag));
+}
+
 /// Applies an override to the tree. `source` is the 1-based position of the flag.
-pub(crate) fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &(String, String)) {
+fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &(String, String)) {
     let (key, text) = flag;
     let whole = Span { source, start: 0, end: key.len() };
     let mut at = 0;

@@ -7,13 +7,12 @@
 use serde_json::Value as Json;
 use squall_system::options::{INT_MAX, OptionKind, OptionValue as Plain};
 use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, ReadMode, Support};
-use squall_trace::closest_match;
 
 use super::codec::{Section as _, ValueCodec};
 use super::quantity::{parse_duration, write_duration};
-use super::reader::{Reader, Table, quoted};
+use super::reader::{Reader, Table, quoted, suggestion};
 use super::source::{Field, Node, Span, Value};
-use super::{finish, parse_tree, set, single_error, text_of};
+use super::{finish, parse_tree, set, text_of};
 use crate::diagnostic::Diagnostics;
 use crate::scenario::Scenario;
 
@@ -25,7 +24,7 @@ pub(crate) fn open_table<'a>(
     what: &'static str,
     known: &[&str],
 ) -> (Table<'a>, Vec<&'a Field>) {
-    let mut others: Vec<_> = fields(node).iter().filter(|f| !known.contains(&&*f.name)).collect();
+    let mut others: Vec<_> = node.fields().iter().filter(|f| !known.contains(&&*f.name)).collect();
     others.sort_by_key(|field| &field.name);
     let mut keys = known.to_vec();
     keys.extend(others.iter().map(|field| field.name.as_str()));
@@ -58,10 +57,7 @@ pub(crate) fn read_option(reader: &mut Reader, node: &Node) -> Option<Plain> {
         Value::String(text) if parse_duration(text).is_some() => {
             reader.duration(node).map(Plain::Duration)
         }
-        _ => {
-            reader.wrong_type(node, "a boolean, an integer or a duration");
-            None
-        }
+        _ => reader.wrong_type(node, "a boolean, an integer or a duration"),
     }
 }
 
@@ -95,25 +91,22 @@ pub fn check_settings(
     contract: &Contract,
 ) -> Result<(), Diagnostics> {
     let text = text_of(file_name, bytes)?;
-    let mut root =
-        parse_tree(text).map_err(|diagnostic| single_error(file_name, text, *diagnostic))?;
-    for (position, flag) in overrides.iter().enumerate() {
-        // The parser has already reported flags that cannot be applied.
-        set::apply(&mut Reader::new(), &mut root, position + 1, flag);
-    }
+    let mut root = parse_tree(file_name, text, 0)?;
+    // The parser has already reported flags that cannot be applied.
+    set::apply_all(&mut Reader::new(), &mut root, overrides);
     let unsupported = contract.settings.unsupported(&scenario.node_settings());
     let mut check = SettingsCheck { reader: Reader::new(), contract, unsupported };
-    for field in child(&root, "node").map_or(&[][..], fields) {
+    for field in root.get("node").map_or(&[][..], Node::fields) {
         check.setting(&field.name, field.span, &field.node, "[node]");
     }
-    for field in entries(&root, "draw").flat_map(fields) {
+    for field in entries(&root, "draw").flat_map(Node::fields) {
         if let Some(key) = field.name.strip_prefix("node.") {
-            items(&field.node).iter().for_each(|v| check.setting(key, field.span, v, "[node]"));
+            field.node.items().iter().for_each(|v| check.setting(key, field.span, v, "[node]"));
         }
     }
     let faults = entries(&root, "fault").chain(entries(&root, "swarm"));
-    let setups = faults.filter_map(|fault| child(child(fault, "restart")?, "setup"));
-    setups.flat_map(fields).for_each(|field| check.restart(field));
+    let setups = faults.filter_map(|fault| fault.get("restart")?.get("setup"));
+    setups.flat_map(Node::fields).for_each(|field| check.restart(field));
     check.read_mode_and_profile(&root, scenario);
     finish(check.reader, Some(()), file_name, text, overrides)
 }
@@ -145,8 +138,8 @@ impl SettingsCheck<'_> {
             return;
         }
         known.extend(support.options.iter().map(|option| option.key));
-        let help = match closest_match(key, &known) {
-            Some(near) => format!("there is a key named `{near}`"),
+        let help = match suggestion("key", key, &known) {
+            Some(help) => help,
             None if is_from_flag(value) => {
                 known.retain(|key| support.of(key) == Support::Honored);
                 match known.is_empty() {
@@ -172,14 +165,14 @@ impl SettingsCheck<'_> {
         if self.contract.settings.option(key).is_some_and(|option| !option.per_node) {
             return cannot_change(&mut self.reader, field);
         }
-        for value in items(&field.node) {
+        for value in field.node.items() {
             self.setting(key, field.span, value, "this setup");
         }
     }
 
     /// Checks the two settings that are outside the `[node]` table.
     fn read_mode_and_profile(&mut self, root: &Node, scenario: &Scenario) {
-        if let Some(value) = child(root, "workload").and_then(|workload| child(workload, "read")) {
+        if let Some(value) = root.get("workload").and_then(|workload| workload.get("read")) {
             let requested = scenario.workload.read;
             match self.contract.settings.read_mode {
                 Support::Fixed(mode) if mode != requested => {
@@ -191,7 +184,7 @@ impl SettingsCheck<'_> {
                 _ => {}
             }
         }
-        if let Some(value) = child(root, "profile")
+        if let Some(value) = root.get("profile")
             && self.unsupported.iter().any(|key| key == "profile")
         {
             self.reject_flag("profile", value, None);
@@ -230,25 +223,18 @@ fn is_from_flag(node: &Node) -> bool {
     node.span.source > 0
 }
 
-fn fields(node: &Node) -> &[Field] {
-    match &node.value {
-        Value::Table(fields) => fields,
-        _ => &[],
-    }
-}
-
-fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
-    fields(node).iter().find(|field| field.name == key).map(|field| &field.node)
-}
-
-/// Returns the items of a list. Any other value counts as a list of one.
-fn items(node: &Node) -> &[Node] {
-    match &node.value {
-        Value::List(items) => items,
-        _ => std::slice::from_ref(node),
-    }
-}
-
 fn entries<'a>(root: &'a Node, key: &str) -> impl Iterator<Item = &'a Node> {
-    child(root, key).into_iter().flat_map(items)
+    root.get(key).into_iter().flat_map(Node::items)
+}
+
+/// Reports an error unless the election timeout is longer than the heartbeat interval.
+pub(crate) fn check_ticks(reader: &mut Reader, election: u64, heartbeat: u64, span: Span) {
+    if heartbeat >= election {
+        let message = format!(
+            "the election timeout ({election} ticks) is not longer than the heartbeat interval \
+             ({heartbeat} ticks)"
+        );
+        let label = "the election timeout must be longer than the heartbeat interval";
+        reader.error("S018", message, span, label);
+    }
 }

@@ -62,6 +62,29 @@ impl Node {
     }
 }
 
+impl Node {
+    /// Returns the fields of a table, or nothing for any other value.
+    pub(crate) fn fields(&self) -> &[Field] {
+        match &self.value {
+            Value::Table(fields) => fields,
+            _ => &[],
+        }
+    }
+
+    /// Returns the value of a key, if this is a table that contains it.
+    pub(crate) fn get(&self, key: &str) -> Option<&Node> {
+        self.fields().iter().find(|field| field.name == key).map(|field| &field.node)
+    }
+
+    /// Returns the items of a list. Any other value counts as a list of one item.
+    pub(crate) fn items(&self) -> &[Node] {
+        match &self.value {
+            Value::List(items) => items,
+            _ => std::slice::from_ref(self),
+        }
+    }
+}
+
 impl Value {
     /// Returns the name of the value's type for diagnostics, with an article.
     pub(crate) fn kind(&self) -> &'static str {

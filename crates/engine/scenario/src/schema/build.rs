@@ -17,16 +17,11 @@ pub(crate) fn table(
     required: &[&str],
     fields: impl IntoIterator<Item = (&'static str, Value)>,
 ) -> Value {
-    table_of(required, fields.into_iter().collect())
-}
-
-/// The non-generic body of [`table`], split out to avoid compiling it once per iterator type.
-fn table_of(required: &[&str], fields: Vec<(&'static str, Value)>) -> Value {
     json!({
         "type": "object",
         "additionalProperties": false,
         "required": required,
-        "properties": object(fields),
+        "properties": object(fields.into_iter().collect()),
     })
 }
 
@@ -81,4 +76,21 @@ pub(crate) fn flag() -> Value {
 
 pub(crate) fn int(min: u64, max: u64, description: &str) -> Value {
     json!({ "type": "integer", "minimum": min, "maximum": max, "description": description })
+}
+
+/// Returns the schema of a seed, which may be written as a string.
+pub(crate) fn seed() -> Value {
+    json!({ "anyOf": [
+        { "type": "integer", "minimum": 0 },
+        { "type": "string", "pattern": "^[0-9]+$" },
+    ]})
+}
+
+/// Returns a described property of a table.
+pub(crate) fn property(
+    key: &'static str,
+    schema: Value,
+    description: &str,
+) -> (&'static str, Value) {
+    (key, described(schema, description))
 }

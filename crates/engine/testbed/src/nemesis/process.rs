@@ -11,7 +11,7 @@ use squall_system::{ConfigOverrides, NodeSet, System};
 use squall_trace::{Event, FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
-use crate::client::{LoadOverride, mean_interval};
+use crate::client::LoadOverride;
 use crate::cluster::{ArmedCrash, CrashLoopState, SimNode};
 use crate::nemesis::missed::MissReason;
 
@@ -166,7 +166,7 @@ impl<S: System> Inject<S> for Load {
         };
         let mut detail = FaultDetail::for_nodes(how, orders.to.into_iter().collect::<NodeSet>());
         if let PaceOverride::Custom(pace) = orders.pace {
-            detail = detail.with("every_ns", mean_interval(pace));
+            detail = detail.with("every_ns", pace.mean_interval());
         }
         if !orders.clients.is_empty() {
             let names: Vec<String> = orders.clients.iter().map(|id| format!("c{id}")).collect();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::shelf::{Engine, EngineError, corrupt, disk_failed};
+use super::storage_engine::{Engine, EngineError, corrupt, disk_failed};
 use squall_system::{Digest, DiskError, DiskHandle, Halt, Key, Value};
 
 const LOG: &str = "data/log";
@@ -118,5 +118,5 @@ fn record(bytes: &[u8]) -> Option<(Key, Option<Value>, &[u8])> {
 
 #[test]
 fn log_store_survives_every_disk_fault() {
-    super::shelf::assert_tolerates_faults::<Log>(0..60, (4, 700), &[]);
+    super::storage_engine::assert_tolerates_faults::<Log>(0..60, (4, 700), &[]);
 }

@@ -206,10 +206,10 @@ fn disk_fault_respects_file_prefix() {
 
 #[test]
 fn every_disk_fault_takes_effect() {
-    let storm = scenario("disk-storm.toml");
+    let chaos = scenario("disk-storm.toml");
     let mut injected: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..150 {
-        let (report, _) = run(&storm, seed);
+        let (report, _) = run(&chaos, seed);
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
         for (name, count) in report.counters.entries() {
             *injected.entry(name).or_default() += count;
@@ -226,11 +226,11 @@ fn every_disk_fault_takes_effect() {
 
 #[test]
 fn no_more_nodes_lose_data_than_the_budget_allows() {
-    let storm = scenario("disk-storm.toml");
+    let chaos = scenario("disk-storm.toml");
     let mut reached = 0;
     for seed in 0..40 {
         let mut losers = BTreeSet::new();
-        for event in run(&storm, seed).1 {
+        for event in run(&chaos, seed).1 {
             let EventKind::DiskFault { node, what, .. } = event.kind else { continue };
             let losing =
                 DiskFaultKind::ALL.into_iter().filter(|what| what.loss() != DataLoss::Nothing);
@@ -238,10 +238,10 @@ fn no_more_nodes_lose_data_than_the_budget_allows() {
                 losers.insert(node);
             }
         }
-        assert!(losers.len() as u64 <= storm.budget.data_loss, "seed {seed}: {losers:?}");
+        assert!(losers.len() as u64 <= chaos.budget.data_loss, "seed {seed}: {losers:?}");
         reached = reached.max(losers.len());
     }
-    assert_eq!(reached as u64, storm.budget.data_loss);
+    assert_eq!(reached as u64, chaos.budget.data_loss);
 }
 
 #[test]

@@ -36,13 +36,13 @@ fn faults_exercise_checks_that_fault_free_run_does_not() {
     assert_eq!(quiet.verdict, Verdict::Pass);
     assert!(waits.iter().all(|check| idle(&quiet).contains(check)), "{:?}", idle(&quiet));
     assert!(!idle(&quiet).contains(&"linearizable"), "{:?}", idle(&quiet));
-    let storm = report(
+    let chaos = report(
         "[cluster]\nspares = 1\n[workload]\nread = \"lease\"\n[node]\nsnapshot-every = 50\n\
          [[fault]]\ncrash = { at = \"1s\", for = \"1s\", target = \"all\" }\n\
          [[fault]]\nreconfigure = { at = \"3s\", for = \"3s\", add = [\"n6\"] }",
         None,
     );
-    assert_eq!((&storm.verdict, idle(&storm)), (&Verdict::Pass, Vec::new()));
+    assert_eq!((&chaos.verdict, idle(&chaos)), (&Verdict::Pass, Vec::new()));
 }
 
 #[test]

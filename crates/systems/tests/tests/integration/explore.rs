@@ -28,12 +28,13 @@ fn events(plan: &Plan) -> Vec<(u64, String)> {
 #[test]
 fn branch_matches_original_until_reseed() {
     let text = include_str!("../../../../../scenarios/chaos.toml");
-    let storm = ("limits.duration".to_owned(), "2s".to_owned());
-    let scenario = parse_scenario("chaos.toml", text, &[storm]).expect("valid built-in scenario");
+    let duration = ("limits.duration".to_owned(), "2s".to_owned());
+    let scenario =
+        parse_scenario("chaos.toml", text, &[duration]).expect("valid built-in scenario");
     let plan = squall_testbed::plan(&scenario, 7);
     let run = events(&plan);
     let at = 1_000_000_000;
-    let sources = RandomSource::ALL.map(|(source, _)| Some(source));
+    let sources = RandomSource::ALL.map(Some);
     for only in sources.into_iter().chain([None]) {
         let branch = events(&Plan { reseed: Some(Reseed { at, seed: 99, only }), ..plan.clone() });
         let first = run.iter().zip(&branch).position(|(a, b)| a != b);

@@ -10,6 +10,7 @@ mod disks;
 mod exercised;
 mod explore;
 mod fault_coverage;
+mod faults;
 mod final_keys;
 mod forward;
 #[path = "../../../../systems/cli/examples/keeper/keeper.rs"]
@@ -24,7 +25,6 @@ mod releases;
 mod reported;
 mod runs;
 mod settings;
-mod shelf;
 mod shrink;
-mod storm;
+mod storage_engine;
 mod walogs;

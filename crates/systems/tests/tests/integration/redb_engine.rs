@@ -11,7 +11,7 @@ use squall_kit::fs::{File, FileExt, MountedDisk, OpenOptions};
 use squall_scenario::DiskFaultKind;
 use squall_system::{DiskHandle, Halt, Key, Value};
 
-use super::shelf::{
+use super::storage_engine::{
     Engine, EngineError, assert_tolerates_faults, corrupt, disk_failed, run_with_fault,
 };
 

@@ -11,7 +11,7 @@ use squall_scenario::DiskFaultKind;
 use squall_system::{DiskHandle, Halt, Key, Value};
 use walogs::{Wal, WalConfig, WalError};
 
-use super::shelf::{
+use super::storage_engine::{
     Engine, EngineError, Load, Outcome, assert_tolerates_faults, corrupt, disk_failed,
     run_with_fault,
 };
@@ -111,9 +111,9 @@ fn walogs_tolerates_expected_disk_faults() {
 /// entries acknowledged since.
 #[test]
 fn walogs_loses_acknowledged_entries_after_reopen() {
-    let failures = |storm: Storm| storm(DiskFaultKind::Slow, 0..400, (4, 700)).failures;
+    let failures = |sweep: FaultSweep| sweep(DiskFaultKind::Slow, 0..400, (4, 700)).failures;
     assert!(!failures(run_with_fault::<Logged<false>>).is_empty());
     assert_eq!(failures(run_with_fault::<Logged<true>>), []);
 }
 
-type Storm = fn(DiskFaultKind, Range<u64>, Load) -> Outcome;
+type FaultSweep = fn(DiskFaultKind, Range<u64>, Load) -> Outcome;

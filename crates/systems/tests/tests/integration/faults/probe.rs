@@ -68,9 +68,9 @@ pub(crate) fn watch(lines: &str) -> Vec<Event> {
 }
 
 /// Runs three probes with a fault phase of the given length, and returns its events.
-pub(crate) fn watch_for(storm: &str, lines: &str) -> Vec<Event> {
+pub(crate) fn watch_for(duration: &str, lines: &str) -> Vec<Event> {
     let text = format!(
-        "about = 'watched'\n[cluster]\nnodes = 3\nclients = 0\n[limits]\nduration = '{storm}'\n\
+        "about = 'watched'\n[cluster]\nnodes = 3\nclients = 0\n[limits]\nduration = '{duration}'\n\
          settle = '100ms'\n{lines}"
     );
     let scenario = squall_scenario::parse_scenario("watch.toml", &text, &[])

@@ -162,14 +162,14 @@ fn budget_limits_unavailable_nodes() {
 
 #[test]
 fn each_seed_samples_its_own_knobs() {
-    let storm = scenario(
+    let chaos = scenario(
         "[[swarm]]\nlinks = { on = 0.5, every = ['100ms', '4s'], for = '100ms', \
          loss = [0.1, 0.3] }\n[[swarm]]\nlinks = { every = '1s', for = '100ms', reorder = 0.1 }\n\
          [[swarm]]\ncrash = { on = 0.5, every = '1s', for = '100ms' }\n",
     );
     let (mut losses, mut on) = (BTreeSet::new(), 0);
     for seed in 0..40 {
-        let plan = squall_testbed::plan(&storm, seed);
+        let plan = squall_testbed::plan(&chaos, seed);
         let knob = |name: &str| plan.knobs.iter().find(|(n, _)| n == name).map(|(_, value)| *value);
         assert!(plan.knobs.is_sorted());
         assert_eq!(knob("links-2"), Some(1));
@@ -191,7 +191,7 @@ fn each_seed_samples_its_own_knobs() {
 /// Sweep summaries rely on the scenario declaring the same knob names and ranges that plans use.
 #[test]
 fn knobs_stay_within_declared_ranges() {
-    let storm = scenario(
+    let chaos = scenario(
         "[[swarm]]\nlinks = { every = ['100ms', '4s'], for = '100ms', loss = [0.1, 0.3], \
          duplicate = [0, 0.1], reorder = [0, 0.2], corrupt = [0, 0.3], \
          bandwidth = [8000, 200000] }\n\
@@ -203,13 +203,13 @@ fn knobs_stay_within_declared_ranges() {
          [[swarm]]\ndrift = { every = ['1s', '2s'], for = '1s', rate = 0.1 }\n",
     );
     for seed in 0..10 {
-        let mut drawn = squall_testbed::plan(&storm, seed).knobs;
+        let mut drawn = squall_testbed::plan(&chaos, seed).knobs;
         drawn.retain(|(name, _)| name.contains('.'));
         let mut drawn_ranges = BTreeMap::new();
-        for (entry, swarm) in storm.swarm.iter().enumerate() {
+        for (entry, swarm) in chaos.swarm.iter().enumerate() {
             let ranges = swarm.knob_ranges().into_iter();
             drawn_ranges.extend(
-                ranges.map(|(n, range)| (format!("{}.{n}", storm.knob_name(entry)), range)),
+                ranges.map(|(n, range)| (format!("{}.{n}", chaos.knob_name(entry)), range)),
             );
         }
         assert!(

@@ -151,10 +151,10 @@ fn paused_node_stops_on_resume_or_is_killed() {
 #[test]
 fn node_ignoring_stop_is_killed_after_timeout() {
     let stop = "[[fault]]\ncrash = { at = '1s', for = '100ms', node = 'n2', how = 'stop' }";
-    let events = crate::storm::watch::watch_for("7s", stop);
+    let events = super::probe::watch_for("7s", stop);
     assert_eq!((stops(&events), crashes(&events)), (vec![], vec![(6_000 * MS, CrashKind::Kill)]));
     assert_eq!(starts(&events, 2), [6_100 * MS]);
-    let ticks = crate::storm::watch::clock_of(&events, 2).len();
+    let ticks = super::probe::clock_of(&events, 2).len();
     assert!((680..=690).contains(&ticks), "{ticks} ticks: the node should run until it is killed");
 }
 

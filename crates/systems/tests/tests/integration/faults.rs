@@ -2,7 +2,7 @@
 
 mod clients;
 mod nodes;
+mod probe;
 mod sizes;
 mod stops;
 mod times;
-mod watch;

@@ -2,7 +2,7 @@
 
 use squall_trace::{DropReason, Event, EventKind};
 
-use super::watch::{TICK, clock_of, watch};
+use super::probe::{TICK, clock_of, watch};
 
 const MS: u64 = 1_000_000;
 
