@@ -19,7 +19,7 @@ pub fn annotations(
     let mut found: Vec<(String, String, String)> = Vec::new();
     for one in &summary.nondeterminism {
         let message = format!("{}\n{}", one.message, one.reproduce);
-        found.push(("non-determinism".to_owned(), one.run.scenario.clone(), message));
+        found.push(("nondeterminism".to_owned(), one.run.scenario.clone(), message));
     }
     for signature in summary.failures() {
         let seeds = thousands(signature.seeds);

@@ -104,7 +104,7 @@ fn scenario_suite(
     suite.add_property(Property::new("digest", &*scenario.digest));
     for (why, row) in &scenario.skipped {
         let what: Vec<&str> = row.keys().map(String::as_str).collect();
-        suite.add_property(Property::new("left-out", format!("{why}: {}", what.join(", "))));
+        suite.add_property(Property::new("skipped", format!("{why}: {}", what.join(", "))));
     }
     suite
 }

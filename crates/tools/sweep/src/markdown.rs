@@ -52,12 +52,12 @@ pub fn markdown(summary: &SweepSummary) -> String {
 /// Appends the checks that no run exercised, and the faults and operations that the system doesn't
 /// support.
 fn unexercised(text: &mut String, summary: &SweepSummary) {
-    let (unexpected, excused) = view::not_exercised(summary);
+    let (unexpected, exempted) = view::not_exercised(summary);
     if !unexpected.is_empty() {
         text.push_str(&format!("\nNot exercised: {}.\n", unexpected.join(", ")));
     }
-    for (check, reason) in excused {
-        text.push_str(&format!("\nExcused: {check}: {}\n", escape_cell(reason)));
+    for (check, reason) in exempted {
+        text.push_str(&format!("\nExempt: {check}: {}\n", escape_cell(reason)));
     }
     for message in view::skipped_reasons(summary) {
         text.push_str(&format!("\nSkipped: {}\n", escape_cell(&message)));
@@ -136,7 +136,7 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
     ));
     slow_recoveries(text, summary);
     for (_, message) in summary.missed_failures() {
-        text.push_str(&format!("\n**Missed**: {}.\n", escape_cell(message)));
+        text.push_str(&format!("\n**Expected failure not found**: {}.\n", escape_cell(message)));
     }
     if let Some(stopped) = &summary.stopped {
         text.push_str(&format!("\nStopped early: {}.\n", escape_cell(stopped)));
@@ -195,7 +195,7 @@ fn nondeterminism(text: &mut String, summary: &SweepSummary) {
     if summary.nondeterminism.is_empty() {
         return;
     }
-    text.push_str("\n### Non-determinism\n\n");
+    text.push_str("\n### Nondeterminism\n\n");
     for one in &summary.nondeterminism {
         let run = &one.run;
         let message = escape_cell(&one.message);

@@ -199,12 +199,12 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
 
 /// Appends the checks that no run exercised.
 fn write_unexercised(text: &mut String, summary: &SweepSummary) {
-    let (unexpected, excused) = view::not_exercised(summary);
+    let (unexpected, exempted) = view::not_exercised(summary);
     if !unexpected.is_empty() {
         text.push_str(&format!("\n  not exercised: {}\n", wrap(&unexpected.join(", "), 17, 17)));
     }
-    for (check, reason) in excused {
-        let message = format!("excused: {check}: {reason}");
+    for (check, reason) in exempted {
+        let message = format!("exempt: {check}: {reason}");
         text.push_str(&format!("  {}\n", wrap(&message, 2, 4)));
     }
 }

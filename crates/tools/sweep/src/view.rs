@@ -31,7 +31,7 @@ pub struct CoverageRow {
     pub needs: Option<String>,
 }
 
-/// Returns the checks that no run exercised, as two lists: the unexpected ones, and the excused ones
+/// Returns the checks that no run exercised, as two lists: the unexpected ones, and the exempted ones
 /// with their reasons.
 #[must_use]
 pub fn not_exercised(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
@@ -41,14 +41,14 @@ pub fn not_exercised(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
     let idle = checks.into_iter().filter(|check| {
         scenarios().all(|scenario| scenario.checks.get(*check).is_none_or(|runs| *runs == 0))
     });
-    let (mut unexpected, mut excused) = (Vec::new(), Vec::new());
+    let (mut unexpected, mut exempted) = (Vec::new(), Vec::new());
     for check in idle {
         match scenarios().find_map(|scenario| scenario.exempt.get(check)) {
-            Some(reason) => excused.push((check, &**reason)),
+            Some(reason) => exempted.push((check, &**reason)),
             None => unexpected.push(check),
         }
     }
-    (unexpected, excused)
+    (unexpected, exempted)
 }
 
 /// Describes the faults and operations that were skipped as unsupported, with one string per

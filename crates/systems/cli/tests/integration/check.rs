@@ -62,7 +62,7 @@ fn truncated_trace_is_rejected_at_any_offset() {
             tmp.write("endless.jsonl", &text[..=end]);
             let result = tmp.run(&["check", "endless.jsonl"]);
             assert_eq!(result.code, 2, "{result:?}");
-            assert!(result.stderr.contains("the trace is cut after this line"), "{result:?}");
+            assert!(result.stderr.contains("the trace is truncated after this line"), "{result:?}");
         }
     }
 }
@@ -117,7 +117,7 @@ fn long_counterexample_lists_key_operations_first() {
     assert_eq!(result.code, 100, "{result:?}");
     let rows = [
         "    FAIL  linearizable/two-holders ",
-        "  c121.1 acquired the lock at 0.425s, while c20.1 held it since 0.415s.",
+        "  c121.1 acquired the lock at 0.425s, but c20.1 had held it since 0.415s.",
         "    c20.1  acquire              invoked 0.400s  ok 0.415s\n    \
          c121.1 acquire              invoked 0.410s  ok 0.425s\n",
         "    and 30 more\n",
@@ -140,7 +140,7 @@ fn time_limit_gives_unknown_verdict() {
     let result = tmp.run(&["check", "good.jsonl", "--check-limit", "0ms"]);
     assert_eq!(result.code, 5, "{result:?}");
     assert!(result.stdout.starts_with(" UNKNOWN  "), "{result:?}");
-    assert!(result.stdout.contains("not decided within the time limit"), "{result:?}");
+    assert!(result.stdout.contains("undecided at the time limit"), "{result:?}");
     assert!(result.stdout.contains("hint       raise --check-limit"), "{result:?}");
 }
 
@@ -169,14 +169,14 @@ fn unsupported_model_error_lists_alternatives() {
     let tmp = TestDir::empty("check-models");
     tmp.write("stale.jsonl", STALE);
     let all = "expected one of register, cas-register, kv, mutex, queue, set";
-    for (model, who) in [("bank", "elle-cli takes them"), ("stack", "Porcupine"), ("x", "")] {
+    for (model, who) in [("bank", "use elle-cli"), ("stack", "Porcupine"), ("x", "")] {
         let result = tmp.run(&["check", "stale.jsonl", "--model", model]);
         assert_eq!(result.code, 2, "{result:?}");
         assert!(result.stderr.contains(all) && result.stderr.contains(who), "{result:?}");
     }
     let result = tmp.run(&["check", "stale.jsonl", "--model", "mutex"]);
     assert_eq!(
-        (result.code, result.stderr.contains("model mutex has no operation put")),
+        (result.code, result.stderr.contains("model `mutex` does not support `put`")),
         (2, true)
     );
     tmp.write("marked.jsonl", format!("\u{feff}{STALE}"));
@@ -217,7 +217,7 @@ fn memory_limit_gives_unknown_verdict() {
     tmp.write("hard.jsonl", REGISTER);
     let result = tmp.run(&["check", "hard.jsonl", "--check-memory", "1KiB"]);
     assert_eq!(result.code, 5, "{result:?}");
-    assert!(result.stdout.contains("not decided within 0 MiB of memory"), "{result:?}");
+    assert!(result.stdout.contains("undecided at the limit of 0 MiB of memory"), "{result:?}");
     let result = tmp.run(&["check", "hard.jsonl"]);
     assert_eq!(result.code, 0, "{result:?}");
 }

@@ -36,7 +36,7 @@ fn first_failing_run_is_saved() {
 
 #[test]
 fn failing_scenario_or_invalid_part_is_rejected() {
-    let tmp = TestDir::with_scenarios("certify-bad");
+    let tmp = TestDir::with_scenarios("crash-test-bad");
     let result = tmp.run(&["crash-test", "steady", "--seed", "1", "--inject-bug", "no-fsync"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stderr.contains("fails even without an added crash: "), "{result:?}");

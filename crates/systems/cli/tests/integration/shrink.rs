@@ -13,7 +13,7 @@ fn shrink_produces_a_short_reproducible_case() {
     let result = tmp.run(&["shrink", "latest"]);
     assert_eq!(result.code, 0, "{result:?}");
     for word in
-        ["    done  ", "nothing more can be removed", "may vary  ", " other seeds", "reproduce  "]
+        ["    done  ", "nothing more can be removed", "ranges  ", " other seeds", "reproduce  "]
     {
         assert!(result.stdout.contains(word), "{word}: {result:?}");
     }
@@ -40,7 +40,7 @@ fn stopped_search_omits_untested_ranges() {
     let result = tmp.run(&["shrink", "latest", "--budget", "1ms"]);
     assert!(result.code == 0 && result.stdout.contains("a longer --budget"), "{result:?}");
     assert!(
-        !result.stdout.contains("may vary") && !result.stdout.contains("other seeds"),
+        !result.stdout.contains("ranges") && !result.stdout.contains("other seeds"),
         "{result:?}"
     );
 }

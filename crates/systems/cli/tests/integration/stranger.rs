@@ -44,7 +44,7 @@ fn custom_model_is_generated_and_checked() {
     let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/not-linearizable"), "{result:?}");
-    assert!(result.stdout.contains("which no order explains"), "{result:?}");
+    assert!(result.stdout.contains("which no order of the calls explains"), "{result:?}");
     let result = run(&tmp, "", &["check", "latest"]);
     assert!(result.code == 100 && result.stdout.contains("transfer"), "{result:?}");
     assert_eq!(run(&tmp, "", &["run", "s.toml", "--dry-run"]).code, 0);
@@ -90,17 +90,17 @@ fn unexercised_checks_are_reported() {
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
     let (_, idle) =
         result.stdout.split_once("not exercised: ").unwrap_or_else(|| panic!("{result:?}"));
-    let (idle, _) = idle.split_once("excused: ").unwrap_or_else(|| panic!("{result:?}"));
+    let (idle, _) = idle.split_once("exempt: ").unwrap_or_else(|| panic!("{result:?}"));
     for check in ["config-safety", "log-matching", "commit-quorum", "vote-persistence"] {
         assert!(idle.contains(check), "{check}: {idle}");
     }
     assert!(!idle.contains("linearizable") && !idle.contains("lease"), "{idle}");
-    assert!(result.stdout.contains("          excused: lease: it has no leases\n"), "{result:?}");
+    assert!(result.stdout.contains("          exempt: lease: it has no leases\n"), "{result:?}");
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
     let checks = &result.json()["checks"];
     assert_eq!(checks["linearizable"], "exercised", "{checks}");
     assert_eq!(checks["vote-persistence"], "not exercised", "{checks}");
-    assert_eq!(checks["lease"], "excused: it has no leases", "{checks}");
+    assert_eq!(checks["lease"], "exempt: it has no leases", "{checks}");
     let sweep = ["sweep", "s.toml", "-n", "3", "--seed", "1", "--junit", "j.xml"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
@@ -139,7 +139,7 @@ fn results_are_not_reused_across_system_options() {
 }
 
 #[test]
-fn unknown_check_cannot_be_excused() {
+fn unknown_check_cannot_be_exempted() {
     let tmp = TestDir::empty("exempt");
     tmp.write("s.toml", format!("{SCENARIO}[exempt]\nleese = 'it has none'\n"));
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);

@@ -80,8 +80,7 @@ fn list_schema_and_explain_cover_each_topic() {
     // Both a check and its signatures explain when the check is not exercised.
     for word in ["vote-persistence", "vote-persistence/forgotten"] {
         let explained = tmp.run(&["explain", word]).stdout;
-        let needs =
-            "  needs  a vote that a node grants; a run without that reports `not exercised`";
+        let needs = "  needs  a granted vote; a run without that reports `not exercised`";
         assert!(explained.contains(needs), "{explained}");
     }
     assert!(tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a run that continues"));

@@ -402,7 +402,7 @@ impl CheckResult<'_> {
             }
             ExplainedVerdict::Unknown(reason) => {
                 let label = output::label("UNKNOWN", Style::Warning, color);
-                let hint = match reason.contains("not decided") {
+                let hint = match reason.contains("undecided") {
                     true => detail("hint", "raise --check-limit or --check-memory"),
                     false => String::new(),
                 };

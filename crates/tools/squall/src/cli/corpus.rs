@@ -384,7 +384,7 @@ pub(crate) fn prune(
 ) -> Result<u8, CommandError> {
     let cases = cases(directory, color)?;
     let drop = redundant_cases(&cases, args.keep);
-    let word = if args.yes { "removed" } else { "surplus" };
+    let word = if args.yes { "removed" } else { "extra" };
     let label = output::label(word, Style::Warning, color.on_stdout());
     for path in &drop {
         if args.yes {

@@ -80,7 +80,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
     let plan = squall_testbed::crash_test::script(&plan, args.operations as usize, &mut run)
         .map_err(|unfit| unsuitable_scenario(unfit, &args.scenario, seed.value, &overrides))?;
     if !args.print.quiet {
-        let label = label("certify", Style::Plain, color.on_stderr());
+        let label = label("testing", Style::Plain, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", banner(&plan)));
     }
     let extent = CrashTestOptions {
@@ -177,12 +177,12 @@ fn describe_crash(fault: &Fault) -> String {
     let Fault::Crash(Crash { target: Target::Node(node), how, point }) = fault else {
         return fault.kind().to_owned();
     };
-    let CrashPoint::Effect { n, stage: place, outcome, .. } = point else {
+    let CrashPoint::Effect { n, stage, outcome, .. } = point else {
         return format!("n{node} crashes");
     };
     let ends = if *how == CrashMode::Power { "loses power" } else { "is killed" };
     let outcome = outcome.map_or(String::new(), |outcome| format!(", disk state {outcome}"));
-    format!("n{node} {ends} {} effect {n}{outcome}", place.name())
+    format!("n{node} {ends} {} effect {n}{outcome}", stage.name())
 }
 
 fn render_text(

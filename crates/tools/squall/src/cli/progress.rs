@@ -39,7 +39,7 @@ pub(crate) static CHECKED: ProgressCounter =
 pub(crate) static VERIFIED: ProgressCounter = ProgressCounter::new("file", "files");
 
 /// The branch points that have been explored.
-pub(crate) static EXPLORED: ProgressCounter = ProgressCounter::new("moment", "moments");
+pub(crate) static EXPLORED: ProgressCounter = ProgressCounter::new("branch point", "branch points");
 
 impl ProgressCounter {
     const fn new(one: &'static str, several: &'static str) -> ProgressCounter {

@@ -376,7 +376,7 @@ fn render_text(result: &ShrinkOutput, color: bool) -> String {
     text.push_str(&format!("\n  {}\n\n", result.case.title));
     text.push_str(&format!("{}  {}\n", label("fails"), result.shrunk.signature));
     for (position, range) in result.shrunk.ranges.iter().enumerate() {
-        let word = if position == 0 { "may vary" } else { "" };
+        let word = if position == 0 { "ranges" } else { "" };
         text.push_str(&format!("{}  {range}\n", label(word)));
     }
     for (signature, path) in &result.other_failures {

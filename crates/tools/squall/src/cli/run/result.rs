@@ -172,15 +172,15 @@ impl RunResult<'_> {
             .iter()
             .filter(|(_, exercised)| !exercised)
             .map(|(check, _)| *check);
-        let (excused, unexpected): (Vec<&str>, Vec<&str>) =
+        let (exempted, unexpected): (Vec<&str>, Vec<&str>) =
             idle.partition(|check| exempt.contains_key(*check));
         let mut text = String::new();
         if !unexpected.is_empty() {
             let names = wrap(&unexpected.join(", "), TEXT_COLUMN + 15, TEXT_COLUMN + 15);
             text = format!("          not exercised: {names}\n");
         }
-        for check in excused {
-            let message = format!("excused: {check}: {}", exempt[check]);
+        for check in exempted {
+            let message = format!("exempt: {check}: {}", exempt[check]);
             text.push_str(&format!("          {}\n", wrap(&message, TEXT_COLUMN, TEXT_COLUMN + 2)));
         }
         text
@@ -277,7 +277,7 @@ impl RunResult<'_> {
         text + &detail("reproduce", &self.reproduce)
     }
 
-    /// Formats the result as one line of JSON.
+    /// Returns the result as a JSON object.
     pub(crate) fn to_json(&self) -> Value {
         let (report, scenario) = (self.report, &self.plan.scenario);
         let (violations, reason) = match &report.verdict {
@@ -292,7 +292,7 @@ impl RunResult<'_> {
         };
         let check = |(check, exercised): &(&'static str, bool)| match scenario.exempt.get(*check) {
             _ if *exercised => (*check, "exercised".to_owned()),
-            Some(reason) => (*check, format!("excused: {reason}")),
+            Some(reason) => (*check, format!("exempt: {reason}")),
             None => (*check, "not exercised".to_owned()),
         };
         let coverage = report.coverage.iter().map(|reached| {

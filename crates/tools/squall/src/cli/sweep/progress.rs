@@ -30,7 +30,7 @@ pub(crate) struct SweepProgress {
     display: ProgressDisplay,
     color: bool,
     started: Instant,
-    /// The number of runs in this shard. Of these, `found` were completed by an earlier attempt.
+    /// The number of runs in this shard. Of these, `resumed` were completed by an earlier attempt.
     total: u64,
     resumed: u64,
     /// The number of runs in completed chunks.

@@ -25,7 +25,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Installs the signal handlers and starts the thread that acts on them.
+    /// Installs the signal handlers. A second signal exits the process immediately.
     pub(crate) fn listen() -> io::Result<Self> {
         let signals = Signals::default();
         for signal in [SIGINT, SIGTERM] {

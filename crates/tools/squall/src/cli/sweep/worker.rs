@@ -1,6 +1,6 @@
 //! The hidden `squall __worker` command, which runs seeds for a sweep's worker pool.
 //!
-//! The first line on stdin is the plan. Each following line is a request, `CHUNK_BYTES FROM TO`, where
+//! The first line on stdin is the plan. Each following line is a request, `CHUNK FROM TO`, where
 //! `FROM..TO` are indexes into the plan's seeds. The worker prints `seed N` before each run, so
 //! that the parent knows which seed was running if it dies, and then prints the record. The parent
 //! handles all files, messages and timeouts.
@@ -88,8 +88,8 @@ fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let payload = panic.payload();
     let message = payload.downcast_ref::<&str>().map(ToString::to_string);
     let message = message.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default();
-    let index = panic.location().map(|at| format!("{}:{}", at.file(), at.line()));
-    PANIC.set(format!("{} at {}", format::one_line(&message), index.unwrap_or_default()));
+    let location = panic.location().map(|at| format!("{}:{}", at.file(), at.line()));
+    PANIC.set(format!("{} at {}", format::one_line(&message), location.unwrap_or_default()));
 }
 
 struct Worker<'a> {
