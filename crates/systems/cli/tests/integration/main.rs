@@ -4,29 +4,29 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod bad_input;
-mod behind_pipes;
 mod benchmark;
+mod built_in;
 mod check;
 #[cfg(target_os = "linux")]
 mod columns;
 mod corpus;
 mod crash_test;
 mod diff;
-mod engines;
+mod help;
+mod html_report;
 mod init;
 mod interrupt;
-mod page;
 mod pages;
 mod replay;
 mod reports;
 mod run;
+mod schedulers;
 mod settings;
 mod shrink;
-mod stock;
-mod stranger;
+mod subprocess;
 mod sweep;
-mod sweep_ends;
+mod sweep_resume;
 mod test_dir;
+mod third_party;
 mod torture;
 mod why;
-mod words;

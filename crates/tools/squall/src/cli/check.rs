@@ -201,16 +201,16 @@ fn invariant_violations(
     let cluster = record::plan(path, reader.header())?.scenario.cluster;
     let voters = NodeSet::first_n(cluster.nodes);
     let members = NodeSet::first_n(cluster.nodes + cluster.learners);
-    let founding = InitialMembers { voters, learners: members.difference(voters) };
-    let mut judge = Checker::new(founding);
+    let initial_members = InitialMembers { voters, learners: members.difference(voters) };
+    let mut checker = Checker::new(initial_members);
     let mut builder = HistoryBuilder::new();
     for line in reader {
         if let Some(event) = line.map_err(CommandError::bad_input)?.event {
-            judge.observe(&event);
+            checker.observe(&event);
             squall_trace::client_history::observe(&mut builder, &event);
         }
     }
-    Ok(match judge.finish(&builder.finish(), SearchLimits::new(1)) {
+    Ok(match checker.finish(&builder.finish(), SearchLimits::new(1)) {
         Verdict::Fail(violations) => {
             violations.into_iter().filter(|v| v.check != "linearizable").collect()
         }
@@ -544,14 +544,14 @@ fn operations_to_list(proof: &Counterexample) -> Vec<OpId> {
     let is_named =
         |id: &OpId| *id == proof.failing_op || witnesses(proof).any(|named| named == *id);
     let (mut listed, others): (Vec<OpId>, Vec<OpId>) = ops.iter().copied().partition(is_named);
-    let left_out = others.len().saturating_sub(MAX_LISTED.saturating_sub(listed.len()));
-    listed.extend(&others[left_out..]);
+    let omitted = others.len().saturating_sub(MAX_LISTED.saturating_sub(listed.len()));
+    listed.extend(&others[omitted..]);
     listed
 }
 
 /// Formats an operation, such as `c3.4  put x=7   invoked 1.395s  ok 1.433s`.
 fn line(operation: &Operation, vocabulary: Vocabulary) -> String {
-    let asked = vocabulary.describe_request(operation);
+    let request = vocabulary.describe_request(operation);
     let at = |at: u64| match at {
         at if at & UNTIMED != 0 => format!("#{}", at & !UNTIMED),
         at => text::time(at),
@@ -559,7 +559,7 @@ fn line(operation: &Operation, vocabulary: Vocabulary) -> String {
     let invoked = at(operation.invoked_at);
     let end = match &operation.outcome {
         Outcome::Ok { output, .. } => {
-            let answer = match output {
+            let response = match output {
                 squall_system::Output::Value(value) => {
                     format!(" -> {}", format::optional(value.as_deref()))
                 }
@@ -569,12 +569,12 @@ fn line(operation: &Operation, vocabulary: Vocabulary) -> String {
                 squall_system::Output::Swapped(swapped) => format!(" -> {swapped}"),
                 squall_system::Output::Done => String::new(),
             };
-            format!("ok {}{answer}", at(operation.returned_at))
+            format!("ok {}{response}", at(operation.returned_at))
         }
         Outcome::Failed(_) => "failed".to_owned(),
         Outcome::Unknown(_) => "unknown".to_owned(),
     };
-    format!("{:<6} {asked:<20} invoked {invoked}  {end}", operation.id.to_string())
+    format!("{:<6} {request:<20} invoked {invoked}  {end}", operation.id.to_string())
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
     let plan = squall_testbed::plan(&scenario, seed.value);
     let mut run = program::run;
     let plan = squall_testbed::crash_test::script(&plan, args.operations as usize, &mut run)
-        .map_err(|unfit| unsuitable_scenario(unfit, &args.scenario, seed.value, &overrides))?;
+        .map_err(|error| unsuitable_scenario(error, &args.scenario, seed.value, &overrides))?;
     if !args.print.quiet {
         let label = label("testing", Style::Plain, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", banner(&plan)));
@@ -115,12 +115,12 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
 
 /// Builds the error for a scenario that can't be crash-tested.
 fn unsuitable_scenario(
-    unfit: ScriptError,
+    error: ScriptError,
     scenario: &str,
     seed: u64,
     overrides: &[(String, String)],
 ) -> CommandError {
-    match unfit {
+    match error {
         ScriptError::AlreadyFails(signature) => {
             let command = program::reproduce(scenario, seed, overrides);
             let message = format!(

@@ -40,8 +40,8 @@ fn render_text(plan: &Plan) -> String {
         let from = squall_trace::text::time(fault.at);
         let to = squall_trace::text::time(fault.at + fault.duration);
         let what = format::entry(&squall_scenario::fault_document(fault));
-        let left_out = scope.skip_reason(number).map_or("", |_| "  (unsupported)");
-        text.push_str(&format!("\n  {from}-{to}  {what}{left_out}"));
+        let skipped = scope.skip_reason(number).map_or("", |_| "  (unsupported)");
+        text.push_str(&format!("\n  {from}-{to}  {what}{skipped}"));
     }
     for client in 1..=plan.scenario.cluster.clients {
         for operation in squall_testbed::operations(

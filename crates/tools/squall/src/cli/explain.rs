@@ -124,11 +124,11 @@ fn needs(check: &str) -> String {
 /// Returns a line listing the Raft events that `check` reads, or an empty string if it reads none.
 fn raft_events(check: &str) -> String {
     let feeds = |(_, checks): &(&str, Vec<&str>)| checks.contains(&check);
-    let notes: Vec<&str> =
-        squall_checker::checks_by_raft_event().filter(feeds).map(|(note, _)| note).collect();
-    match notes.is_empty() {
+    let events: Vec<&str> =
+        squall_checker::checks_by_raft_event().filter(feeds).map(|(event, _)| event).collect();
+    match events.is_empty() {
         true => String::new(),
-        false => format!("  reads  {}\n", format::wrap(&notes.join(", "), 9, 9)),
+        false => format!("  reads  {}\n", format::wrap(&events.join(", "), 9, 9)),
     }
 }
 

@@ -137,9 +137,9 @@ pub(crate) fn sampled_settings(plan: &squall_scenario::Plan) -> Vec<String> {
 }
 
 /// Formats the faults and operations that the system doesn't support, with one line per reason.
-pub(crate) fn skipped(left_out: &BTreeMap<Unsupported, u64>) -> Vec<String> {
+pub(crate) fn skipped(skipped: &BTreeMap<Unsupported, u64>) -> Vec<String> {
     let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (Unsupported { item: what, reason }, times) in left_out {
+    for (Unsupported { item: what, reason }, times) in skipped {
         let times = if *times > 1 { format!(" ({times})") } else { String::new() };
         reasons.entry(reason).or_default().push(format!("{what}{times}"));
     }

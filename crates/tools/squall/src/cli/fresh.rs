@@ -88,7 +88,7 @@ pub(crate) fn difference(
 
 /// Spawns the child and sends it the header. The child exits when the returned stdin is dropped.
 fn spawn_child(header: &TraceHeader, flags: &[&str]) -> Result<(Child, ChildStdin), CommandError> {
-    let mut child = program::again()
+    let mut child = program::new_process()
         .map_err(child_error)?
         .arg("__hash")
         .args(flags)

@@ -16,7 +16,7 @@ use crate::cli::output::CommandError;
 use crate::cli::{format, progress};
 use crate::{InjectedBug, Sut, demo};
 
-mod behind_pipes;
+mod subprocess;
 
 /// The command name to print if the name of the executable is unknown.
 const COMMAND: &str = "squall";
@@ -30,19 +30,19 @@ pub(crate) fn declared_options() -> &'static [OptionSpec] {
 }
 
 /// The registered systems. `main` sets them once, before any command runs.
-static PROGRAMS: OnceLock<Vec<Sut>> = OnceLock::new();
+static SYSTEMS: OnceLock<Vec<Sut>> = OnceLock::new();
 
-pub(crate) fn set(programs: Vec<Sut>) {
-    assert!(!programs.is_empty(), "at least one system must be registered");
-    for (index, program) in programs.iter().enumerate() {
-        let is_new = programs[..index].iter().all(|other| other.name() != program.name());
+pub(crate) fn set(systems: Vec<Sut>) {
+    assert!(!systems.is_empty(), "at least one system must be registered");
+    for (index, program) in systems.iter().enumerate() {
+        let is_new = systems[..index].iter().all(|other| other.name() != program.name());
         assert!(is_new, "two systems have the name `{}`", program.name());
     }
-    assert!(PROGRAMS.set(programs).is_ok(), "systems can only be registered once");
+    assert!(SYSTEMS.set(systems).is_ok(), "systems can only be registered once");
 }
 
 fn all() -> &'static [Sut] {
-    PROGRAMS.get().expect("`main` registers the systems first")
+    SYSTEMS.get().expect("`main` registers the systems first")
 }
 
 /// Returns the system that is tested unless `--sut` selects another.
@@ -53,7 +53,7 @@ pub(crate) fn default() -> &'static Sut {
 /// Returns the models of all systems, without duplicate names.
 pub(crate) fn models() -> Vec<&'static dyn Model> {
     let mut models = Vec::new();
-    for model in PROGRAMS.get().into_iter().flatten().chain([&*DEMO]).flat_map(Sut::models) {
+    for model in SYSTEMS.get().into_iter().flatten().chain([&*DEMO]).flat_map(Sut::models) {
         if !models.contains(&model) {
             models.push(model);
         }
@@ -73,8 +73,8 @@ pub(crate) fn injected_bugs() -> impl Iterator<Item = (&'static InjectedBug, Str
 /// Returns the system that a scenario selects, or an error with a suggestion if there is none.
 fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
     let Some(name) = &scenario.sut else { return Ok(&all()[0]) };
-    if let Some(command) = name.strip_prefix(behind_pipes::PREFIX) {
-        return behind_pipes::program(command);
+    if let Some(command) = name.strip_prefix(subprocess::PREFIX) {
+        return subprocess::program(command);
     }
     all().iter().chain([&*DEMO]).find(|program| program.name() == name).ok_or_else(|| {
         let names: Vec<&str> = all().iter().map(|program| program.name()).collect();
@@ -120,7 +120,7 @@ pub(crate) fn contract(scenario: &Scenario) -> Contract {
 
 /// Returns the plan with the voter count raised to the system's minimum. The resulting run is the
 /// same.
-pub(crate) fn founded(plan: &Plan) -> Cow<'_, Plan> {
+pub(crate) fn with_minimum_voters(plan: &Plan) -> Cow<'_, Plan> {
     of(&plan.scenario).with_minimum_voters(plan)
 }
 
@@ -153,7 +153,7 @@ pub(crate) fn path() -> io::Result<PathBuf> {
 }
 
 /// Returns a command that starts another instance of this executable.
-pub(crate) fn again() -> io::Result<Command> {
+pub(crate) fn new_process() -> io::Result<Command> {
     path().map(Command::new)
 }
 

@@ -146,14 +146,14 @@ fn shrink_and_save(
     let case = verified_case(&failure, &shrunk, color)?;
     let text = write(&path, &case, &shrunk.ranges)?;
     let page = report::save_for_case(&path, &text, color);
-    let slipped = slipped(&failure, &shrunk, &path)?;
+    let other_failures = save_other_failures(&failure, &shrunk, &path)?;
     Ok(ShrinkOutput {
         failure,
         shrunk,
         case,
         path,
         html_report: page,
-        other_failures: slipped,
+        other_failures,
         wall: started.elapsed(),
     })
 }
@@ -191,7 +191,8 @@ pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandErr
                      failure"
             )));
         };
-        let plan = program::founded(&squall_testbed::plan(&scenario, seed)).into_owned();
+        let plan =
+            program::with_minimum_voters(&squall_testbed::plan(&scenario, seed)).into_owned();
         let report = program::run(&plan, &mut |_| {});
         let now = report
             .verdict
@@ -267,7 +268,7 @@ fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandE
 }
 
 /// Saves a case for each failure with a different signature that the search came across.
-fn slipped(
+fn save_other_failures(
     failure: &Failure,
     shrunk: &ShrinkResult,
     path: &Path,
@@ -405,7 +406,7 @@ fn to_json(result: &ShrinkOutput) -> Value {
             "events": size.events,
         })
     };
-    let slipped = result
+    let other_failures = result
         .other_failures
         .iter()
         .map(|(signature, path)| json!({ "sig": signature, "case": path.display().to_string() }));
@@ -422,7 +423,7 @@ fn to_json(result: &ShrinkOutput) -> Value {
         "ranges": result.shrunk.ranges,
         "runs": result.shrunk.runs,
         "wall_ms": u64::try_from(result.wall.as_millis()).unwrap_or(u64::MAX),
-        "other_failures": slipped.collect::<Vec<_>>(),
+        "other_failures": other_failures.collect::<Vec<_>>(),
         "case": result.path.display().to_string(),
         "report": result.html_report.as_ref().map(|page| page.display().to_string()),
     })

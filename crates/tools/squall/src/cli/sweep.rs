@@ -44,7 +44,7 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Tells the worker pool how to start this binary as a worker.
 const WORKERS: squall_sweep::workers::WorkerLauncher = squall_sweep::workers::WorkerLauncher {
-    command: program::again,
+    command: program::new_process,
     knobs: |scenario, seed| squall_sweep::knobs(&squall_testbed::plan(scenario, seed)),
 };
 
