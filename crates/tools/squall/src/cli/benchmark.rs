@@ -383,14 +383,14 @@ fn check_passes_without_bug(
     let looks = (from..=last).map(|seed| detector.observe(&run(scenario, seed)));
     match looks.last().flatten() {
         None => Ok(()),
-        Some(sig) => Err(CommandError {
-            code: crate::cli::exit::FAIL,
-            message: format!(
-                "error: {} seed {last} also fails without the injected bug: {sig}; \
+        Some(sig) => Err(CommandError::new(
+            exit::FAIL,
+            format!(
+                "{} seed {last} also fails without the injected bug: {sig}; \
                      reproduce with `squall {again}`",
                 scenario.name
             ),
-        }),
+        )),
     }
 }
 

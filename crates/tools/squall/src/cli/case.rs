@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use squall_history::Violation;
-use squall_scenario::{Case, CaseExpect, signature_matches};
+use squall_scenario::{Case, CaseExpect, CaseOrigin, Scenario, signature_matches};
 use squall_testbed::RunReport;
 use squall_trace::Verdict;
 
@@ -69,10 +69,7 @@ pub(crate) fn parse(
     color: Color,
 ) -> Result<Case, CommandError> {
     let case = squall_scenario::parse_case_bytes(file, bytes, overrides, &mut lookup::base_of_case);
-    let case = case.map_err(|problems| CommandError {
-        code: exit::BAD_INPUT,
-        message: problems.render(color.on_stderr()).trim_end().to_owned(),
-    })?;
+    let case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
     program::check(&case.scenario)?;
     find::check_settings(file, bytes, overrides, &case.scenario, color)?;
     Ok(case)
@@ -108,6 +105,22 @@ pub(crate) fn compare_verdict(expect: &CaseExpect, verdict: &Verdict) -> CaseOut
         }
         (CaseExpect::Fail { .. }, Verdict::Pass) => CaseOutcome::NotReproduced,
     }
+}
+
+/// Records which build produced a run of `scenario`, and the run's trace hash and event count.
+pub(crate) fn origin(scenario: &Scenario, hash: u64, events: u64) -> CaseOrigin {
+    let build = record::build(scenario);
+    CaseOrigin {
+        squall: build.squall,
+        system: format!("{} {}", build.system, build.system_version),
+        hash: squall_trace::format_hash(hash),
+        events,
+    }
+}
+
+/// Shortens a violation message to a one-line case title.
+pub(crate) fn title(message: &str) -> String {
+    super::format::truncate(&super::format::one_line(message), 160)
 }
 
 /// Formats an expected verdict, such as `pass` or `fail linearizable/stale-read`.

@@ -17,19 +17,16 @@ use std::time::Instant;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde_json::json;
-use squall_scenario::{Case, CaseExpect, CaseOrigin, Scenario};
+use squall_scenario::{Case, CaseExpect};
 use squall_testbed::RunReport;
 
-use super::{case, exit, find, format, output, program, progress, record, replay, runs};
+use super::{case, exit, find, format, output, program, progress, replay, runs};
 use crate::cli::args::FormatArgs;
 use crate::cli::case::CaseOutcome;
 use crate::cli::output::{Color, CommandError, Format, Style};
 
 /// The schema file that new cases refer to, if the corpus has one.
 const SCHEMA: &str = "case.schema.json";
-
-/// Maximum length in characters of a title taken from a violation message.
-const TITLE_MAX: usize = 160;
 
 /// Arguments of `squall corpus`.
 #[derive(Debug, ClapArgs)]
@@ -47,7 +44,7 @@ pub(crate) enum CorpusCommand {
     /// Save a run as a case, or change the expected verdict of a case
     Add(CorpusAddArgs),
     /// List all cases and golden traces
-    List(CorpusListArgs),
+    List(FormatArgs),
     /// Run all cases and replay all golden traces
     Verify(CorpusVerifyArgs),
     /// List redundant cases, and delete them if --yes is given
@@ -158,7 +155,7 @@ pub(crate) fn add(
 ) -> Result<u8, CommandError> {
     let source = runs::resolve(&args.target)?;
     let name = source.display().to_string();
-    let mut case = match squall_scenario::is_case(&name, &find::head(&source)?) {
+    let mut case = match find::is_case(&source)? {
         true => case_from_case(args, &source, color)?,
         false => case_from_trace(args, &source)?,
     };
@@ -166,17 +163,17 @@ pub(crate) fn add(
     if let (CaseExpect::Fail { signature }, CaseOutcome::NotReproduced) = (&case.expect, outcome) {
         let now = case::verdict_label(&report);
         let message = format!(
-            "error: {name} does not reproduce: expected {signature}, but the verdict is now \
+            "{name} does not reproduce: expected {signature}, but the verdict is now \
                  {now}; if the bug has been fixed, use --expect pass"
         );
-        return Err(CommandError { code: exit::NOT_REPRODUCED, message });
+        return Err(CommandError::new(exit::NOT_REPRODUCED, message));
     }
     if outcome == CaseOutcome::Unknown || outcome == CaseOutcome::Nondeterministic {
         let message =
-            format!("error: cannot add {name}: the outcome of running it is `{}`", outcome.name());
-        return Err(CommandError { code: outcome.exit_code(), message });
+            format!("cannot add {name}: the outcome of running it is `{}`", outcome.name());
+        return Err(CommandError::new(outcome.exit_code(), message));
     }
-    case.recorded = Some(recorded(&case.scenario, &report));
+    case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
     let path = directory.join(case_path(&case, &report));
     if path.exists() {
         return Err(CommandError::bad_input(format!("{} already exists", path.display())));
@@ -211,7 +208,7 @@ fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandErr
     let (plan, footer) = replay::read_plan_and_footer(path)?;
     let (name, seed) = (&plan.scenario.name, plan.seed);
     let expect = expectation(args, footer.signature.clone())?;
-    let reason = format::truncate(&format::one_line(&footer.reason), TITLE_MAX);
+    let reason = case::title(&footer.reason);
     let title = match &args.title {
         Some(title) => title.clone(),
         None if reason.is_empty() => format!("{name} with seed {seed}"),
@@ -219,7 +216,7 @@ fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandErr
     };
     let run = (seed, plan.faults.as_slice());
     let report = program::run(&plan, &mut |_| {});
-    let recorded = recorded(&plan.scenario, &report);
+    let recorded = case::origin(&plan.scenario, report.hash, report.events);
     let case = Case::from_run(title, expect, &plan.scenario, run, recorded);
     Ok(case)
 }
@@ -234,7 +231,7 @@ fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Cas
         case.title.clone_from(title);
     }
     let report = program::run(&squall_testbed::plan(&case.scenario, case.seed), &mut |_| {});
-    case.recorded = Some(recorded(&case.scenario, &report));
+    case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
     Ok(case)
 }
 
@@ -267,16 +264,6 @@ fn round_trip(case: &Case, color: Color) -> Result<(CaseOutcome, RunReport), Com
     Ok((outcome, report))
 }
 
-fn recorded(scenario: &Scenario, report: &RunReport) -> CaseOrigin {
-    let build = record::build(scenario);
-    CaseOrigin {
-        squall: build.squall,
-        system: format!("{} {}", build.system, build.system_version),
-        hash: squall_trace::format_hash(report.hash),
-        events: report.events,
-    }
-}
-
 /// Returns the case's path within the corpus, such as
 /// `known-bugs/raftexample-stale-read-d90420.case.toml`.
 fn case_path(case: &Case, report: &RunReport) -> PathBuf {
@@ -290,8 +277,7 @@ fn case_path(case: &Case, report: &RunReport) -> PathBuf {
         Some((_, kind)) => kind.split('#').next().unwrap_or_default(),
         None => "pass",
     };
-    let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
-    let name: String = case.scenario.name.chars().map(plain).collect();
+    let name = format::slug(&case.scenario.name);
     let hash = squall_trace::format_hash(report.hash);
     Path::new(folder).join(format!("{name}-{kind}-{}{CASE_SUFFIX}", &hash[..6]))
 }
@@ -308,23 +294,12 @@ fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
     parent.is_some() && parent == real(&directory.join(old))
 }
 
-/// Arguments of `squall corpus list`.
-#[derive(Debug, ClapArgs)]
-pub(crate) struct CorpusListArgs {
-    #[command(flatten)]
-    pub(crate) result: FormatArgs,
-}
-
 /// Prints one line for each case and golden trace.
-pub(crate) fn list(
-    args: &CorpusListArgs,
-    directory: &Path,
-    color: Color,
-) -> Result<u8, CommandError> {
+pub(crate) fn list(args: &FormatArgs, directory: &Path, color: Color) -> Result<u8, CommandError> {
     let mut text = String::new();
     for entry in entries(directory)? {
         let path = entry.path().display();
-        let line = match (&entry, args.result.format) {
+        let line = match (&entry, args.format) {
             (CorpusEntry::Trace(_), Format::Human) => format!("{path:<60} golden trace"),
             (CorpusEntry::Trace(_), Format::Json) => {
                 json!({ "type": "golden", "path": path.to_string() }).to_string()
@@ -454,8 +429,8 @@ pub(crate) fn verify(
     let started = Instant::now();
     let entries = entries(directory)?;
     if entries.is_empty() {
-        let message = format!("error: no cases or traces found in {}", directory.display());
-        return Err(CommandError { code: exit::NOTHING_TO_RUN, message });
+        let message = format!("no cases or traces found in {}", directory.display());
+        return Err(CommandError::new(exit::NOTHING_TO_RUN, message));
     }
     let mut outcomes = Vec::new();
     for (done, entry) in entries.iter().enumerate() {

@@ -124,10 +124,10 @@ fn unsuitable_scenario(
         ScriptError::AlreadyFails(signature) => {
             let command = program::reproduce(scenario, seed, overrides);
             let message = format!(
-                "error: the scenario fails even without an added crash: {signature}\n  \
+                "the scenario fails even without an added crash: {signature}\n  \
                      {command}"
             );
-            CommandError { code: exit::FAIL, message }
+            CommandError::new(exit::FAIL, message)
         }
         ScriptError::NoOperations => CommandError::bad_input(format!(
             "cannot crash-test `{scenario}`: its clients send no requests"
@@ -164,9 +164,7 @@ fn banner(plan: &Plan) -> String {
 fn save_failure(signature: &str, count: u64, plan: &Plan) -> Result<SavedFailure, CommandError> {
     let header = record::header(plan, &[]);
     let hash = program::run(plan, &mut |_| {}).hash;
-    let trace = runs::directory(hash).join(format!("{}.zst", runs::TRACE));
-    record::run_traced_to_file(&trace, plan, &header, &mut |_| {})?;
-    runs::remove_old();
+    let trace = record::save_trace(plan, &header, hash)?;
     let crashes = plan.faults.iter().filter(|fault| fault.id.starts_with("crash"));
     let crashes: Vec<String> = crashes.map(|crash| describe_crash(&crash.fault)).collect();
     Ok(SavedFailure { signature: signature.to_owned(), count, crash: crashes.join("; "), trace })

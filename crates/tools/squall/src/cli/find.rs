@@ -5,7 +5,7 @@ use std::path::Path;
 use squall_scenario::{Expect, Scenario};
 
 use crate::cli::output::{Color, CommandError};
-use crate::cli::{case, exit, explain, program, stock};
+use crate::cli::{case, explain, program, stock};
 use crate::lookup::{self, ScenarioFile};
 
 /// Parses a `--set` argument of the form `key=value`.
@@ -77,13 +77,8 @@ pub(crate) fn parse(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Scenario, CommandError> {
-    let scenario =
-        squall_scenario::parse_scenario_bytes(file, bytes, overrides).map_err(|problems| {
-            CommandError {
-                code: exit::BAD_INPUT,
-                message: problems.render(color.on_stderr()).trim_end().to_owned(),
-            }
-        })?;
+    let scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
+        .map_err(|errors| CommandError::diagnostics(&errors, color))?;
     program::check(&scenario)?;
     check_settings(file, bytes, overrides, &scenario, color)?;
     known_checks(file, bytes, &scenario)?;
@@ -99,12 +94,8 @@ pub(crate) fn check_settings(
     color: Color,
 ) -> Result<(), CommandError> {
     let contract = program::contract(scenario);
-    squall_scenario::check_settings(file, bytes, overrides, scenario, &contract).map_err(
-        |problems| {
-            let message = problems.render(color.on_stderr()).trim_end().to_owned();
-            CommandError { code: exit::BAD_INPUT, message }
-        },
-    )
+    squall_scenario::check_settings(file, bytes, overrides, scenario, &contract)
+        .map_err(|errors| CommandError::diagnostics(&errors, color))
 }
 
 /// Checks that every signature in `[expect]` and every check named in `[exempt]` exists. A
@@ -126,9 +117,9 @@ fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), Com
     Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
 }
 
-/// Reads the first 4 KiB of a file, which is enough to detect its format.
-pub(crate) fn head(path: &Path) -> Result<Vec<u8>, CommandError> {
-    Ok(lookup::read_prefix(path, 4096)?)
+/// Returns whether the file at `path` is a case, judging by its name and its first 4 KiB.
+pub(crate) fn is_case(path: &Path) -> Result<bool, CommandError> {
+    Ok(squall_scenario::is_case(&path.display().to_string(), &lookup::read_prefix(path, 4096)?))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Helpers for formatting numbers, values and wrapped text.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use squall_testbed::Unsupported;
@@ -42,6 +42,16 @@ pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
         return text.to_owned();
     }
     text.chars().take(chars_max).chain("..".chars()).collect()
+}
+
+/// Quotes a path for use in a shell command.
+pub(crate) fn quote_path(path: &Path) -> String {
+    shell_quote(&path.to_string_lossy())
+}
+
+/// Replaces every character except ASCII letters and digits with `-`, for use in a file name.
+pub(crate) fn slug(text: &str) -> String {
+    text.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
 }
 
 /// Returns the name that this binary was invoked as.

@@ -78,7 +78,7 @@ pub(crate) fn difference(
     let (mut child, _lifeline) = spawn_child(header, &["--trace"])?;
     let stdout = child.stdout.take().expect("stdout was piped");
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
-    let (_, difference) = record::run_compared(plan, &mut lines, &mut |_| {});
+    let (_, difference) = record::run_compared(plan, &mut lines);
     // The child may be blocked writing events that are no longer needed.
     drop(lines);
     let _ = child.kill();

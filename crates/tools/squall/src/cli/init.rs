@@ -86,7 +86,7 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
     let mut text = write_all(&directory, &files, color)?;
     let here = match directory == Path::new(".") {
         true => String::new(),
-        false => format!("cd {} && ", format::shell_quote(&directory.display().to_string())),
+        false => format!("cd {} && ", format::quote_path(&directory)),
     };
     text.push_str(&match args.system {
         Some(_) => {
@@ -335,9 +335,10 @@ fn flags(args: &InitArgs) -> String {
             .map_or(String::new(), |value| format!(" --{flag} {}", format::shell_quote(value)))
     };
     let histories = if args.histories { " --histories" } else { "" };
-    let directory = args.directory.as_ref().map_or(String::new(), |directory| {
-        format!(" {}", format::shell_quote(&directory.display().to_string()))
-    });
+    let directory = args
+        .directory
+        .as_ref()
+        .map_or(String::new(), |directory| format!(" {}", format::quote_path(directory)));
     named("system", &args.system) + histories + &named("squall", &args.squall) + &directory
 }
 

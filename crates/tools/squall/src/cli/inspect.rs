@@ -169,7 +169,7 @@ fn reason(reason: &Reason) -> Value {
 /// possible, with a warning.
 pub(crate) fn read(path: &Path, color: Color) -> Result<Vec<Event>, CommandError> {
     let name = path.display();
-    if squall_scenario::is_case(&name.to_string(), &find::head(path)?) {
+    if find::is_case(path)? {
         let case = case::load(path, &[], color)?;
         let mut events = Vec::new();
         let plan = squall_testbed::plan(&case.scenario, case.seed);

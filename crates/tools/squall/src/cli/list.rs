@@ -1,6 +1,7 @@
 //! The `squall list` and `squall schema` commands.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use clap::ValueEnum;
 use squall_trace::{CoveragePoint, EventKind};
@@ -51,64 +52,60 @@ pub(crate) enum SchemaFormat {
 
 /// Runs `squall list`.
 pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
-    let mut text = String::new();
-    match what {
-        ListTopic::Scenarios => text = scenarios(color),
-        ListTopic::Keys => text = explain::list_keys(),
-        ListTopic::Settings => text = settings::list(),
-        ListTopic::Checks => {
-            for (name, about) in squall_testbed::checks() {
-                text.push_str(&format!("{name:<32} {about}\n"));
-            }
-        }
-        ListTopic::Faults => {
-            for word in squall_scenario::FAULTS {
-                let only = if word.supports_swarm { "" } else { " (scripted only)" };
-                text.push_str(&format!("{:<32} {}{only}\n", word.name, word.description));
-                if word.name == "disk" {
-                    for what in squall_scenario::DiskFaultKind::ALL {
-                        text.push_str(&format!("  {:<30} {}\n", what.name(), what.description()));
-                    }
-                }
-            }
-        }
+    let text = match what {
+        ListTopic::Scenarios => scenarios(color),
+        ListTopic::Keys => explain::list_keys(),
+        ListTopic::Settings => settings::list(),
+        ListTopic::Checks => rows(squall_testbed::checks()),
+        ListTopic::Faults => faults(),
         ListTopic::Coverage => {
-            for point in CoveragePoint::ALL {
-                text.push_str(&format!("{:<32} {}\n", point.name(), point.description()));
-            }
+            rows(CoveragePoint::ALL.iter().map(|point| (point.name(), point.description())))
         }
-        ListTopic::Bugs => {
-            for (bug, sut_flag) in program::injected_bugs() {
-                let expected = bug.expected.join(", ");
-                text.push_str(&format!("{:<32} {}\n", bug.id, bug.about));
-                text.push_str(&format!(
-                    "{:<32} seen in: {}; detected as: {expected}\n",
-                    "", bug.origin
-                ));
-                if !sut_flag.is_empty() {
-                    text.push_str(&format!("{:<32} requires{sut_flag}\n", ""));
-                }
-            }
-        }
-        ListTopic::RaftEvents => text = raft_events(),
-        ListTopic::Events => {
-            for (name, about) in EventKind::all() {
-                text.push_str(&format!("{name:<32} {about}\n"));
-            }
-        }
+        ListTopic::Bugs => bugs(),
+        ListTopic::RaftEvents => raft_events(),
+        ListTopic::Events => rows(EventKind::all()),
         ListTopic::Models => {
-            for model in program::models() {
-                text.push_str(&format!("{:<32} {}\n", model.name(), model.description()));
-            }
+            rows(program::models().into_iter().map(|model| (model.name(), model.description())))
         }
-        ListTopic::Systems => {
-            for (name, version) in program::names() {
-                text.push_str(&format!("{name:<32} {version}\n"));
-            }
-        }
-    }
+        ListTopic::Systems => rows(program::names()),
+    };
     output::print_result(&text)?;
     Ok(exit::PASS)
+}
+
+/// Formats names and their descriptions in two columns.
+fn rows(items: impl IntoIterator<Item = (impl Display, impl Display)>) -> String {
+    items.into_iter().map(|(name, about)| format!("{name:<32} {about}\n")).collect()
+}
+
+fn faults() -> String {
+    let mut items = Vec::new();
+    for fault in squall_scenario::FAULTS {
+        let only = if fault.supports_swarm { "" } else { " (scripted only)" };
+        items.push((fault.name.to_owned(), format!("{}{only}", fault.description)));
+        if fault.name == "disk" {
+            let kinds = squall_scenario::DiskFaultKind::ALL.iter();
+            items.extend(
+                kinds.map(|kind| (format!("  {}", kind.name()), kind.description().to_string())),
+            );
+        }
+    }
+    rows(items)
+}
+
+fn bugs() -> String {
+    let mut items = Vec::new();
+    for (bug, sut_flag) in program::injected_bugs() {
+        items.push((bug.id, bug.about.to_owned()));
+        items.push((
+            "",
+            format!("seen in: {}; detected as: {}", bug.origin, bug.expected.join(", ")),
+        ));
+        if !sut_flag.is_empty() {
+            items.push(("", format!("requires{sut_flag}")));
+        }
+    }
+    rows(items)
 }
 
 /// Lists each Raft event with the checks that use it, then the checks that need no Raft events, and

@@ -20,14 +20,30 @@ pub(crate) struct CommandError {
 }
 
 impl CommandError {
+    /// Creates an error with the given exit code, and adds the `error:` prefix to `message`.
+    pub(crate) fn new(code: u8, message: impl std::fmt::Display) -> Self {
+        CommandError { code, message: format!("error: {message}") }
+    }
+
+    /// Creates an error from the diagnostics for an invalid scenario or case (exit code 2).
+    pub(crate) fn diagnostics(diagnostics: &squall_scenario::Diagnostics, color: Color) -> Self {
+        let message = diagnostics.render(color.on_stderr()).trim_end().to_owned();
+        CommandError { code: exit::BAD_INPUT, message }
+    }
+
+    /// Prints the error as a warning, for a step whose failure doesn't end the command.
+    pub(crate) fn warn(&self) {
+        eprint_line(&self.message.replacen("error", "warning", 1));
+    }
+
     /// Creates an error for an invalid argument or input file (exit code 2).
     pub(crate) fn bad_input(message: impl std::fmt::Display) -> Self {
-        CommandError { code: exit::BAD_INPUT, message: format!("error: {message}") }
+        Self::new(exit::BAD_INPUT, message)
     }
 
     /// Creates an error for a failed operating system call (exit code 1).
     pub(crate) fn environment(message: impl std::fmt::Display) -> Self {
-        CommandError { code: exit::ENVIRONMENT, message: format!("error: {message}") }
+        Self::new(exit::ENVIRONMENT, message)
     }
 }
 

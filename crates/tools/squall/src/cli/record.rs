@@ -1,13 +1,13 @@
 //! Runs a plan while writing its events to a trace or comparing them with a recorded one.
 
 use std::io::{self, ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use squall_scenario::{Plan, Scenario};
 use squall_system::Nanos;
 use squall_testbed::RunReport;
-use squall_trace::{BuildInfo, Event, TraceHeader};
+use squall_trace::{BuildInfo, TraceHeader};
 
 use crate::cli::output::{self, CommandError, Style};
 use crate::cli::{format, program, runs};
@@ -36,7 +36,7 @@ pub(crate) fn build(scenario: &Scenario) -> BuildInfo {
     recording::build(program::of(scenario))
 }
 
-/// Runs a plan, passes each event to `observer`, and writes the trace to `out`.
+/// Runs a plan and writes the trace to `out`.
 ///
 /// # Errors
 ///
@@ -45,14 +45,8 @@ pub(crate) fn run_traced<W: Write>(
     plan: &Plan,
     header: &TraceHeader,
     out: W,
-    observer: &mut dyn FnMut(&Event),
 ) -> io::Result<(RunReport, W)> {
-    recording::write_trace(header, out, |write| {
-        program::run(plan, &mut |event| {
-            observer(event);
-            write(event);
-        })
-    })
+    recording::write_trace(header, out, |write| program::run(plan, write))
 }
 
 /// Runs a plan and writes its trace atomically to `path`, compressed if the name ends in `.zst`.
@@ -60,26 +54,37 @@ pub(crate) fn run_traced_to_file(
     path: &Path,
     plan: &Plan,
     header: &TraceHeader,
-    observer: &mut dyn FnMut(&Event),
 ) -> Result<RunReport, CommandError> {
     let compress = path.extension().is_some_and(|extension| extension == "zst");
     runs::write_atomically(path, |out| {
         if !compress {
-            return run_traced(plan, header, out, observer).map(|(report, _)| report);
+            return run_traced(plan, header, out).map(|(report, _)| report);
         }
-        let (report, encoder) = run_traced(plan, header, squall_trace::compressed(out)?, observer)?;
+        let (report, encoder) = run_traced(plan, header, squall_trace::compressed(out)?)?;
         encoder.finish()?;
         Ok(report)
     })
+}
+
+/// Reruns a failed plan to save its trace in `.squall/runs`, and returns the path. `hash` is the
+/// trace hash of the run.
+pub(crate) fn save_trace(
+    plan: &Plan,
+    header: &TraceHeader,
+    hash: u64,
+) -> Result<PathBuf, CommandError> {
+    let path = runs::directory(hash).join(format!("{}.zst", runs::TRACE));
+    run_traced_to_file(&path, plan, header)?;
+    runs::remove_old();
+    Ok(path)
 }
 
 /// Runs a plan and writes its trace to stdout, ignoring a closed pipe.
 pub(crate) fn run_traced_to_stdout(
     plan: &Plan,
     header: &TraceHeader,
-    observer: &mut dyn FnMut(&Event),
 ) -> Result<RunReport, CommandError> {
-    match run_traced(plan, header, IgnoreClosedPipe(io::stdout().lock()), observer) {
+    match run_traced(plan, header, IgnoreClosedPipe(io::stdout().lock())) {
         Ok((report, _)) => Ok(report),
         Err(error) => Err(CommandError::environment(format!("cannot write to stdout: {error}"))),
     }
@@ -148,12 +153,10 @@ impl TraceDifference {
 pub(crate) fn run_compared(
     plan: &Plan,
     recorded: &mut dyn Iterator<Item = String>,
-    observer: &mut dyn FnMut(&Event),
 ) -> (RunReport, Option<TraceDifference>) {
     let mut difference = None;
     let mut line = String::new();
     let report = program::run(plan, &mut |event| {
-        observer(event);
         if difference.is_some() {
             return;
         }

@@ -67,7 +67,7 @@ struct ReplayResult<'a> {
 /// Runs `squall replay` and returns its exit code.
 pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError> {
     let path = runs::resolve(&args.target)?;
-    if squall_scenario::is_case(&path.display().to_string(), &find::head(&path)?) {
+    if find::is_case(&path)? {
         return replay_case(args, &path, color);
     }
     let recorded = read(&path)?;
@@ -122,7 +122,7 @@ fn read(path: &Path) -> Result<RecordedRun, CommandError> {
 /// Reruns the recorded plan and compares the events.
 fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
     let mut lines = recorded.lines.iter().cloned();
-    let (report, difference) = record::run_compared(&recorded.plan, &mut lines, &mut |_| {});
+    let (report, difference) = record::run_compared(&recorded.plan, &mut lines);
     let code = match difference {
         None => exit::for_verdict(&report.verdict),
         Some(_) => {
@@ -221,10 +221,7 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
         ]
     };
     let pairs = parts(then).into_iter().zip(parts(&now));
-    // Older traces don't record all of these fields.
-    let is_known = |then: &str| !then.is_empty() && !then.ends_with(' ');
-    let (then, now): (Vec<_>, Vec<_>) =
-        pairs.filter(|(then, now)| then != now && is_known(then)).unzip();
+    let (then, now): (Vec<_>, Vec<_>) = pairs.filter(|(then, now)| then != now).unzip();
     match then.is_empty() {
         true => "recorded with this same build".to_owned(),
         false => format!("recorded with {}, now {}", then.join(", "), now.join(", ")),

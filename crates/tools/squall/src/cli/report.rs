@@ -62,14 +62,7 @@ pub(crate) fn save_for_case(path: &Path, text: &str, color: Color) -> Option<Pat
     let written = from_case(path, text.as_bytes(), color).and_then(|subject| {
         runs::write_atomically(&file, |out| squall_report::write_report(&subject, out))
     });
-    or_warning(written).map(|()| file)
-}
-
-/// Converts an error into a warning on stderr.
-fn or_warning<T>(written: Result<T, CommandError>) -> Option<T> {
-    written
-        .inspect_err(|stop| output::eprint_line(&stop.message.replacen("error", "warning", 1)))
-        .ok()
+    written.inspect_err(CommandError::warn).ok().map(|()| file)
 }
 
 /// Writes the report for a saved trace and returns its path. Very long runs are skipped, and a
@@ -82,7 +75,7 @@ pub(crate) fn save_for_trace(trace: &Path, file: &Path, events: u64) -> Option<P
         let subject = from_trace(input, trace)?;
         runs::write_atomically(file, |out| squall_report::write_report(&subject, out))
     });
-    or_warning(written).map(|()| file.to_owned())
+    written.inspect_err(CommandError::warn).ok().map(|()| file.to_owned())
 }
 
 /// Writes a report that includes the results of `squall explore` to `file`, or by default next to
@@ -113,7 +106,7 @@ pub(crate) fn save_comparison(
 
 /// Loads the report data from a trace, or by running a case.
 fn subject(path: &Path, color: Color) -> Result<ReportInput, CommandError> {
-    if squall_scenario::is_case(&path.display().to_string(), &find::head(path)?) {
+    if find::is_case(path)? {
         let (_, bytes) = check::read(&path.to_string_lossy())?;
         return from_case(path, &bytes, color);
     }
@@ -150,7 +143,7 @@ fn recording(input: impl Read, path: &Path) -> Result<Recording, CommandError> {
 }
 
 fn command(name: &str, path: &Path) -> String {
-    format!("{} {name} {}", program::command(), format::shell_quote(&path.to_string_lossy()))
+    format!("{} {name} {}", program::command(), format::quote_path(path))
 }
 
 /// Runs a case and returns its serialized trace.
@@ -158,7 +151,7 @@ fn run_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandEr
     let case = case::parse(name, bytes, &[], color)?;
     let plan = squall_testbed::plan(&case.scenario, case.seed);
     let header = record::header(&plan, &[]);
-    let traced = record::run_traced(&plan, &header, Vec::new(), &mut |_| {});
+    let traced = record::run_traced(&plan, &header, Vec::new());
     let (_, trace) = traced
         .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
     Ok(trace)

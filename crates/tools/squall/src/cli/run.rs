@@ -94,7 +94,9 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
             verified = verify(&plan, &header, &report)?;
         }
         if args.trace.is_none() {
-            trace = save_trace(&plan, &header, &report);
+            trace = record::save_trace(&plan, &header, report.hash)
+                .inspect_err(CommandError::warn)
+                .ok();
             page = trace.as_deref().and_then(|trace| {
                 report::save_for_trace(trace, &trace.with_file_name(report::PAGE), report.events)
             });
@@ -146,10 +148,10 @@ fn first_run(
 ) -> Result<(RunReport, Option<PathBuf>), CommandError> {
     match args.trace.as_deref() {
         None | Some("none") => Ok((program::run(plan, &mut |_| {}), None)),
-        Some("-") => Ok((record::run_traced_to_stdout(plan, header, &mut |_| {})?, None)),
+        Some("-") => Ok((record::run_traced_to_stdout(plan, header)?, None)),
         Some(path) => {
             let path = PathBuf::from(path);
-            let report = record::run_traced_to_file(&path, plan, header, &mut |_| {})?;
+            let report = record::run_traced_to_file(&path, plan, header)?;
             Ok((report, Some(path)))
         }
     }
@@ -167,21 +169,6 @@ fn verify(
     }
     let unrepeated = || TraceDifference { seq: 0, at: 0, recorded: None, now: None };
     Ok(Verification::Diverged(fresh::difference(plan, header)?.unwrap_or_else(unrepeated)))
-}
-
-/// Reruns a failed plan to save its trace in `.squall/runs`. A write error only produces a warning.
-pub(crate) fn save_trace(plan: &Plan, header: &TraceHeader, report: &RunReport) -> Option<PathBuf> {
-    let path = runs::directory(report.hash).join(format!("{}.zst", runs::TRACE));
-    match record::run_traced_to_file(&path, plan, header, &mut |_| {}) {
-        Ok(_) => {
-            runs::remove_old();
-            Some(path)
-        }
-        Err(stop) => {
-            output::eprint_line(&stop.message.replacen("error", "warning", 1));
-            None
-        }
-    }
 }
 
 fn banner(plan: &Plan, seed: Seed, is_stock: bool, color: Color) -> String {

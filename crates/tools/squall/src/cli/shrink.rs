@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
-use squall_scenario::{Case, CaseExpect, CaseOrigin, Plan, Scenario, fault_document};
+use squall_scenario::{Case, CaseExpect, Plan, fault_document};
 use squall_testbed::shrink::{Candidate, RunSize, ShrinkProgress, ShrinkResult};
 
-use super::{case, exit, find, format, output, program, record, replay, report, runs};
+use super::{case, exit, find, format, output, program, replay, report, runs};
 use crate::cli::args::{OutputArgs, parse_duration};
 use crate::cli::case::CaseOutcome;
 use crate::cli::output::{Color, CommandError, Format, StatusLine, Style};
@@ -43,9 +43,6 @@ const BUDGET: Duration = Duration::from_secs(60);
 
 /// Minimum time between saves of the best case so far.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
-
-/// Maximum length in characters of a title taken from a violation message.
-const TITLE_MAX: usize = 160;
 
 /// The default file name of a shrunk case.
 pub(crate) const SHRUNK: &str = "shrunk.case.toml";
@@ -174,16 +171,16 @@ fn attempt(
 /// Builds the error for a failure that no longer reproduces.
 pub(crate) fn not_reproduced(signature: &str, now: &str) -> CommandError {
     let message = format!(
-        "error: the failure does not reproduce: expected {signature}, but the verdict is \
+        "the failure does not reproduce: expected {signature}, but the verdict is \
              now {now}"
     );
-    CommandError { code: exit::NOT_REPRODUCED, message }
+    CommandError::new(exit::NOT_REPRODUCED, message)
 }
 
 /// Loads the failing plan and its signature from a trace or case.
 pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandError> {
     let name = source.display().to_string();
-    if squall_scenario::is_case(&name, &find::head(source)?) {
+    if find::is_case(source)? {
         let Case { title, expect, scenario, seed, .. } = case::load(source, &[], color)?;
         let CaseExpect::Fail { signature } = expect else {
             return Err(CommandError::bad_input(format!(
@@ -206,18 +203,8 @@ pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandErr
             "cannot use {name}: the run did not fail, and this command needs a failure"
         )));
     };
-    let title = format::truncate(&format::one_line(&footer.reason), TITLE_MAX);
+    let title = case::title(&footer.reason);
     Ok(Failure { title, signature, plan })
-}
-
-fn recorded(scenario: &Scenario, hash: &str, events: u64) -> CaseOrigin {
-    let build = record::build(scenario);
-    CaseOrigin {
-        squall: build.squall,
-        system: format!("{} {}", build.system, build.system_version),
-        hash: hash.to_owned(),
-        events,
-    }
 }
 
 /// Builds an unverified case from a candidate, with a placeholder hash.
@@ -225,7 +212,7 @@ fn candidate_case(title: &str, signature: &str, candidate: &Candidate, size: Run
     let expect = CaseExpect::Fail { signature: signature.to_owned() };
     let plan = squall_testbed::plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
-    let recorded = recorded(&candidate.scenario, "000000000000", size.events);
+    let recorded = case::origin(&candidate.scenario, 0, size.events);
     Case::from_run(title.to_owned(), expect, &candidate.scenario, run, recorded)
 }
 
@@ -242,18 +229,17 @@ fn verified_case(
     if outcome != CaseOutcome::AsExpected {
         let code = outcome.exit_code();
         let message =
-            format!("error: the shrunk case failed verification with outcome `{}`", outcome.name());
-        return Err(CommandError { code, message });
+            format!("the shrunk case failed verification with outcome `{}`", outcome.name());
+        return Err(CommandError::new(code, message));
     }
     // Use the shrunk run's message as the title, because node names and times may have changed.
     if let squall_trace::Verdict::Fail(found) = &report.verdict
         && let Some(first) = found.iter().find(|found| found.signature() == failure.signature)
     {
-        case.title = format::truncate(&format::one_line(&first.message), TITLE_MAX);
+        case.title = case::title(&first.message);
         case.scenario.description.clone_from(&case.title);
     }
-    let hash = squall_trace::format_hash(report.hash);
-    case.recorded = Some(recorded(&case.scenario, &hash, report.events));
+    case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
     Ok(case)
 }
 
@@ -275,8 +261,7 @@ fn save_other_failures(
 ) -> Result<Vec<(String, PathBuf)>, CommandError> {
     let mut written = Vec::new();
     for (signature, candidate) in &shrunk.other_failures {
-        let plain = |c: char| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' };
-        let name: String = signature.chars().map(plain).collect();
+        let name = format::slug(signature);
         let to = path.with_file_name(format!("other-{name}.case.toml"));
         let title = format!("{signature}, found while shrinking {}", failure.signature);
         write(&to, &candidate_case(&title, signature, candidate, RunSize::default()), &[])?;

@@ -546,7 +546,7 @@ impl TortureResult<'_> {
             }
         }
         if let Some(path) = &self.history {
-            let path = format::shell_quote(&path.display().to_string());
+            let path = format::quote_path(path);
             text += &detail("history", &path);
             text += &detail("check", &format!("{} check {path}", program::command()));
         }

@@ -14,7 +14,7 @@ use squall_system::Nanos;
 use squall_testbed::{MissedFault, RunReport, Unsupported};
 use squall_trace::Verdict;
 
-use crate::cli::format::{count, shell_quote, thousands, wrap};
+use crate::cli::format::{count, thousands, wrap};
 use crate::cli::output::detail;
 use crate::cli::record::TraceDifference;
 use crate::cli::{exit, format, output, program};
@@ -263,10 +263,10 @@ impl RunResult<'_> {
     fn next_steps(&self) -> String {
         let mut text = String::new();
         if let Some(path) = &self.trace {
-            let (path, program) = (shell_quote(&path.display().to_string()), program::command());
+            let (path, program) = (format::quote_path(path), program::command());
             text += &detail("trace", &path);
             if let Some(page) = &self.html_report {
-                text += &detail("report", &shell_quote(&page.display().to_string()));
+                text += &detail("report", &format::quote_path(page));
             }
             if let Verdict::Fail(_) = &self.report.verdict {
                 text += &detail("inspect", &format!("{program} inspect {path} --why"));

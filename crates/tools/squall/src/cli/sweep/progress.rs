@@ -202,12 +202,8 @@ fn slow(busy: &[WorkerActivity]) -> String {
     if slow.is_empty() { String::new() } else { format!("\n          running {}", slow.join("  ")) }
 }
 
-/// Returns whether `number` is a power of ten.
-fn is_power_of_ten(mut number: u64) -> bool {
-    while number >= 10 && number.is_multiple_of(10) {
-        number /= 10;
-    }
-    number == 1
+fn is_power_of_ten(number: u64) -> bool {
+    number.checked_ilog10().is_some_and(|exponent| 10_u64.pow(exponent) == number)
 }
 
 fn ordinal(number: u64) -> String {

@@ -108,10 +108,7 @@ pub(crate) fn end(
                 let page = store.directory().join(report::PAGE);
                 reports::write_report(&page, &squall_sweep::html(&summary, &saved.pages));
                 if summary.conclusion != SweepVerdict::Pass {
-                    output::eprint_line(&format!(
-                        "  report  {}",
-                        format::shell_quote(&page.display().to_string())
-                    ));
+                    output::eprint_line(&format!("  report  {}", format::quote_path(&page)));
                 }
             }
             output::print_result(&text)?;
@@ -124,8 +121,12 @@ pub(crate) fn end(
 
 /// Returns the command line that runs the missing chunks.
 pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> String {
-    let quoted = |path: &Path| format::shell_quote(&path.display().to_string());
-    format!("{} sweep --plan {} --out {}", plan.program, quoted(file), quoted(out))
+    format!(
+        "{} sweep --plan {} --out {}",
+        plan.program,
+        format::quote_path(file),
+        format::quote_path(out)
+    )
 }
 
 /// Formats the summary as text or JSON.

@@ -119,10 +119,10 @@ fn write_error(path: &Path, error: &io::Error) -> CommandError {
     let path = path.display();
     if is_full(error) {
         let message = format!(
-            "error: not enough space to write {path}: {error}\n       completed chunks are \
+            "not enough space to write {path}: {error}\n       completed chunks are \
                  intact; free some space and rerun with the same --out"
         );
-        return CommandError { code: exit::INCOMPLETE, message };
+        return CommandError::new(exit::INCOMPLETE, message);
     }
     CommandError::environment(format!("cannot write {path}: {error}"))
 }

@@ -43,7 +43,7 @@ pub(crate) fn save(
         if !path.is_file() {
             let plan = plan(set.plan(), name, seed);
             let header = record::header(&plan, &set.plan().set);
-            let report = record::run_traced_to_file(&path, &plan, &header, &mut |_| {})?;
+            let report = record::run_traced_to_file(&path, &plan, &header)?;
             if hash != format!("{:016x}", report.hash) {
                 let _ = std::fs::remove_file(&path);
                 output::eprint_line(&format!(
@@ -63,13 +63,13 @@ pub(crate) fn save(
         if path.with_file_name(&page).is_file() {
             saved.pages.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
         }
-        let name = format::shell_quote(&path.display().to_string());
+        let name = format::quote_path(&path);
         output::eprint_line(&format!("   trace  {name}  {}", signature.sig));
         if let Some(color) = shrink {
             // An error while shrinking doesn't change the sweep's verdict.
             match crate::cli::shrink::shrink_saved_trace(&path, true, color) {
                 Ok(small) => output::eprint_line(small.trim_end()),
-                Err(error) => output::eprint_line(&error.message.replacen("error", "warning", 1)),
+                Err(error) => error.warn(),
             }
         }
     }
