@@ -1,7 +1,10 @@
 //! Declaration of checks, and the [`Violation`] that a failed check reports.
 
+use std::borrow::Cow;
+
 use squall_system::{Nanos, NodeId};
 
+use crate::line::parse_canonical_number;
 use crate::operation::{CowStr, OpId, Operation, Outcome};
 
 /// The description of a check, as declared with [`check!`](crate::check!).
@@ -165,9 +168,40 @@ const SHOWN_MAX: usize = 64;
 /// can differ at either end.
 #[must_use]
 pub fn display_bytes(bytes: &[u8]) -> String {
+    let bytes = &*strip_padding(bytes);
     if bytes.len() <= SHOWN_MAX {
         return bytes.escape_ascii().to_string();
     }
     let (first, last) = (&bytes[..SHOWN_MAX / 4], &bytes[bytes.len() - SHOWN_MAX / 4..]);
     format!("{}..{}", first.escape_ascii(), last.escape_ascii())
+}
+
+/// Removes the padding from a value that the simulated workload wrote, for display.
+///
+/// The workload pads an operation's id to a fixed size, so `4.1___` becomes `4.1`. Appended values
+/// are separated by a plus sign: `4.1___2.7___` becomes `4.1+2.7`. Other values are left unchanged.
+#[must_use]
+pub fn strip_padding(value: &[u8]) -> Cow<'_, [u8]> {
+    let Ok(text) = std::str::from_utf8(value) else { return value.into() };
+    let ids = || text.split('_').filter(|id| !id.is_empty());
+    let is_number = |digits| parse_canonical_number(digits).is_some();
+    let is_id = |id| str::split_once(id, '.').is_some_and(|(a, b)| is_number(a) && is_number(b));
+    if text.starts_with('_') || !text.ends_with('_') || !ids().all(is_id) {
+        return value.into();
+    }
+    ids().collect::<Vec<_>>().join("+").into_bytes().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_workload_padding_is_stripped() {
+        assert_eq!(display_bytes(b"4.1___"), "4.1");
+        assert_eq!(display_bytes(b"4.1___2.7___"), "4.1+2.7");
+        for other in ["", "___", "key_", "_4.1_", "4.1_2.7"] {
+            assert_eq!(display_bytes(other.as_bytes()), other);
+        }
+    }
 }

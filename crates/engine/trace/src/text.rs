@@ -18,9 +18,10 @@ use crate::fault::FaultDetail;
 const SECOND: Nanos = 1_000_000_000;
 
 /// Formats a key or value: as text if it is printable UTF-8, and otherwise as `0x` followed by hex
-/// digits.
+/// digits. The padding of workload values is omitted.
 #[must_use]
 pub fn bytes(bytes: &[u8]) -> String {
+    let bytes = &*squall_history::violation::strip_padding(bytes);
     let printable = |text: &&str| !text.is_empty() && !text.chars().any(char::is_control);
     if let Some(text) = std::str::from_utf8(bytes).ok().filter(printable) {
         return text.into();

@@ -14,6 +14,9 @@ use crate::recording::{self, BUFFERED_EVENTS_MAX, REPORT_FILE, TRACE_FILE};
 use crate::scenario::ScenarioSource;
 use crate::{Simulation, SimulationReport, Sut, Violation, seed};
 
+/// Explains the abbreviations in failure messages.
+pub(crate) const NOTATION: &str = "n4 is node 4; op c1.2 is the 2nd operation of client 1";
+
 const SEED_VARIABLE: &str = "SQUALL_SEED";
 pub(crate) const SEEDS_VARIABLE: &str = "SQUALL_SEEDS";
 pub(crate) const SCENARIO_VARIABLE: &str = "SQUALL_SCENARIO";
@@ -92,6 +95,7 @@ impl Simulation {
             for line in explanation.lines() {
                 let _ = writeln!(message, "  {line}");
             }
+            let _ = write!(message, "\n  notation   {NOTATION}");
             let directory = self.artifact_dir.join(recording::run_id(report.hash()));
             match self.save(report, &directory, reproduce) {
                 Ok(paths) => message += &format!("\n{paths}"),

@@ -57,7 +57,7 @@ fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
             let writers: Vec<_> = others.filter(|o| may_produce(&o.op, value)).collect();
             let made_here = written(&write.op) == Some(value);
             let one = writers.len() == 1 && is_earlier(writers[0]) && !made_here;
-            let held = || format!("the older value {}", display_bytes(value));
+            let held = || format!("the older value \"{}\"", display_bytes(value));
             one.then(|| (held(), Some(*writers[0])))
         }
     }?;

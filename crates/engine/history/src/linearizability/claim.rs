@@ -5,7 +5,7 @@
 
 use squall_system::{Output, Value};
 
-use super::describe::{Vocabulary, text, time};
+use super::describe::{Vocabulary, quoted, text, time};
 use super::effects::{observed, swapped_from};
 use crate::{Operation, Outcome, check};
 
@@ -151,8 +151,7 @@ impl Claim {
 
     /// Formats the second half of the message, which states the contradiction.
     fn contradiction(&self, last: &Operation, vocabulary: Vocabulary) -> String {
-        let describe =
-            |one: &Operation| format!("{}'s {}", one.id, vocabulary.describe_request(one));
+        let describe = |one: &Operation| vocabulary.identify(one);
         match self {
             Claim::NeverWritten => never_written(last),
             Claim::NotYetWritten(write) => {
@@ -178,15 +177,17 @@ impl Claim {
             }
             Claim::LockHeld(holder) => {
                 let who = holder.id;
-                format!(", but {who} had held it since {}", time(holder.returned_at))
+                format!(", but op {who} had held it since {}", time(holder.returned_at))
             }
             Claim::LockNotHeld(None) => ", but no client held it".to_owned(),
             Claim::LockNotHeld(Some(other)) => {
                 let (who, at) = (other.id, time(other.returned_at));
-                format!(", but {who} had released it at {at} and no client acquired it in between")
+                format!(
+                    ", but op {who} had released it at {at} and no client acquired it in between"
+                )
             }
             Claim::NoObjectOrder(held) => {
-                let held = held.as_deref().map_or("nothing".to_owned(), text);
+                let held = held.as_deref().map_or("nothing".to_owned(), quoted);
                 format!(
                     ", which no order of the calls explains; after the longest valid order, the \
                      object holds {held}"
@@ -212,7 +213,7 @@ fn never_written(last: &Operation) -> String {
     match seen {
         None => format!(", but no client deleted {}", text(last.op.key())),
         Some(_) if last.op.is_read() => ", which no client wrote".to_owned(),
-        Some(seen) => format!(", but no client wrote {}", text(seen)),
+        Some(seen) => format!(", but no client wrote {}", quoted(seen)),
     }
 }
 
@@ -223,13 +224,13 @@ fn repeated(
     vocabulary: Vocabulary,
 ) -> String {
     let Some(first) = appends.first() else { return String::new() };
-    let seen = observed(last).flatten().map_or(String::new(), text);
+    let seen = observed(last).flatten().map_or(String::new(), quoted);
     let context = if last.op.is_read() { "in which".to_owned() } else { format!("but in {seen}") };
     let request = vocabulary.describe_request(first);
     match appends {
-        [one] => format!(", {context} {}'s {request} appears {times} times", one.id),
+        [one] => format!(", {context} {} appears {times} times", vocabulary.identify(one)),
         many if many.len() <= NAMED_MAX => {
-            let who: Vec<String> = many.iter().map(|one| one.id.to_string()).collect();
+            let who: Vec<String> = many.iter().map(|one| format!("op {}", one.id)).collect();
             let who = who.join(", ");
             format!(", {context} {request} appears {times} times, although only {who} requested it")
         }
@@ -253,7 +254,7 @@ fn replaced(last: &Operation, by: &Operation, kind: AnomalyKind, vocabulary: Voc
         AnomalyKind::ValueReappeared => format!(", after {seen} at {at}"),
         AnomalyKind::NonMonotonicReads => format!(", although {seen} at {at}"),
         _ if completed || swapped_from(by).is_some() => {
-            format!(", but {}'s {} had completed at {at}", by.id, vocabulary.describe_request(by))
+            format!(", but {} had completed at {at}", vocabulary.identify(by))
         }
         _ => format!(", but {seen} at {at}"),
     }

@@ -28,7 +28,7 @@ impl Vocabulary {
         }
     }
 
-    /// Describes an operation's request, for example `put x=7` or `acquire`.
+    /// Describes an operation's request, for example `put x="7"` or `acquire`.
     #[must_use]
     pub fn describe_request(self, operation: &Operation) -> String {
         let op = &operation.op;
@@ -47,27 +47,32 @@ impl Vocabulary {
                 _ => format!("{} on {key}", request.trim_end()),
             };
         }
-        let expect = op.expected().map(|expect| expect.map_or("nothing".to_owned(), |e| text(e)));
+        let expect = op.expected().map(|expect| expect.map_or("absent".to_owned(), |e| quoted(e)));
         match (op.change(), expect) {
             (ValueChange::Keep, _) => format!("read {key}"),
             (ValueChange::Set(None), _) => format!("{name} {key}"),
-            (ValueChange::Set(Some(value)), None) => format!("{name} {key}={}", text(value)),
-            (ValueChange::Append(value), None) => format!("{name} {key}+{}", text(value)),
+            (ValueChange::Set(Some(value)), None) => format!("{name} {key}={}", quoted(value)),
+            (ValueChange::Append(value), None) => format!("{name} {} to {key}", quoted(value)),
             (ValueChange::Set(Some(value)) | ValueChange::Append(value), Some(expect)) => {
-                format!("{name} {key} {expect}->{}", text(value))
+                format!("{name} {key} {expect}->{}", quoted(value))
             }
         }
     }
 
+    /// Names an operation together with its request, for example `op c2.5 (put x="7")`.
+    pub(super) fn identify(self, operation: &Operation) -> String {
+        format!("op {} ({})", operation.id, self.describe_request(operation))
+    }
+
     /// Describes an operation's result and return time, for example
-    /// `c2.5 read x and got 3 at 1.500s`.
+    /// `op c2.5 read x and got "3" at 1.500s`.
     pub(super) fn describe(self, operation: &Operation) -> String {
         format!("{} at {}", self.describe_result(operation), time(operation.returned_at))
     }
 
-    /// Describes an operation's result, for example `c2.5 read x and got 3`.
+    /// Describes an operation's result, for example `op c2.5 read x and got "3"`.
     pub(super) fn describe_result(self, operation: &Operation) -> String {
-        let who = operation.id;
+        let who = format!("op {}", operation.id);
         let key = text(operation.op.key());
         let op = &operation.op;
         match &operation.outcome {
@@ -79,23 +84,28 @@ impl Vocabulary {
                 }
             }
             Outcome::Ok { output: Output::Value(answer), .. } if op.call().is_some() => {
-                let answer = answer.as_deref().map_or("nothing".to_owned(), text);
-                format!("{who}'s {} returned {answer}", self.describe_request(operation))
+                let answer = answer.as_deref().map_or("nothing".to_owned(), quoted);
+                format!("{} returned {answer}", self.identify(operation))
             }
-            _ if op.is_read() => {
-                let seen = seen_by(operation).flatten().map_or("nothing".to_owned(), text);
-                format!("{who} read {key} and got {seen}")
-            }
+            _ if op.is_read() => match seen_by(operation).flatten() {
+                Some(seen) => format!("{who} read {key} and got {}", quoted(seen)),
+                None => format!("{who} read {key} and found it absent"),
+            },
             Outcome::Ok { output: Output::Swapped(swapped), .. } => {
                 let found = if *swapped { "swapped" } else { "found a different value" };
-                format!("{who}'s {} {found}", self.describe_request(operation))
+                format!("{} {found}", self.identify(operation))
             }
-            _ => format!("{who}'s {} completed", self.describe_request(operation)),
+            _ => format!("{} completed", self.identify(operation)),
         }
     }
 }
 
-/// Formats a key or value, showing an empty one as `""`.
+/// Formats a value in quotes.
+pub(super) fn quoted(bytes: &[u8]) -> String {
+    format!("\"{}\"", crate::violation::display_bytes(bytes))
+}
+
+/// Formats a key, showing an empty one as `""`.
 pub(super) fn text(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "\"\"".to_owned();

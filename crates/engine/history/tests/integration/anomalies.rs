@@ -82,7 +82,8 @@ fn stale_read() {
         ],
         "stale-read",
         3,
-        "c2.2 read x and got 3 at 1.500s, but c3.1's put x=7 had completed at 1.433s",
+        "op c2.2 read x and got \"3\" at 1.500s, but op c3.1 (put x=\"7\") had completed \
+         at 1.433s",
     );
     assert_linearizable(&[
         (1, "put 3", 1, 2),
@@ -98,7 +99,8 @@ fn lost_update() {
         &[(1, "put 1", 10, 20), (2, "put 2", 30, 40), (3, "get 1", 50, 60), (3, "get 1", 70, 80)],
         "lost-update",
         3,
-        "c3.1 read x and got 1 at 0.060s, but c2.1's put x=2 had completed at 0.040s",
+        "op c3.1 read x and got \"1\" at 0.060s, but op c2.1 (put x=\"2\") had completed \
+         at 0.040s",
     );
 }
 
@@ -108,7 +110,8 @@ fn two_swaps_of_one_value() {
         &[(1, "put 1", 10, 20), (2, "cas 1 2", 30, 50), (3, "cas 1 3", 35, 55)],
         "lost-update",
         3,
-        "c3.1's cas x 1->3 swapped at 0.055s, but so did c2.1's cas x 1->2",
+        "op c3.1 (cas x \"1\"->\"3\") swapped at 0.055s, but so did op c2.1 (cas x \
+         \"1\"->\"2\")",
     );
     assert_linearizable(&[
         (1, "put 1", 10, 20),
@@ -124,7 +127,7 @@ fn value_never_written() {
         &[(1, "put 1", 10, 20), (2, "get 9", 30, 40)],
         "value-never-written",
         1,
-        "c2.1 read x and got 9 at 0.040s, which no client wrote",
+        "op c2.1 read x and got \"9\" at 0.040s, which no client wrote",
     );
 }
 
@@ -135,7 +138,7 @@ fn swap_of_value_never_written() {
         &[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)],
         "value-never-written",
         1,
-        "c2.1's cas x 7->2 swapped at 0.040s, but no client wrote 7",
+        "op c2.1 (cas x \"7\"->\"2\") swapped at 0.040s, but no client wrote \"7\"",
     );
     let mut history = history(&[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)]);
     history.initial = Some("7".into());
@@ -152,7 +155,8 @@ fn read_precedes_its_write() {
         &[(1, "put 1", 10, 20), (2, "get 12", 30, 40), (3, "append 2", 50, 60)],
         "value-never-written",
         2,
-        "c2.1 read x and got 12 at 0.040s, before c3.1's append x+2 was invoked at 0.050s",
+        "op c2.1 read x and got \"12\" at 0.040s, before op c3.1 (append \"2\" to x) was \
+         invoked at 0.050s",
     );
 }
 
@@ -171,7 +175,8 @@ fn stale_read_cites_latest_witness() {
         ],
         "stale-read",
         3,
-        "c4.1 read x and got 2 at 0.075s, but c3.1 read x and got 4 at 0.065s",
+        "op c4.1 read x and got \"2\" at 0.075s, but op c3.1 read x and got \"4\" at \
+         0.065s",
     );
 }
 
@@ -189,23 +194,24 @@ fn concurrent_reads_after_all_writes_must_agree() {
         ],
         "stale-read",
         4,
-        "c4.1 read x and got 2 at 0.090s, but c3.1 read x and got 1 at 0.080s",
+        "op c4.1 read x and got \"2\" at 0.090s, but op c3.1 read x and got \"1\" at \
+         0.080s",
     );
 }
 
 #[test]
 fn spurious_cas_failure() {
     let lines = [(1, "put 1", 10, 20), (2, "cas 1 2 -", 30, 40)];
-    let message = "c2.1's cas x 1->2 found a different value at 0.040s, but c1.1's put x=1 had completed \
-         at 0.020s";
+    let message = "op c2.1 (cas x \"1\"->\"2\") found a different value at 0.040s, but op c1.1 \
+         (put x=\"1\") had completed at 0.020s";
     assert_violation(&lines, "stale-read", 2, message);
     let mut history = history(&lines[1..]);
     history.initial = Some("1".into());
     let Linearizable::No(found) = linearizable(&history, 100_000) else {
         panic!("expected a violation")
     };
-    let message =
-        "c2.1's cas x 1->2 found a different value at 0.040s, but no client had changed the key";
+    let message = "op c2.1 (cas x \"1\"->\"2\") found a different value at 0.040s, but no client \
+         had changed the key";
     assert_eq!((found.kind.as_str(), found.message.as_str()), ("value-never-written", message));
 }
 
@@ -224,14 +230,15 @@ fn double_acquire_and_double_release() {
         (2, "cas free held", 50, 70),
         (3, "cas free held", 60, 90),
     ];
-    let two = locks(&lines, "c3.1 acquired the lock at 0.090s, but c2.1 had held it since 0.070s");
+    let two =
+        locks(&lines, "op c3.1 acquired the lock at 0.090s, but op c2.1 had held it since 0.070s");
     assert_eq!(two, ("two-holders".to_owned(), 4));
     lines.truncate(2);
     lines.push((2, "cas held free", 50, 60));
-    let none = "c2.1 released the lock at 0.060s, but c1.2 had released it at 0.040s and no client \
-         acquired it in between";
+    let none = "op c2.1 released the lock at 0.060s, but op c1.2 had released it at 0.040s and \
+         no client acquired it in between";
     assert_eq!(locks(&lines, none), ("not-held".to_owned(), 3));
-    let first = "c1.1 released the lock at 0.040s, but no client held it";
+    let first = "op c1.1 released the lock at 0.040s, but no client held it";
     assert_eq!(locks(&lines[1..2], first), ("not-held".to_owned(), 1));
 }
 
@@ -241,7 +248,8 @@ fn dirty_read() {
         &[(1, "put 9 !", 10, 20), (2, "get 9", 30, 40)],
         "dirty-read",
         2,
-        "c2.1 read x and got 9 at 0.040s, although c1.1's put x=9 had failed",
+        "op c2.1 read x and got \"9\" at 0.040s, although op c1.1 (put x=\"9\") had \
+         failed",
     );
 }
 
@@ -257,7 +265,8 @@ fn value_came_back() {
         ],
         "value-reappeared",
         4,
-        "c3.3 read x and got 1 at 0.080s again, after c3.2 read x and got 2 at 0.060s",
+        "op c3.3 read x and got \"1\" at 0.080s again, after op c3.2 read x and got \
+         \"2\" at 0.060s",
     );
 }
 
@@ -267,7 +276,8 @@ fn duplicate_application() {
         &[(1, "append a", 10, 20), (2, "append b", 30, 40), (3, "get aba", 50, 60)],
         "duplicate-application",
         3,
-        "c3.1 read x and got aba at 0.060s, in which c1.1's append x+a appears 2 times",
+        "op c3.1 read x and got \"aba\" at 0.060s, in which op c1.1 (append \"a\" to x) \
+         appears 2 times",
     );
     assert_linearizable(&[
         (1, "append a", 10, 20),
@@ -307,6 +317,7 @@ fn window_isolates_double_acquire() {
     lines.push((6, "cas free held", 10_000, 10_010));
     assert_linearizable(&lines);
     lines.push((7, "cas free held", 10_020, 10_030));
-    let message = "c7.1's cas x free->held swapped at 10.030s, but so did c6.1's cas x free->held";
+    let message = "op c7.1 (cas x \"free\"->\"held\") swapped at 10.030s, but so did op c6.1 (cas \
+         x \"free\"->\"held\")";
     assert_violation(&lines, "lost-update", 2, message);
 }

@@ -254,8 +254,8 @@ fn counterexample_shows_object_state() {
     };
     assert_eq!(
         proof.violation.message,
-        "c1.3's dequeue on q returned 2 at 3.001s, which no order of the calls explains; \
-             after the longest valid order, the object holds 1 2"
+        "op c1.3 (dequeue on q) returned \"2\" at 3.001s, which no order of the calls \
+         explains; after the longest valid order, the object holds \"1 2\""
     );
     assert_eq!((proof.explained, proof.responses, proof.failing_op.number), (2, 4, 3));
     assert_eq!(proof.order.last().and_then(|last| last.value.clone()), Some(b"1 2".to_vec()));

@@ -117,7 +117,7 @@ fn long_counterexample_lists_key_operations_first() {
     assert_eq!(result.code, 100, "{result:?}");
     let rows = [
         "    FAIL  linearizable/two-holders ",
-        "  c121.1 acquired the lock at 0.425s, but c20.1 had held it since 0.415s.",
+        "  op c121.1 acquired the lock at 0.425s, but op c20.1 had held it since 0.415s.",
         "    c20.1  acquire              invoked 0.400s  ok 0.415s\n    \
          c121.1 acquire              invoked 0.410s  ok 0.425s\n",
         "    and 30 more\n",

@@ -457,6 +457,7 @@ impl CheckResult<'_> {
         if self.input.history.initial.is_none() && violation.kind == "value-never-written" {
             out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
         }
+        out += &detail("notation", "c1.2 is the 2nd operation of client (or process) 1");
         let meaning = format!("{} explain {}", program::command(), violation.signature());
         out + &detail("explain", &meaning)
     }

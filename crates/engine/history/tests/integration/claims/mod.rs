@@ -94,7 +94,7 @@ fn verify(history: &History, what: &str) -> Option<AnomalyKind> {
     });
     assert!(result.is_ok(), "{}", show());
     assert_eq!(violation.kind, proof.claim.kind().name());
-    assert!(violation.message.starts_with(&last.id.to_string()), "{}", show());
+    assert!(violation.message.starts_with(&format!("op {} ", last.id)), "{}", show());
     for witness in proof.claim.witnesses() {
         assert_eq!(witness, find(witness.id), "{}", show());
         assert!(

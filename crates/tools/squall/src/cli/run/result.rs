@@ -252,7 +252,11 @@ impl RunResult<'_> {
             explanation.join("\n"),
             other_violations(violations)
                 .map_or(String::new(), |more| format!("  {}", wrap(&more, 2, 2))),
-            detail("verified", &verified) + &self.missed() + &evidence(first) + &self.next_steps(),
+            detail("verified", &verified)
+                + &self.missed()
+                + &evidence(first)
+                + &detail("notation", crate::check::NOTATION)
+                + &self.next_steps(),
         ];
         let shown: Vec<String> = paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
         shown.join("\n\n")
