@@ -8,14 +8,14 @@
         </properties>
         <testcase name="linearizable" classname="chaos"/>
         <testcase name="election-safety" classname="chaos">
-            <skipped message="not exercised: none of 10000 runs had anything to judge"/>
+            <skipped message="not exercised: none of the 10000 runs gave this check any input"/>
         </testcase>
         <testcase name="lease" classname="chaos">
             <skipped message="not exercised: reads go | through the log"/>
         </testcase>
         <testcase name="sut" classname="chaos"/>
-        <testcase name="situation two-leaders-at-once" classname="chaos"/>
-        <testcase name="situation joint-survives-leader" classname="chaos">
+        <testcase name="coverage two-leaders-at-once" classname="chaos"/>
+        <testcase name="coverage joint-survives-leader" classname="chaos">
             <failure message="joint-survives-leader was not reached in 10,000 runs" type="coverage/not-reached">joint-survives-leader was not reached in 10,000 runs</failure>
         </testcase>
         <testcase name="decided" classname="chaos">
@@ -38,7 +38,7 @@ c2.1  get x     -&gt; 3
 squall run lease-read --seed 2417739004</failure>
         </testcase>
         <testcase name="election-safety" classname="lease-read">
-            <skipped message="not exercised: none of 10000 runs had anything to judge"/>
+            <skipped message="not exercised: none of the 10000 runs gave this check any input"/>
         </testcase>
         <testcase name="lease" classname="lease-read">
             <skipped message="not exercised: reads go | through the log"/>
@@ -51,8 +51,8 @@ c3.1  put x 7   invoked 0.900s  ok 0.905s
 c2.1  get x     -&gt; 3
 squall run lease-read --seed 2417739004</failure>
         </testcase>
-        <testcase name="situation two-leaders-at-once" classname="lease-read"/>
-        <testcase name="situation joint-survives-leader" classname="lease-read"/>
+        <testcase name="coverage two-leaders-at-once" classname="lease-read"/>
+        <testcase name="coverage joint-survives-leader" classname="lease-read"/>
         <testcase name="decided" classname="lease-read"/>
         <testcase name="determinism" classname="lease-read"/>
     </testsuite>
