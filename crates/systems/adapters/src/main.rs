@@ -82,6 +82,3 @@ where
         AdapterConfig::new(variant, &scenario.node_settings())
     })
 }
-
-#[cfg(test)]
-mod tests;

@@ -48,7 +48,7 @@ fn every_known_bug_reproduces_and_has_a_report() {
 fn explanation_cites_the_stale_vote() {
     let case = format!("{KNOWN_BUGS}/little-raft-0.2-counts-an-old-vote.case.toml");
     let why = run_adapters(0, &["inspect", &case, "--why"]);
-    assert!(why.contains("by a vote that"), "{why}");
+    assert!(why.contains("by counting a vote that"), "{why}");
 }
 
 #[test]

@@ -4,3 +4,4 @@ mod alone;
 mod found;
 mod openraft;
 mod settings;
+mod smoke;

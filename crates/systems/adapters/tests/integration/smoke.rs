@@ -1,0 +1,63 @@
+//! Smoke tests of each adapter.
+
+use crate::found::run_adapters;
+
+/// Every adapter except `raft-consensus`, which fails even without faults, and the variants that
+/// exist to demonstrate a bug.
+const SYSTEMS: [&str; 16] = [
+    "little-raft-0.2",
+    "noraft-0.4",
+    "noraft-0.7",
+    "omnipaxos-0.2",
+    "omnipaxos-0.2-snapshots",
+    "openraft-0.9",
+    "openraft-0.9-all",
+    "openraft-0.9-answers",
+    "openraft-0.9-purge",
+    "openraft-0.9-reads",
+    "openraft-0.9-streams",
+    "raft-0.7",
+    "raft-0.7-async",
+    "raft-0.7-groups",
+    "raft-0.7-unusual",
+    "raft-io-1.0",
+];
+
+/// Asserts that the first `seeds` seeds of a scenario pass. `SQUALL_TEST_SCALE` multiplies the count.
+#[allow(clippy::disallowed_methods, reason = "the scale comes from the environment")]
+fn assert_passes(sut: &str, scenario: &str, seeds: u64, flags: &[&str]) {
+    let scale = std::env::var("SQUALL_TEST_SCALE")
+        .map_or(1, |scale| scale.parse().expect("SQUALL_TEST_SCALE must be an integer"));
+    for seed in 0..seeds * scale {
+        let seed = seed.to_string();
+        run_adapters(0, &[&["run", scenario, "--sut", sut, "--seed", &seed], flags].concat());
+    }
+}
+
+#[test]
+fn every_library_passes_without_faults() {
+    // The low threshold makes a short run take snapshots, in the adapters that support them.
+    let flags = ["--set", "limits.duration=2s", "--set", "node.snapshot-every=50"];
+    for sut in SYSTEMS {
+        let has_snapshots = !["little-raft-0.2", "omnipaxos-0.2"].contains(&sut);
+        assert_passes(sut, "steady", 1, if has_snapshots { &flags } else { &flags[..2] });
+    }
+}
+
+/// An `openraft` leader resumes leading after a restart without an election, and the adapter must
+/// report that.
+#[test]
+fn openraft_leader_resumes_after_restart() {
+    assert_passes("openraft-0.9-answers", "single-node", 3, &[]);
+}
+
+#[test]
+fn openraft_completes_membership_changes() {
+    assert_passes("openraft-0.9-all", "grow-and-shrink", 2, &[]);
+}
+
+/// Lease reads involve no quorum round trip, and the checkers must not require one.
+#[test]
+fn lease_reads_pass_without_faults() {
+    assert_passes("raft-0.7-leases", "steady", 2, &[]);
+}
