@@ -54,7 +54,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub(crate) id: u64,
     /// Peer URLs of the initial members, in ID order; with --join, include this node's URL too. All initial
-    /// members must be bootstrapped with the same list
+    /// members must be bootstrapped with the same list, unless --bootstrap-label is given
     #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:9021")]
     #[arg(value_name = "URL,...", value_parser = Url::parse)]
     pub(crate) cluster: Vec<Url>,
@@ -98,6 +98,10 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "NAME")]
     #[arg(value_parser = settings::cluster_name)]
     pub(crate) cluster_name: Option<String>,
+    /// Derive the cluster id from this label instead of the URLs in --cluster, for initial members
+    /// that know each other under different URLs. Use a new label for each cluster
+    #[arg(long, value_name = "LABEL", value_parser = settings::cluster_name)]
+    pub(crate) bootstrap_label: Option<String>,
     /// File containing the secret token shared by all peers
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,

@@ -34,7 +34,15 @@ impl ClusterId {
 
     /// Derives the id from the cluster name and the peer URLs of the initial members.
     pub(crate) fn from_initial_members(name: &str, urls: &[Url]) -> Self {
-        let text = urls.iter().fold(name.to_owned(), |text, url| format!("{text} {url}"));
+        Self::hash(&urls.iter().fold(name.to_owned(), |text, url| format!("{text} {url}")))
+    }
+
+    /// Derives the id from the cluster name, `--bootstrap-label` and the number of initial members.
+    pub(crate) fn from_label(name: &str, label: &str, members: usize) -> Self {
+        Self::hash(&format!("{name} {members} {label}"))
+    }
+
+    fn hash(text: &str) -> Self {
         let hash = digest(&SHA256, text.as_bytes());
         let prefix = hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
         Self::avoiding_reserved(u64::from_be_bytes(*prefix))

@@ -26,6 +26,7 @@ pub(crate) struct Settings {
     /// The peer URLs from `--cluster`, starting with node 1.
     pub(crate) cluster: Vec<Url>,
     pub(crate) cluster_name: String,
+    bootstrap_label: Option<String>,
     pub(crate) start: StartMode,
     pub(crate) data_dir: PathBuf,
     /// The address on which the client API listens.
@@ -100,6 +101,7 @@ impl Settings {
             id: args.id,
             service,
             cluster_name: cluster_name(name)?,
+            bootstrap_label: args.bootstrap_label.clone(),
             start,
             data_dir: data_dir.unwrap_or_else(|| format!("raftexample-{}", args.id).into()),
             client_address,
@@ -126,7 +128,10 @@ impl Settings {
 
     /// Returns the id of the cluster that the initial members would bootstrap with these flags.
     pub(crate) fn bootstrap_id(&self) -> ClusterId {
-        ClusterId::from_initial_members(&self.cluster_name, &self.cluster)
+        match &self.bootstrap_label {
+            Some(label) => ClusterId::from_label(&self.cluster_name, label, self.cluster.len()),
+            None => ClusterId::from_initial_members(&self.cluster_name, &self.cluster),
+        }
     }
 
     /// Returns this node's peer URL.

@@ -131,9 +131,11 @@ fn raftexample_compatibility_mode_fails() {
     assert_eq!(tmp.run(&["check", history]).code, 100);
 }
 
-/// An `--interface` file that describes raftkv as if it were a third-party store.
+/// An `--interface` file that describes raftkv as if it were a third-party store. Each node gets
+/// its own proxy URLs in `{cluster}`, so the cluster id must come from a label.
 const STORE: &str = r#"
-command = ["--id", "{id}", "--cluster", "{cluster}", "--port", "{port}", "--data-dir", "{data}", "--stop-with-stdin"]
+command = ["--id", "{id}", "--cluster", "{cluster}", "--port", "{port}", "--data-dir", "{data}", "--stop-with-stdin",
+           "--bootstrap-label", "torture"]
 put = { method = "PUT", path = "/v1/kv/{key}", body = "{value}", done = [204] }
 get = { method = "GET", path = "/v1/kv/{key}", done = [200], absent = [404] }
 "#;

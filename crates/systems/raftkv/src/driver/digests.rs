@@ -1,6 +1,6 @@
 //! Detects diverged replicas by comparing state digests (State Machine Safety, *Raft §5.4.3*).
 //!
-//! Once a second, each node sends its last applied index and state digest to its peers, which
+//! At least once a second, each node sends its last applied index and state digest to its peers, which
 //! compare it with their own digest at that index. A node that differs from a majority of the
 //! voters halts and marks its data directory as unusable. Without such a majority it is impossible
 //! to tell which side is wrong, so both report the mismatch and keep running.

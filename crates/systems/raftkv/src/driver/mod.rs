@@ -48,8 +48,8 @@ use timers::Timers;
 /// The maximum number of events per batch, which bounds the time between flushes.
 const BATCH_EVENTS_MAX: usize = 2_048;
 
-/// The interval for refreshing the address book and comparing state digests.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest interval for refreshing the address book and comparing state digests.
+const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// A node together with the resources needed to execute its effects.
 struct Driver {
@@ -203,7 +203,7 @@ impl Driver {
             self.deliver(Input::Timer(timer));
         }
         if at >= self.next_refresh {
-            self.next_refresh = at + REFRESH_INTERVAL;
+            self.next_refresh = at + self.refresh_interval();
             self.look_up_addresses();
             self.finish_forcing();
             self.compare_states();
@@ -212,6 +212,13 @@ impl Driver {
         self.node.flush(self.now(), &self.effects);
         self.shared.metrics.rounds.add(1);
         self.shared.metrics.inputs.add(count);
+    }
+
+    /// Returns ten heartbeat intervals, or a single tick while `--force-new-cluster` is making progress.
+    fn refresh_interval(&self) -> Duration {
+        let config = &self.shared.settings.config;
+        let ticks = if config.forced_members.is_empty() { 10 * config.heartbeat_ticks } else { 1 };
+        (Duration::from_nanos(config.tick) * ticks).min(REFRESH_INTERVAL_MAX)
     }
 
     /// Passes one input to the node.

@@ -81,12 +81,12 @@ fn corruption_is_reported_and_prevents_startup() {
     file.write_all_at(b"TWO", offset + 60).unwrap();
     let (code, text) = inspect(&node.directory);
     assert_eq!(code, Some(1), "{text}");
-    for expected in ["DAMAGED: damage to what was durable", "three", "would not start (corrupt)"] {
+    for expected in ["DAMAGED: corrupt", "three", "would not start (corrupt)"] {
         assert!(text.contains(expected), "{text}");
     }
     node.start();
     assert_eq!(node.wait().code(), Some(1));
-    assert!(node.log().contains("damage to what was durable"));
+    assert!(node.log().contains("shows that this data was synced"));
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn url(id: u64, path: &str) -> String {
 }
 
 fn put(id: u64, value: &str) -> u16 {
-    curl(&[&url(id, "/my-key"), "-XPUT", "-d", value]).status
+    curl(&[&url(id, "/my-key"), "-XPUT", "-d", value, "--max-time", "1"]).status
 }
 
 fn get(id: u64) -> String {

@@ -104,18 +104,25 @@ fn clients_are_rejected_while_every_connection_is_busy() {
     let cluster = Cluster::started(1, &["--connections-max", "1"]);
     let node = cluster.node(1);
     eventually("the slot is free", || node.get("/k").status == 404);
-    let mut slow = send(node.port, UNFINISHED_PUT);
+    let slow = send(node.port, UNFINISHED_PUT);
     sleep(Duration::from_millis(400));
     let refused = node.get("/k");
     assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
     // The monitoring endpoints still respond.
     assert_eq!((node.get("/health").status, node.get("/metrics").status), (200, 200));
 
-    let mut response = String::new();
-    slow.read_to_string(&mut response).unwrap();
-    assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
+    drop(slow);
     eventually("connections are accepted again", || node.get("/k").status == 404);
     assert!(node.metric("raftkv_http_connections_refused_total") > 0);
+}
+
+#[test]
+#[ignore = "slow; run by cargo xtask nightly"]
+fn unfinished_body_times_out() {
+    let cluster = Cluster::started(1, &[]);
+    let mut response = String::new();
+    send(cluster.node(1).port, UNFINISHED_PUT).read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
 }
 
 #[test]

@@ -83,6 +83,10 @@ impl Node {
         if !arguments.contains(&"--election-millis") {
             add(&["--election-millis", "400"]);
         }
+        // A write that is forwarded to a dead leader waits for this timeout before it can be retried.
+        if !arguments.contains(&"--request-millis") {
+            add(&["--request-millis", "2000"]);
+        }
         add(arguments);
         let log = dir.path().join(format!("log-{id}"));
         Node { port, directory, program: RAFTKV_BIN.into(), log, arguments: all, process: None }
