@@ -125,7 +125,7 @@ fn corrupt_trace_is_rejected_with_line_number() {
 
     tmp.write("bad.jsonl", &whole[..whole.len() / 2]);
     let result = tmp.run(&["replay", "bad.jsonl"]);
-    assert_rejected(&tmp, &result, &["bad.jsonl", "line ", "cut"], &files);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line ", "truncated"], &files);
 
     let mut flipped = whole.clone();
     let digit = whole.len() / 2

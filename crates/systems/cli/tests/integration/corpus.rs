@@ -15,7 +15,7 @@ fn repository_corpus() -> String {
 /// Saves a failing run as a case, and returns the test directory and the case's path.
 fn with_case(name: &str) -> (TestDir, String) {
     let tmp = TestDir::with_scenarios(name);
-    failing(&tmp, "raftexample");
+    failing(&tmp);
     let result = tmp.run(&["corpus", "add", "latest"]);
     assert_eq!(result.code, 0, "{result:?}");
     let path =
@@ -115,9 +115,8 @@ fn golden_trace_must_replay_exactly() {
     tmp.write("traces/golden/good.jsonl", &other);
     let refused = tmp.run(&["corpus", "verify"]);
     assert_eq!(refused.code, 2, "{refused:?}");
-    let words: Vec<&str> = refused.stderr.split([' ', ',', '\n']).collect();
-    let behind = |word: &str| words[words.iter().position(|w| *w == word).expect(word) + 1];
-    tmp.write("traces/golden/good.jsonl", other.replacen(behind("run"), behind("gives"), 1));
+    let after = |text: &str| &refused.stderr.split_once(text).expect(text).1[..12];
+    tmp.write("traces/golden/good.jsonl", other.replacen(after("ID is "), after("hash to "), 1));
     let differs = tmp.run(&["corpus", "verify"]);
     assert_eq!(differs.code, 8, "{differs:?}");
     assert!(differs.stdout.contains("NONDET"), "{differs:?}");

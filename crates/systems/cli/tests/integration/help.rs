@@ -58,7 +58,7 @@ fn list_schema_and_explain_cover_each_topic() {
     assert!(checks.contains("election-safety ") && checks.contains("determinism "), "{checks}");
     let faults = tmp.run(&["list", "faults"]).stdout;
     assert!(
-        faults.contains("partition ") && faults.contains("another node (scripted only)"),
+        faults.contains("partition ") && faults.contains("specific node. (scripted only)"),
         "{faults}"
     );
     let coverage = tmp.run(&["list", "coverage"]).stdout;
@@ -68,7 +68,7 @@ fn list_schema_and_explain_cover_each_topic() {
         assert!(schema.json().is_object(), "{schema:?}");
     }
     let explained = tmp.run(&["explain", "s021"]);
-    assert!(explained.stdout.contains("no such node"), "{explained:?}");
+    assert!(explained.stdout.contains("A node does not exist"), "{explained:?}");
     assert_eq!(tmp.run(&["explain", "S999"]).code, 2);
     let explained = tmp.run(&["explain", "coverage/snapshot-installed"]).stdout;
     assert!(explained.contains("needs node.snapshot-every above 0"), "{explained}");
@@ -80,7 +80,7 @@ fn list_schema_and_explain_cover_each_topic() {
     // Both a check and its signatures explain when the check is not exercised.
     for word in ["vote-persistence", "vote-persistence/forgotten"] {
         let explained = tmp.run(&["explain", word]).stdout;
-        let needs = "  needs  a granted vote; a run without that reports `not exercised`";
+        let needs = "  needs  a granted vote; otherwise the check is reported as `not exercised`";
         assert!(explained.contains(needs), "{explained}");
     }
     assert!(tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a run that continues"));
@@ -97,11 +97,11 @@ fn list_schema_and_explain_cover_each_topic() {
 fn keys_and_events_are_explained() {
     let tmp = TestDir::empty("keys");
     let explain = |word: &str| tmp.run(&["explain", word]).stdout;
-    let key = "cluster.nodes = 5  (1 to 63)\n    How many voters the cluster has at first";
+    let key = "cluster.nodes = 5  (1 to 63)\n    The number of initial voters";
     assert!(explain("cluster.nodes").starts_with(key), "{}", explain("cluster.nodes"));
     let table = explain("cluster");
     assert!(table.contains("\ncluster.spares = 0  (0 to 62)\n") && !table.contains("\nnode"));
-    assert!(explain("raft.vote").contains("  for        The candidate."));
+    assert!(explain("raft.vote").contains("  for        The candidate that received the vote."));
     for text in [&table, &explain("check/commit-quorum"), &tmp.run(&["list", "keys"]).stdout] {
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     }
@@ -167,7 +167,7 @@ fn unknown_signature_cannot_be_expected() {
     for (signature, words) in [
         ("vote-persistence/forgoten", "s.toml:4: `vote-persistence/forgoten`"),
         ("vote-persistence/forgoten", "did you mean `vote-persistence/forgotten`?"),
-        ("vote-kpt/*", "did you mean the check `vote-persistence`?"),
+        ("vote-persistance/*", "did you mean the check `vote-persistence`?"),
         ("recovery/slow", "applies to a whole sweep"),
     ] {
         let text =

@@ -8,7 +8,7 @@ use crate::test_dir::TestDir;
 #[test]
 fn failure_replays_from_trace_alone() {
     let tmp = TestDir::with_scenarios("replay");
-    let (_, failed) = failing(&tmp, "raftexample");
+    let (_, failed) = failing(&tmp);
     // The trace embeds its scenario, so the scenario files aren't needed.
     fs::remove_dir_all(tmp.path("scenarios")).expect("removed");
     let result = tmp.run(&["replay", "latest"]);
@@ -50,9 +50,8 @@ fn forge(tmp: &TestDir, trace: &str, from: &str, to: &str) {
     tmp.write("forged.jsonl", &text);
     let refused = tmp.run(&["replay", "forged.jsonl"]);
     assert_eq!(refused.code, 2, "{refused:?}");
-    let words: Vec<&str> = refused.stderr.split([' ', ',', '\n']).collect();
-    let behind = |word: &str| words[words.iter().position(|w| *w == word).expect(word) + 1];
-    tmp.write("forged.jsonl", text.replacen(behind("run"), behind("gives"), 1));
+    let after = |text: &str| &refused.stderr.split_once(text).expect(text).1[..12];
+    tmp.write("forged.jsonl", text.replacen(after("ID is "), after("hash to "), 1));
 }
 
 #[test]
@@ -72,7 +71,7 @@ fn diverging_replay_shows_first_difference() {
 #[test]
 fn fixed_failure_exits_with_7() {
     let tmp = TestDir::with_scenarios("replay-gone");
-    let (seed, _) = failing(&tmp, "raftexample");
+    let (seed, _) = failing(&tmp);
     let seed = seed.to_string();
     tmp.run(&["run", "raftexample", "--seed", &seed, "--trace", "t.jsonl"]);
     // Simulate a fix: keep the recorded plan, but switch the nodes to correct behavior.
@@ -125,7 +124,7 @@ fn inspect_shows_state_and_causes() {
 #[test]
 fn cleanup_spares_recent_and_protected_runs() {
     let tmp = TestDir::with_scenarios("tidy");
-    let (seed, _) = failing(&tmp, "raftexample");
+    let (seed, _) = failing(&tmp);
     let added = tmp.run(&["corpus", "add", "latest"]);
     assert_eq!(added.code, 0, "{added:?}");
     let runs = tmp.path(".squall/runs");
@@ -143,9 +142,9 @@ fn cleanup_spares_recent_and_protected_runs() {
         std::fs::create_dir(&other).expect("cannot create directory");
         std::fs::write(other.join("trace.jsonl.zst"), &trace).expect("written");
     }
-    let storm = ["--set", "limits.duration=7s"];
+    let longer = ["--set", "limits.duration=1500ms"];
     let run = ["run", "raftexample", "--no-verify", "--seed", &seed.to_string()];
-    let result = tmp.run(&[&run[..], &storm[..]].concat());
+    let result = tmp.run(&[&run[..], &longer[..]].concat());
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stderr.contains("cleanup  6 old runs removed"), "{result:?}");
     let left = std::fs::read_dir(&runs).expect("runs").count();

@@ -5,17 +5,21 @@ use std::process::Stdio;
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
-/// Runs seeds of a scenario until one fails, and returns that seed and its output.
-pub(crate) fn failing(tmp: &TestDir, scenario: &str) -> (u64, CompletedProcess) {
+/// Runs seeds of `raftexample` until one fails, and returns that seed and its output. The test
+/// directory's copy of the scenario is shortened first, because it fails early anyway.
+pub(crate) fn failing(tmp: &TestDir) -> (u64, CompletedProcess) {
+    let file = "scenarios/raftexample.toml";
+    let text = fs::read_to_string(tmp.path(file)).expect("cannot read the scenario");
+    tmp.write(file, text.replace("duration = \"8s\"", "duration = \"1s\""));
     for seed in 0..50 {
-        let result = tmp.run(&["run", scenario, "--seed", &seed.to_string()]);
+        let result = tmp.run(&["run", "raftexample", "--seed", &seed.to_string()]);
         match result.code {
             0 | 5 => {}
             100 => return (seed, result),
             _ => panic!("{result:?}"),
         }
     }
-    panic!("none of the first 50 seeds of {scenario} failed")
+    panic!("none of the first 50 seeds failed")
 }
 
 #[test]
@@ -39,7 +43,7 @@ fn ineffective_scripted_fault_makes_run_inconclusive() {
     fs::write(tmp.path("missed.toml"), text).expect("cannot write the scenario");
     let result = tmp.run(&["run", "missed.toml", "--seed", "1"]);
     assert_eq!(result.code, 5, "{result:?}");
-    let message = "leap (jump at 1.000s) had no effect: n6 was not a cluster member";
+    let message = "fault leap (jump at 1.000s) had no effect: n6 was not a cluster member";
     assert!(result.stdout.starts_with(&format!(" UNKNOWN  {message}")), "{result:?}");
     assert!(
         result.stdout.contains("  hint       set `optional = true` in the [[fault]]"),
@@ -105,11 +109,11 @@ fn trace_on_stdout_moves_result_to_stderr() {
 #[test]
 fn failure_output_is_short_and_ends_with_a_reproduction_command() {
     let tmp = TestDir::with_scenarios("failure");
-    let (seed, result) = failing(&tmp, "raftexample");
+    let (seed, result) = failing(&tmp);
     let lines: Vec<&str> = result.stdout.lines().collect();
     assert!(lines.len() <= 30, "{} lines:\n{}", lines.len(), result.stdout);
     assert!(lines[0].starts_with("    FAIL  "), "{}", result.stdout);
-    for word in ["the scenario expects this failure", "same hash", "trace ", "answered "] {
+    for word in ["the scenario expects this failure", "same hash", "trace ", " served op "] {
         assert!(result.stdout.contains(word), "{word}: {}", result.stdout);
     }
     let command = lines.last().expect("the output is not empty").trim();
@@ -147,7 +151,7 @@ fn reproduce_command_includes_overrides() {
 #[test]
 fn artifacts_flag_copies_failure_files() {
     let tmp = TestDir::with_scenarios("artifacts");
-    let (seed, _) = failing(&tmp, "raftexample");
+    let (seed, _) = failing(&tmp);
     let seed = seed.to_string();
     let result = tmp.run(&["run", "raftexample", "--seed", &seed, "--artifacts", "out", "-q"]);
     assert_eq!((result.code, result.stderr.as_str()), (100, ""), "{result:?}");

@@ -8,7 +8,7 @@ use crate::test_dir::TestDir;
 #[test]
 fn shrink_produces_a_short_reproducible_case() {
     let tmp = TestDir::with_scenarios("shrink");
-    let (_, failed) = failing(&tmp, "raftexample");
+    let (_, failed) = failing(&tmp);
     assert!(failed.stdout.contains("  shrink     squall shrink "), "{failed:?}");
     let result = tmp.run(&["shrink", "latest"]);
     assert_eq!(result.code, 0, "{result:?}");
@@ -36,7 +36,7 @@ fn shrink_produces_a_short_reproducible_case() {
 #[test]
 fn stopped_search_omits_untested_ranges() {
     let tmp = TestDir::with_scenarios("shrink-stopped");
-    failing(&tmp, "raftexample");
+    failing(&tmp);
     let result = tmp.run(&["shrink", "latest", "--budget", "1ms"]);
     assert!(result.code == 0 && result.stdout.contains("a longer --budget"), "{result:?}");
     assert!(
@@ -48,7 +48,7 @@ fn stopped_search_omits_untested_ranges() {
 #[test]
 fn json_output_reports_sizes() {
     let tmp = TestDir::with_scenarios("shrink-json");
-    failing(&tmp, "raftexample");
+    failing(&tmp);
     let shrink = ["shrink", "latest", "--format", "json", "-q", "-o", "small.toml"];
     let result = tmp.run(&shrink);
     assert_eq!((result.code, result.stderr.as_str()), (0, ""), "{result:?}");
@@ -62,7 +62,7 @@ fn json_output_reports_sizes() {
 #[test]
 fn run_with_shrink_flag_shrinks_the_failure() {
     let tmp = TestDir::with_scenarios("run-shrink");
-    let (seed, _) = failing(&tmp, "raftexample");
+    let (seed, _) = failing(&tmp);
     let result = tmp.run(&["run", "raftexample", "--seed", &seed.to_string(), "--shrink"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(
@@ -87,7 +87,7 @@ fn passing_run_cannot_be_shrunk() {
 #[test]
 fn shrunk_case_can_be_explored() {
     let tmp = TestDir::with_scenarios("explore");
-    failing(&tmp, "raftexample");
+    failing(&tmp);
     assert_eq!(tmp.run(&["shrink", "latest", "-o", "small.toml"]).code, 0);
     let result = tmp.run(&["explore", "small.toml", "--branches", "16"]);
     assert_eq!(result.code, 0, "{result:?}");

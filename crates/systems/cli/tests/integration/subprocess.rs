@@ -58,7 +58,7 @@ fn invalid_adapter_command_is_rejected() {
         ("exec:", "missing path after `exec:`"),
         ("exec:./nowhere", "cannot start `./nowhere`"),
         ("exec:/bin/true", "`/bin/true` exited without responding"),
-        ("exec:/bin/echo hello", "`/bin/echo` answers no JSON"),
+        ("exec:/bin/echo hello", "`/bin/echo` wrote invalid JSON"),
     ] {
         let result = tmp.run(&["run", "s.toml", "--sut", sut]);
         assert_eq!(result.code, 2, "{result:?}");

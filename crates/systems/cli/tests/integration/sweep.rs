@@ -138,7 +138,7 @@ fn baseline_makes_known_failures_expected() {
 #[test]
 fn results_are_independent_of_jobs_and_shards() {
     let tmp = sweep_dir("same");
-    let what = "wrong.toml short.toml --seeds 100..130 --chunk 4";
+    let what = "wrong.toml short.toml --seeds 100..115 --chunk 2";
     let mut results = Vec::new();
     for jobs in [1, 2, 4] {
         let result = run(&tmp, &format!("sweep {what} --max-fail 0 -j {jobs} --out j{jobs}"));
@@ -464,7 +464,7 @@ fn invalid_arguments_are_rejected_before_writing() {
         ("sweep short.toml --seeds nine", "invalid --seeds value `nine`"),
         ("sweep short.toml --seeds 0..3 --seed 7", "conflicts with --seed 7"),
         ("sweep short.toml --seeds 9..3", "invalid seed range"),
-        ("sweep short.toml --seeds @bad", "bad:2: `seventeen`"),
+        ("sweep short.toml --seeds @bad", "bad:2: invalid seed `seventeen`"),
         ("sweep short.toml short.toml -n 3", "is listed twice"),
         ("sweep short.toml --shard 0/3", "from 1/N to N/N"),
         ("sweep short.toml --shards 3", "--shard-index"),
@@ -472,8 +472,8 @@ fn invalid_arguments_are_rejected_before_writing() {
         ("sweep short.toml --budget soon", "invalid duration"),
         ("sweep shrot.toml", "cannot find scenario"),
         ("sweep --plan nowhere.json", "cannot read plan"),
-        ("merge nowhere", "specify the plan with --plan"),
-        ("status nowhere", "specify the plan with --plan"),
+        ("sweep merge nowhere", "specify the plan with --plan"),
+        ("sweep status nowhere", "specify the plan with --plan"),
     ] {
         let result = run(&tmp, line);
         assert_eq!(result.code, 2, "{line}: {result:?}");

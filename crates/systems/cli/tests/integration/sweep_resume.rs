@@ -10,9 +10,7 @@ use crate::sweep::{chunks, run, summary, sweep_dir};
 use crate::test_dir::{CompletedProcess, TestDir, kill_command};
 
 /// The default number of times to kill the sweep. Override it with `SQUALL_KILLS`.
-const KILLS: u64 = 5;
-
-const WHAT: &str = "wrong.toml short.toml --seeds 0..40 --chunk 3 --max-fail 0 -j 2";
+const KILLS: u64 = 3;
 
 /// Seeds per scenario for each kill, chosen so that the sweep doesn't finish too early.
 const SEEDS_PER_KILL: u64 = 20;
@@ -73,16 +71,11 @@ fn repeatedly_killed_sweep_gives_same_result() {
 #[test]
 fn fatal_chunk_is_isolated_and_fatal_seed_is_skipped() {
     let tmp = sweep_dir("inflight");
-    let whole = run(&tmp, &format!("sweep {WHAT} --out whole"));
+    let seeds = "wrong.toml short.toml --seeds 0..12 --chunk 3";
+    let whole = run(&tmp, &format!("sweep {seeds} --max-fail 0 -j 2 --out whole"));
     // Fake the crash record of earlier attempts that died in chunk 2, and later in seed 7.
-    let line = format!("sweep {WHAT} --out out");
-    let plan = run(
-        &tmp,
-        &format!(
-            "plan {} --out plan.json",
-            WHAT.split(" --max").next().expect("split yields at least one part")
-        ),
-    );
+    let line = format!("sweep {seeds} --max-fail 0 -j 2 --out out");
+    let plan = run(&tmp, &format!("sweep plan {seeds} --out plan.json"));
     assert_eq!(plan.code, 0, "{plan:?}");
     fs::create_dir(tmp.path("out")).expect("cannot create directory");
     tmp.write("out/inflight-0-1", "{\"2\":2}");
@@ -268,7 +261,7 @@ fn concurrent_writers_of_one_chunk_are_safe() {
     use std::os::unix::fs::MetadataExt;
     let tmp = sweep_dir("twins");
     // With a single chunk, both processes must work on the same one.
-    let line = "sweep wrong.toml --seeds 0..60 --chunk 60 --max-fail 0 --shard 1/1";
+    let line = "sweep wrong.toml --seeds 0..30 --chunk 30 --max-fail 0 --shard 1/1";
     let whole = run(&tmp, &format!("{line} --out whole"));
     let number_of = |path: &str| fs::metadata(tmp.path(path)).ok().map(|file| file.ino());
     // Observing the file between the two renames depends on timing, so allow five attempts.

@@ -5,14 +5,21 @@ use crate::test_dir::TestDir;
 #[test]
 fn suggested_inspect_command_explains_the_failure() {
     let dir = TestDir::with_scenarios("why");
-    let result = dir.run(&["run", "raftexample", "--seed", "3", "--trace", "t.jsonl"]);
+    let result = dir.run(&[
+        "run",
+        "raftexample",
+        "--seed=3",
+        "--set=limits.duration=1s",
+        "--trace",
+        "t.jsonl",
+    ]);
     assert_eq!(result.code, 100, "{result:?}");
     let line = result.stdout.lines().find(|line| line.starts_with("  inspect"));
     let words: Vec<&str> =
         line.expect("the failure suggests an inspect command").split_whitespace().collect();
     let reason = dir.run(&words[2..]);
     let message = reason.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(reason.code == 0 && message.contains("without asking whether"), "{reason:?}");
+    assert!(reason.code == 0 && message.contains("without checking that"), "{reason:?}");
     // Every kind of reference in the explanation is a valid `--why` target.
     let seq = reason.stdout.split("seq ").nth(1).and_then(|rest| rest.split_whitespace().next());
     for target in [seq.expect("the explanation cites an event"), "n1", "n1@1", "n1>n2#1", "c1.1"] {

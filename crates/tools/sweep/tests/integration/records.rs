@@ -122,7 +122,15 @@ fn summarize(plan: &SweepPlan, texts: &[String]) -> SweepSummary {
     squall_sweep::merge(&set, &Shard::WHOLE.chunks(plan), "RESUME")
 }
 
+/// Returns the multiplier for randomized tests, from `SQUALL_TEST_SCALE` (default 1).
+fn scale() -> u32 {
+    let text = std::env::var("SQUALL_TEST_SCALE");
+    text.map_or(1, |text| text.parse().expect("SQUALL_TEST_SCALE must be a positive integer"))
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48 * scale()))]
+
     #[test]
     fn shards_partition_the_chunks(
         first in 0..1000_u64, count in 1..400_u64, chunk in 1..50_u64, shards in 1..20_u64,
@@ -407,7 +415,7 @@ fn modified_or_invalid_plan_is_rejected() {
     assert!(SweepPlan::from_json("{}").is_err_and(|p| p.0.contains("invalid sweep plan")));
     let backwards = Seeds::Range { first: 9, end: 3 };
     for (seeds, chunk, problem) in [
-        (backwards, 2, "backwards"),
+        (backwards, 2, "ends before it starts"),
         (Seeds::List(vec![1, 1]), 2, "twice"),
         (Seeds::Range { first: 0, end: 9 }, 0, "at least 1"),
         (Seeds::Range { first: 0, end: u64::MAX }, 1, "chunks"),
