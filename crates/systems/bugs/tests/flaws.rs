@@ -27,11 +27,26 @@ fn signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
     }
 }
 
+/// Returns the first seed of a scenario that detected a bug when the benchmark was last recorded.
+fn recorded_seed(bug: &str, scenario: &str) -> Option<u64> {
+    let table: serde_json::Value = serde_json::from_str(include_str!("../detection.json")).ok()?;
+    let rows = table["rows"].as_array()?;
+    let row = rows.iter().find(|row| row["bug"] == bug && row["scenario"] == scenario)?;
+    row["trials"][0]["found"]["seed"].as_u64()
+}
+
 /// Runs `swarm` and the bug's own scenario until the bug is detected. If the seed limit is reached
 /// first, returns a message that lists the other signatures seen.
 fn check_detected(bug: &InjectedBug<InjectionPoint>) -> Result<(), String> {
     let scenarios = ["swarm", bug.scenario]
         .map(|name| Scenario { injected_bug: Some(bug.id.to_owned()), ..scenario(name) });
+    // The benchmark's recorded seeds usually still work, which saves the search.
+    for scenario in &scenarios {
+        let seed = recorded_seed(bug.id, &scenario.name).filter(|seed| *seed < bug.max_seeds);
+        if seed.is_some_and(|seed| signatures(scenario, seed).iter().any(|s| bug.expects(s))) {
+            return Ok(());
+        }
+    }
     let mut others = Vec::new();
     for seed in 0..bug.max_seeds {
         for scenario in &scenarios {

@@ -45,7 +45,7 @@ pub enum Error {
         diagnostics: String,
     },
     /// The scenario injects a bug that the system does not declare.
-    #[error("no flaw `{id}`; {help}")]
+    #[error("unknown bug `{id}`; {help}")]
     #[non_exhaustive]
     UnknownBug {
         /// The requested bug.

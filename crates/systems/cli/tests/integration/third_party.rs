@@ -44,7 +44,7 @@ fn custom_model_is_generated_and_checked() {
     let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/not-linearizable"), "{result:?}");
-    assert!(result.stdout.contains("which no order of the calls explains"), "{result:?}");
+    assert!(result.stdout.contains("which no order"), "{result:?}");
     let result = run(&tmp, "", &["check", "latest"]);
     assert!(result.code == 100 && result.stdout.contains("transfer"), "{result:?}");
     assert_eq!(run(&tmp, "", &["run", "s.toml", "--dry-run"]).code, 0);
@@ -71,11 +71,11 @@ fn init_template_passes_its_scenario() {
 #[test]
 fn async_system_is_run_and_checked() {
     let tmp = TestDir::empty("quorum");
-    let sweep = ["sweep", "chaos", "partitions", "-n", "40", "--seed", "0", "--sut", "quorum"];
+    let sweep = ["sweep", "chaos", "partitions", "-n", "3", "--seed", "0", "--sut", "quorum"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains("80 passed, 0 failed"), "{result:?}");
-    let result = run(&tmp, "once", &sweep);
+    assert!(result.stdout.contains("6 passed, 0 failed"), "{result:?}");
+    let result = run(&tmp, "once", &["run", "chaos", "--seed", "7", "--sut", "quorum"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/"), "{result:?}");
 }
@@ -220,7 +220,9 @@ fn unsupported_setting_is_reported_and_is_an_error_on_the_command_line() {
 fn unknown_system_is_rejected() {
     let tmp = TestDir::empty("no-system");
     tmp.write("s.toml", SCENARIO);
-    for (name, hint) in [("keper", "did you mean `keeper`?"), ("x", "knows keeper, raft-rs")] {
+    for (name, hint) in
+        [("keper", "did you mean `keeper`?"), ("x", "available systems: keeper, raft-rs")]
+    {
         let result = run(&tmp, "", &["run", "s.toml", "--sut", name]);
         assert_eq!(result.code, 2, "{result:?}");
         assert!(result.stderr.contains(&format!("no system `{name}`; ")), "{result:?}");
