@@ -13,7 +13,7 @@ pub(crate) enum Bench {
         #[arg(default_values = ["steady", "chaos", "swarm"])]
         scenarios: Vec<String>,
     },
-    /// Instructions per event of `chaos`, counted by callgrind
+    /// Instructions executed per event in the `chaos` scenario, counted by callgrind
     Instructions,
     /// CPU time of `squall check` on Jepsen register histories
     Check,
@@ -37,12 +37,17 @@ impl Bench {
                     let callgrind = cmd!(sh, "valgrind --tool=callgrind {squall} __hash chaos");
                     let log = callgrind.args(["--seeds", seeds]).read_stderr()?;
                     let count = log.lines().find_map(|line| line.split("Collected : ").nth(1));
-                    Ok(count.context("callgrind printed no count")?.trim().parse()?)
+                    Ok(count
+                        .context("callgrind did not report an instruction count")?
+                        .trim()
+                        .parse()?)
                 };
                 let mut events = 0;
                 for seed in ["1", "2", "3", "4"] {
                     let result = repo::summary(cmd!(sh, "{squall} run chaos --seed {seed}"))?;
-                    events += result["events"].as_u64().context("no event count")?;
+                    events += result["events"]
+                        .as_u64()
+                        .context("the run's summary has no event count")?;
                 }
                 // Subtracting a one-seed run cancels the cost of starting the process.
                 println!("{} instructions per event", (count("0..5")? - count("0..1")?) / events);

@@ -45,13 +45,17 @@ pub(crate) fn templates(sh: &Shell) -> Result<()> {
         let corrupted = venv.join("corrupted.yml");
         sh.write_file(&corrupted, sh.read_file(&original)?.replace(valid, invalid))?;
         validate(&original).run()?;
-        ensure!(validate(&corrupted).output().is_err(), "`{invalid}` in {file} was accepted");
+        ensure!(
+            validate(&corrupted).output().is_err(),
+            "the validator accepted a copy of {file} with the deliberate error `{invalid}`"
+        );
     }
     repo::require(sh, "actionlint")?;
     Ok(cmd!(sh, "actionlint").run()?)
 }
 
-/// Lints one-function crates with the repository's clippy configuration.
+/// Checks that the repository's clippy configuration rejects nondeterministic code, by linting a
+/// small test crate for each forbidden construct.
 pub(crate) fn lints(sh: &Shell) -> Result<()> {
     let dir = repo::scratch(sh, "lints")?;
     sh.copy_file(".clippy.toml", &dir)?;
@@ -99,15 +103,19 @@ pub(crate) fn etcd(sh: &Shell) -> Result<()> {
     };
     sweep("exec:./etcdraft")?.args(["membership", "chaos", "crashes"]).run()?;
     let (code, output) = repo::verdict(sweep("exec:./etcdraft -no-sync")?.arg("crashes"))?;
-    ensure!(code == VIOLATION, "a log that is never synced went undetected:\n{output}");
+    ensure!(
+        code == VIOLATION,
+        "expected a violation with fsync disabled, but none was found:\n{output}"
+    );
 
     let lost_writes = root.join("crates/systems/adapters/libraries/raftexample/lost-writes.toml");
     torture_raftexample(sh, &squall, Path::new("processes"))?;
     torture_raftexample(sh, &squall, &lost_writes)
 }
 
-/// Checks that raftexample yields a non-linearizable history, and that the history still fails
-/// after a round trip through Porcupine's format. Real time is involved, so a few seeds are tried.
+/// Checks that testing real raftexample processes produces a non-linearizable history, and that the
+/// history still fails after being exported to Porcupine's format. These runs are not
+/// deterministic, so several seeds are tried.
 fn torture_raftexample(sh: &Shell, squall: &Path, scenario: &Path) -> Result<()> {
     for seed in ["1", "2", "3", "4"] {
         let dir = repo::scratch(sh, "raftexample")?.join("run");

@@ -20,7 +20,8 @@ use crate::repo;
 const PACKAGES: [(&str, &str); 3] =
     [("raft", "raft"), ("node", "crates/systems/node"), ("kit", "crates/sdk/kit")];
 
-/// Appended to each mutated crate.
+/// The source code appended to each mutated crate. It enables the mutant whose number is in
+/// `SQUALL_MUTANT`.
 const SWITCH: &str = r#"
 pub(crate) fn mutant_enabled(number: usize) -> bool {
     static ENABLED: std::sync::OnceLock<Option<usize>> = std::sync::OnceLock::new();
@@ -38,9 +39,10 @@ struct Mutant {
     file: PathBuf,
     /// The snippet to replace. It must occur exactly once in the file.
     from: String,
-    /// The replacement, in which `MUTANT` is true if this mutant is enabled.
+    /// The replacement code. The placeholder `MUTANT` in it becomes an expression that is true when
+    /// this mutant is enabled.
     to: String,
-    /// The reason why no scenario can detect the mutant.
+    /// If the mutant is expected to survive, an explanation of why no scenario can detect it.
     survives: Option<String>,
     #[serde(skip)]
     package: &'static str,

@@ -50,7 +50,8 @@ pub(crate) fn squall(sh: &Shell) -> Result<PathBuf> {
     Ok(target_dir().join("release/squall"))
 }
 
-/// Runs a `squall` command that may reach any verdict, and returns its exit code and stdout.
+/// Runs a `squall` command and returns its exit code and stdout. Any verdict, including a
+/// violation, is accepted; other exit codes are errors.
 pub(crate) fn verdict(command: Cmd<'_>) -> Result<(i32, String)> {
     let line = command.to_string();
     let output = command.ignore_status().output()?;

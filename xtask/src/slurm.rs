@@ -19,7 +19,8 @@ use xshell::{Shell, cmd};
 use crate::repo;
 
 const NODES: u16 = 3;
-/// More tasks than nodes, so that some of them are queued.
+/// The number of tasks in the job array. It exceeds the number of nodes so that some tasks have to
+/// queue.
 const TASKS: usize = 6;
 /// The prefix of a cluster's directory name, followed by the id of the process that owns it.
 const DIR_PREFIX: &str = "squall-slurm-";
@@ -68,21 +69,30 @@ fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
 
     cmd!(sh, "{squall} sweep --plan plan.json --out single --worker").output()?;
     let expected = chunks(sh, "single")?;
-    ensure!(!expected.is_empty() && chunks(sh, "sharded")? == expected, "the chunk files differ");
+    ensure!(
+        !expected.is_empty() && chunks(sh, "sharded")? == expected,
+        "the sharded and single-process sweeps wrote different result files"
+    );
     let merge =
         |dir| repo::verdict(cmd!(sh, "{squall} sweep merge --format json --plan plan.json {dir}"));
-    ensure!(merge("sharded")? == merge("single")?, "the merged results differ");
+    ensure!(
+        merge("sharded")? == merge("single")?,
+        "the sharded and single-process sweeps have different merged results"
+    );
 
     let job = Job::submit(cluster, squall, 1, "canceled")?;
     job.worker(0)?;
     sh.cmd("scancel").arg(&job.id).run()?;
     job.wait()?;
     let status = job.status(0)?;
-    ensure!(status == ("CANCELLED".to_owned(), 0), "the canceled task is {status:?}");
+    ensure!(
+        status == ("CANCELLED".to_owned(), 0),
+        "the canceled task should not be requeued, but its state and restart count are {status:?}"
+    );
     Ok(())
 }
 
-/// Returns the contents of the chunk files in `dir`, ordered by name.
+/// Returns the contents of a sweep's result files (`chunk-*`) in `dir`, ordered by name.
 fn chunks(sh: &Shell, dir: &str) -> Result<Vec<Vec<u8>>> {
     let mut files = sh.read_dir(dir)?;
     files.retain(|path| file_name(path).starts_with("chunk-"));
@@ -178,7 +188,7 @@ fn destroy(sh: &Shell, dir: &Path) {
     let _ = fs::remove_dir_all(dir);
 }
 
-/// A job array that runs the shipped batch script.
+/// A Slurm job array that runs the batch script shipped with Squall.
 struct Job<'a> {
     sh: &'a Shell,
     id: String,
@@ -199,8 +209,8 @@ impl<'a> Job<'a> {
         format!("{}_{index}", self.id)
     }
 
-    /// Waits for a task's `squall` process and returns its pid. The process must be seen twice, to
-    /// skip short-lived invocations.
+    /// Waits for a task's `squall` process to start and returns its PID. The process must still be
+    /// running 100 ms later, which filters out short-lived invocations.
     fn worker(&self, task: usize) -> Result<u32> {
         let env =
             [format!("SLURM_ARRAY_JOB_ID={}", self.id), format!("SLURM_ARRAY_TASK_ID={task}")];

@@ -43,7 +43,8 @@ pub(crate) fn detection(sh: &Shell, record: bool) -> Result<()> {
     Ok(cmd!(sh, "{squall} bench-detection --both --trials 20 {mode} {baseline}").run()?)
 }
 
-/// Compares runs in one long-lived release process with a fresh process and a debug build.
+/// Checks that trace hashes are the same whether a seed runs after other seeds in one process,
+/// alone in a fresh process, or in a debug build.
 pub(crate) fn determinism(sh: &Shell, seeds: u64) -> Result<()> {
     ensure!(seeds > 0, "--seeds must be at least 1");
     let release = repo::squall(sh)?;
@@ -52,16 +53,22 @@ pub(crate) fn determinism(sh: &Shell, seeds: u64) -> Result<()> {
     for (scenario, _) in repo::scenarios(sh)? {
         let expected = hashes(sh, &[&release], &scenario, 0, seeds)?;
         let fresh = hashes(sh, &[&release], &scenario, seeds - 1, seeds)?;
-        ensure!(expected.ends_with(&fresh), "{scenario}: a fresh process gives {fresh}");
+        ensure!(
+            expected.ends_with(&fresh),
+            "{scenario}: the trace hash differs in a fresh process: {fresh}"
+        );
         // The debug build is about 20 times slower.
         let slow = hashes(sh, &[&debug], &scenario, 0, seeds.div_ceil(20))?;
-        ensure!(expected.starts_with(&slow), "{scenario}: the debug build gives\n{slow}");
-        println!("{scenario}: identical");
+        ensure!(
+            expected.starts_with(&slow),
+            "{scenario}: the trace hashes differ in the debug build:\n{slow}"
+        );
+        println!("{scenario}: trace hashes match");
     }
     Ok(())
 }
 
-/// Compares hashes with a 32-bit build and with a build for another instruction set.
+/// Checks that i686 and aarch64 builds produce the same trace hashes as the native build.
 pub(crate) fn cross(sh: &Shell, seeds: u64) -> Result<()> {
     for (arch, emulator) in [("i686", None), ("aarch64", Some("qemu-aarch64-static"))] {
         let target = format!("{arch}-unknown-linux-gnu");
@@ -83,19 +90,20 @@ pub(crate) fn cross(sh: &Shell, seeds: u64) -> Result<()> {
             let actual = hashes(sh, &command, &scenario, 0, seeds)?;
             ensure!(actual == expected, "{scenario} on {arch}:\n{actual}\nexpected:\n{expected}");
         }
-        println!("{arch}: identical");
+        println!("{arch}: trace hashes match");
     }
     Ok(())
 }
 
-/// Returns a `SEED HASH` line for each seed in `start..end`. `squall` may start with an emulator.
+/// Returns a `SEED HASH` line for each seed in `start..end`. `squall` is the command to run: the
+/// binary, optionally preceded by an emulator.
 fn hashes(sh: &Shell, squall: &[&Path], scenario: &str, start: u64, end: u64) -> Result<String> {
     let (program, args, seeds) = (squall[0], &squall[1..], format!("{start}..{end}"));
     Ok(cmd!(sh, "{program} {args...} __hash {scenario} --seeds {seeds}").read()?)
 }
 
-/// Sweeps third-party libraries. A failure signature that the library's page in the book doesn't
-/// mention is a new finding and fails the task.
+/// Runs many seeds against each third-party library. Fails if it sees a failure signature that the
+/// library's page in the book doesn't mention.
 pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()> {
     // little_raft leaks a thread per node, so long sweeps are split across processes.
     const SEEDS_PER_SWEEP: u64 = 56;

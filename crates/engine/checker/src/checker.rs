@@ -49,11 +49,12 @@ use crate::requests::Requests;
 use crate::states::StateDigests;
 use crate::violation_log::{NodeEvent, ViolationLog};
 
-/// The number of most recent operations that are never pruned. They are used to validate the point
-/// at which the history is split.
+/// The number of most recent client operations that are never pruned. They are needed to confirm
+/// that the older operations can safely be split off from the history.
 const RECENT_OPERATIONS: usize = 1024;
 
-/// The minimum number of indexes to retain on either side of each node's log.
+/// The minimum number of log indexes before the start and after the end of each node's log whose
+/// records survive pruning.
 const INDEX_MARGIN: u64 = 256;
 
 /// Checks one run against all invariants.
@@ -85,7 +86,8 @@ pub struct Checker {
     sut: HaltCheck,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
-    /// `None` until the first call to `prune`.
+    /// The state that the most recent call to `prune` left behind, or `None` if the checker has
+    /// never been pruned.
     pruned: Option<PruneState>,
 }
 
@@ -262,7 +264,7 @@ impl Checker {
         self.note_order.after(event, known, &mut self.findings);
     }
 
-    /// Runs the checks that need the node's state before `event`.
+    /// Runs the checks that examine the node's state as it was before `event`.
     fn before(&mut self, event: NodeEvent<'_>) {
         let findings = &mut self.findings;
         let replica = &self.replicas[event.node];
@@ -297,7 +299,7 @@ impl Checker {
         }
     }
 
-    /// Runs the checks that need the node's state after `event`.
+    /// Runs the checks that examine the node's state after it has been updated with `event`.
     fn after(&mut self, event: NodeEvent<'_>) {
         let findings = &mut self.findings;
         let replica = &self.replicas[event.node];
@@ -430,8 +432,8 @@ impl Checker {
         [&self.committed.entries, &self.states.reports, &self.log_matching.entries]
     }
 
-    /// Returns the ranges of log indexes that the nodes may still report, including nodes that are
-    /// down.
+    /// Returns, for each node, the range of log indexes that its future Raft events may still refer
+    /// to. Nodes that are down are included.
     fn logs(&self, compacted_max: u64) -> Vec<RangeInclusive<u64>> {
         let logs = self.replicas.iter().flat_map(|(_, node)| [&node.log, &node.previous_log]);
         let ranges = logs.map(|log| {
@@ -448,18 +450,19 @@ fn has_success(history: &History) -> bool {
     history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
 }
 
-/// The state after the most recent pruning.
+/// Information that one call to [`Checker::prune`] saves for the next.
 #[derive(Debug, Default)]
 struct PruneState {
-    /// The number of operations that remained in the history.
+    /// The number of client operations that remained in the history after it was last pruned.
     operations: usize,
-    /// The index ranges of the nodes' logs. They are retained for one more round, because a crash
-    /// can undo a snapshot that was installed since.
+    /// The index range of each node's log at the time of pruning. These indexes also survive the
+    /// next pruning, because a node that installs a snapshot and then crashes may come back with
+    /// its old log.
     logs: Vec<RangeInclusive<u64>>,
 }
 
-/// Computes the indexes to retain, given the cluster's commit index and the `ranges` that nodes may
-/// still report.
+/// Computes the log indexes that must survive pruning, given the cluster's commit index and the
+/// index `ranges` that the nodes' future events may still refer to.
 fn needed(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> RetainedIndexes {
     let current = ranges.iter().filter(|range| *range.end() >= commit);
     let first = current.map(|range| *range.start()).fold(commit, u64::min);

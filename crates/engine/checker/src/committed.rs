@@ -19,7 +19,7 @@ pub(crate) struct CommittedEntry {
     pub(crate) digest: u64,
     /// The node that first reported the entry as committed.
     pub(crate) node: NodeId,
-    /// The sequence number of that report.
+    /// The sequence number of the event that first reported the entry as committed.
     pub(crate) seq: u64,
 }
 
@@ -49,10 +49,10 @@ impl Committed {
         self.highest.range(..term).next_back().map(|(_, entry)| *entry)
     }
 
-    /// Records a commit event, which `replica` must already reflect.
+    /// Records a commit event. `replica` must already have been updated with the event.
     ///
-    /// Returns the node's entry at the commit index if this is new information, meaning that no
-    /// equal or higher commit was reported in the node's term or an earlier one.
+    /// Returns the node's entry at its new commit index, unless the same or a higher index was
+    /// already known to be committed in the node's current term or an earlier one.
     pub(crate) fn observe(
         &mut self,
         event: NodeEvent<'_>,

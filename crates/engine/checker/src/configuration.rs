@@ -37,7 +37,8 @@ impl From<InitialMembers> for Configuration {
 }
 
 impl Configuration {
-    /// Adopts the configuration that `event` reports if it has a higher index than this one.
+    /// Replaces this configuration with the one that `event` reports, if the reported one has a
+    /// higher log index.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
         let RaftEvent::Conf { index, voters, outgoing, learners } = *event.note else { return };
         if index > self.index {
@@ -106,13 +107,15 @@ pub(crate) fn node_list(nodes: NodeSet) -> String {
 pub(crate) struct PendingConfigs(PerNode<Vec<(u64, RaftEvent)>>);
 
 impl PendingConfigs {
-    /// Forgets a restarting node's pending configurations. It will report them again.
+    /// Discards the uncommitted configurations of a restarting node. The node reports them again
+    /// when it recovers its log.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.0[node].clear();
     }
 
-    /// Processes a Raft event, which `replica` must already reflect. Returns the configuration
-    /// events that are now committed, with their sequence numbers.
+    /// Processes a Raft event, and returns the configuration events that have become committed as a
+    /// result, with their sequence numbers. `replica` must already have been updated with the
+    /// event.
     pub(crate) fn observe(
         &mut self,
         event: NodeEvent<'_>,

@@ -17,14 +17,14 @@ use squall_trace::{CoveragePoint, DropReason, Event, EventKind, Phase, fault};
 use crate::configuration::{Configuration, InitialMembers};
 use crate::per_node::PerNode;
 
-/// A promoted learner counts as lagging if its log ends at least this many entries before the
-/// promotion.
+/// A learner counts as lagging if, when it is promoted to voter, its log ends at least this many
+/// entries before the configuration entry that promotes it.
 const MIN_LEARNER_LAG: u64 = 10;
 
-/// The mask bit that means that no fault is active.
+/// The bit in a mask of fault kinds that stands for "no fault was active".
 const NO_FAULT_BIT: u32 = 1 << 31;
 
-/// The number of bits available for fault kinds, which exceeds the number of kinds that exist.
+/// The number of bits that a mask has for fault kinds. There are fewer kinds than this.
 const MAX_FAULT_KINDS: usize = 31;
 
 /// The hit count of one coverage point in one run.
@@ -32,7 +32,7 @@ const MAX_FAULT_KINDS: usize = 31;
 pub struct ReachedPoint {
     /// The coverage point that was reached.
     pub point: CoveragePoint,
-    /// The number of times that it was reached. Always at least 1.
+    /// The number of times that the run reached the point. Always at least 1.
     pub hits: u32,
     /// The kinds of fault that were active during at least one hit, sorted by name. Includes
     /// [`NO_FAULT`] if some hit occurred while no fault was active. A crash counts as active until
@@ -40,7 +40,8 @@ pub struct ReachedPoint {
     pub faults: Vec<CowStr>,
 }
 
-/// The entry in [`ReachedPoint::faults`] that stands for a hit while no fault was active.
+/// The placeholder that [`ReachedPoint::faults`] contains if the point was reached while no fault
+/// was active.
 pub const NO_FAULT: &str = "none";
 
 /// Counts the coverage points that one run reaches.
@@ -68,10 +69,10 @@ struct NodeCoverage {
     /// The index of the last log entry.
     last: u64,
     commit: u64,
-    /// The last index that was recovered from disk and is still in the log.
+    /// The index of the last entry that the node recovered from disk and has not truncated since.
     recovered: u64,
-    /// The index of the leader's first entry in its term, or [`NodeProgress::NOT_YET`] until it
-    /// appends one.
+    /// The index of the first entry that the node appended as leader in its current term, or
+    /// `NOT_YET` until it has appended one.
     first_of_term: u64,
     /// The index of the last entry that the node appended as leader, or 0.
     own: u64,
@@ -84,7 +85,7 @@ struct NodeCoverage {
     file: SnapshotSave,
     /// The number of snapshots installed in this incarnation.
     installs: u32,
-    /// The nodes to which a snapshot from this node is in flight.
+    /// The peers to which this node has sent a snapshot that has not been delivered or dropped yet.
     sent: NodeSet,
 }
 
@@ -116,7 +117,7 @@ struct ClusterCoverage {
     leader_term: u64,
     /// The highest term that has had a candidate.
     candidate_term: u64,
-    /// The most recent leader if it has crashed, and otherwise 0.
+    /// The ID of the most recent leader if that node has crashed, or 0 otherwise.
     crashed_leader: NodeId,
     /// The configuration with the highest index that any node has reported.
     configuration: Configuration,
@@ -130,12 +131,12 @@ struct LastOperation {
     number: u64,
     is_read: bool,
     node: NodeId,
-    /// The term of that node when it received the request.
+    /// The term that `node` was in when it received the request.
     term: u64,
 }
 
-/// The hit count of each coverage point, and a mask of the fault kinds that were active during its
-/// hits.
+/// For each coverage point, the number of times that it was reached, and a bit mask of the fault
+/// kinds that were active at those times.
 #[derive(Debug)]
 struct HitCounts {
     total: u64,
@@ -406,7 +407,7 @@ fn on_elected(id: NodeId, term: u64, cluster: &mut ClusterCoverage, counts: &mut
     );
 }
 
-/// Handles a proposal that a node accepts while several nodes believe that they are leader.
+/// Handles a node accepting a proposal while more than one node believes itself to be leader.
 fn on_proposal(node: &NodeCoverage, cluster: &ClusterCoverage, counts: &mut HitCounts) {
     let is_deposed = node.role == Role::Leader && node.term < cluster.leader_term;
     counts.hit_if(is_deposed, CoveragePoint::ProposalAtDeposedLeader);
@@ -462,7 +463,8 @@ fn on_snapshot_installed(node: &mut NodeCoverage, index: u64, counts: &mut HitCo
     (node.own, node.recovered, node.change) = (0, 0, 0);
 }
 
-/// The effect that a crash interrupted, and the data that it lost.
+/// Details of a crash: the disk operation that it interrupted, and the unsynced data that was lost
+/// or torn.
 struct Loss {
     during: Option<EffectKind>,
     bytes: u64,
@@ -687,7 +689,8 @@ fn on_new_configuration(
 /// Tracks which kinds of fault are active. Each kind is assigned a bit when it first occurs.
 #[derive(Debug)]
 struct ActiveFaults {
-    /// The name of the kind for each bit. Bit 0 is always [`fault::CRASH`].
+    /// The name of the fault kind that each bit of the mask stands for. Bit 0 is always
+    /// [`fault::CRASH`].
     kinds: Vec<CowStr>,
     /// The number of active faults of each kind.
     open: [u32; MAX_FAULT_KINDS],

@@ -102,7 +102,7 @@ pub fn prerequisites(check: &str) -> Option<String> {
     Some(needs.iter().map(|need| need.about()).collect::<Vec<_>>().join(" and "))
 }
 
-/// Returns the prerequisites that a Raft event satisfies, as a bit mask.
+/// Returns a bit mask of the check prerequisites that a Raft event satisfies.
 #[inline]
 fn satisfied_by(note: &RaftEvent) -> u32 {
     let shown: &[Prerequisite] = match note {
@@ -124,8 +124,8 @@ fn satisfied_by(note: &RaftEvent) -> u32 {
     shown.iter().fold(Prerequisite::Note as u32, |sum, seen| sum | *seen as u32)
 }
 
-/// Returns sample Raft events of every kind, chosen so that together they satisfy every
-/// prerequisite that their kind can.
+/// Returns sample Raft events of every kind. If different events of one kind can satisfy different
+/// prerequisites, there is a sample for each case.
 pub(crate) fn samples() -> Vec<RaftEvent> {
     let voters = NodeSet::first_n(3);
     let (outgoing, learners, kind) = (NodeSet::EMPTY, NodeSet::EMPTY, EntryKind::Command);

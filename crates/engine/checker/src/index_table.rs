@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 /// The log indexes that must survive pruning.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RetainedIndexes {
-    /// Every index greater than this one is retained.
+    /// Every log index greater than `base` is retained.
     pub(crate) base: u64,
     /// Additional ranges to retain, which cover the logs of lagging nodes.
     pub(crate) ranges: Vec<RangeInclusive<u64>>,
@@ -65,8 +65,8 @@ impl<T: Default> IndexTable<T> {
         Some(&mut self.recent[offset])
     }
 
-    /// Returns `true` if the value at `index` has been pruned. Unlike a lookup, this doesn't count
-    /// as a miss.
+    /// Returns `true` if the value at `index` has been pruned. Unlike a lookup, calling this
+    /// doesn't affect [`Prunable::had_miss`].
     pub(crate) fn is_pruned(&self, index: u64) -> bool {
         (1..=self.base).contains(&index) && !self.old.contains_key(&index)
     }

@@ -60,38 +60,43 @@ check! {
     }
 }
 
-/// The "since" time of a condition that does not currently hold.
+/// A placeholder for the start time of a condition that doesn't currently hold, such as the uptime
+/// of a node that is down.
 const NEVER: Nanos = Nanos::MAX;
 
-/// The longest gap between attempts that still counts as continuous client activity.
+/// The longest gap between two client requests that still counts as continuous client activity.
 const MAX_REQUEST_GAP: Nanos = 500_000_000;
 
-/// The minimum number of attempts per node, within the liveness bound, before a response is
-/// required.
+/// The number of client requests per node that must be sent within the liveness bound before the
+/// lack of a response counts as a stall.
 const MIN_ATTEMPTS_PER_NODE: usize = 4;
 
-/// The time without progress after which something is considered stalled.
+/// How long a log index or the client responses may go without progress before a
+/// [`ProgressTracker`] records a stall.
 const STALL_THRESHOLD: Nanos = 100_000_000;
 
-/// The progress of one node's commit and applied indices.
+/// Tracks when one node's commit index and applied index last advanced.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NodeProgress {
-    /// The progress of the commit index.
+    /// Tracks when the commit index last advanced.
     pub commit: ProgressTracker,
-    /// The progress of the applied index.
+    /// Tracks when the applied index last advanced.
     pub applied: ProgressTracker,
 }
 
 /// Tracks which nodes form a healthy quorum, and whether clients receive responses.
 #[derive(Debug)]
 pub struct LivenessMonitor {
-    /// The liveness bound, or `None` if the monitor is disabled.
+    /// The longest time that a healthy quorum may go without responding to a client, or `None` if
+    /// progress is never required.
     bound: Option<Nanos>,
-    /// The time at which each running node started.
+    /// The time at which each node last started, or [`NEVER`] if it is down.
     up_since: [Nanos; 64],
-    /// The time since which each directed link has been open.
+    /// For each directed link, the time at which it last became able to deliver messages, or
+    /// [`NEVER`] if it is cut.
     open_since: Vec<[Nanos; 64]>,
-    /// The end of the latest fault that suspends the liveness requirement. May lie in the future.
+    /// The time at which the last fault that suspends the liveness requirement ends. This may be in
+    /// the future.
     fault_free_since: Nanos,
     /// Whether the system guarantees progress for a quorum despite disruptive nodes outside it.
     tolerates_disruption: bool,
@@ -100,18 +105,21 @@ pub struct LivenessMonitor {
     configuration: (u64, NodeSet, NodeSet),
     /// Earlier configurations, as `(time replaced, voters, outgoing voters)`.
     past_configurations: VecDeque<(Nanos, NodeSet, NodeSet)>,
-    /// The progress of responses that required a quorum. Local and lease reads don't count.
+    /// Tracks when a client last received a response that required a quorum. Local and lease reads
+    /// don't count.
     answered: ProgressTracker,
     /// The start of the current period of continuous client activity.
     active_since: Nanos,
     last_attempt_at: Nanos,
-    /// The time at which a quorum became available, until its first response.
+    /// The time at which a quorum last became available. Reset to `None` once a client receives a
+    /// response.
     recovering_since: Option<Nanos>,
     available: bool,
     requests: RequestMonitor,
-    /// Indexed by node id.
+    /// The progress of each node, indexed by node ID.
     nodes: [NodeProgress; 64],
-    /// The times from a quorum becoming available to its first response.
+    /// A histogram of recovery times: the delay between a quorum becoming available and the next
+    /// response to a client.
     pub recoveries: Histogram,
 }
 
@@ -193,7 +201,7 @@ impl LivenessMonitor {
         }
     }
 
-    /// Drops the configurations that were replaced more than one bound ago.
+    /// Discards past configurations that were replaced longer ago than the liveness bound.
     fn drop_old_configurations(&mut self, now: Nanos) {
         let bound = self.bound.unwrap_or(0);
         while self
@@ -205,15 +213,20 @@ impl LivenessMonitor {
         }
     }
 
-    /// Registers a fault that lasts until `until`. It suspends the liveness requirement, unless it
-    /// is `visible` through node and link states and the system tolerates disruptive nodes.
+    /// Registers a fault that lasts until the time `until`. Progress is normally not required
+    /// during a fault.
+    ///
+    /// `visible` means that the monitor can already see the fault's full effect as stopped nodes or
+    /// cut links. Such a fault doesn't suspend the requirement, provided that the system tolerates
+    /// disruptive nodes.
     pub fn register_fault(&mut self, until: Nanos, visible: bool) {
         if !visible || !self.tolerates_disruption {
             self.fault_free_since = self.fault_free_since.max(until);
         }
     }
 
-    /// Updates a node's progress from its status. Must be called periodically.
+    /// Records whether a node's commit and applied indexes have advanced. `events` is the number of
+    /// events in the run so far. Must be called periodically.
     pub fn check_node(&mut self, now: Nanos, events: u64, id: NodeId, status: &NodeStatus) {
         let node = &mut self.nodes[id as usize];
         for (progress, index) in
@@ -224,7 +237,8 @@ impl LivenessMonitor {
         }
     }
 
-    /// Updates the stall markers for client responses. Must be called periodically.
+    /// If client responses have stalled, records the event at which the stall was first noticed.
+    /// `events` is the number of events in the run so far. Must be called periodically.
     pub fn check_answers(&mut self, now: Nanos, events: u64) {
         self.answered.check(now, events);
         self.requests.check(now, events);
@@ -263,7 +277,8 @@ impl LivenessMonitor {
         }
     }
 
-    /// Returns a quorum that is obliged to have made progress by now, together with the bound.
+    /// Returns a quorum that has been healthy for the whole liveness bound while clients kept
+    /// sending requests, and therefore must have made progress. The bound is returned with it.
     pub fn due_quorum(
         &self,
         now: Nanos,
@@ -279,7 +294,7 @@ impl LivenessMonitor {
     }
 
     /// Returns a failure if no client has received a response within `bound`, or if either reads or
-    /// writes have stalled. Call this only if a [quorum is due](Self::due_quorum).
+    /// writes have stalled. Call this only if [`due_quorum`](Self::due_quorum) returned a quorum.
     #[must_use]
     pub fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
         if self.answered.at + bound > now {
@@ -289,7 +304,8 @@ impl LivenessMonitor {
         Some(failure.since(self.answered.stalled_since))
     }
 
-    /// Attributes a failure to `quorum`, and adds the state of every `running` node to its message.
+    /// Extends the message of `failure` with the `quorum` that should have made progress and the
+    /// state of every `running` node.
     pub fn explain(
         &self,
         failure: LivenessFailure,
@@ -306,9 +322,9 @@ impl LivenessMonitor {
         LivenessFailure { message, ..failure }.with_nodes(quorum.iter())
     }
 
-    /// Finds a set of nodes that has been up and fully connected for `bound`. It must be a quorum
-    /// of every configuration in that period, and of each member's own, possibly outdated,
-    /// configuration.
+    /// Finds a set of nodes that has been up and fully connected for the last `bound` nanoseconds.
+    /// The set must be a quorum in every configuration that was in effect during that time, and in
+    /// the possibly outdated configuration of each of its members.
     fn quorum(
         &self,
         now: Nanos,
@@ -388,7 +404,7 @@ fn connected(
     }
 }
 
-/// A class of operations whose progress is tracked separately.
+/// Distinguishes reads from writes, whose progress is tracked separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
     Read,
@@ -399,16 +415,17 @@ impl Access {
     const ALL: [Access; 2] = [Access::Read, Access::Write];
 }
 
-/// The recent attempts and responses for one class of operations.
+/// The recent client requests and responses, for either reads or writes.
 #[derive(Debug, Default)]
 struct Requests {
-    /// The times of the most recent attempts. Holds at most the number needed to require a
-    /// response.
+    /// The times of the most recent requests. At most `min_attempts` are kept.
     attempts: VecDeque<Nanos>,
-    /// The start of the current run of attempts without a long gap.
+    /// The time since which clients have been sending requests with no gap longer than
+    /// [`MAX_REQUEST_GAP`].
     active_since: Nanos,
     answered: ProgressTracker,
-    /// The last operation that failed or timed out since the last response, and the reason.
+    /// The most recent operation that failed or timed out after the last successful response, and
+    /// its error.
     last_failure: Option<(OpId, CowStr)>,
 }
 
@@ -420,9 +437,10 @@ struct Requests {
 /// rejection, such as "too large", counts as a response.
 #[derive(Debug)]
 struct RequestMonitor {
-    /// The number of attempts within the bound that are needed to require a response.
+    /// The number of requests that clients must send within the liveness bound before the lack of a
+    /// response counts as a stall.
     min_attempts: usize,
-    /// The class of each client's latest operation, indexed by client id minus one.
+    /// Whether each client's latest operation is a read or a write, indexed by client ID minus one.
     last_access: Vec<Access>,
     kinds: [Requests; Access::ALL.len()],
 }
@@ -497,7 +515,7 @@ impl RequestMonitor {
         Some(LivenessFailure::new(kind, self.message(access)).since(stalled_since))
     }
 
-    /// Describes how long a class of operations has gone without a response.
+    /// Returns a message that says when a read (or a write, depending on `access`) last completed.
     fn message(&self, access: Access) -> String {
         let Requests { answered, last_failure, .. } = &self.kinds[access as usize];
         let name = if access == Access::Read { "read" } else { "write" };
@@ -511,7 +529,8 @@ impl RequestMonitor {
         format!("no {name} has completed {since}{last}")
     }
 
-    /// Updates the stall markers. `events` is the number of events recorded so far.
+    /// If reads or writes have stalled, records the event at which the stall was first noticed.
+    /// `events` is the number of events in the run so far.
     fn check(&mut self, now: Nanos, events: u64) {
         for requests in &mut self.kinds {
             requests.answered.check(now, events);
@@ -523,7 +542,7 @@ impl RequestMonitor {
     }
 }
 
-/// Converts a client id to an index.
+/// Converts a client ID, which starts at 1, to a zero-based index.
 fn client_index(client: ClientId) -> usize {
     assert!(client > 0, "client id 0 is reserved for the nemesis");
     client as usize - 1
@@ -536,20 +555,21 @@ pub fn is_permanent_refusal(reason: &str) -> bool {
     [Refusal::TooLarge, Refusal::Unsupported].iter().any(|refusal| refusal.name() == reason)
 }
 
-/// Tracks when something last advanced, and the event at which it was first seen to be stalled.
+/// Tracks when a log index last advanced or a client last received a response, and when a stall was
+/// first noticed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProgressTracker {
-    /// The last observed value, for things such as a commit index.
+    /// The last observed value, if the tracker follows a counter such as a commit index.
     value: u64,
     /// The time of the last progress, or 0 if there has been none.
     pub at: Nanos,
-    /// The sequence number of the latest event when the stall was noticed. Its cause cannot be
-    /// later than this.
+    /// The sequence number of the latest event at the time the stall was noticed, or `None` if
+    /// there is no stall. Whatever caused the stall happened at or before that event.
     pub stalled_since: Option<u64>,
 }
 
 impl ProgressTracker {
-    /// Records progress and clears the stall marker.
+    /// Records progress at the time `now`, which ends any stall.
     fn advance(&mut self, now: Nanos) {
         *self = ProgressTracker { at: now, stalled_since: None, ..*self };
     }
@@ -562,8 +582,8 @@ impl ProgressTracker {
         }
     }
 
-    /// Sets the stall marker if there has been no recent progress. `events` is the number of events
-    /// recorded so far.
+    /// Sets `stalled_since` if there has been no progress for [`STALL_THRESHOLD`]. `events` is the
+    /// number of events in the run so far.
     fn check(&mut self, now: Nanos, events: u64) {
         if self.stalled_since.is_none() && now >= self.at.saturating_add(STALL_THRESHOLD) {
             self.stalled_since = events.checked_sub(1);
@@ -588,7 +608,7 @@ pub struct LivenessFailure {
 }
 
 impl LivenessFailure {
-    /// Creates a failure that cites no event, node or operation.
+    /// Creates a failure with no associated event, nodes or operations.
     pub fn new(kind: Liveness, message: impl Into<String>) -> Self {
         let message = message.into();
         LivenessFailure { kind, message, since: None, nodes: Vec::new(), ops: Vec::new() }
@@ -651,8 +671,8 @@ mod tests {
         monitor.due_quorum(END, status).is_some()
     }
 
-    /// Returns `true` if progress is required at [`END`], given continuous requests and one change at 3
-    /// s.
+    /// Returns `true` if progress is required at [`END`] when clients send requests continuously
+    /// and `happens` is called once, 3 s into the run.
     fn is_due_after(happens: impl Fn(&mut LivenessMonitor, Nanos)) -> bool {
         is_due(|monitor, at| {
             if at == 3 * SECOND {

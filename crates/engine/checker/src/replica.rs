@@ -11,8 +11,9 @@ use squall_system::{EntryKind, NodeId, NodeStatus, RaftEvent, Role};
 use crate::configuration::Configuration;
 use crate::violation_log::NodeEvent;
 
-/// The sequence number of the event that last set each part of a node's state, or of its start
-/// event if none has. Violations cite these as evidence.
+/// For each part of a node's state, the sequence number of the event that last set it. A part that
+/// has not been set since the node started has the sequence number of the start event. Violations
+/// cite these events as evidence.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LastChanged {
     pub(crate) role: u64,
@@ -20,7 +21,8 @@ pub(crate) struct LastChanged {
     pub(crate) applied: u64,
     pub(crate) snapshot: u64,
     pub(crate) configuration: u64,
-    /// `None` if the node has never started.
+    /// The event that last changed the durable part of the log, or `None` if the node has never
+    /// started.
     pub(crate) durable: Option<u64>,
 }
 
@@ -49,7 +51,8 @@ impl LastChanged {
 pub(crate) struct Replica {
     /// The in-memory log.
     pub(crate) log: LogView,
-    /// The log of the previous incarnation. It is kept from a restart until recovery is complete.
+    /// The log of the node's previous incarnation, which is kept after a restart until recovery is
+    /// complete.
     pub(crate) previous_log: LogView,
     pub(crate) term: u64,
     /// The candidate that the node voted for in `term`, or 0.
@@ -71,8 +74,8 @@ pub(crate) struct Replica {
     /// The last index of the current log that is durable. Entries that were truncated or replaced
     /// by a snapshot don't count, even if they are still on disk. The value survives a crash.
     pub(crate) durable: u64,
-    /// Whether the node has ever reported an append. The next two fields are the same for persisted
-    /// state and commits.
+    /// Whether the node has ever reported appending an entry. Likewise, `reports_durable` and
+    /// `reports_commit` record whether it has ever reported its persisted state or a commit.
     pub(crate) reports_log: bool,
     pub(crate) reports_durable: bool,
     pub(crate) reports_commit: bool,
@@ -82,7 +85,7 @@ pub(crate) struct Replica {
     pub(crate) recovered: bool,
     /// Whether the node had any log entries, commits or applied state in an earlier incarnation.
     pub(crate) had_progress: bool,
-    /// The events that established the current state.
+    /// The sequence numbers of the events that last set each part of the node's state.
     pub(crate) since: LastChanged,
 }
 
@@ -145,8 +148,9 @@ impl Replica {
         }
     }
 
-    /// Returns the log that is on disk up to [`Replica::durable`]. Between a restart and recovery,
-    /// this is the log of the previous incarnation.
+    /// Returns the log whose entries up to [`Replica::durable`] are on the node's disk. This is
+    /// normally the current log, but between a restart and recovery it is the log of the previous
+    /// incarnation.
     pub(crate) fn log_on_disk(&self) -> &LogView {
         if self.log.is_blank() { &self.previous_log } else { &self.log }
     }
@@ -157,7 +161,7 @@ impl Replica {
             && !matches!(note, RaftEvent::Recovered { .. } | RaftEvent::Append { .. })
     }
 
-    /// Advances to `term` if it is higher than the current one, which clears the vote.
+    /// If `term` is higher than the node's current term, advances to it and clears the vote.
     fn enter(&mut self, term: u64) {
         if term > self.term {
             (self.term, self.vote) = (term, 0);
@@ -296,8 +300,9 @@ impl LogView {
         self.entry(index).map(|entry| entry.term)
     }
 
-    /// Returns the sequence number of the event that appended the entry at `index`. For an index
-    /// outside the log, returns that of the event that established the nearer end.
+    /// Returns the sequence number of the event that appended the entry at `index`. An index past
+    /// the end is treated as the last index. If there is no such entry, returns the event that last
+    /// set the base index.
     pub(crate) fn seq_at(&self, index: u64) -> u64 {
         self.entry(index.min(self.last_index())).map_or(self.base_seq, |entry| entry.seq)
     }

@@ -1,12 +1,13 @@
-//! Records the state of the cluster at the moment when each request reaches a node. The read checks
-//! compare responses against it (thesis §6.4).
+//! Records the state of the cluster at the time each request reaches a node. The read checks
+//! compare responses against that state (thesis §6.4).
 
 use squall_history::OpId;
 use squall_system::{NodeId, RaftEvent};
 
 use crate::violation_log::NodeEvent;
 
-/// The highest value of a counter across the cluster, and the event that first reported it.
+/// The highest commit index or term that any node has reported, with the node and event that first
+/// reported it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HighWaterMark {
     pub(crate) value: u64,
@@ -27,12 +28,12 @@ pub(crate) struct ReceivedRequest {
     pub(crate) led: HighWaterMark,
 }
 
-/// The requests for a client's current operation.
+/// The requests that nodes have received for one client's current operation, including retries.
 #[derive(Clone, Debug, Default)]
 struct ClientRequests {
     number: u64,
-    /// The first request that each node received. Later ones are ignored, because a response may be
-    /// to the first.
+    /// The first request that each node received for the operation. Retries to the same node are
+    /// ignored, because the node may be responding to the original request.
     requests: Vec<ReceivedRequest>,
 }
 

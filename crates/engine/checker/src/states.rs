@@ -28,7 +28,7 @@ pub(crate) struct Mismatch {
     pub(crate) index: u64,
     /// The first report for this index.
     pub(crate) old: ReportedState,
-    /// The report that conflicts with it.
+    /// The later report, which conflicts with `old`.
     pub(crate) new: ReportedState,
 }
 

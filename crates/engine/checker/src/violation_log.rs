@@ -25,7 +25,8 @@ pub(crate) struct NodeEvent<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct ViolationLog {
     found: Vec<Violation>,
-    /// The number of leading violations whose time and log index have been filled in.
+    /// The number of violations at the start of `found` whose time and log index have already been
+    /// filled in.
     annotated: usize,
     seen: BTreeSet<String>,
 }
@@ -65,7 +66,8 @@ impl ViolationLog {
         self.add(Violation { ops: vec![id], ..violation });
     }
 
-    /// Fills in the time and log index of `event` on all violations added since the previous call.
+    /// Copies the time and log index of `event` to every violation that was added since the
+    /// previous call.
     #[inline]
     pub(crate) fn annotate(&mut self, event: &Event) {
         if self.annotated < self.found.len() {
@@ -101,8 +103,8 @@ impl ViolationLog {
         &self.found
     }
 
-    /// Returns the violations ordered by their last piece of evidence. Ties keep their order of
-    /// discovery.
+    /// Returns the violations, sorted by the sequence number of the last event that each one cites.
+    /// Ties keep their order of discovery.
     pub(crate) fn into_sorted(self) -> Vec<Violation> {
         let mut found = self.found;
         found.sort_by_key(|violation| violation.core.last().copied().unwrap_or(u64::MAX));

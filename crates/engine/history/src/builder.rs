@@ -15,7 +15,7 @@ use crate::{History, OpId, Operation, Outcome};
 #[derive(Clone, Debug, Default)]
 pub struct HistoryBuilder {
     operations: Vec<Operation>,
-    /// The operations that haven't ended yet, with their indexes in `operations`.
+    /// The operations that are still in flight, with their indexes in `operations`.
     open: BTreeMap<OpId, usize>,
 }
 
@@ -40,8 +40,8 @@ impl HistoryBuilder {
         });
     }
 
-    /// Records that an operation returned or that its client gave up. Does nothing if the operation
-    /// isn't open.
+    /// Records that an operation returned or that its client gave up. Does nothing unless operation
+    /// `id` is in flight.
     pub fn end(&mut self, id: OpId, outcome: &Outcome, seq: u64, at: Nanos) {
         let Some(pos) = self.open.remove(&id) else { return };
         let operation = &mut self.operations[pos];
@@ -52,18 +52,18 @@ impl HistoryBuilder {
         }
     }
 
-    /// Returns the request of operation `id`, if that operation is open.
+    /// Returns the request of operation `id`, if that operation is still in flight.
     pub(crate) fn open_request(&self, id: OpId) -> Option<&Op> {
         self.open.get(&id).map(|&pos| &self.operations[pos].op)
     }
 
-    /// Returns the operations on `key`, in invocation order. Open operations have an unknown
-    /// outcome.
+    /// Returns the operations on `key`, in invocation order. Operations that are still in flight
+    /// have an unknown outcome.
     pub fn on_key<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Operation> {
         self.operations.iter().filter(move |operation| operation.op.key() == key)
     }
 
-    /// Returns the most recently invoked operation with this id.
+    /// Returns the most recently invoked operation with this ID.
     #[must_use]
     pub fn find(&self, id: OpId) -> Option<&Operation> {
         self.operations.iter().rev().find(|operation| operation.id == id)
@@ -95,7 +95,7 @@ impl HistoryBuilder {
         }
     }
 
-    /// Returns the history. Operations that are still open get an unknown outcome.
+    /// Returns the history. Operations that are still in flight get an unknown outcome.
     #[must_use]
     pub fn finish(self) -> History {
         History { initial: None, operations: self.operations }

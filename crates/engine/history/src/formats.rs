@@ -66,8 +66,8 @@ named! {
 }
 
 impl HistoryFormat {
-    /// Returns whether this format allows histories of a single object, whose operations have no
-    /// keys.
+    /// Returns whether operations in this format may omit their keys. If they do, they all apply to
+    /// a single object.
     #[must_use]
     pub fn may_lack_keys(self) -> bool {
         matches!(
@@ -99,7 +99,8 @@ pub struct ImportedHistory {
     pub format: HistoryFormat,
     /// The data model that the operations belong to.
     pub model: HistoryModel,
-    /// Whether the events have timestamps. If not, times are event positions.
+    /// Whether the events have timestamps. If not, each event's position in the file serves as its
+    /// time.
     pub timed: bool,
     /// Whether the operations have keys. If not, they all apply to a single object.
     pub keyed: bool,

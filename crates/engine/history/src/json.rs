@@ -16,8 +16,9 @@ use crate::line::parse_tagged;
 ///
 /// Inside a list, pass an empty string as the key.
 pub trait FieldSink: Sized {
-    /// Writes a value in two representations: `text` is its JSON, and `words` identifies it for
-    /// hashing. A field that is derived from other fields passes no words.
+    /// Writes a field in two representations: a JSON writer uses `text`, and a hasher uses the
+    /// integers in `words`. Pass an empty `words` for a field that is derived from other fields and
+    /// needs no hashing.
     fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, words: [u64; N]);
 
     /// Writes a string.
@@ -59,19 +60,20 @@ pub trait FieldSink: Sized {
         self.value(key, value, [value.into()]);
     }
 
-    /// Writes `name` as a string without escaping it. `words` identifies the name for hashing.
+    /// Writes `name` as a string without escaping it. A hasher uses the integers in `words` instead
+    /// of the text, so they must identify the name.
     #[inline]
     fn name<const N: usize>(&mut self, key: &str, name: impl fmt::Display, words: [u64; N]) {
         self.value(key, format_args!("\"{name}\""), words);
     }
 
-    /// Writes a node id, such as `"n1"`.
+    /// Writes a node ID, such as `"n1"`.
     #[inline]
     fn node(&mut self, key: &str, node: u64) {
         self.name(key, format_args!("n{node}"), [node]);
     }
 
-    /// Writes a fault id, such as `"f1"`.
+    /// Writes a fault ID, such as `"f1"`.
     #[inline]
     fn fault(&mut self, key: &str, fault: u32) {
         self.name(key, format_args!("f{fault}"), [fault.into()]);
@@ -275,8 +277,8 @@ impl<'a> JsonFields<'a> {
         value.as_array().map(Vec::as_slice).ok_or_else(|| invalid_field(key, "an array", value))
     }
 
-    /// Reads an array and converts each element with `parse`. Errors describe the expected value as
-    /// `what`.
+    /// Reads an array and converts each element with `parse`. `what` describes a valid element, for
+    /// use in error messages.
     pub fn parsed_list<T>(
         self,
         key: &str,
@@ -287,7 +289,8 @@ impl<'a> JsonFields<'a> {
         self.list(key)?.iter().map(item).collect()
     }
 
-    /// Reads a string and converts it with `parse`. Errors describe the expected value as `what`.
+    /// Reads a string and converts it with `parse`. `what` describes a valid value, for use in
+    /// error messages.
     pub fn parsed<T>(
         self,
         key: &str,
@@ -298,23 +301,23 @@ impl<'a> JsonFields<'a> {
         value.as_str().and_then(parse).ok_or_else(|| invalid_field(key, what, value))
     }
 
-    /// Reads a node id, such as `"n1"`.
+    /// Reads a node ID, such as `"n1"`.
     pub fn node(self, key: &str) -> Result<u64, String> {
         self.parsed(key, "a node like \"n1\"", |text| parse_tagged(text, 'n'))
     }
 
-    /// Reads a fault id, such as `"f1"`.
+    /// Reads a fault ID, such as `"f1"`.
     pub fn fault(self, key: &str) -> Result<u32, String> {
         self.parsed(key, "a fault like \"f1\"", |text| {
             parse_tagged(text, 'f').and_then(|number| u32::try_from(number).ok())
         })
     }
 
-    /// Reads an array of node ids.
+    /// Reads an array of node IDs.
     pub fn nodes(self, key: &str) -> Result<NodeSet, String> {
         let value = self.require(key)?;
         parse_nodes(value)
-            .ok_or_else(|| invalid_field(key, "an array of node ids from \"n1\" to \"n63\"", value))
+            .ok_or_else(|| invalid_field(key, "an array of node IDs from \"n1\" to \"n63\"", value))
     }
 
     /// Reads a string of 16 hex digits as a number.
@@ -357,8 +360,8 @@ pub fn parse_bytes(value: &Value) -> Option<Vec<u8>> {
         .collect()
 }
 
-/// Formats the error for a field `key` that should be `what` but is `value`. Long values are
-/// truncated.
+/// Formats the error message for an invalid field. `what` describes the expected value, and `value`
+/// is the actual one, which is truncated if it is long.
 pub fn invalid_field(key: &str, what: &str, value: &Value) -> String {
     let mut found = value.to_string();
     if found.len() > 60 {

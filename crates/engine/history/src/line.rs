@@ -7,14 +7,14 @@ use squall_system::{Op, OpKind, Output, ReadPath};
 use crate::json::{FieldSink, JsonFields};
 use crate::operation::{OpId, Outcome};
 
-/// Writes an operation id as the `op` field.
+/// Writes an operation ID as the `op` field.
 pub fn write_id(line: &mut impl FieldSink, id: OpId) {
     line.name("op", id, [id.client, id.number]);
 }
 
-/// Reads an operation id from the `op` field.
+/// Reads an operation ID from the `op` field.
 pub fn parse_id(line: JsonFields<'_>) -> Result<OpId, String> {
-    line.parsed("op", "an operation id like \"c2.5\"", parse_op_id)
+    line.parsed("op", "an operation ID like \"c2.5\"", parse_op_id)
 }
 
 /// Writes a request as the fields `f` and `key`, plus `expect` and `in` where they apply.
@@ -72,14 +72,14 @@ pub fn parse_outcome(name: &str, line: JsonFields<'_>) -> Result<Outcome, String
     Ok(Outcome::Ok { output, path, index: line.number_or_zero("index")? })
 }
 
-/// Parses `tag` followed by a canonical decimal number. For example, `"n12"` with tag `'n'` yields
-/// 12.
+/// Parses the character `tag` followed by a decimal number without a sign or leading zeros. For
+/// example, `"n12"` with tag `'n'` yields 12.
 #[must_use]
 pub fn parse_tagged(text: &str, tag: char) -> Option<u64> {
     parse_canonical_number(text.strip_prefix(tag)?)
 }
 
-/// Parses an operation id such as `c2.5`.
+/// Parses an operation ID such as `c2.5`.
 #[must_use]
 pub fn parse_op_id(text: &str) -> Option<OpId> {
     let (client, number) = text.split_once('.')?;

@@ -5,8 +5,8 @@ use std::fmt;
 
 use squall_system::{Nanos, Op, Output, ReadPath, RequestId, Value};
 
-/// A flag bit that marks a time as an event position instead of a timestamp. It is set on all times
-/// of a history that was read from a file without timestamps.
+/// A flag bit that marks a time as an event's position in the history instead of a timestamp. It is
+/// set on every time in a history that was read from a file without timestamps.
 pub const UNTIMED: u64 = 1 << 63;
 
 /// Identifies a client operation. It is displayed as `c2.5`, meaning the fifth operation of client
@@ -20,7 +20,7 @@ pub struct OpId {
 }
 
 impl OpId {
-    /// Extracts the operation id from a request id. From high to low bits, a request id holds the
+    /// Extracts the operation ID from a request ID. From high to low bits, a request ID holds the
     /// client (24 bits), the operation number (28 bits) and the attempt (12 bits).
     #[must_use]
     pub fn of(request: RequestId) -> OpId {
@@ -62,11 +62,11 @@ pub enum Outcome {
 /// The checker orders events by their sequence numbers, not by their times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// The operation's id.
+    /// The operation's ID.
     pub id: OpId,
     /// The request.
     pub op: Op,
-    /// The sequence number of the invocation.
+    /// The sequence number of the event that invoked the operation.
     pub invoked_seq: u64,
     /// The time of the invocation, in nanoseconds. See also [`UNTIMED`].
     pub invoked_at: Nanos,
@@ -80,8 +80,9 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Applies the operation to a key that holds `value`, and returns the new value. If `known` is
-    /// set, returns `None` when the result contradicts the recorded response.
+    /// Applies the operation to a key that holds `value`, and returns the key's new value. If
+    /// `known` is `true`, also checks the result against the recorded response, and returns `None`
+    /// if they conflict.
     pub(crate) fn apply(&self, value: Option<&Value>, known: bool) -> Option<Option<Value>> {
         let (after, result) = self.op.apply(value);
         match &self.outcome {

@@ -47,7 +47,8 @@ use crate::{History, Operation, Outcome};
 /// The number of writes per key to try as the split point, starting with the newest.
 const TRIES_MAX: usize = 3;
 
-/// The sequence numbers that the write at a split gets for its invocation and return.
+/// The sequence numbers given to the invocation and return of the write at which a history is
+/// split, so that it precedes all remaining operations.
 const FIRST: (u64, u64) = (0, 1);
 
 /// Splits each key's history at a write that returned before sequence number `horizon`, and passes

@@ -1,4 +1,4 @@
-//! Declaration of checks, and the [`Violation`] that a failed check reports.
+//! The macro and types for declaring checks, and the [`Violation`] that a failed check reports.
 
 use std::borrow::Cow;
 
@@ -81,7 +81,7 @@ pub struct Violation {
     pub kind: String,
     /// A one-sentence description of what happened.
     pub message: String,
-    /// The virtual time of the last event in the evidence, in nanoseconds.
+    /// The virtual time of the last event that proves the violation, in nanoseconds.
     pub at: Nanos,
     /// The client operations involved.
     pub ops: Vec<OpId>,
@@ -178,7 +178,7 @@ pub fn display_bytes(bytes: &[u8]) -> String {
 
 /// Removes the padding from a value that the simulated workload wrote, for display.
 ///
-/// The workload pads an operation's id to a fixed size, so `4.1___` becomes `4.1`. Appended values
+/// The workload pads an operation's ID to a fixed size, so `4.1___` becomes `4.1`. Appended values
 /// are separated by a plus sign: `4.1___2.7___` becomes `4.1+2.7`. Other values are left unchanged.
 #[must_use]
 pub fn strip_padding(value: &[u8]) -> Cow<'_, [u8]> {

@@ -17,7 +17,7 @@ enum Kind<'a> {
     Name,
 }
 
-/// The kind, old name and new name of everything that has been renamed.
+/// Every renamed command, flag, key and name, as `(kind, old name, new name)`.
 const ALIASES: &[(Kind<'static>, &str, &str)] = &[
     (Command, "certify", "crash-test"),
     (Command, "gauntlet", "bench-detection"),
@@ -82,8 +82,9 @@ pub fn former_flag(name: &str) -> Option<&'static str> {
     ALIASES.iter().find(|(kind, _, new)| *kind == Flag && *new == name).map(|alias| alias.1)
 }
 
-/// Returns the current form of a dotted key path that is relative to `table`. Pass an empty `table`
-/// for the top level of a scenario.
+/// Replaces any old key names in a dotted path with their current names, so that `limits.storm`
+/// becomes `limits.duration`. The path is relative to the scenario table named `table`; pass an
+/// empty string for the top level.
 #[must_use]
 pub fn key(table: &str, path: &str) -> String {
     let mut table = table;
@@ -99,8 +100,8 @@ pub fn key(table: &str, path: &str) -> String {
     segments.join(".")
 }
 
-/// Returns the current form of a topic, check, signature or coverage point. A suffix such as `/*`
-/// or `#location` is preserved.
+/// Returns the current name of a help topic, check, failure signature or coverage point that may
+/// have been renamed. A suffix such as `/*` or `#location` is preserved.
 #[must_use]
 pub fn name(text: &str) -> String {
     let renamed = ALIASES.iter().filter(|alias| alias.0 == Name).find_map(|(_, old, new)| {

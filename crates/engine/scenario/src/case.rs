@@ -43,7 +43,8 @@ pub struct Case {
     pub title: String,
     /// The expected verdict.
     pub expect: CaseExpect,
-    /// The name of the base scenario that the case overrides, if any.
+    /// The name of the scenario that this case inherits its settings from, or `None` if the case is
+    /// self-contained.
     pub base_scenario: Option<String>,
     /// The complete scenario, with the case's overrides applied.
     pub scenario: Scenario,
@@ -70,7 +71,8 @@ pub enum CaseExpect {
 }
 
 impl CaseExpect {
-    /// Returns the expected failure signature or, for a passing case, the former one.
+    /// Returns the failure signature that the case expects. For a case that must pass, returns the
+    /// signature that it failed with before the bug was fixed, if one was recorded.
     #[must_use]
     pub fn signature(&self) -> Option<&str> {
         match self {
@@ -103,8 +105,8 @@ pub struct CaseOrigin {
 }
 
 impl Case {
-    /// Creates a case from a run. The scenario's random faults are replaced by `faults`, the list
-    /// in the run's plan.
+    /// Creates a case that reproduces a run. The scenario's random fault generators are replaced by
+    /// `faults`, the concrete faults that were planned for that run.
     #[must_use]
     pub fn from_run(
         title: String,
@@ -187,7 +189,7 @@ impl Case {
     }
 }
 
-/// Converts the expectation of a case into the equivalent expectation of a scenario.
+/// Converts a case's expected verdict into the equivalent `[expect]` section of a scenario.
 pub(crate) fn scenario_expect(expect: &CaseExpect) -> Expect {
     match expect {
         CaseExpect::Pass { .. } => Expect::Pass,

@@ -76,8 +76,8 @@ pub const CODES: &[(&str, &str)] = &[
     ("S018", "A number or duration is out of range.\nThe error states the allowed range."),
     (
         "S019",
-        "The bounds of a range are out of order.\nWrite ranges as [min, max]. In a delay \
-             distribution, `min` <= `median` <= `max` must hold.",
+        "The minimum of a range exceeds its maximum.\nWrite ranges as [min, max]. In a \
+             delay distribution, `min` <= `median` <= `max` must hold.",
     ),
     ("S020", "A required string is empty."),
     (
@@ -114,7 +114,7 @@ pub const CODES: &[(&str, &str)] = &[
     ),
     (
         "S029",
-        "Two faults have the same id.\nFaults without an explicit id are named f1, f2 and \
+        "Two faults have the same ID.\nFaults without an explicit `id` are named f1, f2 and \
              so on, by their position in the file.",
     ),
     (
@@ -125,7 +125,8 @@ pub const CODES: &[(&str, &str)] = &[
         "S031",
         "A [[draw]] entry is invalid.\nAn entry maps quoted key paths, such as \
              \"cluster.nodes\", to lists of values. All lists in an entry must have the same \
-             length, because a seed uses the same index in each.",
+             length, because each seed picks one position and takes the value at that position \
+             from every list.",
     ),
     (
         "S032",
@@ -164,17 +165,20 @@ const MAX_RENDERED: usize = 20;
 /// One error in a scenario file, a case file or a `--set` flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnostic {
-    /// The error code, which is one of [`CODES`].
+    /// The error code, such as `S010`. [`CODES`] lists all codes with their explanations.
     pub code: &'static str,
     /// A one-line description of the error.
     pub message: String,
-    /// The source that contains the error: 0 for the file, or `n` for the n-th `--set` flag.
+    /// Identifies the input that contains the error: 0 for the file, or `n` for the n-th `--set`
+    /// flag.
     pub source: usize,
     /// The byte range of the error within its source.
     pub span: Range<usize>,
-    /// The label shown under the span. If it is empty, the help text is shown there instead.
+    /// The text shown under the highlighted source code. If the label is empty, the help text is
+    /// shown in its place.
     pub label: String,
-    /// A related span in the same source, with its label.
+    /// A second location that helps to explain the error, with its label. It lies in the same file
+    /// or flag as the error.
     pub related: Option<(Range<usize>, String)>,
     /// A suggestion for fixing the error.
     pub help: Option<String>,

@@ -11,17 +11,20 @@ use crate::schema::build::{
     described, int, one_of, one_or_more, property, reference, table as table_of,
 };
 
-/// The result that a scenario expects from a sweep.
+/// The result that a scenario expects when it is run with many seeds: either all of them pass, or
+/// specific failures are found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Expect {
     /// Every seed must pass.
     #[default]
     Pass,
-    /// Each of the signatures must be produced by at least one of the first `within` seeds.
+    /// The scenario must fail: each listed failure signature must occur in at least one of the
+    /// first `within` seeds.
     Fail {
         /// The expected signatures, each in the form `check/kind` or `check/*`.
         signatures: Vec<String>,
-        /// The number of seeds, starting at 0, within which all signatures must appear.
+        /// The number of seeds, counting from seed 0, that may be run to find all of the expected
+        /// failures.
         within: u64,
     },
 }
@@ -60,11 +63,12 @@ pub struct RecoveryBounds {
 }
 
 impl RecoveryBounds {
-    /// The failure signature of a sweep that exceeds a bound. Individual runs never have this
-    /// signature.
+    /// The failure signature that is reported when a sweep's recovery times exceed a bound. It
+    /// applies to the sweep as a whole, never to a single run.
     pub const FAILURE_SIGNATURE: &'static str = "recovery/slow";
 
-    /// Returns each configured bound as `(name, quantile in thousandths, bound)`.
+    /// Iterates over the bounds that are set. Each item holds the bound's name, its quantile in
+    /// thousandths (990 for `p99`) and its limit in nanoseconds.
     pub fn iter(self) -> impl Iterator<Item = (&'static str, u64, Nanos)> {
         let all = [("p50", 500, self.p50), ("p99", 990, self.p99), ("max", 1_000, self.max)];
         all.into_iter().filter_map(|(name, part, bound)| Some((name, part, bound?)))
@@ -158,8 +162,8 @@ pub(crate) fn expect_schema() -> Json {
         is available again to the first client response.";
     let signatures =
         "The failure signatures that the sweep must find, each as check/kind or check/*.";
-    let within = "The number of seeds, starting at 0, within which all signatures must appear. \
-        Default: 50.";
+    let within = "The number of seeds, counting from seed 0, that may be run to find all of the expected \
+         failures. Default: 50.";
     let fields = [
         ("verdict", one_of(&["pass", "fail"])),
         property("recovery", table_of(&[], recovery), description),

@@ -64,7 +64,8 @@ faults! { $
         target: Vec<Target> => Target,
         /// Whether the node loses power, is killed or stops gracefully.
         how: Vec<CrashMode> => CrashMode,
-        /// Whether the crash happens immediately or at one of the node's next effects.
+        /// Whether the crash happens immediately or is timed to hit one of the node's next actions,
+        /// such as a write or a send.
         point: CrashPointRange => CrashPoint,
     }
 
@@ -90,7 +91,7 @@ faults! { $
     Reconfigure = "reconfigure", Timing::Deadline, {
         /// The membership changes to request, in order.
         changes: Infallible => Vec<ConfChange>,
-        /// Whether to use joint consensus even for a single change.
+        /// Whether to force joint consensus even if only one node changes.
         transition: Infallible => Transition,
     }
 
@@ -116,7 +117,7 @@ faults! { $
     Flap = "flap", Timing::Lasting, {
         /// The links to cut.
         shape: Vec<LinkShape> => LinkShape = shape::Shapes<false>,
-        /// The length of each cut interval and each healed interval, in nanoseconds.
+        /// How long the links stay cut, and then stay healed, in each cycle, in nanoseconds.
         period: (Nanos, Nanos) => Nanos = links::Period,
     }
 
@@ -152,7 +153,8 @@ faults! { $
         target: Vec<Target> => Target,
         /// The minimum and maximum drift, in parts per million. Both are below one million.
         rate: (Ppm, Ppm) => (Ppm, Ppm) = clock::Rate,
-        /// The allowed directions. Each affected clock picks one at random.
+        /// Whether the clock may run fast, slow or either. Each affected clock picks one of the
+        /// listed directions at random.
         directions: Vec<Direction> => Vec<Direction>,
     }
 
@@ -162,7 +164,8 @@ faults! { $
         target: Vec<Target> => Target,
         /// The minimum and maximum size of the jump, in nanoseconds.
         by: (Nanos, Nanos) => (Nanos, Nanos) = clock::Distance,
-        /// The allowed directions. Each affected clock picks one at random.
+        /// Whether the clock may jump forward, backward or either. Each affected clock picks one of
+        /// the listed directions at random.
         directions: Vec<Direction> => Vec<Direction>,
     }
 
@@ -188,13 +191,14 @@ pub struct FaultKind {
     pub description: &'static str,
     /// Whether this kind can be generated randomly, under `[[swarm]]`.
     pub supports_swarm: bool,
-    /// Returns the names of the variants that sweeps track separately, such as partition shapes.
-    /// Many kinds have none.
+    /// Returns the names of this fault's subtypes, such as the shapes of a partition, for which
+    /// sweeps report coverage separately. Many kinds of fault have no subtypes.
     pub variants: fn() -> Vec<&'static str>,
     pub(crate) timing: Timing,
-    /// The required keys of each field: first for `[[swarm]]`, then for `[[fault]]`.
+    /// The TOML keys that must be present, grouped by field. Element 0 applies to `[[swarm]]`
+    /// entries and element 1 to `[[fault]]` entries.
     required_keys: [&'static [&'static [&'static str]]; 2],
-    /// Returns the keys that are specific to this kind, with their schemas.
+    /// Returns the TOML keys that only this kind of fault accepts, each with its JSON schema.
     keys: fn(supports_swarm: bool) -> Vec<(&'static str, Json)>,
     read_range: fn(&mut Reader, Table<'_>) -> Option<FaultRange>,
     read: fn(&mut Reader, Table<'_>) -> Option<Fault>,
@@ -205,7 +209,8 @@ impl FaultKind {
         FAULTS.iter().find(|kind| kind.name == name).expect("the fault name was validated")
     }
 
-    /// Returns the names of all kinds, or only of those that `[[swarm]]` supports.
+    /// Returns the names of the fault kinds. If `is_swarm` is true, only the kinds that can be
+    /// generated randomly are included.
     fn names(is_swarm: bool) -> Vec<&'static str> {
         FAULTS
             .iter()

@@ -10,7 +10,8 @@ use crate::faults::{Crash, CrashLoop, CrashMode, Fault, FaultRange, Links, Recon
 use crate::scenario::Scenario;
 
 impl Scenario {
-    /// Returns the first prerequisite of the coverage point that this scenario doesn't meet.
+    /// Returns the first precondition of `point` that this scenario cannot satisfy, which makes the
+    /// coverage point unreachable.
     ///
     /// The analysis is conservative: `None` doesn't guarantee that the point is reachable.
     #[must_use]
@@ -18,8 +19,8 @@ impl Scenario {
         point.preconditions().iter().copied().find(|precondition| !self.may_satisfy(*precondition))
     }
 
-    /// Returns `true` if the scenario meets the prerequisite, either as written or with one of its
-    /// `[[draw]]` choices applied.
+    /// Returns `true` if some run of this scenario may satisfy `precondition`, either with the
+    /// options as written or with one of the random `[[draw]]` choices applied.
     #[must_use]
     pub fn may_satisfy(&self, precondition: Precondition) -> bool {
         satisfies(self, precondition)
@@ -90,7 +91,7 @@ fn has_fault_kind(scenario: &Scenario, kinds: &[&str]) -> bool {
         || random_faults(scenario).any(|fault| kinds.contains(&fault.kind()))
 }
 
-/// Returns the `[[swarm]]` entries that a seed can enable.
+/// Returns the random fault generators that have a nonzero probability of being enabled.
 fn random_faults(scenario: &Scenario) -> impl Iterator<Item = &FaultRange> {
     scenario.swarm.iter().filter(|swarm| swarm.probability > 0).map(|swarm| &swarm.fault)
 }

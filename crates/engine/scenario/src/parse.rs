@@ -137,7 +137,8 @@ pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, String
     }
 }
 
-/// Parses TOML or JSON text into a tree whose spans refer to the given source number.
+/// Parses TOML or JSON text into a tree of values. Every span in the tree is tagged with `source`,
+/// which identifies the input in diagnostics.
 fn parse_tree(file_name: &str, text: &str, source: usize) -> Result<Node, Diagnostics> {
     if text.len() > SCENARIO_BYTES_MAX {
         return Err(too_large(file_name, text.len()));

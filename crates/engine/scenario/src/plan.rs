@@ -16,12 +16,13 @@ pub struct Plan {
     pub seed: u64,
     /// All scripted and sampled faults, ordered by start time.
     pub faults: Vec<ScriptedFault>,
-    /// The per-seed parameters that were sampled before the faults, sorted by name.
+    /// The parameters that were sampled once for this seed, and from which the random faults were
+    /// generated. Sorted by name.
     ///
-    /// For each `[[swarm]]` entry, the list has a flag (`crash`, 1 or 0) and, if it is enabled, its
-    /// parameters (`crash.every`). Probabilities are in parts per million and durations in
-    /// nanoseconds. A `[[draw]]` choice appears as a name such as `cluster.nodes=3` with the value
-    /// 1.
+    /// Each `[[swarm]]` table contributes a flag that says whether it is enabled (for example
+    /// `crash`, with the value 1 or 0) and, if so, its parameters (`crash.every`). Probabilities
+    /// are in parts per million and durations in nanoseconds. A `[[draw]]` choice appears as a name
+    /// such as `cluster.nodes=3` with the value 1.
     pub knobs: Vec<(String, u64)>,
     /// An optional switch to another seed during the run, used by `squall explore`.
     pub reseed: Option<Reseed>,
@@ -29,15 +30,16 @@ pub struct Plan {
 
 /// A switch to another seed at a point in virtual time.
 ///
-/// Runs that differ only in the new seed are identical up to that point. The fraction of them that
-/// fail shows how far the failure was already determined.
+/// Runs that differ only in the new seed are identical up to that point. If most of them fail, the
+/// failure was already nearly inevitable at the time of the switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reseed {
     /// The virtual time of the switch.
     pub at: Nanos,
     /// The seed to use after the switch.
     pub seed: u64,
-    /// Restricts the switch to one source of randomness. `None` reseeds all of them.
+    /// The only source of randomness that switches to the new seed, or `None` to switch all of
+    /// them.
     pub only: Option<RandomSource>,
 }
 

@@ -24,17 +24,18 @@ pub struct Scenario {
     pub name: String,
     /// A one- or two-sentence description of what the scenario tests.
     pub description: String,
-    /// The behavior profile of the reference node.
+    /// Selects whether the built-in reference node behaves correctly or imitates etcd's
+    /// raftexample.
     pub profile: Profile,
-    /// The id of the bug to inject into the system under test, if any. The system validates the id.
+    /// The ID of the bug to inject into the system under test, if any. The system validates the ID.
     pub injected_bug: Option<String>,
     /// The name of the system under test. `None` selects the default system.
     pub sut: Option<String>,
     /// The numbers of nodes and clients.
     pub cluster: ClusterOptions,
-    /// The portable settings in the `[node]` table.
+    /// The node settings that apply to every Raft implementation, from the `[node]` table.
     pub node: PortableSettings,
-    /// The other keys of the `[node]` table, which only some systems declare.
+    /// The settings in the `[node]` table that are specific to a particular system under test.
     pub system_options: OptionValues,
     /// The operations that clients issue.
     pub workload: Workload,
@@ -46,7 +47,7 @@ pub struct Scenario {
     pub disk: DiskOptions,
     /// Limits on the combined damage that faults can cause.
     pub budget: Budget,
-    /// The options whose values each seed samples.
+    /// The scenario options that vary by seed, from the `[[draw]]` tables.
     pub draws: Vec<Draw>,
     /// The generators of random faults.
     pub swarm: Vec<Swarm>,
@@ -60,12 +61,14 @@ pub struct Scenario {
     pub expect: Expect,
     /// Bounds on recovery times across a sweep.
     pub recovery: RecoveryBounds,
-    /// The checks that a sweep need not exercise, mapped to the reason for each exemption.
+    /// The checks that are allowed to have nothing to verify in a sweep, each mapped to the reason
+    /// for the exemption.
     pub exempt: BTreeMap<String, String>,
 }
 
 squall_system::named! {
-    /// A behavior profile of the reference node.
+    /// Selects whether the built-in reference node behaves correctly or imitates another
+    /// implementation.
     #[derive(Default)]
     pub enum Profile {
         /// The reference node's normal behavior.
@@ -112,8 +115,8 @@ options! {
         /// same time. Default: unlimited.
         pub unavailable: Option<u64> = None, OptionKind::Limit(0, NodeSet::MAX);
         /// The maximum number of nodes that can lose durable data during a run. A node that detects
-        /// the loss stays down. A node that may not detect it is kept down, unless `silent-loss`
-        /// allows it to restart.
+        /// its data loss refuses to start. If the loss may go undetected, the simulator keeps the
+        /// node down, unless `silent-loss` allows it to restart.
         pub data_loss: u64 = 0, OptionKind::Int(0, NodeSet::MAX);
         /// The maximum number of nodes that can rejoin after an undetected loss of durable data.
         /// Raft assumes stable storage (Raft §5.1), so any value above 0 can make a correct system
@@ -128,14 +131,14 @@ section! {
         /// The length of the fault phase, during which clients run the workload and faults are
         /// injected.
         pub duration: Nanos = 8 * SECOND, OptionKind::Duration(MILLI);
-        /// The time that the cluster has, after healing, to elect a leader, commit its log and
-        /// converge.
+        /// The time that the cluster has to elect a leader, commit its log and converge after all
+        /// faults have ended.
         pub settle: Nanos = 10 * SECOND, OptionKind::Duration(MILLI);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: Heal = Heal::All, Choice::new("heal");
         /// The longest time that clients may go without a response during the fault phase while a
-        /// quorum is up, connected and free of other faults. Values below twelve election timeouts
-        /// are raised to that. 0 disables the check.
+        /// quorum is up, connected and free of other faults. The effective limit is at least twelve
+        /// election timeouts. 0 disables the check.
         pub available_within: Nanos = 3 * SECOND, OptionKind::Duration(0);
         /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
         /// 500,000 per second of the fault phase, and at least 5,000,000.
@@ -147,9 +150,10 @@ section! {
         /// The maximum number of states that the linearizability search may visit. If the search
         /// exceeds it, the run is inconclusive.
         pub check_max: u64 = 5_000_000, OptionKind::Int(1, INT_MAX);
-        /// The probability that a run first tries the order of the Raft log as a proof of
-        /// linearizability. This is faster than a search and can only confirm a history. The
-        /// remaining runs use the full search, so that it is exercised too.
+        /// The probability that a run first checks linearizability by replaying the operations in
+        /// Raft log order. This is faster than a search, but can only show that a history is
+        /// linearizable, not that it isn't. The remaining runs always use the full search, so that
+        /// the search is tested too.
         pub witness: Ppm = 900_000, OptionKind::Probability;
         /// Whether to end the run at the first invariant violation or non-linearizable response.
         pub stop_on_violation: bool = false, OptionKind::Flag;
@@ -170,7 +174,7 @@ impl Limits {
 }
 
 squall_system::named! {
-    /// The nodes that are healed when the fault phase ends.
+    /// Selects the nodes that are restarted and reconnected when the fault phase ends.
     #[derive(Default)]
     pub enum Heal {
         /// All nodes are restarted and all links are restored.
@@ -194,8 +198,8 @@ impl Scenario {
         settings
     }
 
-    /// Returns the name under which a `[[swarm]]` entry appears among a plan's knobs: `crash` for
-    /// the first crash entry, `crash-2` for the second, and so on.
+    /// Returns the name of the `[[swarm]]` table at index `entry`, as used in a plan's list of
+    /// per-seed parameters: `crash` for the first crash table, `crash-2` for the second, and so on.
     ///
     /// # Panics
     ///
@@ -216,8 +220,8 @@ impl Scenario {
 pub struct Draw {
     /// The key paths, in the syntax of `--set`, such as `cluster.nodes`.
     pub keys: Vec<String>,
-    /// The choices, each with one value per key. The list is never empty and is sampled uniformly,
-    /// so repeating a choice increases its weight.
+    /// The alternatives that a seed chooses from, each with one value per key. The list is never
+    /// empty and is sampled uniformly, so repeating an alternative makes it more likely.
     pub choices: Vec<Vec<Value>>,
 }
 

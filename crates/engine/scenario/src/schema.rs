@@ -25,15 +25,15 @@ const PROFILE: &str = "The behavior of the reference node: `correct`, or `raftex
 const SUT: &str =
     "The system under test. See `squall list systems`; the default is the first one listed.";
 
-const DRAW: &str = "Options that each seed samples. An entry maps quoted key paths, such as \
-    \"cluster.nodes\", to lists of values. With several keys, a seed uses the same index in every \
-    list.";
+const DRAW: &str = "Scenario options that vary by seed. Each table maps quoted key paths, such as \
+     \"cluster.nodes\", to lists of values. If a table has several keys, each seed takes the \
+     value at the same position from every list.";
 
-const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. \
-    majority-ring: every node reaches a different majority. bridge: two groups that only one node \
-    can reach. pair: two random nodes cannot reach each other. one-way: one random link fails in \
-    one direction. isolate-<target>, mute-<target>, deaf-<target>: the target cannot communicate, \
-    send or receive, respectively.";
+const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. majority-ring: every \
+     node reaches a different majority. bridge: splits the nodes into two groups, with one node \
+     that can reach both. pair: two random nodes cannot reach each other. one-way: one random \
+     link fails in one direction. isolate-<target>: the target can neither send nor receive. \
+     mute-<target>: the target cannot send. deaf-<target>: the target cannot receive.";
 
 /// Returns the JSON Schema of scenario files for a system with the given system-specific `options`.
 ///
@@ -57,8 +57,8 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
             property(
                 "inject-bug",
                 text(),
-                "The id of a bug to inject into the system under test. See `squall list \
-                         bugs`.",
+                "The ID of a bug to inject into the system under test. See `squall list \
+                     bugs`.",
             ),
             property("sut", text(), SUT),
             ("cluster", ClusterOptions::schema()),
@@ -149,8 +149,8 @@ fn exempt() -> Value {
     json!({
         "type": "object",
         "additionalProperties": { "type": "string", "minLength": 1 },
-        "description": "Checks that a sweep need not exercise, each mapped to the reason. \
-            Violations of these checks still fail the run.",
+        "description": "Checks that are allowed to have nothing to verify in a sweep, each mapped to the \
+             reason. Violations of these checks still fail the run.",
     })
 }
 
@@ -167,8 +167,8 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
             property(
                 "sig",
                 signature,
-                "The expected failure signature (check/kind) or, for a passing case, the former \
-                 one.",
+                "The expected failure signature (check/kind). For a case that must pass, \
+                     the signature that it failed with before the bug was fixed.",
             ),
         ],
     );
@@ -194,8 +194,8 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         property(
             "scenario",
             text(),
-            "The base scenario that this case overrides. Without it, the case must be a \
-                     complete scenario.",
+            "The scenario that this case inherits its settings from. If omitted, the case \
+                 must be a complete scenario.",
         ),
         property("seed", seed(), "The seed to run the scenario with."),
         property("recorded", recorded, "Metadata about the run that the case was saved from."),

@@ -16,10 +16,11 @@ const STORE: &str = "kv";
 
 const OP_KINDS: &[&str] = &OpKind::NAMES;
 
-/// The model of a workload's objects.
+/// A reference to the model (such as a queue or a lock) that specifies the objects in a workload.
 ///
-/// The parser resolves built-in models. It knows any other model only by name, until the system under
-/// test supplies the implementation. References are equal if their names are.
+/// The parser resolves built-in models immediately. A custom model is known only by name until the
+/// system under test supplies its implementation. Two references are equal if they have the same
+/// name.
 #[derive(Clone, Debug)]
 pub struct ModelRef {
     name: String,
@@ -27,7 +28,7 @@ pub struct ModelRef {
 }
 
 impl ModelRef {
-    /// Refers to a built-in or custom model by name.
+    /// Creates a reference to the built-in or custom model called `name`.
     #[must_use]
     pub fn named(name: &str) -> Self {
         ModelRef { name: name.to_owned(), model: squall_system::model::named(name) }
@@ -63,8 +64,8 @@ impl Eq for ModelRef {}
 section! {
     /// The operations that clients issue.
     pub struct Workload {
-        /// When clients start operations: after a think time that follows the previous operation
-        /// (`closed`), or at a fixed mean rate (`open`).
+        /// Determines when a client starts its next operation: after a pause that follows the
+        /// previous one (`closed`), or at a fixed mean rate (`open`).
         pub pace: Pace = Pace::Closed { think: 5 * MILLI }, PaceCodec;
         /// The number of distinct keys.
         pub keys: u64 = 5, OptionKind::Int(1, 1_000_000);
@@ -77,9 +78,9 @@ section! {
         pub model: Option<ModelRef> = None, ModelCodec, if changed;
         /// The relative weights of the operation types. Omitted types have weight 0.
         pub mix: Mix = Mix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, MixCodec;
-        /// The number of read-only clients, starting from `c1`. These expose stale reads better,
-        /// because a client that writes soon abandons a partitioned leader, while a read-only
-        /// client stays as long as it gets responses.
+        /// The number of clients that only read, counting from `c1`. Such clients are better at
+        /// exposing stale reads: a client that writes soon abandons a partitioned leader, while a
+        /// read-only client stays as long as it gets responses.
         pub readers: u64 = 0, OptionKind::Int(0, 10_000), if changed;
         /// The length of written values, in bytes. Values are made longer where necessary to keep
         /// them unique.
@@ -91,8 +92,8 @@ section! {
         pub small_values: Ppm = 0, OptionKind::Probability, if changed;
         /// The minimum length of a key, in bytes. Keys are padded so that they share a long prefix.
         pub key_bytes: u32 = 0, OptionKind::Int(0, 4_096), if changed;
-        /// The probability that a client sends an operation to a random node first, instead of the
-        /// node that responded last.
+        /// The probability that a client first sends an operation to a random node instead of the
+        /// node that last responded to it.
         pub roam: Ppm = 0, OptionKind::Probability, if changed;
         /// The read mode that clients request.
         pub read: ReadMode = ReadMode::ReadIndex, Choice::new("read mode");
@@ -320,12 +321,13 @@ impl ValueCodec<Mix> for MixCodec {
 /// An `[[op]]` entry: one operation of a scripted workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptedOp {
-    /// The id of the client that issues the operation, starting at 1.
+    /// The ID of the client that issues the operation, starting at 1.
     pub client: u64,
     /// The earliest start time. The operation starts later if the client's previous operation is
     /// still in flight.
     pub at: Nanos,
-    /// The node that receives the first attempt. `None` leaves the choice to the client.
+    /// The node to which the client first sends the operation. `None` leaves the choice to the
+    /// client.
     pub to: Option<NodeId>,
     /// The operation to issue.
     pub op: Op,

@@ -67,11 +67,11 @@ pub use shared::SharedDisk;
 /// The maximum size of a file, in bytes. A write beyond it fails with [`DiskError::Full`].
 pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// The position in a disk's random stream at which the words for latencies start. The words for
-/// operation outcomes start at 0.
+/// The position in a disk's random stream where the numbers used for latencies start. The numbers
+/// used for operation outcomes start at 0.
 const LATENCIES: u64 = 1 << 40;
 
-/// The position in a disk's random stream at which the words for read errors start.
+/// The position in a disk's random stream where the numbers used for read errors start.
 const READS: u64 = 1 << 41;
 
 /// A fault that has been set and not yet cleared.
@@ -79,7 +79,8 @@ const READS: u64 = 1 << 41;
 struct ActiveFault {
     number: u32,
     spec: DiskFaultSpec,
-    /// Whether the fault has been reported as slowing an operation. It is reported only once.
+    /// Whether this fault has already been reported as slowing down an operation. Only the first
+    /// slowdown is reported.
     has_slowed: bool,
     /// The disk's capacity while the fault is active, in bytes.
     limit: Option<u64>,
@@ -131,7 +132,7 @@ impl Disk {
     ///
     /// # Panics
     ///
-    /// Panics if the sector size is 0 or a probability exceeds one million.
+    /// Panics if the sector size is 0 or a probability exceeds 100% (1,000,000 ppm).
     #[must_use]
     pub fn new(options: DiskOptions, node: NodeId, rng: &KeyedRng) -> Self {
         assert!(options.sector_bytes > 0, "the sector size must be positive");
@@ -171,7 +172,7 @@ impl Disk {
     }
 
     /// Samples the duration of a file operation, in nanoseconds. Call this exactly once per
-    /// operation, because it consumes a random word.
+    /// operation, because each call advances the disk's random stream.
     ///
     /// # Panics
     ///
@@ -279,7 +280,8 @@ impl Disk {
         loss
     }
 
-    /// Switches to the random streams of another seed for all future operations.
+    /// Replaces the disk's random streams with those of `rng`, so that future operations use a
+    /// different seed.
     pub fn reseed(&mut self, node: NodeId, rng: &KeyedRng) {
         let outcomes = rng.stream(StreamKey::Disk(node));
         (self.latencies, self.reads) = (outcomes.clone(), outcomes.clone());
@@ -398,7 +400,7 @@ impl Disk {
         }
     }
 
-    /// Decides an operation's outcome from its random words and the active faults.
+    /// Decides an operation's outcome from its random numbers and the active faults.
     #[inline]
     fn decide(
         &self,
@@ -673,12 +675,12 @@ impl Disk {
         Ok(self.visible().names.list(dir))
     }
 
-    /// Activates a fault under the id `number`. If several faults are active, the worst value of
-    /// each setting applies.
+    /// Activates a fault, using `number` as its ID. If several faults are active, the most severe
+    /// value of each setting applies.
     ///
     /// # Panics
     ///
-    /// Panics if `number` is 0 or a rate exceeds one million.
+    /// Panics if `number` is 0 or a rate exceeds 100% (1,000,000 ppm).
     pub fn set_fault(&mut self, number: u32, spec: DiskFaultSpec) {
         assert!(number > 0, "fault number 0 is reserved for the disk's own options");
         let limit = spec.free_bytes.map(|room| self.used.saturating_add(room));

@@ -34,7 +34,7 @@ pub use link::{BACKLOG_MAX, LossCause, MessageOutcome, corrupt_bytes};
 use link::{Link, MessageRandomness};
 pub use options::{BANDWIDTH_MAX, LinkConditions, NetworkOptions};
 
-/// The highest endpoint number. Nodes use 1 to 63, and client `c` uses `64 + c`.
+/// The highest network address. Nodes use addresses 1 to 63, and client `c` uses `64 + c`.
 pub const ENDPOINT_MAX: u64 = (1 << 16) - 1;
 
 /// The properties of a message that the network needs to know.
@@ -64,7 +64,7 @@ impl From<u32> for MessageInfo {
 pub struct SentMessage {
     /// The message's number on its directed link, starting at 1.
     pub number: u64,
-    /// The network's decision about the message.
+    /// Whether and when the message arrives, and whether it is duplicated or corrupted.
     pub outcome: MessageOutcome,
 }
 
@@ -86,7 +86,7 @@ impl Network {
     ///
     /// # Panics
     ///
-    /// Panics if the bandwidth is 0 or a probability exceeds one million.
+    /// Panics if the bandwidth is 0 or a probability exceeds 100% (1,000,000 ppm).
     #[must_use]
     pub fn new(options: NetworkOptions, rng: &KeyedRng) -> Self {
         assert_ne!(options.bandwidth, Some(0), "the bandwidth must be positive");
@@ -162,7 +162,7 @@ impl Network {
         SentMessage { number: link.sent, outcome }
     }
 
-    /// Returns the oldest fault that currently cuts the link from `from` to `to`, if any.
+    /// Returns the ID of the oldest fault that currently cuts the link from `from` to `to`, if any.
     #[inline]
     #[must_use]
     pub fn partitioned_by(&self, from: u64, to: u64) -> Option<u32> {
@@ -194,8 +194,8 @@ impl Network {
         self.clogs.add(fault, pairs, end);
     }
 
-    /// Removes the clog that `fault` created, if any. Messages that were already sent keep their
-    /// arrival times.
+    /// Stops holding messages on the links that `fault` clogged, if any. Messages that were already
+    /// sent keep their arrival times.
     pub fn unclog(&mut self, fault: u32) {
         self.clogs.remove(fault);
     }
@@ -205,18 +205,18 @@ impl Network {
     ///
     /// # Panics
     ///
-    /// Panics if the bandwidth is 0 or a probability exceeds one million.
+    /// Panics if the bandwidth is 0 or a probability exceeds 100% (1,000,000 ppm).
     pub fn set_conditions(&mut self, fault: u32, scope: &MessageScope, conditions: LinkConditions) {
         assert_valid(&conditions);
         self.layers.add(Some(fault), scope, conditions);
     }
 
     /// Overrides the link conditions for the rest of the run, for example to model distant regions.
-    /// Call this before injecting faults, so that their overrides take precedence.
+    /// Call this before injecting faults, so that the faults' overrides take precedence.
     ///
     /// # Panics
     ///
-    /// Panics if the bandwidth is 0 or a probability exceeds one million.
+    /// Panics if the bandwidth is 0 or a probability exceeds 100% (1,000,000 ppm).
     pub fn set_permanent_conditions(&mut self, scope: &MessageScope, conditions: LinkConditions) {
         assert_valid(&conditions);
         self.layers.add(None, scope, conditions);
@@ -263,7 +263,8 @@ impl Network {
         self.links[row][column] = Some(Box::new(link));
     }
 
-    /// Switches every link to the random streams of another seed for all future messages.
+    /// Replaces every link's random streams with those of `rng`, so that future messages use a
+    /// different seed.
     pub fn reseed(&mut self, rng: &KeyedRng) {
         self.rng = rng.clone();
         for (from, row) in (0..).zip(&mut self.links) {
@@ -277,7 +278,7 @@ impl Network {
     }
 }
 
-/// Asserts that the bandwidth is positive and that no probability exceeds one million.
+/// Asserts that the bandwidth is positive and that no probability exceeds 100% (1,000,000 ppm).
 fn assert_valid(conditions: &LinkConditions) {
     assert_ne!(conditions.bandwidth, Some(0), "the bandwidth must be positive");
     let chances = [conditions.loss, conditions.duplicate, conditions.reorder, conditions.corrupt];

@@ -31,13 +31,13 @@ pub fn isolate(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
     pairs(all, all, |from, to| from == node || to == node)
 }
 
-/// Cuts all links from `node`, which can still receive messages.
+/// Cuts all outgoing links of `node`. The node can still receive messages.
 #[must_use]
 pub fn mute(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
     pairs(all, all, |from, _| from == node)
 }
 
-/// Cuts all links to `node`, which can still send messages.
+/// Cuts all incoming links of `node`. The node can still send messages.
 #[must_use]
 pub fn deaf(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
     pairs(all, all, |_, to| to == node)

@@ -16,7 +16,8 @@ use squall_system::Nanos;
 /// The number of bits in a [`Key`] that hold the slab index.
 const SLOT_BITS: u32 = 26;
 
-/// Each wheel bucket spans 2^16 ns (about 66 µs), so the wheel covers about 60 ms.
+/// The base-2 logarithm of a timing wheel bucket's width. Each bucket spans 2^16 ns (about 66 µs),
+/// so the wheel covers about 60 ms.
 const BUCKET_BITS: u32 = 16;
 
 const WORDS: usize = 16;
@@ -201,7 +202,7 @@ impl Wheel {
         true
     }
 
-    /// Grows the link table to match a new slot in the slab.
+    /// Extends `next` to cover a slot that was just added to the queue's payload storage.
     fn add_slot(&mut self) {
         self.next.push(Key(0));
     }

@@ -59,37 +59,41 @@ pub enum StreamKey {
     },
     /// The latencies and outcomes of operations on a node's disk.
     Disk(NodeId),
-    /// The details of one crash.
+    /// The random choices made during one crash of a node.
     Crash {
         /// The node that crashes.
         node: NodeId,
-        /// The number of this crash among the node's crashes.
+        /// Which of the node's crashes this is, counted in order of occurrence.
         number: u64,
     },
     /// A node's own random numbers during one incarnation, for example for election timeouts.
     Node {
-        /// The node's id.
+        /// The node's ID.
         id: NodeId,
         /// The number of times that the node has started before.
         incarnation: u64,
     },
     /// The random choices of a client.
     Client(ClientId),
-    /// The occurrences of one kind of random fault, identified by its number in the scenario.
+    /// The individual occurrences of one kind of random fault. The field is that kind's number in
+    /// the scenario.
     Nemesis(u64),
-    /// The intensity of one kind of random fault, which is sampled before its occurrences.
+    /// How often one kind of random fault occurs in this run, which is sampled before the
+    /// individual occurrences.
     Knob(u64),
-    /// The value of one randomized scenario setting, identified by the number of its entry.
+    /// The value of one randomized scenario setting. The field is the number that identifies the
+    /// setting.
     Swarm(u64),
-    /// The target of one fault, identified by the fault's number.
+    /// The choice of which nodes or links a fault affects. The field is the fault's number.
     Target(u64),
-    /// The choice of whether the linearizability check may use the log-order shortcut.
+    /// The choice of whether the linearizability check may try the order of the Raft log before
+    /// searching.
     LogOrder,
     /// Any other purpose.
     Other(u64),
 }
 
-/// A seekable stream of random 64-bit words.
+/// A seekable stream of random 64-bit numbers, called *words*.
 #[derive(Clone, Debug)]
 pub struct RngStream {
     rng: ChaCha8Rng,
@@ -211,7 +215,8 @@ impl Random for RngStream {
     }
 }
 
-/// Converts 32 random bits into an event with a probability of `ppm` parts per million.
+/// Returns `true` with a probability of `ppm` parts per million, using `bits` as the source of
+/// randomness.
 #[inline]
 pub(crate) fn hits(bits: u32, ppm: u32) -> bool {
     assert!(ppm <= MILLION, "a probability of {ppm} ppm exceeds one million");

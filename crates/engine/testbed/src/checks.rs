@@ -3,7 +3,8 @@
 use squall_checker::liveness::Liveness;
 use squall_history::violation::{Check, ViolationKind};
 
-/// A check that compares two runs, and therefore has no violation kinds of its own.
+/// The determinism check. It compares two runs instead of inspecting one, so it has no violation
+/// kinds.
 const DETERMINISM: Check = Check {
     name: "determinism",
     about: "a failure reproduces identically in a new process",

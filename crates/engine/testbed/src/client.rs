@@ -29,9 +29,9 @@ use crate::world::{ScheduledEvent, World, request_id, split_request_id};
 /// The delay before retrying a rejected attempt.
 const BACKOFF: Nanos = 10_000_000;
 
-/// The number of redirects that an operation follows in a settled cluster before it falls back to
-/// round-robin. Removed nodes that don't know of their removal can otherwise redirect a client in a
-/// cycle.
+/// The maximum number of leader redirects that an operation follows after the cluster has recovered
+/// from the fault phase. Beyond this, the client tries the nodes round-robin, because removed nodes
+/// that don't know of their removal can redirect it in a cycle.
 const MAX_REDIRECTS: u32 = 3;
 
 pub(crate) struct Client {
@@ -47,15 +47,16 @@ pub(crate) struct Client {
     /// The node that receives the next attempt.
     preferred_node: NodeId,
     operation: Option<Operation>,
-    /// The override from the active `load` fault, if any.
+    /// The change of request rate or target node imposed by the active `load` fault, if any.
     load_override: Option<LoadOverride>,
     wake_at: Nanos,
     scheduled: Option<Nanos>,
     /// The scheduled start of the latest operation in an open-loop workload.
     pace_at: Nanos,
-    /// Whether the client still has to complete its final write.
+    /// Whether the client has yet to complete its final write, which shows that the cluster can
+    /// still commit after the faults have ended.
     needs_final_write: bool,
-    /// The most recent unsuccessful final write, and the reason.
+    /// The ID and failure reason of the most recent final write that did not succeed.
     write_failed: Option<(OpId, CowStr)>,
     /// The keys that the client still has to read in the current phase.
     pending_reads: VecDeque<Op>,
@@ -74,7 +75,7 @@ struct Operation {
     to: Option<NodeId>,
     deadline: Nanos,
     attempt: u32,
-    /// The number of leader redirects received after the cluster settled.
+    /// The number of leader redirects received since the cluster recovered from the fault phase.
     redirects: u32,
     /// Whether an earlier attempt may have taken effect.
     ambiguous: bool,
@@ -88,7 +89,7 @@ struct Operation {
 enum WaitingFor {
     /// The reply to the request that opens a session.
     Session,
-    /// The reply to the operation itself.
+    /// The reply to the read or write request.
     Reply,
     /// The end of the backoff before the next attempt.
     Retry,
@@ -142,8 +143,8 @@ impl Client {
         self.schedule_next_op(world);
     }
 
-    /// Sets the client's wake-up time. An earlier wake-up in the queue is reused: when it fires, it
-    /// reschedules itself.
+    /// Schedules the client to wake up at time `at`. If an earlier wake-up is already queued, no
+    /// new event is added: the earlier one is rescheduled for `at` when it fires.
     fn sleep_until<M>(&mut self, world: &mut World<'_, M>, at: Nanos) {
         self.wake_at = at;
         if self.scheduled.is_none_or(|scheduled| scheduled > at) {
@@ -206,8 +207,8 @@ impl Client {
         }
     }
 
-    /// Returns the next operation, its key index if it has one, and the node to contact if that
-    /// overrides the preferred node.
+    /// Returns the next operation to perform, the index of its key (if it was generated randomly),
+    /// and the node to send it to (if not the client's preferred node).
     fn next_operation<M>(
         &mut self,
         world: &World<'_, M>,
@@ -256,8 +257,8 @@ impl Client {
         self.attempt(world);
     }
 
-    /// Sends the operation to a node or, if it needs a session that isn't open yet, the request to
-    /// open one.
+    /// Sends the current operation to a node. If the operation needs a session and none is open,
+    /// sends a request to open a session instead.
     fn attempt<M>(&mut self, world: &mut World<'_, M>) {
         let workload = &world.scenario().workload;
         let read = workload.read;
@@ -397,8 +398,8 @@ impl Client {
         self.sleep_until(world, at);
     }
 
-    /// Abandons the operation. The outcome is unknown for a write that may have been applied, and a
-    /// failure otherwise.
+    /// Stops retrying the current operation. Its outcome is recorded as unknown if it is a write
+    /// that may have been applied, and as failed otherwise.
     fn give_up<M>(&mut self, world: &mut World<'_, M>, reason: &'static str) {
         let operation = self.operation();
         let is_pending = operation.waiting_for == WaitingFor::Reply && operation.attempt > 0;
@@ -427,7 +428,8 @@ impl Client {
         self.schedule_next_op(world);
     }
 
-    /// Returns the final read that failed despite a retry, if any.
+    /// Returns the ID of an end-of-run read that failed after the client had used its one retry, if
+    /// any.
     pub(crate) fn failed_read(&self) -> Option<OpId> {
         self.read_failed
     }
@@ -481,7 +483,8 @@ impl Client {
         }
     }
 
-    /// Starts this client's share of `reads`, which are dealt out to the clients in turn.
+    /// Starts this client's share of the end-of-run `reads`, which are distributed round-robin
+    /// among the clients.
     pub(crate) fn begin_final_reads<M>(&mut self, world: &mut World<'_, M>, reads: &[Op]) {
         let clients = world.scenario().cluster.clients as usize;
         self.pending_reads =
@@ -496,7 +499,8 @@ impl Client {
         self.begin_phase(world);
     }
 
-    /// Resumes the client in a new phase, steering it away from nodes that were not healed.
+    /// Resumes the client at the start of a phase. If its preferred node was left down or isolated
+    /// after the fault phase, the client switches to another node.
     fn begin_phase<M>(&mut self, world: &mut World<'_, M>) {
         if !world.phases.healed.contains(self.preferred_node) {
             self.choose_next_node(world, 0);
@@ -504,7 +508,8 @@ impl Client {
         self.schedule_next_op(world);
     }
 
-    /// Applies a load override, starting with the next operation.
+    /// Applies a `load` fault's request rate and target node, starting with the client's next
+    /// operation.
     pub(crate) fn apply_override<M>(&mut self, world: &mut World<'_, M>, load: LoadOverride) {
         self.load_override = Some(load);
         if self.is_idle() {
@@ -512,7 +517,8 @@ impl Client {
         }
     }
 
-    /// Removes the load override if the predicate says that its fault has ended.
+    /// Restores the client's normal workload if `has_ended` returns `true` for the `load` fault
+    /// that changed it.
     pub(crate) fn end_override(&mut self, has_ended: impl FnOnce(FaultId) -> bool) {
         self.load_override.take_if(|load| has_ended(load.fault));
     }
@@ -530,7 +536,8 @@ pub(crate) struct LoadOverride {
 }
 
 impl LoadOverride {
-    /// Scales a pause that was sampled for the workload's `pace` to the overriding pace.
+    /// Rescales a pause between operations, sampled for the workload's normal `pace`, to the
+    /// request rate that this override imposes.
     pub(crate) fn scale_pause(&self, default: Nanos, pace: Pace) -> Nanos {
         let PaceOverride::Custom(other) = self.pace else { return default };
         let (new, old) = (u128::from(other.mean_interval()), u128::from(pace.mean_interval()));

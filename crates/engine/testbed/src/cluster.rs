@@ -39,7 +39,8 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    /// Reseeds the disks and the nodes' own RNGs, if the seed switch applies to them.
+    /// Reseeds the disks' and the nodes' RNGs when a run switches to another seed partway through.
+    /// RNGs that the switch excludes are left unchanged.
     pub(crate) fn reseed(&mut self, rng: &RunRng) {
         for node in &mut self.nodes {
             if rng.reseeds(RandomSource::Disks) {
@@ -137,9 +138,9 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    /// Restarts a removed node if any running node counts it as a member, and otherwise checks
-    /// again later. The cluster may need its vote or its log until everyone has learned of the
-    /// removal.
+    /// Restarts a node that exited after its removal from the cluster, if any running node still
+    /// considers it a member. Otherwise, schedules another check. The cluster may need the removed
+    /// node's vote or log until all members have learned of the removal.
     pub(crate) fn restart_if_member(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -202,8 +203,9 @@ impl<S: System> Cluster<S> {
         (effects, booted)
     }
 
-    /// Returns `true` if the node has silently lost durable data and the silent-loss budget doesn't
-    /// allow it to rejoin. Charges the budget if there is room.
+    /// Returns `true` if the node must be kept down because it has lost durable data without
+    /// noticing. Up to `budget.silent-loss` such nodes may rejoin; if this node is allowed to, it
+    /// is counted toward that limit.
     fn must_stay_down(&mut self, world: &World<'_, S::Message>, id: NodeId) -> bool {
         let spent = self.iter().filter(|node| node.allows_silent_loss).count() as u64;
         let budget = world.scenario().budget.silent_loss;
@@ -215,8 +217,8 @@ impl<S: System> Cluster<S> {
         !node.allows_silent_loss
     }
 
-    /// Returns `true` if the logs can be inspected directly after recovery. This requires nodes
-    /// that report recovery and expose their log entries.
+    /// Returns `true` if the final durability check can inspect the recovered logs directly. This
+    /// requires that the system reports its recovered state and exposes its log entries.
     pub(crate) fn exposes_logs(&self) -> bool {
         let systems = || self.iter().filter_map(|node| node.system.as_ref());
         let last = |system: &S| {
@@ -325,8 +327,8 @@ impl<S: System> Cluster<S> {
         receiver.handle_message(world, from, arrival.body, cause);
     }
 
-    /// Retries the delivery of the messages that cut links are holding, in their original order.
-    /// Messages still in flight were sent later, so the order on each link is preserved.
+    /// Retries, in their original order, the messages that were held back because their link was
+    /// partitioned. Messages still in flight were sent later, so each link stays in order.
     pub(crate) fn release_held(&mut self, world: &mut World<'_, S::Message>) {
         for arrival in world.transport.take_held() {
             self.deliver(world, arrival);

@@ -49,7 +49,8 @@ const TRANSFER: &str = "it does not support leadership transfer";
 pub struct Unsupported {
     /// The scenario key or the kind of fault.
     pub item: Cow<'static, str>,
-    /// The reason, as a clause about the system that can follow "because".
+    /// Why the item was skipped, such as "it does not support learners". The text is worded to
+    /// follow "because".
     pub reason: &'static str,
 }
 
@@ -58,7 +59,8 @@ pub struct EffectivePlan<'a> {
     /// The adjusted plan. Faults that are skipped entirely remain in the list, to keep the
     /// numbering stable.
     pub plan: Cow<'a, Plan>,
-    /// The skipped items with their counts: one for a setting, and one per affected fault.
+    /// How often each unsupported item was skipped. A setting counts once, and a kind of fault
+    /// counts once for each affected fault.
     pub unsupported: BTreeMap<Unsupported, u64>,
     pub(crate) contract: Contract,
     /// The faults that are skipped entirely, with the reason.
@@ -97,7 +99,8 @@ impl<'a> EffectivePlan<'a> {
         effective
     }
 
-    /// Replaces the network, disk and cluster settings that the contract excludes.
+    /// Replaces the network, disk and cluster settings that the system doesn't support with ones
+    /// that it does.
     fn restrict_environment(&mut self, original: &Scenario) {
         let Scenario { net, links, disk, cluster, .. } = original;
         let Contract { link, capabilities, min_voters, .. } = self.contract;
@@ -138,7 +141,7 @@ impl<'a> EffectivePlan<'a> {
         }
     }
 
-    /// Replaces the workload settings that the contract excludes.
+    /// Replaces the workload settings that the system doesn't support with ones that it does.
     fn restrict_workload(&mut self, original: &Workload) {
         let capabilities = self.contract.capabilities;
         match (capabilities.calls, original.model.as_ref().map(ModelRef::name)) {
@@ -218,8 +221,8 @@ impl<'a> EffectivePlan<'a> {
         }
     }
 
-    /// Returns the election timeout from which liveness bounds are derived: the effective value if the
-    /// system declares one, and the scenario's value otherwise.
+    /// Returns the election timeout used to derive liveness deadlines. This is the timeout that the
+    /// system declares it will actually use or, if it declares none, the scenario's value.
     pub(crate) fn election_timeout(&self) -> Nanos {
         let requested = self.plan.scenario.node.election_timeout();
         self.contract.settings.election_timeout.effective(requested).unwrap_or(requested)
@@ -251,7 +254,7 @@ impl<'a> EffectivePlan<'a> {
         self.contract.segment_entries_max.saturating_add(every)
     }
 
-    /// Returns the reason why a fault is skipped, or `None` if it can be injected.
+    /// Returns why a fault is skipped, or `None` if it can be injected.
     #[must_use]
     pub fn skip_reason(&self, fault: FaultId) -> Option<&'static str> {
         self.skipped_faults.get(&fault).copied()
@@ -263,12 +266,12 @@ impl<'a> EffectivePlan<'a> {
     }
 }
 
-/// The extent to which a contract allows a fault.
+/// Whether the system under test supports a fault fully, partly or not at all.
 #[derive(Debug, PartialEq, Eq)]
 enum FaultSupport {
-    /// The fault is allowed as it is.
+    /// The fault can be injected unchanged.
     Full,
-    /// Only this weakened fault is allowed, for the given reason.
+    /// Only a weaker version of the fault can be injected. Holds that version and the reason.
     Partial(Fault, &'static str),
     /// The fault is skipped, for the given reason.
     Skipped(&'static str),
@@ -309,7 +312,8 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
     skip_reason.map_or(FaultSupport::Full, FaultSupport::Skipped)
 }
 
-/// Returns the reason if the system lacks membership changes or a required extension of them.
+/// Returns a message that names the missing feature if the system doesn't support membership
+/// changes, or doesn't support joint consensus or learners when they are required.
 fn missing_feature(
     capabilities: &Capabilities,
 
@@ -324,7 +328,8 @@ fn missing_feature(
     needs.into_iter().find_map(|(is_lacking, reason)| is_lacking.then_some(reason))
 }
 
-/// Checks a random membership change, based on the features that its kind can require.
+/// Determines whether the system supports a randomly generated membership change, based on the
+/// features that this kind of change may require.
 fn membership(change: MemberChange, contract: &Contract) -> FaultSupport {
     let capabilities = &contract.capabilities;
     let reason = match change.kind {
@@ -367,7 +372,8 @@ fn links(fault: &Links, link: LinkContract) -> FaultSupport {
     }
 }
 
-/// Returns the link conditions that the contract allows and, if any were removed, the reason.
+/// Removes the link conditions that the system doesn't tolerate. Returns the remaining conditions
+/// and, if any were removed, the reason.
 fn tolerated_conditions(
     conditions: LinkConditions,
     link: LinkContract,

@@ -64,7 +64,7 @@ counters! {
     quarantined = "disk-quarantined",
     /// The number of torn log tails truncated during recovery.
     torn_tails = "torn-tails",
-    /// The number of times a node exited by itself.
+    /// The number of times a node exited on its own, without being crashed by a fault.
     halts = "halts",
     /// The number of messages sent between nodes.
     sent = "messages-sent",
@@ -111,12 +111,13 @@ counters! {
     failed = "ops-failed",
     /// The number of client operations with an unknown outcome.
     unknown = "ops-unknown",
-    /// The number of attempts after an operation's first.
+    /// The number of client retries, not counting the first attempt of each operation.
     retries = "retries",
-    /// The number of responses served from the session table's cache.
+    /// The number of retried requests that were answered with the response cached in the client's
+    /// session.
     session_responses = "session-responses",
-    /// The number of liveness checks at which a quorum had been available long enough to require
-    /// progress.
+    /// The number of periodic liveness checks that required progress, because a quorum had been
+    /// healthy for long enough.
     demands = "liveness-checks",
     /// The number of membership changes and leadership transfers that the nemesis saw complete.
     admin_done = "admin-done",

@@ -57,42 +57,45 @@ const MARGIN: Nanos = 60 * MILLI;
 /// Caps the clients' attempt timeout, so that a request lost in a crash doesn't prolong the run.
 const MAX_ATTEMPT_TIMEOUT: Nanos = 100 * MILLI;
 
-/// The random stream for sampling pairs. No `[[draw]]` entry can have this index.
+/// The random stream for sampling pairs of crash points. Its index cannot collide with that of a
+/// scenario's `[[draw]]` entry.
 const PAIRS: StreamKey = StreamKey::Swarm(u64::MAX);
 
-/// The range from which a pair samples its outcomes. The disk reduces the index modulo the actual
-/// number of outcomes.
+/// The exclusive upper bound on the power failure outcome index of a randomly sampled crash point.
+/// The disk reduces the index modulo the actual number of outcomes.
 const SAMPLED_OUTCOMES: u64 = 1 << 16;
 
 /// Settings that control the scope of an exhaustive crash test.
 #[derive(Clone, Copy, Debug)]
 pub struct CrashTestOptions {
-    /// The maximum number of outcomes to test per power failure. If there are more, an evenly
-    /// spaced sample is tested.
+    /// The maximum number of disk states (combinations of surviving unsynced writes) to test per
+    /// power failure. If there are more, an evenly spaced sample is tested.
     pub max_outcomes: u64,
     /// The number of additional runs in which two different nodes crash at random points.
     pub pairs: u64,
     /// How long a crashed node stays down, in nanoseconds.
     pub downtime: Nanos,
-    /// The shard to run, as `(index, count)` with a 1-based index. A shard covers every `count`-th
-    /// effect.
+    /// The part of the test to run when it is split across machines, as `(index, count)` with a
+    /// 1-based index. Each part covers every `count`-th effect.
     pub shard: (u64, u64),
 }
 
 /// The coverage and the failures of an exhaustive crash test.
 #[derive(Clone, Debug, Default)]
 pub struct CrashTestReport {
-    /// The number of the last effect that was covered on each node.
+    /// For each node, the 1-based position of the last effect at which a crash was tested.
     pub effects: BTreeMap<NodeId, u64>,
     /// The number of crash points covered, by type of effect.
     pub points: BTreeMap<&'static str, u64>,
-    /// The number of pairs of crash points covered.
+    /// The number of runs in which two nodes were crashed at randomly chosen points.
     pub pairs: u64,
-    /// The number of power failure outcomes that were skipped because of the limit.
+    /// The number of possible disk states after a power failure that went untested because of
+    /// [`CrashTestOptions::max_outcomes`].
     pub skipped_outcomes: u64,
     /// The number of inconclusive runs, and the reason given for the first one.
     pub inconclusive: (u64, String),
-    /// For each failure signature, the number of runs that produced it and the plan of the first.
+    /// For each failure signature, the number of runs that failed with it and the plan of the first
+    /// such run.
     pub failures: BTreeMap<String, (u64, Plan)>,
     /// Whether the progress callback cancelled the test.
     pub is_cancelled: bool,
@@ -107,10 +110,10 @@ impl CrashTestReport {
     }
 }
 
-/// The reason why a plan is unsuitable for an exhaustive crash test.
+/// An error indicating that a plan is unsuitable for an exhaustive crash test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScriptError {
-    /// The run already fails without an added crash, with this signature.
+    /// The run fails even without an added crash. Holds the failure's signature.
     AlreadyFails(String),
     /// The clients issue no operations.
     NoOperations,
@@ -200,21 +203,23 @@ struct Search<'a, 'b> {
 struct CrashState {
     /// The effect that the node was about to perform.
     effect: EffectKind,
-    /// The number of possible power failure outcomes.
+    /// The number of different disk states that a power failure could leave at this moment.
     outcomes: u64,
 }
 
-/// The location at which an injected crash happened.
+/// The position in a node's sequence of effects at which an injected crash happened.
 struct CrashSite {
-    /// The effect that triggered the crash, and the number of outcomes at that moment.
+    /// The effect that triggered the crash, and the number of disk states that the crash could have
+    /// left.
     before: CrashState,
-    /// The same moment paired with the following effect, if that one would have started without a
-    /// delay.
+    /// The state just before the next effect, if that effect would have started at the same
+    /// instant. A crash there would be equivalent to this one.
     next: Option<CrashState>,
 }
 
 impl Search<'_, '_> {
-    /// Covers this shard's effects on a node, and returns the number of the last one.
+    /// Tests a crash at each of the node's effects that belongs to this shard. Returns the 1-based
+    /// position of the last effect tested.
     fn cover_node(&mut self, node: NodeId) -> u64 {
         let (mut effect, shards) = self.options.shard;
         let mut known = None;
@@ -233,11 +238,11 @@ impl Search<'_, '_> {
         effect.saturating_sub(shards)
     }
 
-    /// Covers all crash points of one effect. `known` is set if the moment before it was already
-    /// covered as the moment after the previous effect.
+    /// Tests all crash points of one effect. If `known` is set, a crash before this effect is
+    /// skipped, because it is equivalent to the crash after the previous effect.
     ///
-    /// Returns `None` if the node never reaches this effect, and otherwise the value of `known` for
-    /// the next effect.
+    /// Returns `None` if the node never reaches this effect. Otherwise, returns the value to pass
+    /// as `known` for the next effect.
     fn cover_effect(
         &mut self,
         first: CrashSpec,
@@ -274,12 +279,12 @@ impl Search<'_, '_> {
         Some(next)
     }
 
-    /// Covers the outcomes of a crash during or after an effect. Returns their number and the
-    /// location of the crash.
+    /// Tests the disk states (outcomes) that a power failure during or after an effect can leave.
+    /// Returns the number of outcomes and the position at which the crash happened.
     ///
-    /// A write adds one pending change, whose survival is the most significant digit of the outcome
-    /// index. The lowest indices therefore lose the write and repeat the outcomes from before it,
-    /// so they can be skipped.
+    /// A write adds one unsynced change, and the most significant digit of the outcome index says
+    /// whether that change survives. The lowest indices therefore lose the write. They repeat the
+    /// outcomes of a crash before the write, and are skipped.
     fn cover_stage(&mut self, point: CrashSpec, before: CrashState) -> (u64, Option<CrashSite>) {
         let is_write = matches!(before.effect, EffectKind::Append | EffectKind::Write);
         let known = if is_write && 2 * before.outcomes <= self.options.max_outcomes {
@@ -298,14 +303,16 @@ impl Search<'_, '_> {
         (all, site)
     }
 
-    /// Returns how many of `all` outcomes are tested, and counts the rest as skipped.
+    /// Returns how many of the `all` possible power failure outcomes fit within the limit, and adds
+    /// the rest to the report's count of skipped outcomes.
     fn count_tested(&mut self, all: u64) -> u64 {
         let tested = all.clamp(1, self.options.max_outcomes.max(1));
         self.report.skipped_outcomes += all.max(1) - tested;
         tested
     }
 
-    /// Runs those of the sampled outcomes whose index lies in `outcomes`.
+    /// Takes an evenly spaced sample of the `all` possible power failure outcomes, and tests each
+    /// sampled outcome whose index is in the range `outcomes`.
     fn cover_outcomes(&mut self, point: CrashSpec, outcomes: Range<u64>, all: u64) {
         let tested = all.clamp(1, self.options.max_outcomes.max(1));
         for number in 0..tested {
@@ -355,7 +362,7 @@ impl Search<'_, '_> {
         site.map(|effect| CrashSite { before: state(effect), next: report.next_effect.map(state) })
     }
 
-    /// Runs this shard's random pairs of crash points, each on two different nodes.
+    /// Tests this shard's share of the runs in which two different nodes crash at random points.
     fn cover_pairs(&mut self) {
         let mut stream = KeyedRng::new(self.plan.seed).stream(PAIRS);
         let nodes: Vec<(NodeId, u64)> = self.report.effects.clone().into_iter().collect();

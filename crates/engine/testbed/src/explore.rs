@@ -18,10 +18,10 @@ use squall_system::Nanos;
 
 use crate::shrink::RunFn;
 
-/// The number of intervals in the initial grid.
+/// The number of equal intervals into which the run is divided for the first round of sampling.
 const GRID_INTERVALS: u64 = 12;
 
-/// The maximum number of branch times.
+/// The maximum number of times at which the run is forked.
 const MAX_BRANCH_TIMES: usize = 48;
 
 /// The difference in failure rate, in percentage points, above which a change is significant.
@@ -30,15 +30,16 @@ const JUMP_THRESHOLD: u64 = 20;
 /// The interval length at which bisection stops.
 const RESOLUTION: Nanos = 1_000_000;
 
-/// Branch times are rounded to a multiple of this for readability.
+/// Fork times are rounded down to a multiple of this duration, for readability.
 const TIME_GRANULARITY: Nanos = 100_000;
 
-/// The number of failing branches out of those that were run.
+/// The failure rate of a set of branches, which are reruns that switch to another seed partway
+/// through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailureRate {
-    /// The number of branches that failed with the original signature.
+    /// The number of reruns that failed with the same signature as the original run.
     pub failed: u64,
-    /// The number of branches that were run.
+    /// The total number of reruns.
     pub total: u64,
 }
 
@@ -69,34 +70,35 @@ impl FailureRate {
 /// The result of [`explore`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exploration {
-    /// The failure rate of the branches at each sampled time, in chronological order.
+    /// For each sampled time, in chronological order, the failure rate of the runs that were forked
+    /// with a new seed at that time.
     pub by_time: Vec<(Nanos, FailureRate)>,
-    /// The failure rate when only one source of randomness is reseeded, from time 0. A low rate
-    /// means that the failure depends strongly on that source.
+    /// For each source of randomness, the failure rate of the runs in which only that source is
+    /// reseeded from the start. A low rate means that the failure depends strongly on that source.
     pub by_source: Vec<(&'static str, FailureRate)>,
     /// The virtual time at which the original run ended.
     pub fails_at: Nanos,
 }
 
 impl Exploration {
-    /// Returns the pairs of adjacent branch times between which the failure rate changes by more
-    /// than 20 percentage points.
+    /// Returns each pair of consecutive sampled times whose failure rates differ by more than 20
+    /// percentage points.
     pub fn jumps(&self) -> impl Iterator<Item = [(Nanos, FailureRate); 2]> {
         let pairs = self.by_time.windows(2).map(|pair| [pair[0], pair[1]]);
         pairs.filter(|[a, b]| a.1.percent().abs_diff(b.1.percent()) > JUMP_THRESHOLD)
     }
 }
 
-/// Estimates how the probability of a failure develops over a run, using `branches` reruns per
-/// sampled time.
+/// Estimates how the probability of a failure changes over the course of a run. At each sampled
+/// time, the run is forked into `branches` reruns that continue with different seeds.
 ///
-/// The progress callback is called with the number of times sampled so far. Return `false` from it
+/// The progress callback receives the number of time points sampled so far. Return `false` from it
 /// to stop sampling.
 ///
 /// # Errors
 ///
-/// If the plan doesn't fail with `signature`, returns its actual signature or the name of its
-/// verdict.
+/// If the plan doesn't fail with `signature`, returns the signature that it fails with instead, or
+/// the name of the verdict if it doesn't fail.
 pub fn explore(
     plan: &Plan,
     signature: &str,
@@ -141,8 +143,9 @@ pub fn explore(
     Ok(Exploration { by_time: rates.into_iter().collect(), by_source, fails_at: first.end_time })
 }
 
-/// Returns the next time to sample: an unvisited grid point, or else the midpoint of the largest
-/// change that is not yet located.
+/// Returns the next time at which to fork the run. The evenly spaced times come first. After that,
+/// this is the midpoint of the interval with the largest change in failure rate, among those that
+/// are still worth bisecting.
 fn next_branch_time(known: &BTreeMap<Nanos, FailureRate>, end: Nanos) -> Option<Nanos> {
     let rounded = |at: Nanos| at / TIME_GRANULARITY * TIME_GRANULARITY;
     let grid = (0..=GRID_INTERVALS).map(|step| rounded(end * step / GRID_INTERVALS));

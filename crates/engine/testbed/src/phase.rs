@@ -3,7 +3,7 @@
 use squall_system::{Nanos, NodeSet};
 pub(crate) use squall_trace::Phase;
 
-/// The state of a run's progression through its phases.
+/// The current phase of a run, with its deadline and the state of recovery from the fault phase.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PhaseState {
     phase: Phase,
@@ -13,9 +13,11 @@ pub(crate) struct PhaseState {
     pub(crate) deadline: Nanos,
     /// The time at which healing started, or 0 during the fault phase.
     pub(crate) healed_at: Nanos,
-    /// The nodes healed after the fault phase. Nodes are never removed from this set.
+    /// The nodes that were reconnected and allowed to restart after the fault phase. This set only
+    /// grows.
     pub(crate) healed: NodeSet,
-    /// The time from healing to convergence, or 0 if the cluster has not converged.
+    /// The time that the cluster took to converge after the faults ended, or 0 if it has not
+    /// converged.
     pub(crate) recovery: Nanos,
 }
 
@@ -41,8 +43,8 @@ impl PhaseState {
         self.phase = phase;
     }
 
-    /// Returns `true` if the node is expected to take part: always during the fault phase, and
-    /// afterwards only if it was healed.
+    /// Returns `true` if the node is expected to participate in the current phase. All nodes
+    /// participate in the fault phase, and only healed nodes in later phases.
     pub(crate) fn includes(&self, node: u64) -> bool {
         self.is_fault_phase() || self.healed.contains(node)
     }

@@ -80,8 +80,9 @@ fn expand_repetitions(fault: &ScriptedFault) -> Vec<ScriptedFault> {
 pub struct PlannedOp {
     /// The client and the operation's sequence number.
     pub id: OpId,
-    /// For a scripted operation, the earliest start time. For a generated one, the pause after the
-    /// previous operation completed (closed loop) or was due (open loop).
+    /// When the operation starts. For a scripted operation, this is the earliest start time. For a
+    /// generated one, it is a delay, measured from the previous operation's completion (closed-loop
+    /// workload) or scheduled start (open-loop workload).
     pub at: Nanos,
     /// Whether the operation is scripted, which determines the meaning of `at`.
     pub scripted: bool,
@@ -90,7 +91,8 @@ pub struct PlannedOp {
     pub op: Op,
 }
 
-/// Returns up to `count` of the first operations of a client, without running the plan.
+/// Returns the first `count` operations that a client would issue, or fewer if its script is
+/// shorter. The plan is not run.
 ///
 /// # Panics
 ///
@@ -120,8 +122,8 @@ pub(crate) fn fault(plan: &Plan, number: u32) -> &ScriptedFault {
     &plan.faults[number as usize - 1]
 }
 
-/// Samples the knobs and occurrences of one `[[swarm]]` entry. Returns `None` if this seed disables
-/// the entry.
+/// Generates the faults for one `[[swarm]]` entry of a scenario. Returns the parameters sampled for
+/// the whole run and the individual faults, or `None` if this seed disables the entry.
 pub(crate) fn sample_swarm(
     swarm: &Swarm,
     kind: u64,

@@ -19,8 +19,8 @@ use crate::nemesis::missed::MissTracker;
 /// responses, and then about 44 times whenever their number doubles.
 const EARLY_CHECK_INTERVAL: u64 = 64;
 
-/// The search budget of one early linearizability check. Harder histories are left to the final
-/// check.
+/// The search limit for a linearizability check made while the run is in progress. Histories that
+/// exceed it are left to the check at the end of the run.
 const EARLY_CHECK_BUDGET: u64 = 20_000;
 
 /// Passes each event to everything that observes the run.
@@ -34,7 +34,8 @@ pub(crate) struct Recorder<'a> {
     pub(crate) liveness: LivenessMonitor,
     pub(crate) misses: MissTracker,
     pub(crate) conditions: Conditions,
-    /// The most recently completed operation, until it has been considered for an early check.
+    /// The most recently completed operation. Cleared once the recorder has decided whether to
+    /// check its key for linearizability.
     answered: Option<OpId>,
     /// The number of completed client operations.
     answers: u64,
@@ -46,7 +47,8 @@ pub(crate) struct EventLog<'a> {
     now: Nanos,
     hash: RunHash,
     observer: &'a mut dyn FnMut(&Event),
-    /// The events that the observer has seen, if the run has to be repeated without pruning.
+    /// If the run has to be repeated with its full history, identifies the events that the observer
+    /// has already received.
     pub(crate) abandoned: Option<Prefix>,
 }
 
@@ -82,8 +84,8 @@ impl EventLog<'_> {
         }
     }
 
-    /// Marks the run for repetition and disconnects the observer, which will get the remaining
-    /// events from the second run.
+    /// Marks this run as one that must be repeated without pruning the history, and disconnects the
+    /// observer. The observer receives the remaining events from the second run.
     pub(crate) fn abandon(&mut self) {
         self.abandoned.get_or_insert(Prefix { events: self.seq, hash: self.hash.value() });
         // The closure is zero-sized, so nothing is leaked.

@@ -55,7 +55,8 @@ use crate::world::{RunReport, ScheduledEvent, World, split_request_id};
 /// The interval between checks of whether the current phase is complete.
 const PHASE_CHECK_INTERVAL: Nanos = 20_000_000;
 
-/// The fault id that isolates the nodes that are not healed. Planned faults are numbered from 1.
+/// The fault ID of the partition that isolates the nodes left unhealed after the fault phase.
+/// Planned faults are numbered from 1, so it cannot collide with them.
 const UNHEALED: u32 = 0;
 
 /// The downtime after the cluster-wide power failure of the final durability check.
@@ -85,8 +86,8 @@ pub fn run_system<S: System>(
     }
 }
 
-/// Executes the simulation once. Also returns the prefix that the observer saw, if the run has to
-/// be repeated.
+/// Runs the simulation once and returns its report. If the run must be repeated without pruning the
+/// history, also returns the length and hash of the events that the observer has already received.
 fn simulate<S: System>(
     world: World<'_, S::Message>,
     config: &S::Config,
@@ -197,7 +198,8 @@ impl<'a, S: System> Simulator<'a, S> {
         self.nemesis.on(&mut self.world, &mut self.cluster, &mut self.clients)
     }
 
-    /// Propagates a seed switch to the nodes and clients (see [`crate::explore`]).
+    /// Reseeds the nodes and clients when the run switches to another seed partway through (see
+    /// [`crate::explore`]).
     fn reseed(&mut self) {
         let run_rng = &self.world.rng;
         self.cluster.reseed(run_rng);
@@ -245,7 +247,9 @@ impl<'a, S: System> Simulator<'a, S> {
         }
     }
 
-    /// Returns the first reason why the cluster has not settled, if any.
+    /// Checks whether the cluster has recovered from the fault phase: a leader has committed its
+    /// whole log, the healed members have applied it, and no client is waiting. Returns the first
+    /// unmet condition, if any.
     fn unsettled(&self) -> Option<LivenessFailure> {
         let healed = self.world.phases.healed;
         let pending = self.clients.iter().find_map(Client::pending_op);
@@ -319,7 +323,7 @@ impl<'a, S: System> Simulator<'a, S> {
         None
     }
 
-    /// Fails the run because the deadline after healing has passed.
+    /// Fails the run because the cluster did not recover in time after the faults ended.
     fn fail_unsettled(&mut self, mut missing: LivenessFailure) {
         let after = squall_trace::text::time(self.world.now() - self.world.phases.healed_at);
         let healed = match self.world.scenario().limits.heal {
@@ -366,15 +370,16 @@ impl<'a, S: System> Simulator<'a, S> {
         }
     }
 
-    /// Returns how long a node may take to reject a request that it cannot serve. It may need
-    /// several election timeouts to find that out.
+    /// Returns how long a node may leave a request unanswered. A node may need several election
+    /// timeouts to discover that it cannot serve a request.
     fn response_deadline(&self) -> u64 {
         let Scenario { limits, .. } = &self.world.scenario();
         limits.settle.max(self.world.effective_plan.election_timeout().saturating_mul(30))
     }
 
-    /// Returns the oldest unanswered request on a healed node with its delivery time, if the system
-    /// guarantees a response to every request.
+    /// Finds the oldest request that a healed node has not answered, and returns its delivery time
+    /// and the corresponding liveness failure. Returns `None` if there is no such request, or if
+    /// the system doesn't guarantee a response to every request.
     fn unanswered(&self) -> Option<(Nanos, LivenessFailure)> {
         if !self.world.effective_plan.contract.capabilities.always_replies {
             return None;
@@ -437,8 +442,8 @@ impl<'a, S: System> Simulator<'a, S> {
         }
     }
 
-    /// Heals any further nodes that a healed node's configuration needs for a quorum, and restarts
-    /// the deadline. Returns `true` if there were any.
+    /// Heals additional nodes if the configuration of any healed node requires them for a quorum,
+    /// and restarts the phase's deadline in that case. Returns `true` if any nodes were healed.
     fn heal_missing(&mut self) -> bool {
         if self.world.scenario().limits.heal == Heal::All {
             return false;
@@ -476,7 +481,8 @@ impl<'a, S: System> Simulator<'a, S> {
         quorum
     }
 
-    /// Returns the additional voters that are needed to extend the given set to a majority.
+    /// Returns the voters that must be added to `healed` so that it contains a majority of
+    /// `voters`.
     fn missing_for_majority(&self, voters: NodeSet, healed: NodeSet) -> NodeSet {
         let mut more = NodeSet::EMPTY;
         for id in voters.difference(healed).iter().filter(|&id| self.can_run(id)) {
@@ -525,8 +531,8 @@ impl<'a, S: System> Simulator<'a, S> {
         self.world.phases.enter(Phase::Finished);
     }
 
-    /// Cuts the power of all healed nodes, and has the clients read every key after the restart,
-    /// including those of the final writes.
+    /// Cuts the power of all healed nodes. After they restart, the clients read every key again,
+    /// including the keys used for the final writes.
     fn read_back(&mut self) {
         for id in self.world.phases.healed.iter() {
             if self.cluster[id].is_up() {
@@ -545,8 +551,8 @@ impl<'a, S: System> Simulator<'a, S> {
         }
     }
 
-    /// Ends the run once the clients have reread all keys, and fails it if they run out of time
-    /// despite an intact quorum.
+    /// Ends the run once the clients have reread all keys. Fails the run if the deadline passes
+    /// first, unless too many disks are damaged to form a quorum.
     fn check_read_back(&mut self) {
         let is_over = self.world.now() >= self.world.phases.deadline;
         if self.clients.iter().all(Client::has_read_all) || is_over && !self.has_intact_quorum() {
@@ -637,8 +643,8 @@ impl<'a, S: System> Simulator<'a, S> {
     }
 }
 
-/// Repeats a run without pruning. Events that the observer has already seen are only hashed, to
-/// verify that both runs match.
+/// Repeats a run with its full history retained. Events that the observer received from the first
+/// run are not delivered again; they are only hashed, to verify that the two runs match.
 fn rerun_without_pruning<S: System>(
     effective_plan: &EffectivePlan<'_>,
     config: &S::Config,

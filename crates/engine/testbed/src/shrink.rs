@@ -63,17 +63,20 @@ use squall_trace::{Event, Verdict};
 
 use crate::RunReport;
 
-/// A candidate is cut off after 1.5 times the steps of the best run, plus this many.
+/// A candidate run is stopped once it has taken 1.5 times as many steps as the smallest failing run
+/// so far, plus this many.
 const STEP_SLACK: u64 = 2_000;
 
-/// A candidate may have 1/8 more events than the best run, plus this many. Removing a fault often
-/// lets the cluster do more work.
+/// A candidate is still accepted if it has up to 12.5% more events than the smallest failing run so
+/// far, plus this many. The slack is needed because removing a fault often lets the cluster do more
+/// work.
 const EVENT_SLACK: u64 = 50;
 
-/// The number of extra seeds to try when a removal loses the failure.
+/// The number of additional seeds to try when removing a fault, operation or node makes the failure
+/// disappear.
 const OTHER_SEEDS: u64 = 4;
 
-/// The maximum number of events in a run for which extra seeds are tried.
+/// Additional seeds are tried only for runs with at most this many events.
 const SHORT_RUN_EVENTS: u64 = 3_000;
 
 /// The signature of a non-linearizable history that matches no named anomaly.
@@ -85,23 +88,24 @@ pub type RunFn<'a> = dyn FnMut(&Plan, &mut dyn FnMut(&Event)) -> RunReport + 'a;
 /// The result of [`shrink`].
 #[derive(Clone, Debug)]
 pub struct ShrinkResult {
-    /// The smallest failing run that was found. It stops at the violation if that can be detected
-    /// during the run.
+    /// The smallest failing run that was found. If the violation can be detected while the run is
+    /// in progress, the run is set to stop there.
     pub best: Candidate,
     /// The failure signature of `best`. It equals the original one, unless a generic
     /// linearizability failure became a named anomaly.
     pub signature: String,
     /// The size of the run before and after shrinking.
     pub size: [RunSize; 2],
-    /// Sentences that describe how far fault timings and the seed can vary without losing the
-    /// failure.
+    /// Human-readable notes on how much the fault timings and the seed can change while still
+    /// reproducing the failure.
     pub ranges: Vec<String>,
-    /// The first candidate found for each other failure signature.
+    /// Other failures encountered while shrinking: each failure signature, with the first candidate
+    /// that produced it.
     pub other_failures: Vec<(String, Candidate)>,
     /// The number of runs performed.
     pub runs: u64,
-    /// Whether all passes ran to completion. If `false`, the progress callback stopped the search
-    /// early.
+    /// Whether shrinking ran to completion. If `false`, the progress callback stopped it early, so
+    /// the run may be reducible further.
     pub is_minimal: bool,
 }
 
@@ -166,7 +170,8 @@ pub fn shrink(
     Ok(search.finish(before, ranges, is_minimal))
 }
 
-/// A run that the shrinker considers: a scenario without random faults, and a seed.
+/// A possible reproduction of a failure: a seed and a scenario whose faults are all listed
+/// explicitly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// The scenario, with all faults listed explicitly.
@@ -176,7 +181,8 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Converts a plan into a candidate by replacing its random faults with the sampled ones.
+    /// Creates a candidate from a plan. The faults that the plan generated randomly become scripted
+    /// faults of the candidate's scenario.
     pub(crate) fn from_plan(plan: &Plan) -> Self {
         let scenario = Scenario {
             draws: Vec::new(),
@@ -196,7 +202,7 @@ impl Candidate {
     }
 }
 
-/// The size of a run, in the dimensions that make it hard to read.
+/// The measures of a run's size that shrinking tries to reduce.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RunSize {
     /// The number of faults in the plan.
@@ -220,8 +226,8 @@ impl RunSize {
         }
     }
 
-    /// Combines the dimensions into one cost, in which a fault, operation or node counts as 50
-    /// events.
+    /// Returns a single score for comparing run sizes. Each fault, operation and node weighs as
+    /// much as 50 events.
     fn weight(&self) -> u64 {
         50 * (self.faults + self.operations + self.nodes) + self.events
     }
@@ -234,7 +240,7 @@ pub struct ShrinkProgress<'a> {
     pub pass: &'static str,
     /// The number of runs performed so far.
     pub runs: u64,
-    /// The number of runs that failed with the target signature.
+    /// The number of runs so far that reproduced the failure being shrunk.
     pub failing: u64,
     /// The size of the best candidate.
     pub size: RunSize,
@@ -242,7 +248,7 @@ pub struct ShrinkProgress<'a> {
     pub best: &'a Candidate,
     /// The failure signature of the best candidate.
     pub signature: &'a str,
-    /// Whether the most recent candidate became the best one.
+    /// Whether the candidate that was just tried became the smallest failing one.
     pub is_new: bool,
 }
 
@@ -260,7 +266,8 @@ struct Search<'a> {
     signature: String,
     /// The original run's baseline loss and corruption rates, in parts per million.
     first_losses: [u32; 2],
-    /// The smallest failing candidate so far, followed by its size, steps and end time.
+    /// The smallest failing candidate so far. The next three fields hold its size, step count and
+    /// end time.
     best: Candidate,
     size: RunSize,
     steps: u64,
@@ -318,16 +325,16 @@ impl<'a> Search<'a> {
         Err(report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned()))
     }
 
-    /// Runs a candidate, and adopts it if it reproduces the failure without being much longer.
-    /// Returns `true` if it was adopted.
+    /// Runs a candidate and makes it the new best run if it reproduces the failure without being
+    /// much longer. Returns `true` if it became the best run.
     fn attempt(&mut self, candidate: Candidate) -> bool {
         self.attempt_if(candidate, |new, old| {
             new.events <= old.events + old.events / 8 + EVENT_SLACK
         })
     }
 
-    /// Runs a candidate that is not derived from the best run, and adopts it only if it has fewer
-    /// events. It may take at most as many steps as the best run.
+    /// Runs a newly sampled candidate, and makes it the new best run only if it reproduces the
+    /// failure in fewer events. The candidate is limited to the best run's number of steps.
     fn attempt_sooner(&mut self, mut candidate: Candidate) -> bool {
         candidate.scenario.limits.stop_on_violation = self.best.scenario.limits.stop_on_violation;
         candidate.scenario.limits.steps_max = self.steps;
@@ -337,13 +344,14 @@ impl<'a> Search<'a> {
         is_shorter
     }
 
-    /// Runs a candidate that is not simpler by itself, and adopts it only if it has no more events
-    /// than the best run.
+    /// Runs a candidate that is only worth keeping if it shortens the trace. Makes it the new best
+    /// run if it reproduces the failure with no more events than the current best.
     fn attempt_shorter(&mut self, candidate: Candidate) -> bool {
         self.attempt_if(candidate, |new, old| new.events <= old.events)
     }
 
-    /// Tries a candidate with its own seed and, if the best run is short, with a few others.
+    /// Tries a candidate with its own seed and, if the best run is short, with a few other seeds.
+    /// Returns `true` if one of them became the new best run.
     fn attempt_seeds(&mut self, candidate: &Candidate) -> bool {
         let others = if self.size.events <= SHORT_RUN_EVENTS { OTHER_SEEDS } else { 0 };
         let seeds = [candidate.seed].into_iter().chain(1..=others);
@@ -401,8 +409,9 @@ impl<'a> Search<'a> {
         signature == self.signature || (self.signature == GENERIC_SIGNATURE && has_name)
     }
 
-    /// Returns `false` for liveness failures under a lossier network than the original. Baseline
-    /// loss is never healed, and enough of it stalls even a correct system.
+    /// Returns `false` if the failure is a liveness violation on a network with more permanent loss
+    /// or corruption than in the original run. Such a failure proves nothing, because enough
+    /// message loss stalls even a correct system.
     fn is_fair(&self, candidate: &Candidate, signature: &str) -> bool {
         let (net, [loss, corrupt]) = (&candidate.scenario.net, self.first_losses);
         !signature.starts_with("liveness/") || (net.loss <= loss && net.corrupt <= corrupt)

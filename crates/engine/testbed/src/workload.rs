@@ -13,9 +13,10 @@ use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::model::READ;
 use squall_system::{ClientId, Key, Model, Nanos, Op, OpKind, Output, Value, ValueChange};
 
-/// The number of random words reserved for each operation.
+/// The number of values reserved in the client's random stream for each operation.
 const WORDS_PER_OP: u64 = 4;
-/// Replaces [`WORDS_PER_OP`] if the workload enables roaming or small values.
+/// Used instead of [`WORDS_PER_OP`] if the workload needs extra random choices: sending requests to
+/// random nodes, or writing small values.
 const WORDS_PER_LONG_OP: u64 = 8;
 
 /// Generates the random operations of one client.
@@ -34,8 +35,8 @@ pub struct WorkloadGenerator {
     value_bytes: usize,
     /// Whether the operation being generated writes an empty or one-byte value.
     is_small: bool,
-    /// The operation that `pause` generated ahead of time, with its number. Cleared when its inputs
-    /// change.
+    /// The next operation and its number, cached by `pause`, which has to generate it early.
+    /// Cleared when the RNG or the client's last seen values change.
     next: Option<(u64, GeneratedOp)>,
 }
 
@@ -49,8 +50,8 @@ pub struct GeneratedOp {
     /// If set, a random number that selects the first node to contact, instead of the node that
     /// responded last.
     pub roams: Option<u64>,
-    /// The pause in nanoseconds after the previous operation completed (closed loop) or was due
-    /// (open loop).
+    /// The delay before the operation starts, in nanoseconds. It is measured from the previous
+    /// operation's completion (closed-loop workload) or scheduled start (open-loop workload).
     pub pause: Nanos,
 }
 
@@ -131,8 +132,9 @@ impl WorkloadGenerator {
         self.stream.between(mean / 2, mean + mean / 2)
     }
 
-    /// Generates the client's final write, which goes to a key that no other client writes. Returns
-    /// `None` if the workload is read-only.
+    /// Generates the write that the client performs at the end of a run to show that the cluster
+    /// can still commit. No other client writes the same key. Returns `None` if the workload is
+    /// read-only.
     #[must_use]
     pub fn final_write(&mut self, workload: &Workload, number: u64) -> Option<Op> {
         let has = |kind: &OpKind| match &workload.script[..] {
@@ -222,14 +224,15 @@ pub(crate) fn final_write_read(workload: &Workload, client: ClientId) -> Op {
     read_op(final_write_model(workload), final_write_key(workload, client))
 }
 
-/// Returns the model of the final writes: the configured one, or else the first that the script
-/// calls.
+/// Returns the object model (such as a queue) used for the end-of-run writes: the workload's model
+/// if it has one, or else that of the first scripted call.
 fn final_write_model(workload: &Workload) -> Option<&'static dyn Model> {
     model_of(workload)
         .or_else(|| workload.script.iter().find_map(|scripted| called_model(&scripted.op)))
 }
 
-/// Returns the model that an operation calls, or `None` for a key-value operation.
+/// Returns the object model (such as a queue) that an operation uses, or `None` for a key-value
+/// operation.
 fn called_model(op: &Op) -> Option<&'static dyn Model> {
     Some(op.call()?.model)
 }

@@ -34,22 +34,23 @@ pub(crate) use transport::Arrival;
 /// The nominal size of a request or reply, for bandwidth accounting.
 const REQUEST_BYTES: u32 = 100;
 
-/// The number of steps at one instant of virtual time above which the run is in a livelock.
+/// The run is reported as a livelock if it takes more than this many steps without virtual time
+/// advancing.
 const INSTANT_STEPS_MAX: u64 = 1_000_000;
 
-/// The virtual time before the first pruning. Shorter runs never have to be repeated.
+/// The virtual time after which a run starts discarding already checked history to save memory.
 const PRUNE_AFTER: Nanos = 60_000_000_000;
 
-/// The virtual time between two prunings.
+/// The interval, in virtual time, at which already checked history is discarded.
 const PRUNE_INTERVAL: Nanos = 5_000_000_000;
 
-/// The reason why a run that exercised no meaningful check is inconclusive.
+/// The message for a run that is inconclusive because it gave the checks nothing to verify.
 const VACUOUS: &str = "the run tested nothing: no write succeeded, and no node reported a vote or \
     a log entry; check that `workload.mix` includes writes";
 
 /// The shared environment of a simulation whose nodes exchange messages of type `M`.
 pub(crate) struct World<'a, M> {
-    /// The plan, restricted to the system's contract.
+    /// The plan, without the faults and settings that the system doesn't support.
     pub(crate) plan: &'a Plan,
     pub(crate) effective_plan: &'a EffectivePlan<'a>,
     pub(crate) rng: RunRng,
@@ -61,7 +62,7 @@ pub(crate) struct World<'a, M> {
     chosen_loss: ChosenLoss,
     /// The first liveness violation.
     liveness: Option<Violation>,
-    /// The message that describes the limit that ended the run, if any.
+    /// If the run was stopped by an event or step limit, the message that says so.
     cut_off: Option<String>,
     /// The earliest time at which the history is next pruned.
     prune_at: Nanos,
@@ -174,8 +175,8 @@ impl<'a, M> World<'a, M> {
         self.recorder.conditions.cause(fault)
     }
 
-    /// Enters the settle phase, heals the network, and records the faults that are still waiting as
-    /// missed.
+    /// Ends the fault phase: enters the settle phase and heals the network. Faults that were never
+    /// triggered or never took effect are recorded as having had no effect.
     pub(crate) fn end_fault_phase(&mut self) {
         self.enter(Phase::Settle);
         self.phases.healed_at = self.now();
@@ -187,8 +188,8 @@ impl<'a, M> World<'a, M> {
         }
     }
 
-    /// Performs the plan's seed switch if its time has come. Returns `true` if this call made the
-    /// switch.
+    /// Switches to the plan's second seed, if it has one and the switch time has been reached.
+    /// Returns `true` if this call made the switch.
     #[inline]
     pub(crate) fn switch_seed_if_due(&mut self) -> bool {
         let switched = self.rng.switch_if_due(self.now());
@@ -331,8 +332,9 @@ impl<'a, M> World<'a, M> {
         }
     }
 
-    /// Returns `false` and ends the run if it has to stop early. Exceeding a limit makes the run
-    /// inconclusive, while a livelock fails it.
+    /// Returns `true` if the run may continue. Otherwise, ends the run and returns `false`. A run
+    /// ends early if it exceeds an event or step limit (inconclusive), livelocks (a failure), or
+    /// has a violation while `stop-on-violation` is set.
     pub(crate) fn is_within_limits(&mut self) -> bool {
         let limits = &self.plan.scenario.limits;
         if limits.stop_on_violation && self.recorder.has_violation(limits.check_max) {
@@ -375,8 +377,9 @@ impl<'a, M> World<'a, M> {
 
     /// Records a liveness violation and ends the run.
     ///
-    /// The violation cites the event at which the stall was noticed. Failing that, it cites the
-    /// invocation of the affected operation or the start of the phase.
+    /// As evidence, the violation refers to the event at which the stall was noticed. If there is
+    /// none, it refers to the invocation of the affected operation, or else to the start of the
+    /// phase.
     pub(crate) fn fail_liveness(&mut self, failure: LivenessFailure) {
         if self.recorder.checker.is_pruned() {
             // The invocation to cite may have been pruned, so the run has to be repeated.
@@ -393,8 +396,8 @@ impl<'a, M> World<'a, M> {
         self.phases.enter(Phase::Finished);
     }
 
-    /// Returns the linearizability search budget, and whether this seed may use the log order as a
-    /// witness.
+    /// Returns the limits for the linearizability search. They include a per-seed random choice of
+    /// whether the search may try the Raft log order as a candidate linearization.
     fn check_limits(&self) -> SearchLimits {
         let limits = &self.plan.scenario.limits;
         let witness = self.rng.original.stream(StreamKey::LogOrder).chance(limits.witness);
@@ -436,13 +439,15 @@ impl<'a, M> World<'a, M> {
         self.recorder.counters.lost_names += u64::from(loss.lost_names);
     }
 
-    /// Records the effect that would have followed a power failure with a specified outcome.
+    /// Records which effect the node would have performed next had it not lost power. The
+    /// exhaustive crash test uses this to skip equivalent crash points.
     pub(crate) fn set_next_effect(&mut self, next: Option<EffectKind>) {
         self.chosen_loss.next_effect = next;
     }
 
-    /// Runs the final checks and builds the report. If the run has to be repeated without pruning,
-    /// also returns the prefix that the observer has seen.
+    /// Runs the final checks and builds the report. If the run must be repeated without pruning the
+    /// history, also returns the length and hash of the events that the observer has already
+    /// received.
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
         let at = self.queue.now();
         let history = std::mem::take(&mut self.recorder.history).finish();
@@ -543,13 +548,14 @@ pub(crate) enum ScheduledEvent<M> {
 pub(crate) enum ScheduledNodeEvent<M> {
     /// A timer fires.
     Timer { generation: u64 },
-    /// The node's blocking effect or pending latency is over.
+    /// The node has finished waiting for a blocking disk operation or for its accumulated write and
+    /// CPU time.
     EffectDone,
-    /// The latency of a submitted disk operation is over.
+    /// The latency of an asynchronous disk operation has elapsed.
     Submitted,
     /// The transport reports a delivery result or a change in link state.
     Notice { input: Box<Input<M>>, cause: u64 },
-    /// The node's uptime in a crash loop expires.
+    /// A node in a crash loop is due to crash again.
     CrashAgain,
     /// The deadline for a graceful stop expires.
     StopOverdue,
@@ -610,28 +616,31 @@ pub struct RunReport {
     pub exercised: Vec<(&'static str, bool)>,
     /// The client history, or `None` if it was pruned. Failing runs always have their full history.
     pub history: Option<History>,
-    /// The virtual time from healing to convergence in nanoseconds, or 0 if the cluster did not
-    /// converge.
+    /// The virtual time, in nanoseconds, that the cluster took to converge after the faults ended,
+    /// or 0 if it did not converge.
     pub recovery: Nanos,
-    /// The recovery times during the fault phase, each from a quorum becoming available to its
-    /// first response.
+    /// The distribution of recovery times during the fault phase. Each is measured from when a
+    /// quorum became available until the cluster's first response.
     pub recoveries: Histogram,
     /// The planned faults that had no effect.
     pub missed: Vec<MissedFault>,
-    /// The number of possible outcomes of a power failure whose outcome the plan specifies, or 0 if
-    /// there was none.
+    /// The number of disk states that a power failure could have left, or 0 if no power failure had
+    /// its resulting state specified by the plan. Used by the exhaustive crash test.
     pub crash_outcomes: u64,
-    /// The effect that would have immediately followed such a power failure, if any. The exhaustive
-    /// crash test uses it to skip equivalent crash points.
+    /// If the plan specifies the disk state after a power failure, the effect that the node would
+    /// have performed immediately afterward, if any. The exhaustive crash test uses this to skip
+    /// equivalent crash points.
     pub next_effect: Option<EffectKind>,
     /// The settings and faults that were skipped because the system doesn't support them, with
     /// their counts.
     pub unsupported: BTreeMap<Unsupported, u64>,
-    /// The per-seed parameters, copied from [`squall_scenario::Plan::knobs`].
+    /// The parameters that were randomly chosen for this seed, such as fault rates. Copied from
+    /// [`squall_scenario::Plan::knobs`].
     pub knobs: Vec<(String, u64)>,
 }
 
-/// Details of a power failure with a specified outcome, collected for the exhaustive crash test.
+/// Details that the exhaustive crash test needs about a power failure whose resulting disk state
+/// was specified by the plan.
 #[derive(Default)]
 struct ChosenLoss {
     outcomes: u64,
@@ -661,8 +670,8 @@ impl RunRng {
         }
     }
 
-    /// Switches to the second seed if its time has come. Returns `true` if this call made the
-    /// switch.
+    /// Switches to the second seed if the switch time has been reached. Returns `true` if this call
+    /// made the switch.
     #[inline]
     pub(crate) fn switch_if_due(&mut self, now: Nanos) -> bool {
         let due = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
@@ -672,7 +681,8 @@ impl RunRng {
         due.is_some()
     }
 
-    /// Returns `true` if the switch applies to `source`.
+    /// Returns `true` if the run has a planned switch to a second seed that affects this source of
+    /// randomness.
     pub(crate) fn reseeds(&self, source: RandomSource) -> bool {
         self.reseed.is_some_and(|reseed| reseed.only.is_none_or(|only| only == source))
     }

@@ -22,7 +22,7 @@ events! {
     /// A trace line that summarizes the preceding events.
     #[derive(Clone, Debug, PartialEq, Eq)]
     Checkpoint {
-        /// The run hash up to this point, used to detect corruption.
+        /// The hash of all events up to this point, which lets a reader detect corruption.
         Mark "mark" {
             /// The number of events before this line.
             events: u64 = Number,
@@ -88,8 +88,8 @@ impl Checkpoint {
 }
 
 impl StateTable {
-    /// Returns one checkpoint per node and per active fault. `last` is the most recent event that
-    /// this table has observed.
+    /// Returns checkpoint lines that capture this table: one for each node and one for each active
+    /// fault. `last` is the most recent event that the table has observed.
     pub fn checkpoints(&self, last: &Event) -> impl Iterator<Item = Checkpoint> {
         let (events, at) = (last.seq + 1, last.at);
         let nodes = self.nodes().map(move |(node, state)| Checkpoint::Node {
@@ -105,7 +105,8 @@ impl StateTable {
         nodes.chain(faults)
     }
 
-    /// Returns `true` if `checkpoint` is consistent with this table.
+    /// Returns `true` if the node state or active fault that `checkpoint` records matches this
+    /// table.
     pub(crate) fn agrees_with(&self, checkpoint: &Checkpoint) -> bool {
         match checkpoint {
             Checkpoint::Node { node, state, .. } => self.node(*node) == Some(state),

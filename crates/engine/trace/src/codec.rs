@@ -26,7 +26,7 @@ use crate::event::{EventSubject, FaultId, MessageId};
 use crate::fault::FaultParameter;
 use crate::line::{KindName, KindSchema, KindTable};
 
-/// The reason why a line could not be parsed as an event.
+/// An error from parsing a trace line as an event.
 #[derive(Debug)]
 pub(crate) enum ParseError {
     /// The event kind is unknown to this build.
@@ -65,7 +65,8 @@ pub(crate) trait Codec<T> {
     /// Parses the field from a JSON line.
     fn parse(key: &str, line: JsonFields<'_>) -> Result<T, ParseError>;
 
-    /// Records the entity that this field refers to, if any.
+    /// If this field identifies a node, message, operation, fault, term or log index, stores it in
+    /// the event's [`EventSubject`].
     fn add_subject(_value: &T, _about: &mut EventSubject) {}
 
     /// Appends the schemas of the keys that this codec writes for an event of the given `kind`.
@@ -111,9 +112,9 @@ macro_rules! simple_codecs {
 simple_codecs! {
     /// Encodes a count or a size.
     Number: u64 = "number", number;
-    /// Encodes the term that `term:` filters match against.
+    /// Encodes a Raft term, and makes it available to `term:` filters.
     Term: u64 = "number", number, |term, about| about.term = Some(*term);
-    /// Encodes the log index that `index:` filters match against.
+    /// Encodes a log index, and makes it available to `index:` filters.
     Index: u64 = "number", number, |index, about| about.index = Some(*index);
     /// Encodes a hash as 16 hex digits.
     Hex: u64 = "digest", hex;
@@ -207,7 +208,7 @@ pub(crate) type NonEmptyText = NonDefault<Text>;
 /// Encodes a boolean, omitting it if it is `false`.
 pub(crate) type IfTrue = NonDefault<Flag>;
 
-/// Encodes a peer, omitting it if it is 0 (no node).
+/// Encodes the ID of another node, omitting the field if the ID is 0 (no node).
 pub(crate) type MaybePeer = NonDefault<Peer>;
 
 /// Encodes a set of nodes, omitting it if it is empty.
@@ -216,7 +217,8 @@ pub(crate) type NonEmptyNodes = NonDefault<Nodes>;
 /// Encodes a fault ID, omitting it if it is 0 (no fault).
 pub(crate) type Fault = NonDefault<FaultRef>;
 
-/// Appends the schemas of `F`'s keys, marking all of them as optional.
+/// Appends the schemas of the JSON keys that the codec `F` writes, and marks all of those keys as
+/// optional.
 fn add_optional<T, F: Codec<T>>(
     kind: &str,
     key: &'static str,
@@ -403,7 +405,8 @@ list_codecs! {
             let [term, digest] = value.as_array()?.as_slice() else { return None };
             Some((term.as_u64()?, parse_hex(digest.as_str()?, 16)?))
         };
-    /// Encodes the terms in a log as `[first index, term]` pairs.
+    /// Encodes the terms of a log's entries as `[first index, term]` pairs, one for each run of
+    /// entries with the same term.
     LogTerms: (u64, u64) = "terms", "a list of [index, term] pairs",
         |list, run| list.value("", format_args!("[{},{}]", run.0, run.1), [run.0, run.1]),
         |value| {
@@ -483,7 +486,7 @@ message_id_codecs! {
     Received: to;
 }
 
-/// Encodes the message type that `type:` filters match against.
+/// Encodes a message type, and makes it available to `type:` filters.
 pub(crate) struct MessageType;
 
 impl Codec<MessageKind> for MessageType {
@@ -655,11 +658,12 @@ impl KindTable for Box<Outcome> {
             field(
                 "serve",
                 "serve",
-                "The mechanism that served the operation, such as the log or a leader lease.",
+                "The mechanism that served the operation, such as the Raft log or a leader \
+                     lease.",
             ),
             field("index", "number?", "The log index at which the operation took effect."),
         ];
-        let why = || [field("err", "text", "The reason why the operation did not succeed.")];
+        let why = || [field("err", "text", "The reason the operation did not succeed.")];
         vec![
             KindSchema::new("op.ok", "A client operation succeeds.", answer),
             KindSchema::new(
@@ -697,7 +701,7 @@ impl Codec<OpId> for OpRef {
     }
 }
 
-/// Encodes an operation ID, and its client under a separate key.
+/// Encodes an operation ID, and also writes the ID of its client under the `client` key.
 pub(crate) struct ClientOp;
 
 impl Codec<OpId> for ClientOp {
@@ -720,7 +724,7 @@ impl Codec<OpId> for ClientOp {
     }
 }
 
-/// Encodes a request ID, and the operation that it belongs to under a separate key.
+/// Encodes a request ID, and also writes the ID of the request's operation under the `op` key.
 pub(crate) struct Request;
 
 impl Codec<RequestId> for Request {
@@ -823,7 +827,8 @@ impl Codec<Box<AdminRequest>> for AdminFields {
     }
 }
 
-/// The name of a membership change in traces, and its constructor.
+/// A kind of membership change: its name in traces, and a function that creates it for a given
+/// node.
 type Action = (&'static str, fn(u64) -> ConfChange);
 
 const ACTIONS: [Action; 3] = [

@@ -46,7 +46,7 @@ macro_rules! coverage_points {
                 match self { $(CoveragePoint::$variant => $about,)* }
             }
 
-            /// Returns the preconditions that a scenario must all meet for this point to be
+            /// Returns the features that a scenario must have for this coverage point to be
             /// reachable.
             #[must_use]
             pub fn preconditions(self) -> &'static [Precondition] {

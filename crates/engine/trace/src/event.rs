@@ -25,7 +25,8 @@ use crate::codec::{
 use crate::fault::FaultDetail;
 use crate::line::{KindTable, events};
 
-/// Something that happened during a run, with its time and cause.
+/// One thing that happened during a run, such as a message being sent or a node crashing, with its
+/// time and the event that caused it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// The zero-based position of this event in the run.
@@ -99,7 +100,7 @@ events! {
             how: CrashKind = Name,
             /// The fault that caused the crash.
             fault: FaultId = Fault,
-            /// The effect that the node was performing when it crashed, if any.
+            /// The I/O operation that the crash interrupted, if any.
             during: Option<EffectKind> = MaybeName,
             /// The number of unsynced bytes that were partly or completely lost.
             lost_bytes: u64 = Number("lost"),
@@ -110,7 +111,7 @@ events! {
         Halt "node.halt" {
             /// The node that halts.
             node: NodeId = Node,
-            /// The category of the error that made it halt.
+            /// The category of the error that made the node halt.
             reason: HaltReason = Name,
             /// The node's error message.
             detail: Box<str> = Text,
@@ -156,7 +157,7 @@ events! {
             message: MessageId = Sent("msg"),
             /// The message type.
             kind: MessageKind = MessageType("type"),
-            /// The reason why the message was dropped.
+            /// The reason the message was dropped.
             why: DropReason = Name,
             /// The fault that caused the drop. Absent if no fault did, as with background packet
             /// loss.
@@ -196,8 +197,8 @@ events! {
             node: NodeId = Node,
             /// The kind of disk fault.
             what: DiskFault = Name,
-            /// The planned fault that caused this one. Absent if it comes from the disk's
-            /// background error rate.
+            /// The ID of the planned fault that caused this disk fault. Absent if the disk's
+            /// background error rate caused it.
             fault: FaultId = Fault,
             /// The affected file or directory, or an empty string for the whole disk.
             path: FilePath = Text("file"),
@@ -206,7 +207,7 @@ events! {
         },
         /// The nemesis injects a planned fault.
         FaultStart "fault.start" {
-            /// The fault ID. `f1` is the first fault in the plan.
+            /// The fault ID. `f1` is the first fault in the run's fault schedule.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
             name: CowStr = Text("kind"),
@@ -215,7 +216,7 @@ events! {
         },
         /// A planned fault ends.
         FaultEnd "fault.end" {
-            /// The fault ID. `f1` is the first fault in the plan.
+            /// The fault ID. `f1` is the first fault in the run's fault schedule.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
             name: CowStr = Text("kind"),
@@ -246,7 +247,8 @@ events! {
         },
         /// A client learns the outcome of its operation, or stops waiting for it.
         Return (outcome: Box<Outcome>) {
-            /// The node that responded. Absent (0 in Rust) if no node did.
+            /// The node that responded. If no node did, the field is absent from the trace and 0 in
+            /// Rust.
             node: NodeId = MaybePeer,
             /// The operation ID. `c2.5` is operation 5 of client 2.
             id: OpId = ClientOp("op"),
@@ -369,7 +371,7 @@ squall_system::named! {
 }
 
 squall_system::named! {
-    /// The reason why a message was dropped.
+    /// The reason a message was dropped.
     pub enum DropReason {
         /// Random packet loss on the link.
         Loss = "loss",
@@ -386,8 +388,8 @@ squall_system::named! {
     }
 }
 
-/// The one-based position of a fault in the plan, displayed as `f1`, `f2` and so on. Zero means no
-/// fault.
+/// The ID of a fault: its one-based position in the run's fault schedule, displayed as `f1`, `f2`
+/// and so on. Zero means no fault.
 pub type FaultId = u32;
 
 /// Identifies a message by its sender, its receiver and its sequence number on that link.
@@ -430,7 +432,7 @@ pub struct EventSubject {
     pub node: Option<NodeId>,
     /// The message that is sent, delivered, dropped, duplicated or corrupted.
     pub message: Option<MessageId>,
-    /// The type of that message.
+    /// The type of the message in `message`.
     pub message_kind: Option<MessageKind>,
     /// The client or admin operation that the event belongs to.
     pub op: Option<OpId>,

@@ -44,14 +44,15 @@ fields! {
 /// The value of a fault parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultParameter {
-    /// A number. Its unit is the suffix of the parameter's name.
+    /// A numeric value. The parameter's name ends in the unit, as in `every_ns`.
     Number(i64),
     /// A keyword or a node name.
     Text(CowStr),
 }
 
 impl FaultDetail {
-    /// Creates a description of a fault that targets no particular node.
+    /// Creates a description of a fault that targets no particular node. `how` names the variant of
+    /// the fault.
     #[must_use]
     pub fn new(how: impl Into<CowStr>) -> Self {
         FaultDetail { how: how.into(), ..FaultDetail::default() }
@@ -115,7 +116,8 @@ impl fmt::Display for FaultDetail {
     }
 }
 
-/// Returns `true` if the parameter applies to `node`, as `n1_ppm` does to n1.
+/// Returns `true` if the parameter named `setting` is specific to `node`. For example, `n1_ppm` is
+/// specific to n1.
 fn applies_to_node(setting: &str, node: NodeId) -> bool {
     setting.split_once('_').is_some_and(|(name, _)| name == format!("n{node}"))
 }

@@ -56,11 +56,11 @@ pub fn format_hash(value: u64) -> String {
 /// words costs the same as mixing one.
 struct WordHasher {
     digest: Digest,
-    /// The first word of an incomplete pair.
+    /// A 64-bit word that is waiting to be hashed together with the next one.
     odd: Option<u64>,
 }
 
-/// The word that is hashed in place of an omitted field (`absent` in ASCII).
+/// The value that is hashed in place of an omitted field. It spells "absent" in ASCII.
 const ABSENT: u64 = 0x6162_7365_6e74;
 
 impl WordHasher {
@@ -72,7 +72,7 @@ impl WordHasher {
         }
     }
 
-    /// Hashes the buffered word, if there is one.
+    /// Hashes the word that is still waiting for a second word to pair with, if there is one.
     #[inline]
     fn flush(&mut self) {
         if let Some(last) = self.odd.take() {

@@ -49,7 +49,8 @@ pub struct TraceHeader {
     pub seed: u64,
     /// All planned faults, both scripted and random. The first one has the ID `f1`.
     pub faults: Vec<Value>,
-    /// The knob values that were sampled from the seed. Informational only.
+    /// The names and values of the parameters (knobs) that were chosen at random for this seed,
+    /// such as fault rates. They are informational only.
     pub knobs: Vec<(String, u64)>,
     /// The scenario keys that were overridden on the command line, with their values. Informational
     /// only.
@@ -59,7 +60,8 @@ pub struct TraceHeader {
 }
 
 impl TraceHeader {
-    /// Returns the run ID: 12 hex digits that hash the inputs of the run, but not the build.
+    /// Returns the run ID, a hash of the run's inputs written as 12 hex digits. The ID doesn't
+    /// depend on the build.
     #[must_use]
     pub fn run_id(&self) -> String {
         let mut text = String::new();
@@ -113,8 +115,8 @@ impl TraceHeader {
         }
     }
 
-    /// Lists the nodes and clients explicitly, so that readers don't have to interpret the
-    /// scenario.
+    /// Writes the names of all nodes and clients to the header, so that readers don't have to
+    /// derive them from the scenario.
     fn write_cluster(&self, line: &mut ObjectWriter<'_>) {
         let names = |object: &mut ObjectWriter<'_>, key: &str, tag: char, count: u64| {
             let ids = (1..=count).map(|id| format!("\"{tag}{id}\"")).collect::<Vec<_>>();

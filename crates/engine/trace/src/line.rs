@@ -20,22 +20,23 @@ use crate::event::{Event, EventKind, EventSubject};
 
 /// An enum whose variants correspond to kinds of trace line. Usually implemented by `lines!`.
 pub(crate) trait KindTable: Sized {
-    /// Returns the kind name for this value.
+    /// Returns the name of this value's kind, such as `msg.send`.
     fn name(&self) -> KindName;
 
     /// Writes the fields that are specific to this kind.
     fn write(&self, _line: &mut impl FieldSink) {}
 
-    /// Returns `true` if `kind` names one of this table's kinds.
+    /// Returns `true` if `kind` is the name of one of the event kinds that this type represents.
     fn has_kind(kind: &str) -> bool;
 
     /// Parses a line of the given `kind`.
     fn parse(kind: &str, line: JsonFields<'_>) -> Result<Self, ParseError>;
 
-    /// Records the entities that the fields refer to.
+    /// Stores the node, message, operation and other IDs that this value refers to in an
+    /// [`EventSubject`].
     fn add_subject(&self, _about: &mut EventSubject) {}
 
-    /// Returns the schema of every kind in this table.
+    /// Returns the schema of every event kind that this type represents.
     fn kinds() -> Vec<KindSchema>;
 }
 
@@ -194,8 +195,8 @@ pub fn write_line(event: &Event, out: &mut String) {
     line.close();
 }
 
-/// Parses one line of a trace as an event. Returns `None` if this build doesn't know the line's
-/// kind as an event.
+/// Parses one line of a trace as an event. Returns `None` if the line is a checkpoint or has an
+/// event kind that this build doesn't know.
 ///
 /// # Errors
 ///

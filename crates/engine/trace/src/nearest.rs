@@ -1,7 +1,7 @@
 //! Spelling suggestions for error messages.
 
-/// Returns the entry of `known` with the smallest edit distance to `word`, or `None` if no entry is
-/// close enough to be a likely typo.
+/// Returns the string in `known` with the smallest edit distance to `word`, or `None` if none is
+/// close enough for `word` to be a likely typo.
 #[must_use]
 pub fn closest_match<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let limit = match word.chars().count() {

@@ -1,9 +1,10 @@
 //! Event filters, as used by `squall inspect` and by fault triggers in scenarios.
 //!
-//! A filter is a list of terms separated by whitespace, such as `node:n1 k:msg -type:Heartbeat
-//! t:1.2s..1.5s`. An event matches if it satisfies every term. A leading `-` negates a term.
+//! A filter is a list of conditions separated by whitespace, such as `node:n1 k:msg -type:Heartbeat
+//! t:1.2s..1.5s`. An event matches if it satisfies every condition. A leading `-` negates a
+//! condition.
 //!
-//! | Term | Matches |
+//! | Condition | Matches |
 //! |---|---|
 //! | `node:n1` | events that involve the node, including messages that it sends or receives |
 //! | `from:n1`, `to:n3` | message events with this sender or receiver |
@@ -33,7 +34,7 @@ use crate::text::event_line;
 /// A syntax error in an event filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryError {
-    /// The byte offset of the invalid term in the filter.
+    /// The byte offset in the filter at which the invalid condition starts.
     pub offset: usize,
     /// A description of the error and of the expected syntax.
     pub message: String,
@@ -93,11 +94,11 @@ struct Range {
 }
 
 impl Query {
-    /// Parses a filter.
+    /// Parses an event filter, such as `node:n1 k:msg`.
     ///
     /// # Errors
     ///
-    /// Returns an error for the first invalid term.
+    /// Returns an error that describes the first invalid condition in the filter.
     pub fn parse(text: &str) -> Result<Query, QueryError> {
         let mut terms = Vec::new();
         let mut at = 0;
@@ -121,15 +122,15 @@ impl Query {
         &self.text
     }
 
-    /// Returns `true` if `event` satisfies every term of this filter.
+    /// Returns `true` if `event` satisfies every condition in this filter.
     #[must_use]
     pub fn matches(&self, event: &Event) -> bool {
         self.terms.iter().all(|term| term.test.matches(event) == term.expected)
     }
 }
 
-/// Returns the term that begins at byte offset `start`, and its end offset. Whitespace inside
-/// quotes doesn't end a term.
+/// Returns the filter condition that begins at byte offset `start`, and the offset at which it
+/// ends. A condition ends at the first whitespace outside quotes.
 fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
     let mut quoted = false;
     for (offset, c) in text[start..].char_indices() {
@@ -145,7 +146,8 @@ fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
     Ok((&text[start..], text.len()))
 }
 
-/// Parses the value of a `k:` term, which is an event kind or a family of kinds.
+/// Parses the value of a `k:` condition, which is an event kind such as `raft.role` or a family of
+/// kinds such as `raft`.
 fn kind(value: &str) -> Result<Predicate, String> {
     match KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
         true => Ok(Predicate::Kind(value.into())),
@@ -161,7 +163,7 @@ fn unknown(what: &str, word: &str, known: &[&str]) -> String {
 }
 
 fn test(word: &str) -> Result<Predicate, String> {
-    let expected = |what: &str| format!("invalid term `{word}`: expected {what}");
+    let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
     let Some((key, value)) = word.split_once(':').filter(|_| !word.starts_with('"')) else {
         let text = word.replace('"', "");
         return Ok(Predicate::Text(text.to_lowercase()));
@@ -314,8 +316,8 @@ fn involves_node(kind: &EventKind, id: u64) -> bool {
     }
 }
 
-/// The names of all event kinds. Cached because building the schema takes about as long as a short
-/// run.
+/// The names of all event kinds. They are cached because collecting them requires building the
+/// schema, which takes about as long as a short simulation.
 static KIND_NAMES: LazyLock<Vec<&str>> =
     LazyLock::new(|| EventKind::kinds().iter().map(|kind| kind.name).collect());
 
@@ -464,7 +466,7 @@ mod tests {
             }
         }
 
-        /// Every event matches either a term or its negation, but not both.
+        /// Every event matches either a filter condition or its negation, but not both.
         #[test]
         fn minus_negates_a_term(event in event()) {
             for term in ["node:n1", "k:raft", "type:Append", "term:>=5", "t:..1s", "\"term\""] {

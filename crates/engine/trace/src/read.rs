@@ -63,8 +63,8 @@ pub struct TraceReader<R> {
     newer: bool,
     number: u64,
     events: u64,
-    /// The hash of the events so far. It becomes `None`, which disables verification, once a line
-    /// could not be parsed.
+    /// The hash of the events read so far. It is set to `None` once a line can't be parsed, after
+    /// which checkpoints are no longer verified.
     hash: Option<RunHash>,
     state: StateTable,
     verified: u64,

@@ -25,17 +25,17 @@ fields! {
         up: bool = Flag,
         /// The number of times that the node has restarted.
         incarnation: u64 = Number("inc"),
-        /// The reason why the node is down, such as `crashed (f2)`, `halted: corrupt` or
-        /// `panicked`.
+        /// The reason the node is down, such as `crashed (f2)`, `halted: corrupt` or `panicked`.
         down: String = NonEmptyText,
         /// The node's Raft role.
         role: Role = Name,
         /// The node's current term.
         term: u64 = Term,
-        /// The leader that the node knows of. Absent (0 in Rust) if it knows of none.
+        /// The leader that the node knows of. If it knows of none, the field is absent from the
+        /// trace and 0 in Rust.
         leader: NodeId = MaybePeer("lead"),
-        /// The candidate that the node most recently voted for. Absent (0 in Rust) if it has not
-        /// voted.
+        /// The candidate that the node most recently voted for. If it has not voted, the field is
+        /// absent from the trace and 0 in Rust.
         vote: NodeId = MaybePeer,
         /// The term in which the node cast its most recent vote.
         vote_term: u64 = NonZero,
@@ -136,8 +136,9 @@ impl StateTable {
         self.faults.iter().map(|(id, (name, detail))| (*id, name, detail))
     }
 
-    /// Returns the node groups of the active partition with the highest fault ID. The result is
-    /// empty if there is no partition or it isn't defined by groups.
+    /// Returns the groups of nodes that the current network partition separates. If several
+    /// partitions are active, the one with the highest fault ID is used. The result is empty if
+    /// there is no partition, or if it cuts individual links instead.
     fn groups(&self) -> &[NodeSet] {
         let partition = self.faults.values().rev().find(|(name, _)| name == fault::PARTITION);
         partition.map_or(&[], |(_, detail)| &detail.groups)
@@ -235,8 +236,8 @@ impl NodeState {
         }
     }
 
-    /// Resets the log to be empty and start at `first_index`. `term` is the term of the preceding
-    /// entry.
+    /// Empties the log, so that its next entry will have the index `first_index`. `term` is the
+    /// term of the entry just before that index.
     fn reset_log(&mut self, first_index: u64, term: u64) {
         let before = first_index.saturating_sub(1);
         (self.first_index, self.last_index) = (first_index, before);

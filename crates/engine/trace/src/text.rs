@@ -17,8 +17,9 @@ use crate::fault::FaultDetail;
 
 const SECOND: Nanos = 1_000_000_000;
 
-/// Formats a key or value: as text if it is printable UTF-8, and otherwise as `0x` followed by hex
-/// digits. The padding of workload values is omitted.
+/// Formats a key or value for display: as text if it is printable UTF-8, and otherwise as `0x`
+/// followed by hex digits. Any filler bytes that the workload added to enlarge the value are
+/// omitted.
 #[must_use]
 pub fn bytes(bytes: &[u8]) -> String {
     let bytes = &*squall_history::violation::strip_padding(bytes);
@@ -58,7 +59,8 @@ pub fn actor(kind: &EventKind) -> String {
     }
 }
 
-/// Describes an event, without its time and actor.
+/// Returns a human-readable description of an event, without its time or the node or client at
+/// which it occurred.
 ///
 /// The description of a message event ends in the message ID, in square brackets.
 #[must_use]

@@ -120,7 +120,7 @@ fn definitions() -> Value {
         "header": header(),
         "plan": object(vec![
             field("faults", "plans", "All planned faults, both scripted and random. The first one has the ID `f1`."),
-            field("knobs", "counts?", "The knob values that were sampled from the seed."),
+            field("knobs", "counts?", "The parameters, such as fault rates, that were chosen at random for this seed."),
         ]),
         "plans": {"type": "array", "items": {"type": "object"}},
         "system": object(vec![
@@ -155,7 +155,7 @@ fn header() -> Value {
         field("name", "text", "The name of the scenario."),
         field("scenario", "object", "The scenario, with the overrides applied."),
         field("seed", "number", "The seed from which all random choices are derived."),
-        field("plan", "plan", "The faults and knob values of this run."),
+        field("plan", "plan", "The fault schedule and the randomly chosen parameters of this run."),
         field(
             "overrides",
             "changes",

@@ -14,7 +14,7 @@ use crate::header::TraceHeader;
 use crate::line::write_line;
 use crate::state::StateTable;
 
-/// The number of events between two groups of checkpoints.
+/// The number of events that a trace contains between one set of checkpoint lines and the next.
 pub const CHECKPOINT_INTERVAL: u64 = 1000;
 
 /// The writer flushes once it has buffered this many bytes.
@@ -51,7 +51,8 @@ impl<W: Write> TraceWriter<W> {
         Ok(writer)
     }
 
-    /// Writes the next event, followed by checkpoints if they are due.
+    /// Writes the next event. After every [`CHECKPOINT_INTERVAL`] events, also writes checkpoint
+    /// lines.
     ///
     /// # Errors
     ///

@@ -12,10 +12,11 @@ use crate::machine::check_size;
 pub struct ProposalId {
     /// The node that received the client's request.
     pub origin: NodeId,
-    /// A random number chosen each time the node starts.
+    /// A random number chosen each time the proposing node starts, which keeps IDs unique across
+    /// restarts.
     #[serde(with = "postcard::fixint::le")]
     pub nonce: u64,
-    /// The proposal's sequence number within this incarnation, starting at 1.
+    /// The proposal's sequence number since the proposing node last started, beginning at 1.
     pub counter: u64,
 }
 
@@ -65,7 +66,8 @@ impl CommandFactory {
 /// A state machine command: the payload of a normal log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Lets the proposing node match the applied entry to the client's request.
+    /// The proposal's unique ID, which lets the proposing node match the applied entry to the
+    /// client's request.
     pub id: ProposalId,
     /// The session and sequence number used to deduplicate retries.
     pub session: Option<SessionSeq>,
@@ -138,7 +140,8 @@ fn decode_op(code: u8, reader: &mut Reader) -> Option<Op> {
 }
 
 impl CommandAction {
-    /// Returns the opcode. An operation that expects an absent key uses its kind's opcode plus one.
+    /// Returns the opcode that identifies this action in a log entry. A compare-and-swap that
+    /// expects an absent key uses the compare-and-swap opcode plus one.
     fn code(&self) -> u8 {
         match self {
             CommandAction::OpenSession => OPEN_SESSION,
@@ -150,8 +153,8 @@ impl CommandAction {
         }
     }
 
-    /// Returns whether the action's result is a plain acknowledgment, and so is known without
-    /// applying it.
+    /// Returns whether the action is a write that returns only an acknowledgment, such as a put.
+    /// The result of such a write is known before it is applied.
     pub fn is_blind_write(&self) -> bool {
         matches!(self, CommandAction::Op(op) if op.output_kind() == OutputKind::Done)
     }

@@ -27,7 +27,7 @@ pub(crate) struct CowMap {
 #[derive(Clone)]
 pub(crate) struct CowIter {
     pages: VecDeque<Arc<Page>>,
-    /// The position within the first page.
+    /// The index of the next pair to return from the first remaining page.
     position: usize,
 }
 

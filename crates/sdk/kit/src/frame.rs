@@ -35,15 +35,15 @@ use std::ops::Range;
 /// The size of a frame header in bytes.
 pub const HEADER_BYTES: usize = 28;
 
-/// The unit that a power failure keeps or loses atomically. Assuming 512 is also correct for disks
-/// with larger sectors.
+/// The size of a disk sector, which a power failure either preserves or loses as a whole. Assuming
+/// 512 bytes is also correct for disks with larger sectors.
 const SECTOR_BYTES: usize = 512;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"SqWr");
 /// The alignment of frames within a segment, in bytes.
 pub const ALIGNMENT: usize = 8;
 
-/// The location and log state at which a frame is written.
+/// The position at which a frame is written, and the other log state that goes into its header.
 #[derive(Clone, Copy, Debug)]
 pub struct FramePosition {
     /// The segment's sequence number.
@@ -134,8 +134,10 @@ pub fn read(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame> {
     intact.then_some(Frame { payload, end, watermark, chain, crc })
 }
 
-/// Searches for proof that the bytes at offset `bad` had been synced: a later frame whose watermark
-/// is greater than `bad`. Returns that frame's offset. Only its header has to be intact.
+/// Searches for proof that the invalid frame at offset `bad` had been synced, and is therefore
+/// corrupt and not torn. The proof is a later frame whose header records a synced length
+/// (watermark) greater than `bad`. Returns the offset of that later frame, whose payload need not
+/// be intact.
 ///
 /// # Panics
 ///
@@ -150,9 +152,9 @@ pub fn find_sync_evidence(segment: &[u8], sequence: u64, bad: usize) -> Option<u
 
 /// Returns whether the invalid frame at offset `bad` is consistent with a torn write.
 ///
-/// That is the case if the file ends before the frame does, or if the frame's part of some sector
-/// is all zeros, as happens when a file grows but the sector is never written. Any other damage
-/// affected bytes that did reach the disk.
+/// That is the case if the file ends before the frame does, or if all of the frame's bytes within
+/// some sector are zero, as happens when a file grows but the sector is never written. Any other
+/// damage must have happened to bytes that had reached the disk.
 ///
 /// # Panics
 ///

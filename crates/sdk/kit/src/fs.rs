@@ -37,7 +37,8 @@ use std::{io, vec};
 
 use squall_system::{DiskError, DiskHandle, FilePath};
 
-/// A node's disk, which this module's functions use during [`MountedDisk::enter`].
+/// A node's simulated disk. Code that runs inside [`MountedDisk::enter`] accesses this disk through
+/// the functions in this module.
 pub struct MountedDisk(Rc<Mount>);
 
 /// A disk together with the state that an operating system would keep in memory.
@@ -128,7 +129,8 @@ impl Mount {
         Ok(is_created || !self.disk.list(path).map_err(to_io_error)?.is_empty())
     }
 
-    /// Updates the handles open at `from` after a rename, or after a removal if `to` is `None`.
+    /// Updates the open file handles for the path `from` after the file is renamed to `to`, or
+    /// removed if `to` is `None`.
     fn update_open_paths(&self, from: &str, to: Option<&str>) {
         for path in self.open.borrow_mut().paths.values_mut() {
             if path.as_deref() == Some(from) {

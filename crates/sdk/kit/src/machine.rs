@@ -89,8 +89,9 @@ impl ReplicatedState {
 
     /// Serializes the state as snapshot data.
     ///
-    /// `conf_index` is the index of the entry that introduced the current cluster configuration. It
-    /// is stored here because the snapshot metadata of Raft libraries doesn't include it.
+    /// `conf_index` is the index of the log entry that introduced the current cluster
+    /// configuration. The index is stored in the data because Raft libraries don't include it in
+    /// their snapshot metadata.
     pub fn encode(&self, conf_index: u64) -> Vec<u8> {
         let out = self.writer(conf_index).next_chunk(usize::MAX);
         if cfg!(debug_assertions) {
@@ -105,7 +106,8 @@ impl ReplicatedState {
         StateWriter::new(conf_index, &self.state, &self.sessions)
     }
 
-    /// Returns an incremental reader for snapshots of the same type of state machine.
+    /// Returns a reader that restores a snapshot chunk by chunk, into a new state machine of the
+    /// same type as this one.
     pub fn reader(&self) -> StateReader {
         StateReader::new(self.state.empty(), self.max_sessions)
     }
@@ -123,8 +125,9 @@ impl ReplicatedState {
         );
     }
 
-    /// Replaces the state with the contents of a snapshot and returns its `conf_index`. Returns
-    /// `None`, leaving the state unchanged, if the data is invalid.
+    /// Replaces the state with the contents of a snapshot, and returns the log index of the
+    /// snapshot's cluster configuration. Returns `None`, leaving the state unchanged, if the data
+    /// is invalid.
     pub fn restore(&mut self, data: &[u8]) -> Option<u64> {
         self.restore_parts([data])
     }

@@ -54,7 +54,8 @@ fn encode_message<S: System>(message: &S::Message) -> Rc<[u8]> {
     out.into()
 }
 
-/// Returns the contract that both releases satisfy.
+/// Returns a contract that includes only the capabilities and fault tolerance that both releases
+/// have.
 fn common_contract(old: Contract, new: Contract) -> Contract {
     let (a, b) = (old.capabilities, new.capabilities);
     assert!(
@@ -96,7 +97,8 @@ macro_rules! either {
     };
 }
 
-/// Converts an input to another message type. Returns `None` if `read` cannot convert the message.
+/// Converts an input to another message type, using `read` to convert a message. Returns `None` if
+/// that conversion fails.
 fn map_input<M, T>(input: Input<M>, read: impl FnOnce(M) -> Option<T>) -> Option<Input<T>> {
     Some(match input {
         Input::Message { from, message } => Input::Message { from, message: read(message)? },

@@ -69,7 +69,8 @@ pub struct Replica {
     applied: u64,
     /// The highest index known to be committed.
     commit: u64,
-    /// A commit index to write in the next [`Replica::save`].
+    /// A commit index that has not been written to the log file yet. The next [`Replica::save`]
+    /// writes it.
     unsaved_commit: Option<u64>,
     admin: AdminState,
     /// Pending proposals by log index, each with the term in which it was proposed.
@@ -81,8 +82,8 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// The capabilities that a replica provides: every operation, client sessions, and a reply to
-    /// every request as long as the library makes progress.
+    /// The capabilities of a system built on [`Replica`]: all client operations, client sessions,
+    /// and a reply to every request as long as the Raft library makes progress.
     pub const CAPABILITIES: Capabilities = Capabilities {
         delete: true,
         cas: true,
@@ -102,8 +103,8 @@ impl Replica {
         ..Contract::MINIMAL
     };
 
-    /// Recovers a replica from disk. Also returns the persistent state for initializing the
-    /// library, which is `None` on the first start.
+    /// Recovers a replica from disk. Also returns the recovered term, vote, snapshot and log, which
+    /// the adapter needs to initialize the Raft library; this is `None` on the node's first start.
     ///
     /// # Errors
     ///
@@ -193,7 +194,8 @@ impl Replica {
         }
     }
 
-    /// Records and persists the changes from a call into the library.
+    /// Persists and reports the changes that the Raft library made to the node's role, term, vote
+    /// and log. Call this after every call into the library.
     ///
     /// `now` is the library's current state. The new log consists of the existing entries up to and
     /// including index `kept`, followed by `entries`. If the node is no longer the leader, its
@@ -251,8 +253,9 @@ impl Replica {
         }
     }
 
-    /// Persists the commit index, for libraries that expect it in [`DurableState::commit`] after a
-    /// restart. The next [`Replica::save`] writes it, after the entries that it covers.
+    /// Schedules the commit index to be persisted, for Raft libraries that expect to find it in
+    /// [`DurableState::commit`] after a restart. The next [`Replica::save`] writes the index after
+    /// the entries that it commits.
     pub fn persist_commit(&mut self, index: u64) {
         self.unsaved_commit = Some(index);
     }
@@ -304,7 +307,7 @@ impl Replica {
         self.log.get(usize::try_from(index.checked_sub(self.snapshot.index + 1)?).ok()?)
     }
 
-    /// Returns the configuration that the library is currently using.
+    /// Returns the cluster membership that the Raft library is currently using.
     #[must_use]
     pub fn membership(&self) -> ClusterConfig {
         self.admin.members
@@ -365,7 +368,8 @@ impl Replica {
         self.admin.transfer = Some((to, self.raft_state.term, request));
     }
 
-    /// Handles `timer` if it belongs to the replica. Returns false if the adapter must handle it.
+    /// Handles `timer` if the replica set it, and returns true in that case. Returns false if the
+    /// timer belongs to the caller.
     pub fn handle_timer<M>(&mut self, timer: Timer, effects: &Effects<M>) -> bool {
         if timer == TRANSFER {
             self.end_transfer(false, effects);
@@ -373,7 +377,8 @@ impl Replica {
         timer == TRANSFER
     }
 
-    /// Resolves the pending administrative requests after a change of role, term or leader.
+    /// Replies to pending membership changes and leadership transfers whose outcome is affected by
+    /// a change of role, term or leader.
     fn resolve_admin_requests<M>(&mut self, now: RaftState, effects: &Effects<M>) {
         if let Some((_, request)) = self.admin.change.take() {
             effects.reply(request, Reply::Unknown("the node is no longer the leader"));
@@ -403,13 +408,14 @@ impl Replica {
         self.proposals.command(request).map(|command| command.encode().into())
     }
 
-    /// Registers `request` as proposed at `index` in the current term. The reply is sent when that
-    /// entry is applied.
+    /// Records that `request` was proposed at log index `index` in the current term. The client
+    /// gets its reply when that entry is applied.
     pub fn track_proposal(&mut self, index: u64, request: RequestId) {
         self.waiting.insert(index, (self.raft_state.term, request));
     }
 
-    /// Fails the request registered at `index`, because the library rejected the proposal.
+    /// Replies with `refusal` to the request that was proposed at `index`. Call this if the Raft
+    /// library rejects the proposal.
     pub fn reject_proposal<M>(&mut self, index: u64, refusal: Refusal, effects: &Effects<M>) {
         if let Some((_, request)) = self.waiting.remove(&index) {
             effects.reply(request, Reply::Failed(refusal));
@@ -469,8 +475,8 @@ impl Replica {
         self.reads.insert(request, key);
     }
 
-    /// Sets the read index of a registered read. The reply is sent as soon as that index is
-    /// applied.
+    /// Supplies the read index for a read that was registered with [`Replica::start_read`]. The
+    /// client gets its reply as soon as that index has been applied.
     pub fn confirm_read<M>(&mut self, index: u64, request: RequestId, effects: &Effects<M>) {
         if let Some(key) = self.reads.remove(&request) {
             self.confirmed.insert((index, request), key);
@@ -495,8 +501,8 @@ impl Replica {
     }
 
     /// Takes a snapshot at the applied index and discards the entries that it covers. The snapshot
-    /// becomes durable before any effect pushed afterwards. `context` is stored with it for the
-    /// library.
+    /// becomes durable before any effect that is pushed after this call. `context` is opaque
+    /// metadata for the Raft library, and is stored with the snapshot.
     pub fn take_snapshot<M>(&mut self, context: Bytes, effects: &Effects<M>) -> Snapshot {
         let index = self.applied;
         let term = self.entry(index).map_or(self.snapshot.term, |mark| mark.term);
@@ -510,10 +516,12 @@ impl Replica {
         self.snapshot.clone()
     }
 
-    /// Installs a snapshot from the leader, followed by the entries in `log`. Both become durable
-    /// before any effect pushed afterwards.
+    /// Replaces the state machine with a snapshot from the leader, and the log with the entries in
+    /// `log`, which follow the snapshot. Both become durable before any effect that is pushed after
+    /// this call.
     ///
-    /// If the log already contains the snapshot's last entry, this only commits up to that entry.
+    /// If the existing log already contains the snapshot's last entry, this method keeps that log
+    /// and only commits up to that entry.
     pub fn install_snapshot<M>(
         &mut self,
         snapshot: Snapshot,
@@ -601,9 +609,11 @@ struct AdminState {
     index: u64,
     /// The index of the entry that introduced the snapshot's configuration.
     snapshot_conf_index: u64,
-    /// The index and request of a membership change that is committed but not yet acknowledged.
+    /// A membership change that is committed but not yet acknowledged to the client: its log index
+    /// and request ID.
     change: Option<(u64, RequestId)>,
-    /// The target, starting term and request of a pending leadership transfer.
+    /// A pending leadership transfer: the intended leader, the term in which the transfer started,
+    /// and the request ID.
     transfer: Option<(NodeId, u64, RequestId)>,
 }
 

@@ -155,8 +155,8 @@ impl Core {
         due.into_values().for_each(Waker::wake);
     }
 
-    /// Polls one task. It is removed from the map meanwhile, so that it can spawn or abort other
-    /// tasks.
+    /// Polls the task with the given ID. The task is taken out of the task map during the poll, so
+    /// that it can spawn or abort other tasks.
     fn poll(&self, id: u64) {
         let Some(mut task) = self.tasks.borrow_mut().remove(&id) else { return };
         task.wake.is_woken.store(false, Ordering::Relaxed);

@@ -26,9 +26,9 @@ struct Session {
     last_used: u64,
     /// The sequence number of the last executed request, or 0 for none.
     seq: u64,
-    /// The log index at which that request was executed.
+    /// The log index at which the session's last request was executed.
     index: u64,
-    /// The result of that request.
+    /// The result of the session's last executed request.
     output: Output,
 }
 
@@ -43,7 +43,8 @@ pub enum Admission {
         /// The result of the first execution.
         answer: Output,
     },
-    /// The request must not be executed, because its session has expired or has moved on.
+    /// The request must not be executed, because its session has expired or has already executed a
+    /// later request.
     Refused(Refusal),
 }
 
@@ -71,8 +72,8 @@ impl Sessions {
         assert!(open <= max, "{open} open sessions exceed the limit of {max}");
     }
 
-    /// Decides whether to execute the request at log index `index`. Marks the session as used
-    /// unless the request is refused.
+    /// Decides whether the request at log index `index` is new, is a retry, or must be refused.
+    /// Unless the request is refused, this also marks its session as recently used.
     pub fn admit(&mut self, index: u64, request: SessionSeq) -> Admission {
         let id = request.session;
         let Some(session) = self.table.get_mut(&id) else {
@@ -84,7 +85,8 @@ impl Sessions {
         let (old, used) = (session_digest(id, session), session.last_used);
         assert!(
             used <= index,
-            "session {id} is used at index {index} after being used at index {used}"
+            "session {id} was used at index {index}, which precedes its previous use at \
+                 index {used}"
         );
         session.last_used = index;
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(id, session));
@@ -107,7 +109,8 @@ impl Sessions {
         let (old, used) = (session_digest(id, session), session.last_used);
         assert!(
             used <= index,
-            "session {id} records a result at index {index} after being used at index {used}"
+            "session {id} recorded a result at index {index}, which precedes its previous \
+                 use at index {used}"
         );
         *session = Session { last_used: index, seq: request.seq, index, output: answer };
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(id, session));

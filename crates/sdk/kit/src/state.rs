@@ -11,7 +11,7 @@ use squall_system::{Digest, Key, Op, Output, Value};
 use crate::kv::KvStore;
 use crate::state_machine::{Records, StateMachine, StateMachineFactory};
 
-/// The first byte of keys that are reserved for the host.
+/// The first byte of the keys in which the host stores its own data, such as member addresses.
 const HOST: u8 = 0;
 /// The prefix that marks a custom state machine's records in a snapshot.
 const CUSTOM: u8 = 1;

@@ -20,8 +20,8 @@ use squall_system::{CallSupport, Key, Op, Output, Value};
 /// * Methods run on the node's main thread, and should take much less time than a heartbeat
 ///   interval.
 pub trait StateMachine: Send + Sync + 'static {
-    /// Returns the models that this state machine supports. With [`CallSupport::Only`], clients
-    /// only call and read that model's objects.
+    /// Returns the object types (models) whose operations this state machine can execute. With
+    /// [`CallSupport::Only`], clients use only that model and send no key-value writes.
     fn calls() -> CallSupport
     where
         Self: Sized;

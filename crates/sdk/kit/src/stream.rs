@@ -20,7 +20,8 @@ use crate::state_machine::Records;
 #[derive(Clone)]
 pub struct StateWriter {
     pairs: Records,
-    /// Bytes to emit before the next record.
+    /// Serialized bytes that didn't fit in the previous chunk, or that must precede the next
+    /// record.
     buffered: VecDeque<Bytes>,
     /// The encoded session table, which follows the last record.
     sessions: Option<Bytes>,
@@ -73,7 +74,8 @@ impl StateWriter {
 /// Rebuilds the replicated state from the chunks produced by a [`StateWriter`].
 pub struct StateReader {
     max_sessions: u64,
-    /// The configuration index and the number of remaining records, once the header has been read.
+    /// The snapshot's header, once it has been parsed: the log index of the cluster configuration
+    /// and the number of records still to be read.
     header: Option<(u64, u64)>,
     state: StateRouter,
     /// False if the state machine has rejected a record.
@@ -116,8 +118,8 @@ impl StateReader {
         }
     }
 
-    /// Returns the configuration index and the restored state, or `None` if the snapshot was
-    /// incomplete or invalid.
+    /// Returns the log index of the snapshot's cluster configuration and the restored state, or
+    /// `None` if the snapshot was incomplete or invalid.
     #[must_use]
     pub fn finish(self) -> Option<(u64, ReplicatedState)> {
         let (conf_index, 0) = self.header? else { return None };

@@ -69,7 +69,7 @@ pub struct DurableState {
     pub term: u64,
     /// The vote in the current term, or 0 for none.
     pub vote: NodeId,
-    /// The last index written with [`Wal::write_commit`], or 0 if there is none.
+    /// The commit index most recently written with [`Wal::write_commit`], or 0 if none was written.
     pub commit: u64,
     /// The latest snapshot.
     pub snapshot: Snapshot,
@@ -137,7 +137,7 @@ impl Wal {
         self.write(LOG, &entries_record(first, entries), effects);
     }
 
-    /// Syncs the file if it has unsynced records. Returns whether it did.
+    /// Syncs the log file if it has unsynced records. Returns true if a sync was queued.
     pub fn sync<M>(&mut self, effects: &Effects<M>) -> bool {
         let is_dirty = self.synced < self.offset;
         if is_dirty {

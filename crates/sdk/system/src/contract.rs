@@ -29,18 +29,20 @@ pub struct Contract {
     pub restart: RestartContract,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
-    /// The minimum number of initial voters, at least 1. Scenarios that specify fewer are raised to
-    /// this number.
+    /// The minimum number of initial voters that the system needs, at least 1. If a scenario
+    /// specifies fewer, the simulator uses this number instead.
     pub min_voters: u64,
     /// The path prefixes of the system's log and snapshot files.
     pub files: FilePrefixes,
-    /// The special overrides that the system accepts on restart, in addition to node settings:
-    /// [`crate::ConfigOverrides::MEMBERS`] and [`crate::ConfigOverrides::RELEASE`].
+    /// The special keys that the system accepts in the `setup` of a `restart` fault, in addition to
+    /// ordinary node settings. The possible keys are [`crate::ConfigOverrides::MEMBERS`] and
+    /// [`crate::ConfigOverrides::RELEASE`].
     pub overrides: &'static [&'static str],
     /// The node settings that the system honors, and its system-specific options.
     pub settings: SettingsSupport,
-    /// An upper estimate of the number of entries in one log segment. Compacted entries stay on disk
-    /// until their segment is deleted, so in long runs the checker retains this many more.
+    /// An upper bound on the number of entries in one log segment file. Compacted entries stay on
+    /// disk until their segment is deleted, so in long runs the checker keeps this many additional
+    /// entries in memory.
     pub segment_entries_max: u64,
 }
 
@@ -81,7 +83,8 @@ pub struct Capabilities {
     pub cas: bool,
     /// Whether [`crate::Op::Append`] is supported.
     pub append: bool,
-    /// The models for which [`crate::Op::Call`] is supported.
+    /// The object types, such as queues or locks, on which the system can execute an
+    /// [`crate::Op::Call`].
     pub calls: CallSupport,
     /// Whether client sessions are supported, so that a retried request takes effect only once. A
     /// system without sessions must not forward writes over links that can duplicate them.
@@ -105,12 +108,13 @@ pub struct Capabilities {
     pub tolerates_partial_partitions: bool,
 }
 
-/// The [`crate::Model`]s whose operations a system can execute.
+/// The object types ([`crate::Model`]s, such as queues or locks) whose operations a system can
+/// execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallSupport {
     /// No models. The system is only a key-value store.
     None,
-    /// Every model, in addition to the key-value store.
+    /// The system can execute the operations of any model, in addition to key-value operations.
     All,
     /// Only the named model. The system has no key-value store, so clients use this model in every
     /// scenario.

@@ -80,7 +80,8 @@ pub enum Effect<M> {
         /// also fail until the node has received the completion.
         effects: Vec<FileEffect>,
     },
-    /// A file effect whose result was determined in advance. Pushed by [`crate::DiskHandle`].
+    /// A file effect whose success or failure has already been decided. [`crate::DiskHandle`]
+    /// pushes these so that it can return a result before the operation is executed.
     Resolved(Box<ResolvedEffect>),
     /// Sends a message to another node.
     Send {
@@ -88,8 +89,8 @@ pub enum Effect<M> {
         to: NodeId,
         /// The message to send.
         message: M,
-        /// If set, the host reports whether the message was delivered, in an
-        /// [`crate::Input::Delivery`] with this token.
+        /// A token that requests a delivery report. If set, the host later sends the node an
+        /// [`crate::Input::Delivery`] with this token, saying whether the message was delivered.
         report: Option<u64>,
     },
     /// Replies to a client request. Replying twice to the same request is a bug in the system.
@@ -123,7 +124,8 @@ pub enum Effect<M> {
 /// A file effect, independent of any system's message type.
 pub type FileEffect = Effect<Infallible>;
 
-/// A file effect together with the result that the disk determined for it in advance.
+/// A file effect whose success or failure the disk has decided in advance, so that a synchronous
+/// call can return immediately.
 ///
 /// The host executes the effect when it reaches the front of the queue, with exactly that result.
 /// See [`crate::DiskHandle`].
@@ -131,14 +133,16 @@ pub type FileEffect = Effect<Infallible>;
 pub struct ResolvedEffect {
     /// The effect to execute.
     pub effect: FileEffect,
-    /// The disk's identifier for the predetermined outcome, from [`crate::DiskOutcome`].
+    /// The identifier that the disk uses to look up the predetermined outcome. Copied from
+    /// [`crate::DiskOutcome`].
     pub ticket: u64,
     /// The error with which the effect will fail, if any.
     pub error: Option<DiskError>,
-    /// Whether the result was returned to the node.
+    /// Whether the node has already received the result, as the return value of a synchronous call.
     ///
-    /// This is false for an ordinary pushed effect that had to be resolved because a synchronous
-    /// operation followed it. Its failure is reported with [`crate::Input::DiskFailed`], as usual.
+    /// This is false for a directly pushed effect whose result had to be decided early because a
+    /// synchronous call followed it. If such an effect fails, the node receives
+    /// [`crate::Input::DiskFailed`] as usual.
     pub is_result_returned: bool,
 }
 
@@ -214,8 +218,8 @@ impl<M> Effect<M> {
         self.kind().name()
     }
 
-    /// Returns whether the effect operates on a file or directory. False for [`Effect::Submit`],
-    /// which only contains such effects.
+    /// Returns whether the effect operates on a file or directory. Returns false for
+    /// [`Effect::Submit`], which is a batch of file effects and not a file effect itself.
     #[must_use]
     pub fn is_disk(&self) -> bool {
         self.kind().is_disk()

@@ -37,8 +37,8 @@ pub struct Effects<M> {
 struct Shared<M> {
     pending: RefCell<VecDeque<Effect<M>>>,
     files: SharedFiles,
-    /// Whether resolved effects have been queued since the queue was last drained. If so, `files`
-    /// already reflects them, and reads must not overlay the queue.
+    /// Whether an [`Effect::Resolved`] has been queued since the queue was last empty. If so,
+    /// `files` already includes the queued changes, and reads must not apply them a second time.
     has_resolved: Cell<bool>,
     /// Whether the host is executing an [`Effect::Submit`].
     is_submitting: Cell<bool>,
@@ -113,8 +113,9 @@ impl<M> Effects<M> {
         self.push(Effect::Submit { token, effects });
     }
 
-    /// Moves the file effects at queue position `from` and later into one background submission.
-    /// Other effects keep their order and go ahead of it.
+    /// Replaces the file effects at queue position `from` and later with a single
+    /// [`Effect::Submit`], so that they run in the background. All other effects keep their order
+    /// and are executed before the submission.
     ///
     /// Returns false, and submits nothing, if there are no such file effects.
     pub fn submit_since(&self, from: usize, token: u64) -> bool {
@@ -224,8 +225,8 @@ impl<M> Effects<M> {
         self.shared.pending.borrow_mut().pop_front()
     }
 
-    /// Removes and returns the next effect if it satisfies the predicate. When inlined, this copies
-    /// less than [`Effects::pop`].
+    /// Removes and returns the next effect if it satisfies `predicate`. In hot loops, this is
+    /// cheaper than [`Effects::pop`] because it avoids copying the effect.
     #[must_use]
     #[inline(always)]
     pub fn pop_if(&self, predicate: impl FnOnce(&Effect<M>) -> bool) -> Option<Effect<M>> {
@@ -256,8 +257,9 @@ impl<M> Effects<M> {
         self.discard_resolved();
     }
 
-    /// Records whether a background submission is in flight. Synchronous file operations panic
-    /// while one is, because their outcome would depend on it.
+    /// Records whether the host is executing a background batch ([`Effect::Submit`]). While it is,
+    /// synchronous file operations panic, because their results would depend on the unfinished
+    /// batch.
     pub fn set_submitting(&self, is_submitting: bool) {
         self.shared.is_submitting.set(is_submitting);
     }
@@ -270,16 +272,18 @@ impl<M> Effects<M> {
         self.shared.pending.borrow_mut().extend(tail);
     }
 
-    /// Returns whether a submission is in flight or queued. The search can stop at the last
-    /// resolved effect, because no submission can precede one.
+    /// Returns whether a background batch ([`Effect::Submit`]) is in flight or queued. Only the
+    /// effects after the last [`Effect::Resolved`] are searched, because a queued batch cannot
+    /// precede a resolved effect.
     fn is_submitting(&self) -> bool {
         let pending = self.shared.pending.borrow();
         let mut since = pending.iter().rev().take_while(|e| !matches!(e, Effect::Resolved(_)));
         self.shared.is_submitting.get() || since.any(|e| matches!(e, Effect::Submit { .. }))
     }
 
-    /// Returns whether reads can go straight to the host's files, because the queue is empty or all
-    /// its file effects are resolved. Resolves the remaining ones if any already are.
+    /// Returns whether a read can use the host's files directly, without applying queued changes on
+    /// top. This holds if the queue is empty, or if it contains a resolved effect; in the latter
+    /// case, this method first resolves the remaining file effects.
     fn can_read_directly(&self) -> bool {
         if self.shared.has_resolved.get() {
             self.resolve_pending();
@@ -288,8 +292,8 @@ impl<M> Effects<M> {
         self.is_empty()
     }
 
-    /// Resolves the file effects queued after the last resolved one. Returns the error if one of
-    /// them fails, in which case the host will discard everything behind it.
+    /// Has the disk decide the results of all queued file effects that don't have one yet. If an
+    /// effect fails, returns its error; the host will discard all effects queued after it.
     fn resolve_pending(&self) -> Option<DiskError> {
         let mut pending = self.shared.pending.borrow_mut();
         let last = pending.iter().rposition(|effect| matches!(effect, Effect::Resolved(_)));
@@ -303,7 +307,7 @@ impl<M> Effects<M> {
         resolve_each(&mut pending, later, &*self.shared.files)
     }
 
-    /// Tells the disk to discard its resolved outcomes, if there are any.
+    /// Tells the disk to forget any results that it decided in advance for queued effects.
     #[inline]
     fn discard_resolved(&self) {
         if self.shared.has_resolved.take() {
@@ -311,8 +315,9 @@ impl<M> Effects<M> {
         }
     }
 
-    /// Creates an empty queue over the same files, for a wrapped system with its own message type.
-    /// This queue must be empty whenever the wrapped system runs.
+    /// Creates an empty effect queue that shares this queue's files, for running an inner system
+    /// with a different message type. The outer queue (`self`) must be empty whenever the inner
+    /// system runs.
     #[must_use]
     pub fn nested<N>(&self) -> Effects<N> {
         let inner = Effects::new(Rc::clone(&self.shared.files));
@@ -320,8 +325,8 @@ impl<M> Effects<M> {
         inner
     }
 
-    /// Copies the submission state to a nested queue. Call this before each turn of the wrapped
-    /// system.
+    /// Tells the `inner` queue whether a background batch of file effects is in flight. Call this
+    /// before each turn of the inner system.
     pub fn prepare_nested<N>(&self, inner: &Effects<N>) {
         inner.set_submitting(self.shared.is_submitting.get());
     }
@@ -453,8 +458,9 @@ impl<M: 'static> Effects<M> {
 }
 
 impl<M> DiskOps for Effects<M> {
-    /// Resolves any file effects queued earlier, then `effect`. If an earlier one fails, returns
-    /// its error without queuing `effect`.
+    /// Decides the result of `effect`, queues it and returns the result. File effects queued
+    /// earlier are resolved first; if one of them fails, its error is returned and `effect` is not
+    /// queued.
     fn call(&self, effect: FileEffect) -> Result<(), DiskError> {
         assert!(
             !self.is_submitting(),
@@ -491,8 +497,8 @@ impl<M> DiskOps for Effects<M> {
     }
 }
 
-/// Appends `effects` to `pending`, resolving the file effects among them until one fails. Returns
-/// that effect's error.
+/// Appends `effects` to `pending`, and has the disk decide the result of each file effect among
+/// them. After the first failure, the rest are appended unresolved and the error is returned.
 fn resolve_each<M>(
     pending: &mut VecDeque<Effect<M>>,
     effects: VecDeque<Effect<M>>,

@@ -53,12 +53,13 @@ pub trait Files {
     /// Determines the result of a file effect before the host executes it. Subsequent reads must
     /// reflect the effect.
     ///
-    /// The host later receives the effect as [`crate::Effect::Resolved`]. An implementation may
-    /// instead execute the effect immediately and ignore it then.
+    /// The host later receives the same effect as an [`crate::Effect::Resolved`]. An implementation
+    /// may execute the effect immediately in this method, and skip it when it arrives from the
+    /// queue.
     fn resolve(&self, effect: &FileEffect) -> DiskOutcome;
 
-    /// Discards all resolved effects that have not been executed. Called when the effect queue is
-    /// empty or has been cleared.
+    /// Forgets all effects that were passed to [`Files::resolve`] but have not been executed.
+    /// Called when the effect queue is empty or has been cleared.
     fn discard_resolved(&self) {}
 }
 
@@ -128,10 +129,11 @@ crate::named! {
         Misdirect = "misdirect",
         /// All files are lost.
         Wipe = "wipe",
-        /// The host keeps a node out of the cluster because it has lost data without detecting it.
-        /// This is a consequence of another fault.
+        /// The node lost data without detecting it, so the host keeps it out of the cluster. This
+        /// is never injected directly; it follows from another disk fault.
         Quarantined = "quarantined",
-        /// Operations take longer than usual. Reported once per injected fault.
+        /// Disk operations take longer than usual. The trace records this once per injected fault,
+        /// not once per operation.
         Slow = "slow",
         /// All files are replaced with an older backup or with another node's files.
         Restore = "restore",
@@ -156,7 +158,7 @@ pub struct DiskFailure {
     pub path: FilePath,
     /// The error returned by the disk.
     pub error: DiskError,
-    /// The number of later effects in the same batch that were discarded.
+    /// The number of effects that were queued after the failed one and were therefore discarded.
     pub dropped: usize,
 }
 

@@ -1,11 +1,11 @@
-//! The reasons why a node exits.
+//! Reasons for a node to exit or refuse to start.
 
 use std::fmt;
 
-/// The reason why a node exited or refused to start.
+/// Describes why a node exited or refused to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Halt {
-    /// The category of the reason.
+    /// The general cause of the exit, such as a disk failure or corrupt files.
     pub reason: HaltReason,
     /// A human-readable explanation.
     pub detail: String,
@@ -26,7 +26,7 @@ impl Halt {
 }
 
 crate::named! {
-    /// The category of a [`Halt`].
+    /// The general cause of a node's exit, as recorded in a [`Halt`].
     pub enum HaltReason {
         /// The host asked the node to stop.
         Stopped = "stopped",

@@ -53,7 +53,7 @@ impl NodeSet {
     ///
     /// Panics if `id` is not in `1..=63`.
     pub fn insert(&mut self, id: NodeId) {
-        assert!((1..=Self::MAX).contains(&id), "node id {id} is not in 1..=63");
+        assert!((1..=Self::MAX).contains(&id), "node ID {id} is not in 1..=63");
         self.0 |= 1 << id;
     }
 

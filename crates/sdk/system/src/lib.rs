@@ -233,7 +233,8 @@ pub struct Boot {
     pub incarnation: u64,
     /// The node's local clock at startup, in nanoseconds.
     pub now: Nanos,
-    /// How to initialize the node if its data directory is empty. Ignored otherwise.
+    /// Whether the node bootstraps a new cluster or joins an existing one. Only relevant if its
+    /// data directory is empty.
     pub start: StartMode,
     /// True if this node sent messages or replies in an earlier incarnation. If its data directory
     /// is empty anyway, it has lost its vote and log and must refuse to start.
@@ -273,5 +274,5 @@ pub trait Random {
     }
 }
 
-/// A shared handle to a node's files. [`Effects`] reads through it.
+/// A reference-counted handle to a node's file system, which [`Effects`] uses for reads.
 pub type SharedFiles = Rc<dyn Files>;

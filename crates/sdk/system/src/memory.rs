@@ -8,7 +8,7 @@
 pub struct MemoryUsage {
     /// A plural noun for the collection's contents, such as "pending reads".
     pub name: &'static str,
-    /// The current size, in the unit implied by `name`.
+    /// The current size of the collection, counted in the items that `name` describes.
     pub size: u64,
     /// The largest acceptable size.
     pub limit: MemoryLimit,
@@ -19,8 +19,8 @@ pub struct MemoryUsage {
 pub enum MemoryLimit {
     /// A constant limit.
     Fixed(u64),
-    /// The number of requests that this incarnation has received but not yet replied to, as counted
-    /// by the host.
+    /// The collection may hold at most one item per pending request. The host counts the requests
+    /// that the node has received since it last started and has not yet replied to.
     PendingRequests,
 }
 

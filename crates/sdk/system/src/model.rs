@@ -34,14 +34,14 @@ pub trait Model: Sync + RefUnwindSafe {
     /// ignored for operations that don't return a value.
     fn step(&self, state: &str, call: &str, argument: &str) -> (String, String);
 
-    /// Returns whether the observed result `answer` is equivalent to the `expected` one. The
-    /// default compares the strings for equality.
+    /// Returns whether `answer`, the result that the system returned, is equivalent to the result
+    /// that the model `expected`. The default implementation compares the strings for equality.
     fn accepts(&self, expected: &str, answer: &str) -> bool {
         expected == answer
     }
 
-    /// Generates a random operation with its argument, such as `enqueue 3.17`. The pair of `client`
-    /// and `number` is unique within a run, so it can be used to build unique values.
+    /// Generates a random operation with its argument, such as `enqueue 3.17`. No two operations in
+    /// a run have the same `client` and `number`, so these can be combined to build unique values.
     fn generate(&self, random: &mut dyn Random, client: u64, number: u64) -> String;
 }
 
@@ -68,13 +68,15 @@ impl CallKind {
     }
 }
 
-/// The implicit operation of every model. It returns the whole state without changing it.
+/// The `read` operation, which every model supports without declaring it. It returns the object's
+/// whole state without changing it.
 pub const READ: CallKind = CallKind::with_result("read");
 
 const BUILT_IN: [&dyn Model; 5] =
     [&built_in::Queue, &built_in::Set, &built_in::Counter, &built_in::Lock, &built_in::Registers];
 
-/// Returns the built-in models. Custom models belong to the system under test that declares them.
+/// Returns the built-in models. Custom models are not included, because each system under test
+/// declares its own.
 pub fn all() -> impl Iterator<Item = &'static dyn Model> {
     BUILT_IN.into_iter()
 }
@@ -99,11 +101,12 @@ impl PartialEq for dyn Model {
 
 impl Eq for dyn Model {}
 
-/// The model that interprets an [`Op::Call`](crate::Op::Call), if it is known.
+/// A reference from an [`Op::Call`](crate::Op::Call) to the [`Model`] that defines the call, if
+/// that model is known.
 ///
-/// A call's text names its model, which is enough for built-in models. A custom model cannot be found
-/// by name, so the operation carries a reference to it. The reference is not serialized, and all
-/// bindings compare equal so that an operation equals its deserialized copy.
+/// A built-in model can be looked up from the name in the call's text. A custom model cannot, so
+/// the operation carries this reference. The reference is not serialized, and all bindings compare
+/// equal so that an operation equals its deserialized copy.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ModelBinding(pub(crate) Option<&'static dyn Model>);
 
@@ -149,8 +152,8 @@ impl<'a> ModelCall<'a> {
         format!("{}.{call}", model.name()).into()
     }
 
-    /// Applies the call to a state, and returns the new state and the result. `None` represents the
-    /// empty string.
+    /// Applies the call to an object's state, and returns the new state and the call's result. An
+    /// empty state or result is represented as `None`.
     #[must_use]
     pub fn step(&self, state: Option<&Value>) -> (Option<Value>, Option<Value>) {
         if self.kind == READ {
@@ -163,7 +166,8 @@ impl<'a> ModelCall<'a> {
         (non_empty(after), non_empty(answer))
     }
 
-    /// Returns whether the observed result `answer` is equivalent to the `expected` one.
+    /// Returns whether the model considers `answer`, the result that the system returned,
+    /// equivalent to the `expected` result.
     #[must_use]
     pub fn accepts(&self, expected: Option<&Value>, answer: Option<&Value>) -> bool {
         let text = |value: Option<&Value>| {

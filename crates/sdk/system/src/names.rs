@@ -61,7 +61,8 @@ macro_rules! named {
     };
 }
 
-/// Declares an event enum from an event table, ignoring the serialization details.
+/// Declares an event enum from a table of variants and fields. The table also describes how events
+/// appear in traces; this macro ignores that part.
 ///
 /// In the table, each variant is followed by its name in traces, or by a parenthesized field whose
 /// value supplies the name. Each field is followed by its trace format and, optionally, by a key

@@ -52,7 +52,7 @@ pub enum Op {
         key: Key,
         /// The operation in text form, such as `queue.enqueue 7`. See [`ModelCall`].
         call: Value,
-        /// The model, if it is known. See [`Op::bind_model`].
+        /// The model that defines the call, if one has been attached. See [`Op::bind_model`].
         model: ModelBinding,
     },
 }
@@ -143,7 +143,8 @@ impl Op {
         }
     }
 
-    /// Parses an [`Op::Call`]. Returns `None` for other operations and for unknown calls.
+    /// Returns the model, operation and argument of an [`Op::Call`]. Returns `None` for other
+    /// operations, and for calls that no known model defines.
     #[must_use]
     pub fn call(&self) -> Option<ModelCall<'_>> {
         match self {
@@ -162,7 +163,8 @@ impl Op {
         Op::Call { key, call: ModelCall::encode(model, call), model: ModelBinding(Some(model)) }
     }
 
-    /// Attaches `model` to this operation if the operation is one of its calls.
+    /// Attaches `model` to this operation if it is an [`Op::Call`] that the model defines.
+    /// Otherwise, does nothing.
     ///
     /// A deserialized call to a custom model must be bound before [`Op::call`] or [`Op::apply`] can
     /// interpret it. Calls to built-in models need no binding.
@@ -216,8 +218,9 @@ impl Op {
         }
     }
 
-    /// Returns whether the observed output `answer` is equivalent to the `expected` one. Models can
-    /// accept outputs that are not identical; see [`Model::accepts`].
+    /// Returns whether `answer`, the output that the system returned, is equivalent to the
+    /// `expected` output. For a call, the model can accept outputs that are not identical; see
+    /// [`Model::accepts`].
     #[must_use]
     pub fn accepts(&self, expected: &Output, answer: &Output) -> bool {
         match (expected, answer) {

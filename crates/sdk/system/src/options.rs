@@ -36,7 +36,7 @@ pub enum OptionKind {
     Limit(u64, u64),
     /// A probability, stored as [`Ppm`].
     Probability,
-    /// A duration with the given minimum.
+    /// A duration that must be at least the given number of nanoseconds.
     Duration(Nanos),
     /// A probability distribution of durations.
     Delay,
@@ -65,7 +65,8 @@ pub struct OptionField<S: 'static, T: 'static = OptionValue, K = OptionKind> {
 pub trait Options: Clone + Default + 'static {
     /// The struct's documentation, taken from its doc comment.
     const DESCRIPTION: &'static str;
-    /// The configurable fields. Excludes the fields of the macro's `and` block.
+    /// The metadata of each field that can be set from a file. Fields declared in the macro's
+    /// `and { ... }` block are not configurable and are excluded.
     const FIELDS: &'static [OptionField<Self>];
 }
 
@@ -190,8 +191,9 @@ pub enum OptionValue {
     Limit(Option<u64>),
     /// The value of an [`OptionKind::Delay`].
     Delay(Delay),
-    /// The value of a system-specific [`OptionKind::Duration`] option, in nanoseconds. Such an option is
-    /// parsed before its kind is known, so its value must carry the unit.
+    /// The value of a system-specific [`OptionKind::Duration`] option, in nanoseconds. Such options
+    /// are parsed before their declarations are available, so a separate variant is needed to tell
+    /// durations from integers.
     Duration(u64),
 }
 
@@ -208,7 +210,8 @@ pub enum RustType {
     OptionalU64,
     /// The type [`Delay`].
     Delay,
-    /// The type [`OptionValue`]. Used by field tables, but not valid as the type of an option.
+    /// The dynamically typed [`OptionValue`]. Generic code uses it to access any option, but an
+    /// option cannot be declared with this type.
     Value,
 }
 
@@ -227,7 +230,8 @@ pub trait OptionType: Copy {
 }
 
 impl OptionKind {
-    /// Returns true if `value` is a flag, integer or duration of this kind and within its range.
+    /// Returns true if `value` has the type that this kind requires and is within its range. Only
+    /// flags, integers and durations are supported; all other kinds return false.
     #[must_use]
     pub const fn admits(self, value: OptionValue) -> bool {
         match (self, value) {
@@ -238,12 +242,13 @@ impl OptionKind {
         }
     }
 
-    /// Checks that `T` can represent every value of this kind, and returns the kind.
+    /// Returns `self` after checking that the Rust type `T` can represent every value of this
+    /// option kind.
     ///
     /// # Panics
     ///
-    /// Panics if it cannot. [`options!`](crate::options!) evaluates this in a constant, which turns
-    /// the panic into a compile error.
+    /// Panics if `T` is unsuitable. [`options!`](crate::options!) evaluates this in a constant,
+    /// which turns the panic into a compile error.
     #[must_use]
     pub const fn checked_for<T: OptionType>(self) -> OptionKind {
         let fits = match (self, T::TYPE) {

@@ -13,14 +13,17 @@ use crate::options::{OptionValue, Options};
 pub struct ConfigOverrides(pub Vec<(Cow<'static, str>, OptionValue)>);
 
 impl ConfigOverrides {
-    /// The special key that forces a new membership, as in disaster recovery. The value is the
-    /// bitmask of a [`crate::NodeSet`], and applies to a single start.
+    /// The override key that forces a node to start with a new set of voters, as in disaster
+    /// recovery. The value is the bitmask of a [`crate::NodeSet`], and applies only to the next
+    /// start.
     pub const MEMBERS: &'static str = "members";
 
-    /// The special key that selects the release of the system to run, starting at 1.
+    /// The override key that selects which release of the system a node runs: 1 for the old release
+    /// or 2 for the new one.
     pub const RELEASE: &'static str = "release";
 
-    /// Returns the release to start, or `None` to keep the current one.
+    /// Returns the release of the system that the node should restart with, or `None` to keep its
+    /// current release.
     #[must_use]
     pub fn release(&self) -> Option<u64> {
         match self.get(ConfigOverrides::RELEASE) {
@@ -35,7 +38,7 @@ impl ConfigOverrides {
         self.0.iter().find(|(known, _)| known == key).map(|(_, value)| *value)
     }
 
-    /// Overwrites the fields of `options` that this setup changes.
+    /// Applies these overrides to the matching fields of `options`.
     ///
     /// Call this from [`System::apply_overrides`](crate::System::apply_overrides), for the
     /// [`PortableSettings`](crate::PortableSettings) and for the system's own options.

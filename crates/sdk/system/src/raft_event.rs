@@ -262,7 +262,8 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
             /// Whether that node became leader. False if the transfer timed out.
             moved: bool = Flag,
         },
-        /// The leader had no valid lease for a lease read and fell back to a round of heartbeats.
+        /// The leader could not serve a read from its lease, because it had no valid one, and
+        /// confirmed its leadership with a round of heartbeats instead.
         LeaseRefused "raft.lease-refused" {
             /// The read request.
             request: RequestId = Request("req"),

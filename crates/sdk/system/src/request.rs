@@ -97,7 +97,7 @@ pub enum Reply {
     Ok {
         /// The result of the request.
         response: Response,
-        /// The log index at which the request took effect or was read, or 0 if not applicable.
+        /// The log index at which a write took effect or a read was served, or 0 if not applicable.
         index: u64,
         /// The mechanism by which the request was served.
         path: ReadPath,
@@ -105,7 +105,7 @@ pub enum Reply {
     /// The request did not take effect and never will.
     Failed(Refusal),
     /// The request may have taken effect, or may do so later. The string explains why the node
-    /// cannot tell.
+    /// doesn't know the outcome.
     Unknown(&'static str),
 }
 
@@ -120,7 +120,7 @@ pub enum Response {
     Changed,
 }
 
-/// The reason why a request definitely did not take effect.
+/// The reason that a request definitely did not take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The node is not the leader.

@@ -93,14 +93,17 @@ pub struct NodeSettings {
     pub portable: PortableSettings,
     /// The read mode that clients will request (`workload.read`).
     pub read_mode: ReadMode,
-    /// The name of the scenario's `profile`, unless it is the default.
+    /// The name of the behavior profile that the scenario selects, such as `raftexample`, or `None`
+    /// for the default profile.
     pub profile: Option<&'static str>,
-    /// The system-specific options, which may include options of other systems.
+    /// The values of the system-specific options. A scenario can run on several systems, so some of
+    /// these may be meant for another system.
     pub options: OptionValues,
 }
 
 impl NodeSettings {
-    /// Returns the options declared by `T`. An option that is absent or invalid has its default.
+    /// Builds the options struct `T` from the scenario's values. Options that are missing or
+    /// invalid get their default values.
     #[must_use]
     pub fn options<T: SystemOptions>(&self) -> T {
         let mut options = T::default();
@@ -184,7 +187,7 @@ impl OptionSpec {
 
 /// A struct of system-specific options. Implemented by [`system_options!`](crate::system_options).
 pub trait SystemOptions: Options {
-    /// The declarations, for [`SettingsSupport::options`].
+    /// The declaration of each option in the struct. Assign this to [`SettingsSupport::options`].
     const SPECS: &'static [OptionSpec];
 }
 
@@ -227,7 +230,8 @@ macro_rules! system_options {
     };
 }
 
-/// How a system treats one portable setting.
+/// Whether a system uses the scenario's value for a node setting, uses a fixed value, or ignores
+/// the setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support<T> {
     /// The system uses the scenario's value. It also applies changes made by `restart` faults, in
@@ -240,7 +244,8 @@ pub enum Support<T> {
 }
 
 impl<T: PartialEq> Support<T> {
-    /// Returns the value in effect if the scenario specifies `requested`.
+    /// Returns the value that the system actually uses if the scenario specifies `requested`, or
+    /// `None` if that is unknown.
     pub fn effective(self, requested: T) -> Option<T> {
         match self {
             Support::Honored => Some(requested),
@@ -258,7 +263,8 @@ impl<T: PartialEq> Support<T> {
     }
 }
 
-/// A system's declaration of the settings that it honors and the values that are in effect.
+/// A system's declaration of which node settings it takes from the scenario, and which fixed values
+/// it uses for the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SettingsSupport {
     /// The minimum election timeout (`tick` times `election-ticks`), in nanoseconds.
@@ -273,17 +279,19 @@ pub struct SettingsSupport {
     pub snapshot_every: Support<u64>,
     /// See [`PortableSettings::catch_up_entries`].
     pub catch_up_entries: Support<u64>,
-    /// How reads are served. Each request carries its read mode, so only a fixed mode is reported as
-    /// unsupported. Lease reads also require [`Capabilities::lease_reads`](crate::Capabilities::lease_reads).
+    /// Whether the system always uses one read mode. Each request carries its own mode, so a
+    /// scenario's mode is reported as unsupported only if it differs from a fixed one. Lease reads
+    /// also require [`Capabilities::lease_reads`](crate::Capabilities::lease_reads).
     pub read_mode: Support<ReadMode>,
     /// The system-specific options; see [`SystemOptions::SPECS`].
     pub options: &'static [OptionSpec],
-    /// The values of a scenario's `profile` that the system implements, besides the default.
+    /// The names of the behavior profiles (the scenario's `profile` key) that the system implements
+    /// in addition to the default.
     pub profiles: &'static [&'static str],
 }
 
 impl SettingsSupport {
-    /// Honors no setting, and has no options.
+    /// The declaration for a system that ignores all node settings and has no options of its own.
     pub const UNKNOWN: SettingsSupport = SettingsSupport {
         election_timeout: Support::Unknown,
         heartbeat_interval: Support::Unknown,
@@ -296,7 +304,8 @@ impl SettingsSupport {
         profiles: &[],
     };
 
-    /// Honors every portable setting, and has no options.
+    /// The declaration for a system that honors every portable setting and has no options of its
+    /// own.
     pub const ALL: SettingsSupport = SettingsSupport {
         election_timeout: Support::Honored,
         heartbeat_interval: Support::Honored,
@@ -314,10 +323,12 @@ impl SettingsSupport {
         self.options.iter().find(|option| option.key == key)
     }
 
-    /// Returns how the system treats a key of the `[node]` table, portable or not.
+    /// Returns whether the system honors, fixes or ignores the given key of the `[node]` table. The
+    /// key may be a portable setting or a system-specific option.
     ///
-    /// The fixed value of `election-ticks` and `heartbeat-ticks` is a [`OptionValue::Duration`]. `tick`
-    /// counts as honored if either of those two is.
+    /// A fixed value for `election-ticks` or `heartbeat-ticks` is returned as an
+    /// [`OptionValue::Duration`], not as a number of ticks. `tick` counts as honored if either of
+    /// those two keys is honored.
     #[must_use]
     pub fn of(&self, key: &str) -> Support<OptionValue> {
         let timings = [self.election_timeout, self.heartbeat_interval];
@@ -343,7 +354,8 @@ impl SettingsSupport {
         }
     }
 
-    /// Returns the scenario keys, such as `node.pre-vote`, whose values are not in effect.
+    /// Returns the scenario keys, such as `node.pre-vote`, whose requested values the system does
+    /// not use.
     ///
     /// A [`Support::Unknown`] setting is listed only if the scenario changes it from its default.
     #[must_use]
@@ -367,7 +379,8 @@ impl SettingsSupport {
     }
 }
 
-/// Returns the settings in the form in which [`SettingsSupport::of`] reports fixed values.
+/// Returns the portable settings as key-value pairs, with tick counts converted to durations so
+/// that they can be compared with the results of [`SettingsSupport::of`].
 fn comparable(settings: &PortableSettings) -> [(&'static str, OptionValue); 6] {
     [
         ("election-ticks", OptionValue::Duration(settings.election_timeout())),

@@ -75,7 +75,8 @@ impl AppliedState {
         self.machine.encode(0).into()
     }
 
-    /// Records the node's role, and reports it if the role or a leader's term has changed.
+    /// Records the node's role and term, and emits an event if the role has changed or if the node
+    /// is now the leader of a different term.
     pub(crate) fn set_role<M>(&mut self, role: Role, term: u64, effects: &Effects<M>) {
         if role != self.role || role == Role::Leader && term != self.term {
             effects.emit(RaftEvent::Role { role, term, leader: 0 });

@@ -1,4 +1,5 @@
-//! The configuration that all adapters share: a variant of the adapter, and the scenario's settings.
+//! The configuration type that all adapters share, which combines an adapter-specific variant with
+//! the scenario's node settings.
 
 use squall_system::options::MILLI;
 use squall_system::{
@@ -6,8 +7,9 @@ use squall_system::{
     Support,
 };
 
-/// The declaration for a minimal Raft library whose timers and snapshots the adapter drives. It has
-/// no pre-vote or check-quorum, compacts its whole log, and serves reads through the log.
+/// The settings supported by a minimal Raft library whose timers and snapshots are driven by the
+/// adapter. Such a library has no pre-vote or check-quorum, compacts its whole log, and serves
+/// reads through the log.
 pub(crate) const BASIC_RAFT: SettingsSupport = SettingsSupport {
     pre_vote: Support::Fixed(false),
     check_quorum: Support::Fixed(false),
@@ -29,14 +31,15 @@ impl<V: Copy> AdapterConfig<V> {
         AdapterConfig { variant, settings: settings.portable, read_mode: settings.read_mode }
     }
 
-    /// Returns the configuration after a restart with `overrides`.
+    /// Returns this configuration with `overrides` applied, for a node that restarts with different
+    /// settings.
     pub(crate) fn with(mut self, overrides: &ConfigOverrides) -> Self {
         overrides.apply(&mut self.settings);
         self
     }
 
-    /// Returns the read mode of an adapter that implements read-index reads, and serves other reads
-    /// through the log. The simulator replaces lease reads with read-index reads.
+    /// Returns the effective read mode for an adapter that only supports ReadIndex reads and reads
+    /// through the log. Lease reads become ReadIndex reads, and local reads go through the log.
     pub(crate) fn read_index_or_log(&self) -> Support<ReadMode> {
         Support::Fixed(match self.read_mode {
             ReadMode::ReadIndex | ReadMode::Lease => ReadMode::ReadIndex,
@@ -45,7 +48,8 @@ impl<V: Copy> AdapterConfig<V> {
     }
 }
 
-/// Samples an election timeout between the configured one and twice that, in steps of 1 ms.
+/// Returns a random election timeout between the configured timeout and twice that value, in steps
+/// of 1 ms.
 pub(crate) fn random_election_timeout(
     settings: &PortableSettings,
     random: &mut dyn Random,
@@ -55,7 +59,7 @@ pub(crate) fn random_election_timeout(
     timeout.saturating_add(random.below(steps) * MILLI)
 }
 
-/// Returns true if `entries` applied since the last snapshot call for a new one.
+/// Returns whether a new snapshot is due, given the number of entries applied since the last one.
 pub(crate) fn is_snapshot_due(settings: &PortableSettings, entries: u64) -> bool {
     settings.snapshot_every > 0 && entries >= settings.snapshot_every
 }

@@ -68,7 +68,8 @@ pub(crate) struct Node {
 }
 
 impl System for Node {
-    /// The variant is whether snapshots are enabled. The library has known bugs with them.
+    /// The `bool` selects whether snapshots are enabled. The library has known bugs in its snapshot
+    /// handling.
     type Config = AdapterConfig<bool>;
     type Message = Packet;
 
@@ -180,8 +181,8 @@ impl System for Node {
 }
 
 impl Node {
-    /// Runs one iteration of the library's loop, after signaling the given channel. With no signal,
-    /// the iteration is an election timeout.
+    /// Runs one iteration of the library's loop, after signaling the channel with index `signal`.
+    /// If `signal` is `None`, the library sees an election timeout.
     fn turn(&mut self, signal: Option<usize>, effects: &Effects<Packet>) {
         if let Some(signal) = signal {
             self.signals[signal].send(()).expect("the node owns the receiver");

@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     squall::main(all)
 }
 
-/// Returns the main configuration of each library, and its variants.
+/// Returns the systems under test: the standard adapter for each library, and its variants.
 fn systems() -> Vec<Sut> {
     vec![
         adapter::<noraft::old::node::Node, _>("noraft-0.4", "0.4.0", ()),
@@ -53,8 +53,8 @@ fn systems() -> Vec<Sut> {
     ]
 }
 
-/// Returns the configurations that are known to fail: raft-rs without some or all workarounds, and
-/// libraries with buggy options enabled.
+/// Returns the adapter variants that are known to fail: raft-rs without some or all workarounds,
+/// and libraries with buggy options enabled.
 fn known_failing() -> Vec<Sut> {
     let without =
         |(workaround, name)| raft(&format!("raft-0.7-no-{name}"), DriverMode::Without(workaround));
@@ -72,7 +72,8 @@ fn raft(name: &str, mode: DriverMode) -> Sut {
     adapter::<raft_rs::Node, _>(name, "0.7.0", mode)
 }
 
-/// Registers one variant of an adapter, configured with each scenario's node settings.
+/// Creates a system under test for one variant of an adapter, configured from each scenario's node
+/// settings.
 fn adapter<S, V>(name: &str, version: &str, variant: V) -> Sut
 where
     S: System<Config = AdapterConfig<V>>,

@@ -33,10 +33,11 @@ const TICK: Timer = Timer("tick");
 /// A message between two nodes.
 #[derive(Clone)]
 pub(crate) enum Packet {
-    /// A library message, tagged with its instance number.
+    /// A library message, tagged with the number of the `omnipaxos` instance that sent it. Each
+    /// cluster configuration has its own instance.
     Message(u64, Message<Proposal>),
-    /// The origin of the sender's instance. A receiver with a later instance replies with its own
-    /// origin.
+    /// The snapshot from which the sender's current `omnipaxos` instance started. A receiver that
+    /// has a later instance replies with its own starting snapshot.
     Origin(Snapshot),
 }
 
@@ -45,7 +46,8 @@ pub(crate) struct Node {
     id: NodeId,
     settings: PortableSettings,
     origin: Snapshot,
-    /// The current instance, or `None` if this node isn't a member of it.
+    /// The library instance for the current cluster configuration, or `None` if this node is not a
+    /// member of that configuration.
     paxos: Option<OmniPaxos<Proposal, SharedStorage>>,
     storage: SharedStorage,
     wal: Wal,
@@ -210,7 +212,8 @@ impl Node {
         }
     }
 
-    /// Applies one decided entry. `done` is the number of entries already applied in this instance.
+    /// Applies one decided entry. `done` is the number of entries already applied since the last
+    /// membership change.
     fn apply(&mut self, entry: LogEntry<Proposal>, done: usize, effects: &Effects<Packet>) {
         match entry {
             LogEntry::Decided(Proposal(data)) => self.applied.apply(&data.into(), effects),
@@ -235,7 +238,8 @@ impl Node {
         }
     }
 
-    /// Switches to the later instance that starts at `origin`.
+    /// Switches to the library instance for a later cluster configuration, starting from the
+    /// snapshot `origin`.
     fn enter(&mut self, origin: Snapshot, effects: &Effects<Packet>) {
         if origin.term == self.origin.term {
             return;
@@ -253,7 +257,7 @@ impl Node {
         }
     }
 
-    /// Starts the instance described by the current origin, if this node is one of its members.
+    /// Starts the library instance for the current cluster configuration, if this node is a member.
     fn start(&mut self, effects: &Effects<Packet>) {
         let (index, voters, none) = (self.origin.index, self.voters(), NodeSet::EMPTY);
         if !voters.is_empty() {

@@ -1,11 +1,12 @@
-//! Adapter for `openraft` 0.9, an async Raft library, running on [`squall_kit::runtime`]. Timeouts and the
-//! snapshot policy come from the scenario; all other options have their defaults.
+//! Adapter for `openraft` 0.9, an async Raft library, running on [`squall_kit::runtime`]. Timeouts
+//! and the snapshot policy come from the scenario; all other options have their defaults.
 //!
-//! Its log, its state machine and its network are traits; here they are the simulated disk, the store of
-//! `kit` and messages. The library waits for each, and its other tasks go on meanwhile.
+//! The adapter implements the library's log, state machine and network traits with the simulated
+//! disk, the `squall-kit` key-value store and simulated messages. While one of the library's tasks
+//! waits for I/O, the others keep running.
 //!
-//! Promised: loss and reordering of messages, restarts. Not promised: doubles, because its calls are made for
-//! transports that deliver once. Not offered: transfer of leadership.
+//! The library tolerates message loss, reordering and restarts. Messages are never duplicated,
+//! because its RPCs assume at-most-once delivery. It doesn't support leadership transfer.
 
 mod entry;
 mod network;
@@ -48,7 +49,7 @@ type Raft = openraft::Raft<Types>;
 /// An `openraft` node, as a system under test.
 pub(crate) type Node = AsyncNode<Openraft>;
 
-/// The async main function and contract of an `openraft` node.
+/// Defines how to run an `openraft` node, and which features and faults it supports.
 pub(crate) struct Openraft;
 
 /// The `openraft` bugs that the adapter works around. Each level includes all the previous ones.
@@ -62,10 +63,10 @@ pub(crate) enum Workarounds {
     Timeouts,
     /// Make a restarted leader apply its whole recovered log before it serves reads.
     Reads,
-    /// Don't send entries under a vote that has been superseded.
+    /// Don't send entries on behalf of a leader that has already seen a higher vote.
     StaleAppends,
-    /// Treat `ForwardToLeader` from a former leader as an unknown outcome, because the write may
-    /// still commit.
+    /// Use all other workarounds, and also treat `ForwardToLeader` from a former leader as an
+    /// unknown outcome, because the write may still commit.
     All,
 }
 
@@ -137,8 +138,8 @@ async fn run_node(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> R
         raft.map_err(|fatal| Halt { reason: HaltReason::Inconsistent, ..Halt::library(&fatal) })?;
     if let StartMode::Bootstrap { voters, .. } = host.start() {
         let raft = raft.clone();
-        // On a node that is already initialized, this fails harmlessly, which is the documented way
-        // to check.
+        // On a node that is already initialized, this call fails harmlessly. The library's
+        // documentation suggests calling it instead of checking first.
         spawn(async move { drop(raft.initialize(voters.iter().collect::<BTreeSet<_>>()).await) });
     }
     spawn(watch_metrics(raft.clone(), store.clone()));
@@ -161,8 +162,8 @@ async fn run_node(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> R
     Ok(Halt::stopped())
 }
 
-/// Watches the library's metrics for the events that never reach storage: a removed leader stepping
-/// down, and a fatal error.
+/// Watches the library's metrics for two events that the storage traits can't observe: a removed
+/// leader stepping down, and a fatal error.
 async fn watch_metrics(raft: Raft, store: Store) {
     let mut metrics = raft.server_metrics();
     while metrics.changed().await.is_ok() {

@@ -37,8 +37,8 @@ const TICK: Timer = Timer("tick");
 pub(crate) struct Node {
     raft: Consensus<SharedStorage, ChannelStateMachine>,
     storage: SharedStorage,
-    /// Receives the commands that the library applies. Only their number is used, because the
-    /// replica holds the state.
+    /// Receives the commands that the library applies. The adapter only counts them, because
+    /// `replica` holds the actual state machine.
     applied: mpsc::Receiver<Vec<u8>>,
     /// The deadline of each timer. Key 0 is the election timer, and other keys are the heartbeat
     /// timers for those peers.
@@ -209,7 +209,8 @@ fn timeout(name: u64) -> ConsensusTimeout {
 struct Actions {
     messages: Vec<(u64, PeerMessage)>,
     timeouts: Vec<(ConsensusTimeout, bool)>,
-    /// Set if the library redirected a client: the leader's ID, or 0 if it is unknown.
+    /// If the library redirected a client, the ID of the leader to try instead, or 0 if the leader
+    /// is unknown.
     leader: Option<u64>,
 }
 
@@ -237,8 +238,8 @@ impl ConsensusHandler for Actions {
     }
 }
 
-/// The term, vote and log, shared with the library, together with the length of the log prefix that
-/// is unchanged since the last save.
+/// The term, vote and log, shared between the adapter and the library. The `usize` is the length of
+/// the log prefix that is unchanged since the last save.
 #[derive(Clone, Debug)]
 struct SharedStorage(Rc<RefCell<(usize, DurableState)>>);
 

@@ -222,8 +222,9 @@ impl Node {
         }
     }
 
-    /// Converts the library's entries after index `after`. A new leader's first entry may repeat
-    /// the current configuration, and is then reported as a no-op.
+    /// Converts the library's entries after index `after` to their on-disk form. A configuration
+    /// entry that only repeats the current membership, as a new leader's first entry may, becomes a
+    /// no-op.
     fn entries(&self, after: u64) -> Vec<WalEntry> {
         let log = self.raft.log();
         let base = log.snapshot_index();

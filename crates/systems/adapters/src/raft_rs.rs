@@ -36,8 +36,8 @@ pub(crate) use mode::{DriverMode, Workaround};
 
 const TICK: Timer = Timer("tick");
 
-/// Number of election timeouts after which a removed node exits. Until then, it helps the other nodes
-/// learn of its removal.
+/// The number of election timeouts after which a removed node exits. Until then, it helps the other
+/// nodes learn of its removal.
 const LEAVING_ELECTION_TIMEOUTS: u32 = 10;
 
 const SAVED: Timer = Timer("saved");
@@ -56,8 +56,8 @@ pub(crate) struct Node {
     timeout: usize,
     /// The number of ticks since this node was removed.
     ticks_since_removal: u32,
-    /// The `Ready` numbers not yet reported as persisted, each with the messages that are waiting
-    /// for it.
+    /// The number of each `Ready` that has not yet been reported as persisted, with the messages to
+    /// send once it is.
     unpersisted: VecDeque<(u64, Vec<Message>)>,
 }
 
@@ -379,7 +379,8 @@ impl Node {
         self.raft.advance_apply();
     }
 
-    /// Reports a random number of the oldest pending `Ready` batches as persisted.
+    /// Tells the library that the oldest pending `Ready` batches are persisted, choosing how many
+    /// at random, and sends their messages.
     fn saved(&mut self, effects: &Effects<Message>) {
         let count = 1 + self.random.below(self.unpersisted.len() as u64) as usize;
         for (number, messages) in self.unpersisted.drain(..count).collect::<Vec<_>>() {
@@ -438,8 +439,8 @@ impl Node {
         self.replica.commit(committed.last().map_or(0, |entry| entry.index), effects);
     }
 
-    /// Reports the library's commit index, which can be several batches ahead of the entries that
-    /// it has handed over.
+    /// Reports the library's commit index, which can be well ahead of the committed entries that
+    /// the library has returned so far.
     fn learn_commit(&mut self, effects: &Effects<Message>) {
         self.replica.advance_commit(self.raft.raft.raft_log.committed, effects);
     }
@@ -473,8 +474,9 @@ impl Node {
         }
     }
 
-    /// Sends messages, filling each snapshot with the current state and configuration. A joining
-    /// node ignores a snapshot that doesn't list it.
+    /// Sends messages, filling in each snapshot with the current state and configuration. The
+    /// configuration must be current because a joining node ignores a snapshot that doesn't list it
+    /// as a member.
     fn send(&self, mut messages: Vec<Message>, effects: &Effects<Message>) {
         // Sort for determinism, because the library emits messages in hash map order.
         messages.sort_by_key(|message| message.to);
@@ -503,8 +505,8 @@ impl Node {
     }
 }
 
-/// Relabels a ReadIndex read as a lease read, because the replica can't tell how the library
-/// confirmed it.
+/// Relabels a ReadIndex read as a lease read. The shared `Replica` helper reports both as ReadIndex
+/// reads, because it can't tell how the library confirmed them.
 fn relabel_as_lease(mut effect: Effect<Message>) -> Effect<Message> {
     if let Effect::RaftEvent(RaftEvent::Read { path, .. })
     | Effect::Reply { reply: Reply::Ok { path, .. }, .. } = &mut effect

@@ -1,5 +1,5 @@
 //! Bugs that slow down recovery without violating safety (*Raft §5.2, §5.3 and §9.3*). They don't
-//! fail any single run, and are detected by the recovery times across many seeds.
+//! make any single run fail, and are detected by measuring recovery times across many seeds.
 
 use std::collections::BTreeMap;
 
@@ -131,8 +131,8 @@ impl Connection {
         false
     }
 
-    /// Resets the state when a message arrives, unless a backoff is in progress. That exception is
-    /// the bug.
+    /// Resets the backoff state when a message arrives from the peer, unless a backoff is in
+    /// progress. Not resetting it in that case is the injected bug.
     fn on_message(&mut self, now: Nanos) {
         if now >= self.backoff_until {
             *self = Connection::default();

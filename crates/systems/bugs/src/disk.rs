@@ -70,7 +70,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
 /// The effect kinds that correspond to fsync.
 const SYNCS: [EffectKind; 2] = [EffectKind::Sync, EffectKind::SyncDir];
 
-/// The disk failures that are hidden from the node.
+/// Selects which disk failures are hidden from the node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum IgnoredFailures {
     /// Every failure. The failed effect is skipped.
@@ -82,7 +82,7 @@ enum IgnoredFailures {
 /// Hides a disk failure from the node, and resubmits the effects that were dropped because of it.
 struct IgnoresFailure {
     ignored: IgnoredFailures,
-    /// The effects of the previous step.
+    /// The effects that the node produced for the previous batch of inputs.
     last_effects: Vec<Effect>,
 }
 

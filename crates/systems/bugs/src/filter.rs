@@ -55,7 +55,7 @@ pub trait Filter {
     }
 }
 
-/// A stateless injection acts as its own filter.
+/// Implements the stateless kinds of injection, which need no separate filter type.
 impl Filter for InjectionPoint {
     fn boot(
         &mut self,

@@ -52,10 +52,11 @@ pub enum InjectionPoint {
     Startup(fn(&Config, Boot, &Effects) -> Result<RaftNode, Halt>),
     /// Modifies each input before the node handles it.
     Input(fn(&RaftNode, &mut Input)),
-    /// Modifies the effects of each step before they are performed.
+    /// Modifies the effects (such as messages and disk writes) that the node produces for each
+    /// batch of inputs, before they are performed.
     Effects(fn(&RaftNode, &mut Vec<Effect>)),
-    /// Wraps each incarnation of the node in a new [`Filter`], which can combine these changes and
-    /// keep state.
+    /// Wraps each incarnation of the node in a new [`Filter`], which can modify its startup, inputs
+    /// and effects, and can keep state between calls.
     Filter(fn() -> Box<dyn Filter>),
 }
 
@@ -102,15 +103,16 @@ pub fn all() -> impl Iterator<Item = &'static InjectedBug<InjectionPoint>> {
     families.into_iter().flatten()
 }
 
-/// Looks up a bug by its id.
+/// Looks up an injectable bug by its ID.
 #[must_use]
 pub fn named(id: &str) -> Option<&'static InjectedBug<InjectionPoint>> {
     all().find(|bug| bug.id == id)
 }
 
-/// Runs a plan on the reference node, with the bug that the scenario injects, if any.
+/// Runs a plan (a scenario resolved for one seed) on the reference node, injecting the bug that the
+/// scenario names, if any.
 ///
-/// This is for tests of the engine, which work with plans. Other code should use [`reference_node`].
+/// This is for tests of the simulation engine. Other code should use [`reference_node`].
 ///
 /// # Panics
 ///
@@ -127,7 +129,8 @@ pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
     run_with(bug.injection, plan, observer)
 }
 
-/// Runs a plan on the reference node with an ad hoc bug.
+/// Runs a plan (a scenario resolved for one seed) on the reference node, injecting a custom bug
+/// that need not be in the catalog.
 pub fn run_with(
     injection: InjectionPoint,
     plan: &Plan,

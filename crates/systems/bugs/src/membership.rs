@@ -82,7 +82,8 @@ fn bootstrap_instead_of_join(boot: Boot) -> Boot {
     Boot { start, ..boot }
 }
 
-/// Halts the node as soon as it learns of its removal, and drops the messages from that step.
+/// Halts the node as soon as it learns of its removal, and drops the messages that it was about to
+/// send.
 fn halt_on_removal(node: &RaftNode, effects: &mut Vec<Effect>) {
     let status = node.status();
     let members = status.voters.union(status.outgoing).union(status.learners);

@@ -17,7 +17,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "send-before-persist",
         about: "messages are sent before the state that they depend on is durable",
-        origin: "Raft figure 2; the reason for persisted_messages in raft-rs",
+        origin: "Raft figure 2; raft-rs provides persisted_messages to prevent this",
         trigger: "the power fails between sending a message and the fsync",
         expected: &[
             "commit-quorum",
@@ -173,7 +173,7 @@ fn remove_wal_syncs(effects: &mut Vec<Effect>) {
 /// Enables asynchronous persistence, and reports each write as complete as soon as it is submitted.
 #[derive(Default)]
 struct EarlyCompletion {
-    /// The token of the last submission that was reported as complete.
+    /// The token of the last asynchronous write that was reported to the node as complete.
     last: u64,
 }
 
@@ -205,7 +205,7 @@ fn last_submission(effects: &Effects) -> Option<u64> {
     last
 }
 
-/// Skips the WAL fsync in any step in which the node votes for itself.
+/// Skips the WAL fsync whenever the node votes for itself.
 fn skip_own_vote_sync(node: &RaftNode, effects: &mut Vec<Effect>) {
     let is_own_vote = |effect: &Effect| match effect {
         Effect::RaftEvent(RaftEvent::Vote { candidate, .. }) => *candidate == node.id(),
@@ -216,7 +216,7 @@ fn skip_own_vote_sync(node: &RaftNode, effects: &mut Vec<Effect>) {
     }
 }
 
-/// Skips the WAL fsync in any step that changes neither the term nor the vote.
+/// A filter that skips the WAL fsync unless the term or the vote has changed.
 #[derive(Default)]
 struct SyncsHardStateOnly {
     synced: Option<(u64, NodeId)>,
@@ -240,7 +240,7 @@ fn reply_before_disk(node: &RaftNode, effects: &mut Vec<Effect>) {
     }
 }
 
-/// Flushes the node only in steps that include a client request.
+/// A filter that lets the node process its Raft output only after it has received a client request.
 #[derive(Default)]
 struct AwaitsRequest {
     has_request: bool,

@@ -42,7 +42,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
              across nodes",
         origin: "a pitfall of raft-rs, whose ReadOnly::add_request ignores duplicate contexts; etcd \
              uses globally unique IDs",
-        trigger: "the reply to a request from before a restart arrives late",
+        trigger: "the response to a request sent before a restart arrives after it",
         expected: &["read-quorum", "read-freshness", "linearizable"],
         scenario: "read-storm",
         max_seeds: 200,
@@ -102,7 +102,8 @@ fn read_confirmation(input: &Input) -> Option<&Message> {
     }
 }
 
-/// Attributes a learner's read confirmation to a voter.
+/// Changes the sender of a learner's heartbeat response to a voter, so that it counts toward the
+/// quorum for a read.
 fn count_learner_as_voter(node: &RaftNode, input: &mut Input) {
     let status = node.status();
     let index = read_confirmation(input)
@@ -114,7 +115,8 @@ fn count_learner_as_voter(node: &RaftNode, input: &mut Input) {
     }
 }
 
-/// Makes a new voter's read confirmation also count for every outgoing voter.
+/// A filter that makes an incoming voter's heartbeat response also count for every outgoing voter
+/// when confirming a read in a joint configuration.
 struct IgnoresOutgoingVoters;
 
 impl Filter for IgnoresOutgoingVoters {
@@ -133,7 +135,7 @@ impl Filter for IgnoresOutgoingVoters {
     }
 }
 
-/// Retains every request ID forever.
+/// A filter that leaks memory by retaining every request ID forever.
 #[derive(Default)]
 struct KeepsRequests(Vec<RequestId>);
 
@@ -163,8 +165,8 @@ pub(crate) fn force_read_mode(mode: ReadMode, input: &mut Input) {
 /// The length of the prefix that makes a ReadIndex context unique across nodes and incarnations.
 const PREFIX_BYTES: usize = 16;
 
-/// Strips the unique prefix from outgoing ReadIndex contexts, and adds the current one to incoming
-/// responses.
+/// A filter that makes ReadIndex request IDs repeat across nodes and restarts. It strips the unique
+/// prefix from outgoing requests, and adds this incarnation's prefix to incoming responses.
 #[derive(Default)]
 struct ReusesReadIds {
     prefix: Bytes,

@@ -1,5 +1,5 @@
-//! Bugs in what a node persists and in how it recovers after a restart (*Raft §5.1 and §7;
-//! Protocol-Aware Recovery, FAST '18*).
+//! Bugs in persisting state and in recovering it after a restart (*Raft §5.1 and §7; Protocol-Aware
+//! Recovery, FAST '18*).
 
 use squall::InjectedBug;
 use squall_node::semantics::{ApplyMode, CommitPersistence, SnapshotIndex};
@@ -219,7 +219,8 @@ fn corruption_location(halt: &Halt) -> Option<(FilePath, u64)> {
     Some((path.into(), byte.parse().ok()?))
 }
 
-/// Drops the writes with which recovery rewrites the tail of the log.
+/// Starts the node, but skips the recovery step that rewrites the possibly unsynced tail of the
+/// log.
 fn trust_tail(config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
     let node = RaftNode::boot(config, boot, effects)?;
     effects.rewrite(0, |mut list| {

@@ -144,10 +144,12 @@ impl Filter for SendsStaleConfig {
     }
 }
 
-/// Acknowledges a snapshot with the last index of the follower's old log.
+/// A filter that makes a follower acknowledge a snapshot with the last index of its old log,
+/// instead of the snapshot's index.
 #[derive(Default)]
 struct KeepsTail {
-    /// The index of a received snapshot and the last index of the longer log that it replaced.
+    /// The index of a received snapshot and the last index of the follower's log, if the log was
+    /// longer than the snapshot.
     longer: Option<(u64, u64)>,
 }
 

@@ -20,7 +20,8 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     },
     InjectedBug {
         id: "snapshot-loss-unreported",
-        about: "the leader isn't told that a snapshot was lost, and waits for it forever",
+        about: "the leader isn't told that a snapshot was lost, and waits forever for the follower \
+             to install it",
         origin: "etcd raftexample before 2d25f7f3d; etcd #10225",
         trigger: "a snapshot is lost in transit",
         expected: &["liveness"],
@@ -30,7 +31,8 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     },
 ];
 
-/// Drops delivery reports and disables the snapshot timeout.
+/// A filter that never tells the leader whether a snapshot was delivered, and disables the snapshot
+/// timeout.
 struct NoReports;
 
 impl Filter for NoReports {

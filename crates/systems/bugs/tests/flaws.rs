@@ -35,8 +35,8 @@ fn recorded_seed(bug: &str, scenario: &str) -> Option<u64> {
     row["trials"][0]["found"]["seed"].as_u64()
 }
 
-/// Runs `swarm` and the bug's own scenario until the bug is detected. If the seed limit is reached
-/// first, returns a message that lists the other signatures seen.
+/// Runs the `swarm` scenario and the bug's own scenario until the bug is detected. If the seed
+/// limit is reached first, returns a message that lists the other violations seen.
 fn check_detected(bug: &InjectedBug<InjectionPoint>) -> Result<(), String> {
     let scenarios = ["swarm", bug.scenario]
         .map(|name| Scenario { injected_bug: Some(bug.id.to_owned()), ..scenario(name) });

@@ -20,11 +20,11 @@ use squall_system::{FileEffect, NodeId};
 
 use crate::store::{LogPosition, TempSnapshot};
 
-/// The bit that marks the token of a long-running background submission.
+/// The flag bit that is set in the token of a long-running background submission (a batch of file
+/// effects that runs asynchronously).
 ///
-/// The node doesn't depend on the files of such a submission until it completes, so a host may let
-/// later file effects overtake it. Background submissions must still run in order relative to each
-/// other.
+/// The node doesn't use the files of such a submission until it completes, so a host may execute
+/// later file effects first. Background submissions must still run in order relative to each other.
 pub const BACKGROUND: u64 = 1 << 63;
 
 /// The maximum number of unacknowledged chunks.
@@ -35,7 +35,8 @@ const WINDOW_CHUNKS: usize = 4;
 pub(crate) struct ChunkedSnapshots {
     /// The local snapshot being written.
     pub(crate) writer: Option<SnapshotWriter>,
-    /// The state to send if the library emits a snapshot message in this turn.
+    /// The state machine contents to send in chunks if the Raft library emits a snapshot message
+    /// during the current flush.
     pub(crate) offered: Option<StateWriter>,
     /// Outgoing snapshots, by follower.
     pub(crate) senders: BTreeMap<NodeId, SnapshotSender>,
@@ -43,9 +44,9 @@ pub(crate) struct ChunkedSnapshots {
     pub(crate) receiver: Option<SnapshotReceiver>,
     /// A fully received snapshot that the library is about to install.
     pub(crate) received: Option<ReceivedSnapshot>,
-    /// The index up to which the log is being compacted incrementally.
+    /// The target first index of the log while it is being compacted in several steps.
     pub(crate) compact_to: u64,
-    /// The counter for background submission tokens.
+    /// The number of background disk submissions so far, used to give each one a unique token.
     pub(crate) last_submission: u64,
 }
 
@@ -56,7 +57,7 @@ pub(crate) struct SnapshotWriter {
     pub(crate) is_sealed: bool,
     /// The digest of the state being written.
     pub(crate) digest: u64,
-    /// The token of the submission in flight.
+    /// The token that identifies this snapshot's in-flight disk write.
     pub(crate) token: u64,
 }
 
@@ -121,7 +122,7 @@ impl ChunkAck {
 pub(crate) struct SnapshotSender {
     /// The library's snapshot message without data, used as a template for each chunk.
     pub(crate) message: Message,
-    /// Produces the chunks that follow the window.
+    /// Serializes the chunks that have not been sent yet.
     writer: StateWriter,
     /// The number of bytes that the follower has acknowledged as durable.
     pub(crate) durable: u64,
@@ -131,7 +132,7 @@ pub(crate) struct SnapshotSender {
     pub(crate) last_progress_tick: u64,
     /// The tick at which a chunk was last sent.
     pub(crate) last_send_tick: u64,
-    /// The tick at which the whole window was last resent.
+    /// The tick at which all unacknowledged chunks were last resent.
     pub(crate) last_resend_tick: u64,
 }
 
@@ -159,8 +160,9 @@ impl SnapshotSender {
         LogPosition { index: metadata.index, term: metadata.term }
     }
 
-    /// Slides the window to offset `durable`. This can be past what we have sent, if an earlier
-    /// leader sent part of the same snapshot.
+    /// Drops the chunks before byte offset `durable`, which the follower has acknowledged. The
+    /// offset can be past the data sent so far, if an earlier leader sent part of the same
+    /// snapshot.
     pub(crate) fn advance(&mut self, durable: u64, chunk_bytes: usize) {
         assert!(
             durable > self.durable,
@@ -185,14 +187,15 @@ impl SnapshotSender {
         is_written
     }
 
-    /// Fills the window and returns the messages for the new chunks.
+    /// Serializes new chunks until the limit on unacknowledged chunks is reached, and returns their
+    /// messages.
     pub(crate) fn fill_window(&mut self, chunk_bytes: usize) -> Vec<Message> {
         let old = self.window.len();
         while self.window.len() < WINDOW_CHUNKS && self.push_chunk(chunk_bytes) {}
         self.messages(old)
     }
 
-    /// Returns the messages for the chunks in the window, skipping the first `from`.
+    /// Returns the messages for the unacknowledged chunks, skipping the first `from` of them.
     pub(crate) fn messages(&self, from: usize) -> Vec<Message> {
         let mut offset = self.durable;
         let mut messages = Vec::new();
@@ -285,8 +288,8 @@ impl SnapshotReceiver {
         Ok(files)
     }
 
-    /// Handles a completed submission. Returns the number of durable bytes, or `None` if the token
-    /// belongs to something else.
+    /// Handles the completion of the disk write identified by `token`. Returns the number of
+    /// durable bytes, or `None` if the token is not that of this snapshot's oldest pending write.
     pub(crate) fn on_write_completed(&mut self, token: u64) -> Option<u64> {
         let (first, durable) = *self.pending_writes.front()?;
         if first != token {
@@ -304,8 +307,8 @@ impl SnapshotReceiver {
         self.has_last_chunk && self.pending_writes.is_empty()
     }
 
-    /// Returns the metadata for the library and the restored state, which is `None` if the data was
-    /// invalid.
+    /// Finishes receiving, and returns the snapshot's metadata together with the restored state.
+    /// The state is `None` if the data could not be decoded.
     pub(crate) fn finish(self) -> (Snapshot, Option<ReceivedSnapshot>) {
         assert!(self.has_last_chunk, "installing a snapshot before its last chunk arrived");
         assert_eq!(self.durable, self.received, "installing a snapshot before it is durable");

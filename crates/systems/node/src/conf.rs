@@ -11,7 +11,7 @@ use squall_kit::ClusterConfig;
 use squall_kit::codec::{Reader, put_u64};
 use squall_kit::command::ProposalId;
 
-/// A cluster configuration, in both the library's representation and ours.
+/// A cluster membership, both as the Raft library's `ConfState` and as sets of node IDs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Conf {
     /// The index of the entry that introduced this configuration, or 0 for the initial one.
@@ -117,9 +117,14 @@ impl Conf {
     }
 }
 
-/// Converts changes to the library's type. A joint configuration is always left automatically.
+/// Converts membership changes to the Raft library's type. If they require a joint configuration,
+/// the library will leave it automatically.
 pub(crate) fn conf_change(changes: &[ConfChange], transition: Transition) -> ConfChangeV2 {
-    assert!(!changes.is_empty(), "an empty change would leave the joint configuration");
+    assert!(
+        !changes.is_empty(),
+        "the list of changes is empty, which the library would treat as leaving a joint \
+         configuration"
+    );
     let mut result = ConfChangeV2::default();
     result.set_transition(match transition {
         Transition::Auto => ConfChangeTransition::Auto,
@@ -170,7 +175,8 @@ impl ChangeContext {
         Some(ChangeContext { id, voters, learners })
     }
 
-    /// Returns single-node changes that build the previous configuration from an empty one.
+    /// Returns the single-node changes that, applied to an empty configuration, recreate the
+    /// configuration from before this membership change.
     pub(crate) fn steps(&self) -> impl Iterator<Item = ConfChangeV2> {
         let voters = self.voters.iter().map(|id| single(ConfChangeType::AddNode, id));
         let learners = self.learners.iter().map(|id| single(ConfChangeType::AddLearnerNode, id));

@@ -15,8 +15,8 @@ const RAFTEXAMPLE: &str = "raftexample";
 const ENTRY_BYTES_MIN: u64 = 32;
 
 system_options! {
-    /// The settings of a reference node. Nodes should normally share the same settings; those that
-    /// must match for safety are marked.
+    /// The settings of a reference node. All nodes should normally use the same settings. If a
+    /// setting must match across nodes for safety, its documentation says so.
     pub struct Config {
         /// The size in bytes at which the write-ahead log starts a new segment.
         pub segment_bytes: u64 = 64 << 10, OptionKind::Int(512, INT_MAX), per node;
@@ -75,8 +75,8 @@ system_options! {
         /// transfer. Must be the same on all nodes. If disabled, [`squall_system::ReadMode::Lease`]
         /// falls back to read index.
         pub leases: bool = true;
-        /// If not empty, the voters that form quorums, overriding the configuration in the log. For
-        /// disaster recovery; applies to a single start.
+        /// If not empty, the voters that form quorums, overriding the membership in the log. This
+        /// is for disaster recovery, and only lasts until the node next restarts.
         pub forced_members: NodeSet = NodeSet::EMPTY;
         /// Deviations from correct behavior, used to inject bugs.
         pub semantics: Semantics = Semantics::default();
@@ -84,14 +84,15 @@ system_options! {
 }
 
 impl Config {
-    /// The reference node honors every portable setting.
+    /// The scenario settings that the reference node supports: every portable
+    /// (implementation-independent) setting, and its own options.
     pub const SUPPORT: SettingsSupport = SettingsSupport {
         options: Config::SPECS,
         profiles: &[RAFTEXAMPLE],
         ..SettingsSupport::ALL
     };
 
-    /// Creates the configuration for a scenario's node settings.
+    /// Creates a node configuration from a scenario's node settings.
     #[must_use]
     pub fn from_settings(settings: &NodeSettings) -> Self {
         let mut config = settings.options::<Config>().with_portable(settings.portable);
@@ -153,7 +154,8 @@ impl Config {
         }
     }
 
-    /// Returns this configuration with restart overrides applied.
+    /// Returns a copy of this configuration with `overrides` applied. Overrides change a node's
+    /// settings when it restarts.
     #[must_use]
     pub fn with(&self, overrides: &ConfigOverrides) -> Config {
         let mut portable = self.portable();

@@ -5,10 +5,10 @@
 //! heard from the leader after the round began. No other leader can therefore be elected until
 //! `election_ticks` after the *start* of that round.
 //!
-//! The lease is shorter than that. One tick is subtracted because a follower's ticks are not
-//! aligned with the heartbeat, and a fifth of the remainder is subtracted for clock drift. With 11
-//! ticks of 10 ms, the lease lasts 80 ms. It is safe as long as no clock runs 25 % faster than
-//! another.
+//! The lease is shorter than `election_ticks`. One tick is subtracted because a follower's ticks
+//! are not aligned with the heartbeat, and a fifth of the remainder is subtracted for clock drift.
+//! With 11 ticks of 10 ms, the lease lasts 80 ms. It is safe as long as no clock runs 25% faster
+//! than another.
 //!
 //! Two events invalidate the lease:
 //!
@@ -31,7 +31,8 @@ pub(crate) struct Lease {
     is_held: bool,
     /// The term in which the lease is disabled, or 0 for none.
     disabled_term: u64,
-    /// Attempts up to and including this number predate the last membership change.
+    /// The number of the last read index request that began before the latest membership change.
+    /// Requests up to and including this one cannot renew the lease.
     revoked_through: u64,
     scope: LeaseScope,
 }
@@ -53,8 +54,8 @@ impl Lease {
         }
     }
 
-    /// Extends the lease after a quorum acknowledged `attempt`, provided that this node made the
-    /// attempt as leader.
+    /// Extends the lease after a quorum has acknowledged the read index request `attempt`. Does
+    /// nothing if this node was not the leader when it made the request.
     pub(crate) fn renew(&mut self, attempt: ReadAttempt) {
         if !attempt.as_leader || attempt.number <= self.revoked_through {
             return;
@@ -78,8 +79,8 @@ impl Lease {
         }
     }
 
-    /// Revokes the lease after a membership change. `number` is the last attempt that began before
-    /// it.
+    /// Revokes the lease after a membership change. `number` identifies the last read index request
+    /// that began before the change.
     pub(crate) fn revoke(&mut self, number: u64) {
         if self.scope == LeaseScope::Configuration {
             let revoked = self.revoked_through;

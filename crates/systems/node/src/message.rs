@@ -5,8 +5,8 @@ use squall_system::{
     Digest, EntryFingerprint, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent,
 };
 
-/// Returns whether a message from the network is safe to pass to the library. The library trusts
-/// local message types, and panics on some malformed messages.
+/// Returns whether a message from the network is safe to pass to the Raft library. The library
+/// accepts message types that are meant for local use only, and panics on some malformed messages.
 pub(crate) fn is_acceptable(message: &Message, to: NodeId) -> bool {
     if message.to != to || message.from == to || !(1..=NodeSet::MAX).contains(&message.from) {
         return false;

@@ -13,14 +13,15 @@ use squall_kit::command::ProposalId;
 /// The maximum number of pending proposals per node.
 const MAX_PENDING: usize = 4_096;
 
-/// A node's pending proposals, keyed by the counter in their ID.
+/// A node's pending proposals, keyed by the sequence number (`counter`) in each proposal ID.
 pub(crate) struct PendingProposals {
     origin: NodeId,
     nonce: u64,
     counter: u64,
     waiting: BTreeMap<u64, Waiting>,
-    /// The index and counter of each unapplied proposal that this node appended itself. An index
-    /// can appear once per term. May include proposals that have already been answered.
+    /// The log index and ID counter of each unapplied proposal that this node appended as leader.
+    /// The same index can appear more than once, from different terms. May include proposals whose
+    /// clients already have a reply.
     appended: BTreeSet<(u64, u64)>,
 }
 
@@ -87,8 +88,9 @@ impl PendingProposals {
         self.waiting.remove(&id.counter).map(|waiting| waiting.request)
     }
 
-    /// Removes the requests that were appended at or before `index` and passes them to the
-    /// callback. Call this after applying `index` and replying to its own request.
+    /// Removes the pending requests whose entries were appended at or before `index`, and passes
+    /// them to the callback. Call this after applying the entry at `index` and taking the request
+    /// that proposed it, so that only requests with overwritten entries remain.
     pub(crate) fn take_overwritten(&mut self, index: u64, mut on_removed: impl FnMut(RequestId)) {
         while self.first_appended().is_some_and(|first| first <= index) {
             let (_, counter) = self.appended.pop_first().expect("the set is not empty");

@@ -34,7 +34,8 @@ use crate::{format, message};
 use ready::{PendingReadies, Reported};
 use snapshots::SnapshotDeliveries;
 
-/// The name of the memory usage report that is limited by [`Config::uncommitted_bytes_max`].
+/// The label under which the node reports the memory used by uncommitted proposals, which is
+/// limited by [`Config::uncommitted_bytes_max`].
 const UNCOMMITTED_BYTES: &str = "bytes of uncommitted proposals";
 
 /// The node's only timer.
@@ -75,8 +76,9 @@ pub struct RaftNode {
     raw: RawNode<Store>,
     machine: ReplicatedState,
     conf: Conf,
-    /// Whether this node has been in any configuration. A joining node first replays configurations
-    /// that don't include it, which must not be mistaken for its removal.
+    /// Whether this node has ever been a member of a configuration that it applied. A joining node
+    /// first replays configurations that don't include it, and must not conclude from those that it
+    /// was removed.
     was_member: bool,
     election_timeout: ElectionTimeout,
     /// The number of ticks since the node started.
@@ -95,10 +97,11 @@ pub struct RaftNode {
     /// The tick at which the node last heard from a leader. Starting up counts as hearing from one.
     leader_heard: u64,
     transfer: Option<Transfer>,
-    /// The request that is waiting for the current joint configuration to end.
+    /// The membership change request that gets its reply when the cluster leaves the current joint
+    /// configuration.
     joint_request: Option<RequestId>,
-    /// The tick at which that request times out. A removed node may never see the transition
-    /// finish.
+    /// The tick at which `joint_request` times out. The timeout is needed because a removed node
+    /// may never see the joint configuration end.
     joint_deadline: u64,
     deliveries: SnapshotDeliveries,
     lifecycle: Lifecycle,
@@ -150,8 +153,8 @@ impl System for RaftNode {
     fn handle(&mut self, now: Nanos, input: Input<Box<Message>>, effects: &Effects) {
         let is_leaving = matches!(self.lifecycle, Lifecycle::Leaving { .. });
         match input {
-            // Halt even if already halted: the failure discarded the queued effects, including any
-            // halt.
+            // Halt again even if the node has already halted, because the disk failure discarded
+            // all queued effects, including any earlier halt.
             Input::DiskFailed(failure) => self.on_disk_failure(&failure, effects),
             _ if self.lifecycle == Lifecycle::Halted => {}
             Input::Completed { failure: Some(failure), .. } => {
@@ -309,8 +312,8 @@ impl RaftNode {
             && self.ticks - self.leader_heard < u64::from(self.config.election_ticks)
             && message::is_unforced_vote(&message)
         {
-            // Leases require ignoring this vote request. The library does so too, but forgets the
-            // leader on restart and when it sees a higher term.
+            // Leases are only safe if this vote request is ignored. The library has a similar
+            // check, but it forgets the leader on restart and when it sees a higher term.
             return;
         }
         // The library only rejects messages meant for another configuration.
@@ -433,7 +436,8 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Returns whether the configured semantics acknowledge this action as soon as it is proposed.
+    /// Returns whether this action is acknowledged as soon as it is proposed, which only happens
+    /// with the unsafe [`AckMode::Proposed`].
     fn acknowledges_now(&self, action: &CommandAction) -> bool {
         self.config.semantics.acknowledge == AckMode::Proposed && action.is_blind_write()
     }
@@ -485,7 +489,7 @@ impl RaftNode {
         }
     }
 
-    /// Replies to the confirmed reads whose read index has been applied.
+    /// Replies to each pending read whose read index is known and has been applied.
     fn serve_reads(&mut self, effects: &Effects) {
         let index = self.applied;
         while let Some((path, ready)) = self.reads.take_ready(index) {
@@ -497,7 +501,8 @@ impl RaftNode {
         }
     }
 
-    /// Starts a read index round for the new reads, if the library can serve it now.
+    /// Requests one read index for all newly arrived reads, if the Raft library can serve the
+    /// request now.
     fn begin_reads(&mut self, now: Nanos) {
         if self.reads.has_new() && self.can_confirm_reads() {
             let retry = self.ticks + u64::from(self.config.read_retry_ticks);
@@ -778,7 +783,8 @@ pub(crate) fn boot(
         config: *config,
         raw,
         machine,
-        // Snapshots don't record past members, so assume that any known configuration had us.
+        // Snapshots don't record past members, so assume that a node that recovered a configuration
+        // was once a member.
         was_member: !conf.is_empty(),
         conf,
         election_timeout,
@@ -810,8 +816,9 @@ pub(crate) fn boot(
     Ok(node)
 }
 
-/// Restores `machine` from the snapshot, if there is one, consuming its data. Returns the index of
-/// its configuration entry and the snapshot index.
+/// Restores `machine` from the snapshot, consuming the snapshot's data. Returns the index of the
+/// entry that introduced the snapshot's configuration, and the snapshot's own index. Both are 0 if
+/// there is no snapshot.
 fn restore(
     machine: &mut ReplicatedState,
     snapshot: &mut Option<SnapshotFile>,
@@ -829,8 +836,8 @@ fn restore(
     }
 }
 
-/// Reports the recovered state. Fails if the commit index is below the snapshot or past the end of
-/// the log.
+/// Emits the Raft events that describe the recovered state. Fails if the commit index is below the
+/// snapshot index or past the end of the log.
 fn report_recovered(
     store: &Store,
     recovered: &Recovery,

@@ -1,8 +1,8 @@
 //! Bookkeeping for linearizable reads that bypass the log (*thesis §6.4*).
 //!
-//! A read moves through three stages. It is *fresh* until the end of the turn, when all fresh reads
-//! are batched into one *round*. The round is *confirmed* when the library returns a read index for
-//! it, after a quorum acknowledges a heartbeat. Its reads are served once that index is applied.
+//! A read moves through three stages. It is *fresh* until the next flush, when all fresh reads are
+//! batched into one *round*. The round is *confirmed* when the library returns a read index for it,
+//! after a quorum acknowledges a heartbeat. Its reads are served once that index is applied.
 //!
 //! The library silently drops requests that it cannot serve, so rounds are retried. Each attempt
 //! has its own context, made of the node ID, a per-incarnation nonce and an attempt number. A late
@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use squall_system::{Key, Nanos, NodeId, ReadPath, RequestId};
 
-/// The length of the context prefix that identifies an incarnation.
+/// The length of the prefix of a read index context, which holds the node ID and a nonce that is
+/// unique to the incarnation.
 const PREFIX_BYTES: usize = 16;
 
 /// Splits a read index context into its incarnation prefix and attempt number. Returns `None` if it
@@ -30,7 +31,7 @@ pub(crate) struct PendingRead {
     pub(crate) deadline: u64,
 }
 
-/// One attempt to get a read index for a round.
+/// One read index request for a batch of reads. Each retry is a new attempt.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadAttempt {
     /// The attempt's sequence number within this incarnation.
@@ -79,7 +80,7 @@ impl PendingReads {
         }
     }
 
-    /// Queues a read for the next round.
+    /// Queues a read to be included in the next read index request.
     pub(crate) fn push(&mut self, read: PendingRead) {
         let last = self.fresh.last().map_or(0, |last| last.deadline);
         assert!(
@@ -90,7 +91,7 @@ impl PendingReads {
         self.fresh.push(read);
     }
 
-    /// Returns whether any read is waiting for a round to begin.
+    /// Returns whether there are reads for which no read index has been requested yet.
     pub(crate) fn has_new(&self) -> bool {
         !self.fresh.is_empty()
     }
@@ -102,12 +103,12 @@ impl PendingReads {
         self.fresh.len() + in_flight.chain(confirmed).sum::<usize>()
     }
 
-    /// Returns the number of the latest attempt.
+    /// Returns the sequence number of the latest read index request.
     pub(crate) fn last_number(&self) -> u64 {
         self.last_number
     }
 
-    /// Starts a round with all fresh reads, and returns the context to pass to the library.
+    /// Groups all queued reads into one batch, and returns the context for its read index request.
     pub(crate) fn begin(&mut self, retry: u64, at: Nanos, term: u64, is_leader: bool) -> Vec<u8> {
         let reads = std::mem::take(&mut self.fresh);
         assert!(!reads.is_empty(), "starting a round with no reads");
@@ -117,8 +118,8 @@ impl PendingReads {
         self.context(attempt.number)
     }
 
-    /// Starts a new attempt for a round that is due for a retry at `tick`, and returns its context.
-    /// The following retry is scheduled for tick `next`.
+    /// Finds a batch of reads that is due for a retry at `tick`, and returns the context for a new
+    /// read index request. The batch's next retry is scheduled for tick `next`.
     pub(crate) fn retry(
         &mut self,
         tick: u64,
@@ -134,8 +135,8 @@ impl PendingReads {
         Some(self.context(attempt.number))
     }
 
-    /// Confirms a round with the read index that the library returned for one of its attempts.
-    /// Returns that attempt, or `None` if the context is unknown.
+    /// Records the read index that the Raft library returned for the request identified by
+    /// `context`. Returns that request, or `None` if the context is unknown.
     pub(crate) fn confirm(&mut self, context: &[u8], index: u64) -> Option<ReadAttempt> {
         let (_, number) = parse_context(context).filter(|(start, _)| *start == self.prefix)?;
         let is_match = |attempt: &ReadAttempt| attempt.number == number;
@@ -148,7 +149,7 @@ impl PendingReads {
         Some(attempt)
     }
 
-    /// Confirms a read without a round. It is served as soon as `index` is applied.
+    /// Queues a read that needs no read index request. It is served as soon as `index` is applied.
     pub(crate) fn confirm_immediately(&mut self, read: PendingRead, index: u64, path: ReadPath) {
         self.confirmed.push_back(ConfirmedReads { index, path, reads: vec![read] });
     }
@@ -220,8 +221,8 @@ pub(crate) struct ReadIndexFilter {
 }
 
 impl ReadIndexFilter {
-    /// Records a request's context and returns whether it is newer than all earlier ones from its
-    /// sender.
+    /// Records the context of a read index request, and returns whether the request is newer than
+    /// all earlier ones from the same sender.
     pub(crate) fn is_new(&mut self, term: u64, context: &[u8]) -> bool {
         if term != self.term {
             *self = ReadIndexFilter { term, newest: BTreeMap::new() };

@@ -12,7 +12,7 @@ pub struct Semantics {
     pub acknowledge: AckMode,
     /// When to apply committed entries.
     pub apply: ApplyMode,
-    /// Whether a confirmed read waits for its read index to be applied.
+    /// Whether a read waits for its read index to be applied before it is served.
     pub read: ReadWait,
     /// Which events revoke a leader lease.
     pub lease: LeaseScope,
@@ -24,8 +24,8 @@ pub struct Semantics {
     pub mark_before_snapshot: bool,
     /// Whether to save the hard state before the snapshot that its commit index refers to.
     pub hard_state_first: bool,
-    /// Whether startup restores the snapshot after replaying the log, which overwrites the replayed
-    /// entries' effects.
+    /// Whether startup restores the snapshot after replaying the log instead of before, which
+    /// undoes the replayed entries.
     pub restore_last: bool,
     /// Whether to skip all entries without data, as the library's `five_mem_node` example does.
     /// This includes the entry that leaves a joint configuration.
@@ -46,27 +46,28 @@ pub struct Semantics {
 /// The point at which a write is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AckMode {
-    /// After the node that received the request has applied it.
+    /// After the node that received the request has applied the write.
     #[default]
     Applied,
-    /// As soon as it is committed. Only applies to writes whose result doesn't depend on the state.
+    /// As soon as the write is committed. Only applies to writes whose result doesn't depend on the
+    /// current state.
     Committed,
-    /// As soon as it is proposed, like the HTTP 204 of etcd's raftexample. Such a write can be
-    /// lost.
+    /// As soon as the write is proposed, like the HTTP 204 response of etcd's raftexample. An
+    /// acknowledged write can then be lost.
     Proposed,
 }
 
 /// The point at which committed entries are applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ApplyMode {
-    /// In the turn in which the node learns of the commit.
+    /// As soon as the node learns that the entries are committed.
     #[default]
     Immediately,
     /// On the next tick, imitating a separate apply thread that lags behind.
     NextTick,
 }
 
-/// The condition that a confirmed read waits for (*thesis §6.4*).
+/// What a read waits for once its read index is known (*thesis §6.4*).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadWait {
     /// The read waits until its read index is applied.
@@ -79,10 +80,10 @@ pub enum ReadWait {
 /// The events that revoke a leader lease before it expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LeaseScope {
-    /// A new term, a leadership transfer or a membership change.
+    /// The lease is revoked by a new term, a leadership transfer or a membership change.
     #[default]
     Configuration,
-    /// Only a new term.
+    /// The lease is revoked only by a new term, which is unsafe.
     Term,
 }
 
@@ -105,9 +106,10 @@ pub enum CommitPersistence {
     /// Every update is saved. Recovery uses the higher of the saved index and the snapshot index.
     #[default]
     Saved,
-    /// It is only saved together with entries, a vote or a term.
+    /// The commit index is saved only when entries, a vote or a term are also being saved.
     WithEntries,
-    /// Recovery uses the snapshot index, and the node relearns the rest from the leader.
+    /// Recovery resets the commit index to the snapshot index, and the node learns the current
+    /// value from the leader.
     Snapshot,
 }
 
@@ -124,7 +126,8 @@ impl CommitPersistence {
         self != CommitPersistence::WithEntries || !only_commit
     }
 
-    /// Returns the commit index to start with, given the saved one and the snapshot index.
+    /// Returns the commit index to use after a restart, given the saved commit index and the
+    /// snapshot index.
     pub(crate) fn recovered(self, saved: u64, snapshot: u64) -> u64 {
         match self {
             CommitPersistence::Saved => saved.max(snapshot),

@@ -33,7 +33,7 @@ function parseTerm(run, word) {
   const event = (test) => (pos) => test(run.events[pos]);
   if (key in ID_TERMS) {
     const [form, expected] = ID_TERMS[key];
-    if (!form.test(value)) throw new Error(`invalid term ${word}: expected ${expected}`);
+    if (!form.test(value)) throw new Error(`invalid condition ${word}: expected ${expected}`);
     if (key === 'node') return event((event) => involvesNode(event, value));
     if (key === 'client') return event(({ op }) => op?.split('.')[0] === value);
     if (key === 'op') return event(({ op, ops }) => op === value || Boolean(ops?.includes(value)));
@@ -88,7 +88,7 @@ function parseRange(text, read, word) {
   const ends = sign ? { '>=': [read(rest), Infinity], '<=': [0, read(rest)], '>': [read(rest) + 1, Infinity],
     '<': [0, read(rest) - 1] }[sign] : rest.includes('..') ? openRange(rest, read) : [read(rest), read(rest)];
   if (ends.some(Number.isNaN)) {
-    throw new Error(`invalid term ${word}: expected a value, a range a..b, or a comparison such as >=a`);
+    throw new Error(`invalid condition ${word}: expected a value, a range a..b, or a comparison such as >=a`);
   }
   return ends;
 }

@@ -1,46 +1,47 @@
 //! The probability of a failure over the course of a run, as measured by `squall explore`.
 //!
-//! Exploration replays a failing run up to some time, continues it many times with different random
-//! choices, and counts how many of these branches still fail. A sharp rise in that fraction shows
+//! Exploration replays a failing run up to some time, forks it many times with different random
+//! choices, and counts how many of the forked runs still fail. A sharp rise in that fraction shows
 //! when the failure became inevitable.
 
 use serde_json::{Value, json};
 use squall_system::Nanos;
 
-/// The failure probability of a run as a function of the time at which it branches.
+/// For each sampled time in a failing run, the failure rate of the runs that were forked from it at
+/// that time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FailureCurve {
-    /// The measured points, in time order.
+    /// The failure rate at each sampled time, in time order.
     pub points: Vec<CurvePoint>,
-    /// The intervals in which the probability changes sharply.
+    /// The time intervals in which the failure rate changes sharply.
     pub jumps: Vec<ProbabilityJump>,
     /// The name of each source of randomness, and the percentage of runs that still fail when only
     /// that source is changed.
     pub sources: Vec<(&'static str, u64)>,
 }
 
-/// The failure rate among the runs that branch at one point in time.
+/// The failure rate of the runs that were forked from the original run at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CurvePoint {
-    /// The virtual time at which the runs branch, in nanoseconds.
+    /// The virtual time at which the runs were forked, in nanoseconds.
     pub at: Nanos,
-    /// The percentage of branches that failed.
+    /// The percentage of the forked runs that failed.
     pub percent: u64,
     /// The 95% confidence interval for `percent`.
     pub interval: (u64, u64),
 }
 
-/// A sharp change in failure probability between two adjacent points.
+/// A sharp change in the failure rate of forked runs between two consecutive sampled times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbabilityJump {
-    /// The point before the change.
+    /// The last sample before the change.
     pub from: CurvePoint,
-    /// The point after the change.
+    /// The first sample after the change.
     pub to: CurvePoint,
-    /// The sequence number of the last significant event between the two points, or `None` if there
-    /// were only heartbeats.
+    /// The sequence number of the last significant event between the two samples, or `None` if
+    /// there were only heartbeats.
     pub seq: Option<u64>,
-    /// A description of what happened between the two points.
+    /// A description of what happened in the original run between the two samples.
     pub text: String,
 }
 

@@ -12,15 +12,17 @@ use squall_history::OpId;
 use squall_system::{Nanos, NodeId, RaftEvent, Role};
 use squall_trace::{Event, EventKind, text};
 
-/// The differences between two runs. Arrays hold one value for each run.
+/// The differences between two runs. Each two-element array holds the value for the first run and
+/// then the value for the second.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunDiff<'a> {
-    /// The number of events in the common prefix.
+    /// The number of initial events that are identical in both runs.
     pub common_prefix_len: usize,
     /// The first event of each run after the common prefix, or `None` if that run has ended.
     pub first: [Option<&'a Event>; 2],
-    /// The operations, elections and violations that differ, in time order. Each has a label and
-    /// its outcome in each run, or `None` if it doesn't occur there.
+    /// The operations, elections and violations that differ between the runs, in time order. Each
+    /// item has a label and a description of the outcome in each run, which is `None` for a run in
+    /// which it doesn't occur.
     pub outcomes: Vec<(String, [Option<String>; 2])>,
     /// The event kinds whose counts differ, with the count in each run.
     pub totals: Vec<(String, [u64; 2])>,
@@ -60,7 +62,8 @@ pub fn diff<'a>(a: &'a [Event], b: &'a [Event]) -> RunDiff<'a> {
     }
 }
 
-/// Identifies something that can be compared across runs.
+/// Identifies an operation, election or violation in a way that lets it be matched between two
+/// runs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum OutcomeKey {
     Operation(OpId),

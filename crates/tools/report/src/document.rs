@@ -19,18 +19,20 @@ use crate::elide::{MAX_EVENTS, elide};
 use crate::input::ReportInput;
 use crate::why::{ExplainTarget, Reason, why};
 
-/// The maximum number of differing outcomes to list.
+/// The maximum number of differing operations, elections and violations that a comparison of two
+/// runs lists.
 const LINES_MAX: usize = 40;
 
-/// The search budget for the counterexample. The verdict is already known, so giving up only omits
-/// a drawing.
+/// The limit on the linearizability search that finds a counterexample for the report to draw. The
+/// verdict is already known, so reaching the limit only omits the drawing.
 const SEARCH_BUDGET: u64 = 2_000_000;
 
-/// The number of most recent terms to include for each log. The report draws only the end of a log.
+/// The number of most recent Raft terms to include for each node's log. Older terms aren't needed,
+/// because the report draws only the end of the log.
 const MAX_TERMS: usize = 8;
 
-/// Returns the document for a comparison: that of `a`, with the document of `b` nested under
-/// `other`.
+/// Returns the JSON data for a report that compares two runs. It is the data for run `a`, with the
+/// data for run `b` nested under the key `other`.
 pub(crate) fn comparison(a: &ReportInput, b: &ReportInput, compared: Comparison) -> String {
     let moment = failure_time(a);
     let mut about_both = about(a, moment);
@@ -43,13 +45,13 @@ pub(crate) fn comparison(a: &ReportInput, b: &ReportInput, compared: Comparison)
     format!("{{{first},\n\"other\":{second}}}")
 }
 
-/// Returns the document for a single run.
+/// Returns the JSON data to embed in the HTML report for a single run.
 pub(crate) fn document(input: &ReportInput) -> String {
     let moment = failure_time(input);
     format!("{{{}}}", run(input, moment, about(input, moment)))
 }
 
-/// Returns the members of a run's document, without the enclosing braces.
+/// Returns the JSON fields that describe one run, without the enclosing braces.
 fn run(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
     let last = input.events.partition_point(|event| event.at <= moment).saturating_sub(1);
     let elided = elide(&input.events, last, MAX_EVENTS, &input.commands.inspect);
@@ -136,8 +138,8 @@ fn tree(reasons: &[Reason]) -> Value {
     reasons.iter().map(reason).collect()
 }
 
-/// Returns the time at which the evidence for the first violation was complete, or the end of the
-/// run if there is no violation.
+/// Returns the time at which the first violation became certain, or the end of the run if there is
+/// no violation.
 fn failure_time(input: &ReportInput) -> Nanos {
     let end = input.events.last().map_or(0, |event| event.at);
     let Some(found) = input.violations.first() else { return end };
@@ -156,11 +158,11 @@ fn clients(events: &[Event]) -> Vec<String> {
     ids.into_iter().map(|id| format!("c{id}")).collect()
 }
 
-/// The text of a report that compares two runs.
+/// The headline and summary of a report that compares two runs.
 pub(crate) struct Comparison {
-    /// Either `same` or `differ`.
+    /// `same` if the two runs have identical events, and `differ` otherwise.
     pub(crate) verdict: &'static str,
-    /// The signature or verdict of each run.
+    /// A label that gives each run's failure signature, or its verdict if it has no violation.
     pub(crate) signature: String,
     /// A description of the common prefix and the first differing events.
     pub(crate) sentence: String,
@@ -203,8 +205,9 @@ impl Comparison {
     }
 }
 
-/// Returns the counterexample for a linearizability violation: a minimal sub-history, and a
-/// linearization of all of its responses but the last.
+/// Returns the counterexample for a linearizability violation, as JSON. It consists of a minimal
+/// set of operations that is not linearizable, and an ordering of them that explains every response
+/// except the last.
 ///
 /// Returns null for other violations, or if the search exceeds its budget.
 pub(crate) fn counterexample(events: &[Event], violation: &Violation) -> Value {
@@ -229,7 +232,8 @@ pub(crate) fn counterexample(events: &[Event], violation: &Violation) -> Value {
     })
 }
 
-/// Returns the history of the key that the first of `ops` accesses.
+/// Returns the history of all operations on one key: the key that the first operation in `ops`
+/// accesses.
 fn key_history(events: &[Event], ops: &[OpId]) -> History {
     let mut builder = HistoryBuilder::new();
     events.iter().for_each(|event| squall_trace::client_history::observe(&mut builder, event));
@@ -252,8 +256,9 @@ pub(crate) struct StateChanges {
 }
 
 impl StateChanges {
-    /// Processes the next event. `index` is its position among the report's events or, if it is
-    /// omitted from the report, the position of the last event before it.
+    /// Records any change in node state that `event` causes. `index` is the event's position in the
+    /// report. For an event that the report omits, it is the position of the preceding included
+    /// event.
     pub(crate) fn observe(&mut self, event: &Event, index: usize) {
         self.table.observe(event);
         let Some(node) = event.kind.subject().node else { return };

@@ -1,7 +1,8 @@
 //! Limits the number of events in an HTML report.
 //!
 //! Rare events, such as elections, faults and client operations, are kept for the whole run.
-//! Frequent ones, such as messages and disk writes, are kept only in a window around the violation.
+//! Frequent ones, such as messages and disk writes, are kept only for a period around the
+//! violation.
 
 use squall_system::RaftEvent;
 use squall_trace::text::time;
@@ -10,16 +11,17 @@ use squall_trace::{Event, EventKind};
 /// The maximum number of events that an HTML report contains.
 pub const MAX_EVENTS: usize = 200_000;
 
-/// The selection of events for a report.
+/// The result of choosing which events to include in a report.
 pub(crate) struct Elided {
-    /// Whether each event is kept.
+    /// For each event of the run, whether the report includes it.
     pub(crate) keep: Vec<bool>,
     /// A notice that describes the omitted events, or an empty string if there are none.
     pub(crate) banner: String,
 }
 
-/// Selects at most `limit` events. `focus` is the index of the event at which the run failed, and
-/// `inspect` is a command that prints all events.
+/// Chooses at most `limit` events to include in a report. `focus` is the index of the event at
+/// which the run failed. `inspect` is a shell command that prints all events, which is quoted in
+/// the notice about omitted events.
 pub(crate) fn elide(events: &[Event], focus: usize, limit: usize, inspect: &str) -> Elided {
     if events.len() <= limit {
         return Elided { keep: vec![true; events.len()], banner: String::new() };
@@ -33,7 +35,7 @@ pub(crate) fn elide(events: &[Event], focus: usize, limit: usize, inspect: &str)
     let frequent: Vec<usize> =
         (0..events.len()).filter(|at| is_frequent(&events[*at].kind)).collect();
     let room = limit.saturating_sub(rare).min(frequent.len());
-    // Put four fifths of the window before the violation.
+    // Take four fifths of the frequent events from before the violation.
     let before = frequent.partition_point(|at| *at <= focus);
     let first = before.saturating_sub(room / 5 * 4).min(frequent.len() - room);
     let window = &frequent[first..first + room];

@@ -21,8 +21,8 @@ const TEMPLATE: &str = include_str!("../page/page.html");
 
 const STYLE: &str = include_str!("../page/page.css");
 
-/// The script files, which are concatenated into one module. The top-level code of each file may
-/// use only the files before it.
+/// The JavaScript files of the report, which are concatenated into one module in this order.
+/// Top-level code in each file may refer only to earlier files.
 const SCRIPT: [&str; 19] = [
     include_str!("../page/format.js"),
     include_str!("../page/run.js"),

@@ -18,7 +18,7 @@ pub struct SuggestedCommands {
     pub inspect: String,
 }
 
-/// A run or a history, together with its verdict, in the form that a report needs.
+/// The data that an HTML report shows: the events of a run or an imported history, and the verdict.
 #[derive(Clone, Debug)]
 pub struct ReportInput {
     /// The name of the scenario, or of the history file.
@@ -29,15 +29,16 @@ pub struct ReportInput {
     pub reason: String,
     /// The violations. The report focuses on the first one.
     pub violations: Vec<Violation>,
-    /// The trace header, or `None` for a history.
+    /// The trace header, or `None` if the report is for an imported history.
     pub header: Option<TraceHeader>,
     /// The run hash, or `None` for a history or a truncated trace.
     pub hash: Option<u64>,
     /// The events, in order.
     pub events: Vec<Event>,
-    /// Whether the events have real timestamps. If not, times only encode their order.
+    /// Whether the events have real timestamps. If not, their times are synthetic and only indicate
+    /// their order.
     pub is_timed: bool,
-    /// The failure probability curve, if the run was explored.
+    /// The failure rate over time as measured by `squall explore`, if that command was used.
     pub curve: Option<FailureCurve>,
     /// The commands to show in the report.
     pub commands: SuggestedCommands,

@@ -17,12 +17,12 @@ use squall_trace::{Event, EventKind, MessageId, Query, text};
 
 use crate::why::truncate;
 
-/// The default limit on the number of rows.
+/// The default maximum number of rows in a text timeline.
 pub const DEFAULT_MAX_ROWS: usize = 60;
 
-/// The width of a lane in small and in large clusters.
+/// The width of each node's column, in characters: first for small clusters, then for large ones.
 const LANE_WIDTHS: [usize; 2] = [7, 5];
-/// The largest cluster that gets wide lanes.
+/// The maximum number of nodes for which the wider column width is used.
 const MAX_WIDE_LANES: usize = 5;
 /// The target width of a row, in characters.
 const ROW_WIDTH: usize = 80;
@@ -63,7 +63,8 @@ pub fn lanes(events: &[Event], query: Option<&Query>, rows_max: usize) -> String
     out
 }
 
-/// Returns the evidence of the violation whose evidence was complete first.
+/// Returns the sequence numbers of the events that the earliest violation cites as evidence.
+/// Violations are ordered by the last event that they cite.
 fn evidence(events: &[Event]) -> Vec<u64> {
     let violations = events.iter().filter_map(|event| event.kind.violation());
     let evidence = violations.map(|violation| &violation.core).filter(|core| !core.is_empty());
@@ -94,7 +95,8 @@ fn is_significant(kind: &EventKind) -> bool {
     }
 }
 
-/// The current symbol in each lane, and the set of messages that are dropped at some point.
+/// The state needed to draw a timeline: the symbol currently shown in each node's column, and the
+/// messages that the run drops.
 struct Lanes {
     states: BTreeMap<NodeId, String>,
     lost: BTreeSet<MessageId>,
@@ -149,7 +151,7 @@ impl Lanes {
         format!("{:>9} {}\n", "", names.collect::<String>()).trim_end().to_owned() + "\n"
     }
 
-    /// Returns the column at the center of a node's lane.
+    /// Returns the character position of the center of a node's column.
     fn column(&self, node: NodeId) -> Option<usize> {
         let lane = self.states.keys().position(|other| *other == node)?;
         Some(lane * self.width() + (self.width() - 1) / 2)

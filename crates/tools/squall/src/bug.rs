@@ -1,4 +1,4 @@
-//! Deliberate bugs that a system declares in order to test its tests.
+//! Deliberate bugs that can be injected into a system to verify that the checks detect them.
 
 use squall_scenario::RecoveryBounds;
 
@@ -13,7 +13,7 @@ pub struct InjectedBug<I = ()> {
     pub id: &'static str,
     /// A one-sentence description of the bug.
     pub about: &'static str,
-    /// The real system or issue that had this bug.
+    /// The real-world system or issue report in which this bug was seen.
     pub origin: &'static str,
     /// The conditions under which the bug causes a failure.
     pub trigger: &'static str,
@@ -22,15 +22,18 @@ pub struct InjectedBug<I = ()> {
     pub expected: &'static [&'static str],
     /// The scenario that is most likely to expose the bug.
     pub scenario: &'static str,
-    /// The number of seeds within which `swarm` or [`scenario`](Self::scenario) must detect the bug.
+    /// The maximum number of seeds that detecting the bug should take, using either the built-in
+    /// `swarm` scenario or [`scenario`](Self::scenario).
     pub max_seeds: u64,
-    /// The value that the system uses to inject the bug.
+    /// A system-specific value that tells the system how to enable the bug, such as an enum variant
+    /// or a faulty configuration.
     pub injection: I,
 }
 
 impl<I> InjectedBug<I> {
-    /// Creates a bug that the linearizability check should detect within 100 seeds of `swarm`. Use
-    /// struct update syntax to set the other fields.
+    /// Creates a bug with default expectations: the linearizability check should detect it within
+    /// 100 seeds of the built-in `swarm` scenario. Use struct update syntax to set the other
+    /// fields.
     pub const fn new(id: &'static str, about: &'static str, injection: I) -> Self {
         InjectedBug {
             id,
@@ -44,8 +47,9 @@ impl<I> InjectedBug<I> {
         }
     }
 
-    /// Returns true if the bug only slows down recovery. No single run fails because of such a bug;
-    /// it is detected by the recovery time percentiles of a sweep.
+    /// Returns true if the bug's only effect is to make the cluster recover from faults more
+    /// slowly. Such a bug never fails an individual run. It is detected from the recovery time
+    /// percentiles across many seeds.
     #[must_use]
     pub fn only_slows_recovery(&self) -> bool {
         self.expected == [RecoveryBounds::FAILURE_SIGNATURE]
@@ -60,7 +64,7 @@ impl<I> InjectedBug<I> {
         })
     }
 
-    /// Splits the bug into its metadata and its injection.
+    /// Splits the bug into its descriptive fields and the system-specific value that enables it.
     pub(crate) fn into_parts(self) -> (InjectedBug, I) {
         let Self { id, about, origin, trigger, expected, scenario, max_seeds, injection } = self;
         let metadata = InjectedBug {

@@ -81,7 +81,8 @@ impl Simulation {
         }
         missing.first().map_or(Ok(()), |signature| {
             Err(format!(
-                "scenario `{}` expects a failure with {signature}, but none of the {} seeds had one",
+                "scenario `{}` expects a failure with {signature}, but none of the {} seeds \
+                     produced one",
                 scenario.name, selection.count
             ))
         })
@@ -159,7 +160,7 @@ fn describe_nondeterminism(report: &SimulationReport) -> String {
     text
 }
 
-/// Quotes an argument for a POSIX shell, unless it is safe as it is.
+/// Quotes an argument for a POSIX shell if it contains special characters.
 fn shell_quote(argument: &str) -> String {
     if argument.chars().all(|c| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c)) {
         return argument.to_owned();
@@ -170,7 +171,8 @@ fn shell_quote(argument: &str) -> String {
 /// The seeds and scenario of a test, after applying the environment variables.
 #[derive(Debug, PartialEq, Eq)]
 struct Selection {
-    /// A scenario that replaces the test's own.
+    /// The scenario named by `SQUALL_SCENARIO`, which is run instead of the one that the test
+    /// specifies.
     scenario: Option<String>,
     first: u64,
     count: u64,

@@ -49,7 +49,8 @@ use std::process::ExitCode;
 
 use crate::{Sut, seed, stock};
 
-/// The output of `--version`, which lists everything that a run's events depend on.
+/// The output of `--version`: the Squall version, compiler, target and `Cargo.lock` hash. A seed is
+/// only guaranteed to produce the same run if all of these match.
 const BUILD: &str = concat!(
     env!("SQUALL_VERSION"),
     "\nrustc ",

@@ -1,7 +1,7 @@
 //! A minimal system under test, for examples and experiments.
 //!
-//! The system is not a Raft and tolerates no crashes. Node 1 keeps the whole store in memory, and
-//! the other nodes redirect clients to it.
+//! The system doesn't implement Raft and can't tolerate crashes. Node 1 keeps the whole store in
+//! memory, and the other nodes redirect clients to it.
 
 use std::collections::BTreeMap;
 

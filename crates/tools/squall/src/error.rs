@@ -48,7 +48,7 @@ pub enum Error {
     #[error("unknown bug `{id}`; {help}")]
     #[non_exhaustive]
     UnknownBug {
-        /// The requested bug.
+        /// The ID of the requested bug.
         id: String,
         /// A suggestion for fixing the error.
         help: String,

@@ -52,7 +52,7 @@ fn cause(events: &[Event], violation: &Violation) -> Option<Vec<String>> {
     Some([why.sentence].into_iter().chain(rows).collect())
 }
 
-/// Lists the last events that a violation cites as proof.
+/// Formats the last few events that a violation cites as evidence, one per line.
 fn proof(events: &[Event], violation: &Violation) -> Vec<String> {
     let cited = &violation.core[violation.core.len().saturating_sub(EVENTS_SHOWN)..];
     let events = events.iter().filter(|event| cited.contains(&event.seq));

@@ -18,8 +18,8 @@ pub(crate) const TRACE_FILE: &str = "trace.jsonl";
 /// The file name of a saved run's HTML report.
 pub(crate) const REPORT_FILE: &str = "report.html";
 
-/// The largest run, in events, that is held in memory in order to explain a failure or to write an
-/// HTML report that the user did not ask for.
+/// The maximum number of events to hold in memory. Longer runs get a less detailed failure
+/// explanation, and no automatic HTML report.
 pub(crate) const BUFFERED_EVENTS_MAX: u64 = 500_000;
 
 /// Returns the name of a saved run's directory: the first six digits of its hash.

@@ -85,8 +85,8 @@ impl SimulationReport {
         self.coverage().any(|(reached, _)| reached == point)
     }
 
-    /// Returns the names of the checks that had nothing to examine. A pass says nothing about the
-    /// properties that they cover.
+    /// Returns the names of the checks that had nothing to examine in this run. Even if the run
+    /// passed, the properties that these checks cover were not tested.
     pub fn unexercised_checks(&self) -> impl Iterator<Item = &'static str> {
         self.report.exercised.iter().filter(|(_, exercised)| !exercised).map(|(check, _)| *check)
     }

@@ -20,7 +20,7 @@ pub fn built_in_names() -> impl Iterator<Item = &'static str> {
     stock::ALL.iter().map(|(name, _)| *name)
 }
 
-/// The origin of a [`Simulation`](crate::Simulation)'s scenario.
+/// Specifies where a [`Simulation`](crate::Simulation) loads its scenario from.
 ///
 /// | Created from | Meaning |
 /// |---|---|

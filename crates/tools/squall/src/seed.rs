@@ -5,7 +5,7 @@ use std::fmt;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::process::Command;
 
-/// A seed, together with its origin for display.
+/// A seed, together with a note on where it came from, which is printed after the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seed {
     pub(crate) value: u64,

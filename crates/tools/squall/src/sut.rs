@@ -34,12 +34,14 @@ pub struct Sut {
 }
 
 impl Sut {
-    /// Describes the system `S`. Traces record `name` and `version`.
+    /// Creates a system under test from the [`System`] implementation `S`. `name` and `version` are
+    /// recorded in traces.
     ///
     /// `config` builds the node configuration for a scenario, usually from
     /// [`Scenario::node_settings`]. A sweep only reuses earlier results if the `Debug` output of
     /// the configuration is unchanged. That output must therefore include every option and be the
-    /// same in every process: no addresses, and no hash map iteration order.
+    /// same in every process, so it must not depend on memory addresses or hash map iteration
+    /// order.
     pub fn new<S: System>(
         name: &str,
         version: &str,
@@ -138,7 +140,8 @@ impl Sut {
         self
     }
 
-    /// Holds this system to all expectations of the built-in scenarios.
+    /// Enforces the built-in scenarios' coverage, recovery time and expected-failure requirements
+    /// for this system.
     ///
     /// Some built-in scenarios require coverage points, limit recovery times, or expect a specific
     /// failure. Those expectations were calibrated on Squall's reference node, so by default they
@@ -171,7 +174,7 @@ impl Sut {
         self.bugs.iter().map(|(bug, _)| bug)
     }
 
-    /// Looks up an injected bug by its id.
+    /// Looks up an injected bug by its ID.
     ///
     /// # Errors
     ///
@@ -231,10 +234,11 @@ impl Sut {
         plan
     }
 
-    /// Resolves the plan's references to custom models, which a parsed scenario only knows by name.
+    /// Attaches this system's custom models to the plan, because a parsed scenario refers to them
+    /// only by name.
     ///
-    /// If the system supports nothing but one custom model, that model replaces the workload's. The
-    /// simulator does the same for built-in models.
+    /// If the system supports only one custom model, that model is used regardless of
+    /// `workload.model`. The simulator does the same for built-in models.
     pub(crate) fn bind_models<'a>(&self, plan: &'a Plan) -> Cow<'a, Plan> {
         if self.models.is_empty() {
             return Cow::Borrowed(plan);

@@ -32,14 +32,14 @@ pub use squall_kit::fs;
 pub use squall_sim::{DiskOptions, Ppm};
 pub use squall_system::Effects;
 
-/// An error returned by the storage under test. If a disk fault caused it, the suite restarts the
-/// storage; otherwise it is a violation.
+/// An error returned by the storage under test. If an injected disk fault caused the error, the
+/// suite restarts the storage; otherwise the test fails.
 pub type Error = Box<dyn std::error::Error>;
 
-/// The length of a run and the faults to inject.
+/// Options for a storage test: the number of calls to make and the faults to inject.
 #[derive(Clone, Copy, Debug)]
 pub struct StorageTestOptions {
-    /// The number of calls to generate.
+    /// The number of write calls to make on the storage.
     pub calls: u32,
     /// The probability of a power failure during each file operation and after each call, in parts
     /// per million.
@@ -49,7 +49,7 @@ pub struct StorageTestOptions {
     pub disk: DiskOptions,
 }
 
-/// The number of faults that a passing run survived.
+/// The number of faults of each kind that the storage survived in a passing test.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCounts {
     /// The number of restarts after a power failure.
@@ -58,7 +58,8 @@ pub struct FaultCounts {
     pub disk_errors: u32,
 }
 
-/// A failed run: the storage violated its trait's contract.
+/// A storage test failure: the storage behaved in a way that its Raft library's storage trait
+/// doesn't allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageViolation {
     /// The seed that reproduces the failure.
@@ -76,7 +77,7 @@ impl StorageTestOptions {
         StorageTestOptions { calls: 200, power_failure: 0, disk: DiskOptions::default() }
     }
 
-    /// Returns options that cause a power failure in 2 % of operations.
+    /// Returns options that cause a power failure in 2% of operations.
     #[must_use]
     pub fn power_failures() -> Self {
         StorageTestOptions { power_failure: 20_000, ..StorageTestOptions::fault_free() }

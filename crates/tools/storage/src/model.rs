@@ -13,7 +13,8 @@ use std::fmt::Debug;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct StorageContents {
     pub(crate) log: ModelLog,
-    /// The term and the vote. For openraft, the second value is 1 if the vote is committed.
+    /// The current term and the vote. For raft-rs, the vote is a node ID. For openraft, it is 1 if
+    /// the vote is committed and 0 otherwise.
     pub(crate) vote: (u64, u64),
     /// The commit index, or `None` if the storage doesn't persist it.
     pub(crate) commit: Option<u64>,
@@ -27,7 +28,8 @@ pub(crate) struct ModelLog {
     pub(crate) terms: Vec<u64>,
 }
 
-/// The expected contents, and every intermediate state since the last durable call.
+/// A model of a storage: its expected contents, and every intermediate state since the last call
+/// that had to be durable.
 #[derive(Default)]
 pub(crate) struct StorageModel {
     pub(crate) current: StorageContents,
@@ -53,7 +55,8 @@ impl StorageContents {
 }
 
 impl StorageModel {
-    /// Applies one atomic step.
+    /// Applies one atomic change to the expected contents, and remembers the previous state as a
+    /// possible result of a crash.
     pub(crate) fn change(&mut self, change: impl FnOnce(&mut StorageContents)) {
         self.earlier.push(self.current.clone());
         change(&mut self.current);
@@ -88,8 +91,9 @@ impl StorageModel {
         self.check_allowed(found, &[])
     }
 
-    /// Checks that the contents after a restart are a valid earlier state, and adopts them. A node
-    /// would act on them, so they count as durable from now on.
+    /// Checks that the contents found after a restart match a state that a crash could have left,
+    /// and makes them the expected contents. They count as durable from now on, because a node
+    /// would act on them.
     pub(crate) fn recover(&mut self, found: StorageContents) -> Result<(), String> {
         self.check_allowed(&found, &self.earlier)?;
         if found.committed() > found.log.last() {
@@ -99,7 +103,9 @@ impl StorageModel {
         Ok(())
     }
 
-    /// Checks the log, vote and commit index independently, because they may be in separate files.
+    /// Checks that the log, the vote and the commit index each match the current state or one of
+    /// the `earlier` states. They are checked independently because they may be stored in separate
+    /// files.
     fn check_allowed(
         &self,
         found: &StorageContents,

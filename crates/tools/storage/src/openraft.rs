@@ -1,8 +1,8 @@
 //! The test suite for `RaftLogStorage` in `openraft` 0.9.
 //!
 //! The trait requires a vote to be durable when `save_vote` returns, and entries to be durable when
-//! their callback is invoked. Writes must not be reordered, so other writes become durable with the
-//! next of these at the latest. The log must never have a gap.
+//! their callback is invoked. Writes must not be reordered, so any other write must be durable by
+//! the time the next vote or append is. The log must never have a gap.
 //!
 //! openraft numbers entries from 0, but violation messages use the model's indexes, which start at
 //! 1.
@@ -51,7 +51,8 @@ where
 
 struct OpenStorage<C: RaftTypeConfig, S: RaftLogStorage<C>> {
     storage: S,
-    /// Created once, as by a replication task, to check that it sees later writes.
+    /// A log reader that is created once and reused, as in a replication task, to check that it
+    /// sees later writes.
     reader: S::LogReader,
     entry: fn(LogId<C::NodeId>) -> C::Entry,
 }

@@ -19,8 +19,8 @@ pub trait WritableStorage: Storage {
     fn save(&mut self, entries: &[Entry], state: &HardState) -> Result<(), Error>;
     /// Durably replaces the log with a snapshot, and sets the commit index to the snapshot's index.
     fn install(&mut self, snapshot: &Snapshot) -> Result<(), Error>;
-    /// Discards the entries before the committed index `first`. This only has to be durable after
-    /// the next `save` or `install`.
+    /// Discards the entries before index `first`, which is committed. The change does not have to
+    /// be durable until the next `save` or `install` returns.
     fn compact(&mut self, first: u64) -> Result<(), Error>;
 }
 
@@ -160,7 +160,8 @@ fn generate_save(model: &mut StorageModel, rng: &mut RngStream) -> Call {
     Call::Save { first, count, term, vote, commit }
 }
 
-/// Checks `entries` for the whole log, a random range, a size-limited range and a compacted index.
+/// Checks the results of `Storage::entries` for the whole log, a random range, a size-limited range
+/// and a compacted index.
 fn read_entries(storage: &impl Storage, log: &ModelLog, rng: &mut RngStream) -> Result<(), Error> {
     let read = |low, high, max| storage.entries(low, high, max, GetEntriesContext::empty(false));
     let (first, end) = (log.base + 1, log.last() + 1);

@@ -17,7 +17,7 @@ use crate::{Error, FaultCounts, StorageTestOptions, StorageViolation};
 /// The number of consecutive restarts without progress after which the run gives up.
 const MAX_FAILED_STARTS: u32 = 100;
 
-/// Adapts an open storage of one Raft library to the test loop.
+/// Connects the test loop to an open storage that implements one Raft library's storage trait.
 pub(crate) trait StorageDriver {
     type Call: Debug;
 
@@ -30,7 +30,7 @@ pub(crate) trait StorageDriver {
     fn read(&mut self, rng: &mut RngStream) -> Result<StorageContents, Error>;
 }
 
-/// The reason why an incarnation of the storage ended.
+/// The event that ended one incarnation of the storage.
 enum Interruption {
     PowerFailure,
     DiskError,
@@ -126,8 +126,8 @@ impl StorageRun {
         self.perform(found)
     }
 
-    /// Executes the file operations queued by a call, and returns its result unless a fault
-    /// intervenes.
+    /// Executes the file operations that a storage call has queued. Returns the call's result,
+    /// unless a power failure or disk error occurs.
     fn perform<T>(&mut self, result: Result<T, Error>) -> Result<T, Interruption> {
         while let Some(effect) = self.effects.pop() {
             let mut disk = self.disk.borrow_mut();

@@ -81,8 +81,8 @@ impl Child {
         Ok(Child { process, stdin, stdout, stderr_tail })
     }
 
-    /// Writes a newline-terminated line and waits for the response. On failure, describes what the
-    /// process did instead.
+    /// Writes a newline-terminated line to the process and waits for one line in response. An error
+    /// is a phrase such as "did not respond within 10s", to be appended to the name of the process.
     pub(crate) fn round_trip(&mut self, line: &[u8]) -> Result<String, String> {
         // If the process has exited, the read below reports it.
         let _ = self.stdin.write_all(line);

@@ -7,7 +7,7 @@ use squall_system::{CallSupport, Capabilities, Contract, LinkContract, RestartCo
 
 use crate::child::Child;
 
-/// A program's response to `{"describe":{}}`.
+/// The name, version and contract that a program reports in response to the `describe` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SystemDescription {
     /// The system's name.
@@ -19,7 +19,7 @@ pub struct SystemDescription {
 }
 
 impl SystemDescription {
-    /// Starts the program, requests its description, and kills it again.
+    /// Starts the program, asks it for its name, version and contract, and then kills it.
     ///
     /// # Errors
     ///

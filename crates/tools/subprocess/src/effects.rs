@@ -94,10 +94,11 @@ fn convert_effect(json_effect: JsonEffect) -> Result<Effect<SubprocessMessage>, 
 fn nodes(key: &str, ids: Ids) -> Result<NodeSet, String> {
     let ids = ids.into_iter().flatten().map(|id| (1..=NodeSet::MAX).contains(&id).then_some(id));
     let nodes: Option<NodeSet> = ids.collect();
-    nodes.ok_or_else(|| format!("`{key}` must be a list of ids from 1 to {}", NodeSet::MAX))
+    nodes.ok_or_else(|| format!("`{key}` must be a list of node IDs from 1 to {}", NodeSet::MAX))
 }
 
-/// Builds a message. Its size is that of the JSON body, unless the process reported one.
+/// Builds a message from the arguments of a `send` effect. If the process didn't report the
+/// message's size, the length of the JSON body is used.
 pub(crate) fn message(sent: SendArgs) -> SubprocessMessage {
     let bytes = sent.bytes.filter(|bytes| *bytes > 0);
     let summary = MessageSummary {
@@ -122,8 +123,8 @@ pub(crate) fn summary_to_json(of: &MessageSummary) -> Value {
     })
 }
 
-/// Builds a reply from whichever of `value`, `done`, `swapped`, `changed`, `refused` and `unknown`
-/// is set.
+/// Converts the arguments of a `reply` effect to a [`Reply`]. The kind of reply depends on which of
+/// the fields `value`, `done`, `swapped`, `changed`, `refused` and `unknown` is set.
 fn reply(of: ReplyArgs) -> Result<Reply, String> {
     let index = of.index.unwrap_or_default();
     let output = if let Some(value) = of.value {
@@ -190,7 +191,7 @@ mod tests {
         let (voters, none) = (NodeSet::first_n(2), NodeSet::EMPTY);
         assert_eq!(note, RaftEvent::Conf { index: 7, voters, outgoing: none, learners: none });
         for invalid in [json!([0]), json!([1000])] {
-            assert!(members(invalid).is_err_and(|why| why.contains("list of ids")));
+            assert!(members(invalid).is_err_and(|why| why.contains("list of node IDs")));
         }
     }
 }

@@ -16,8 +16,9 @@ pub(crate) fn nodes(set: NodeSet) -> Vec<u64> {
     set.iter().collect()
 }
 
-/// Returns an object that maps the name of each top-level file to its base64-encoded contents.
-/// Fails, so that the node doesn't start, if any read fails.
+/// Returns a JSON object that maps the name of each file at the top level of the node's data
+/// directory to its base64-encoded contents. If a read fails, returns an error that prevents the
+/// node from starting.
 pub(crate) fn files(effects: &Effects<SubprocessMessage>) -> Result<Value, Halt> {
     let halt = |path: &str, error: DiskError| Halt {
         reason: HaltReason::DiskFailed,
@@ -32,7 +33,8 @@ pub(crate) fn files(effects: &Effects<SubprocessMessage>) -> Result<Value, Halt>
     Ok(files.into())
 }
 
-/// The line that carries the inputs of one turn.
+/// The request that delivers a batch of inputs and the current time to a process, sent as one line
+/// of JSON.
 #[derive(Serialize)]
 pub(crate) struct TurnRequest {
     pub(crate) inputs: Vec<JsonInput>,

@@ -42,7 +42,8 @@ pub struct SubprocessConfig {
     pub program: PathBuf,
     /// The command-line arguments.
     pub arguments: Vec<String>,
-    /// The contract that the program declared.
+    /// The faults that the program tolerates and the operations it supports, as declared in its
+    /// response to `describe`.
     pub contract: Contract,
     /// The scenario's node settings, which each process receives when it boots.
     pub settings: NodeSettings,
@@ -59,7 +60,8 @@ pub struct SubprocessMessage {
 pub struct SubprocessNode {
     id: NodeId,
     child: Child,
-    /// The inputs to send at the end of this turn.
+    /// The inputs that have arrived since the last exchange with the process. `flush` sends them as
+    /// one batch.
     inputs: Vec<inputs::JsonInput>,
     view: NodeStatus,
 }
@@ -69,7 +71,8 @@ impl System for SubprocessNode {
     type Message = SubprocessMessage;
 
     fn contract(config: &SubprocessConfig) -> Contract {
-        // `undisturbed` relies on pre-vote and check-quorum, which a scenario may turn off.
+        // Tolerating partial partitions requires pre-vote and check-quorum, which a scenario may
+        // turn off.
         let (mut contract, requested) = (config.contract, config.settings.portable);
         let is_off = |support: Support<bool>, is_on: bool| support == Support::Honored && !is_on;
         contract.capabilities.tolerates_partial_partitions &=

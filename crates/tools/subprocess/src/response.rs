@@ -35,7 +35,7 @@ pub(crate) struct TurnResponse {
     pub(crate) view: Option<StatusUpdate>,
 }
 
-/// The fields of the node's status that have changed.
+/// A partial update of a node's status. Omitted fields keep their previous values.
 #[derive(Deserialize)]
 #[serde(expecting = "the fields of `view`")]
 pub(crate) struct StatusUpdate {
@@ -95,7 +95,8 @@ pub(crate) struct ReplyArgs {
     pub(crate) id: RequestId,
     pub(crate) index: Option<u64>,
     pub(crate) path: Option<Name<ReadPath>>,
-    /// Distinguishes a missing field from `null`, which means that the key is absent.
+    /// The value that was read. The outer `None` means that the field is missing, and `Some(None)`
+    /// that it is `null` because the key doesn't exist.
     #[serde(default, deserialize_with = "present")]
     pub(crate) value: Option<Option<String>>,
     pub(crate) done: Option<bool>,

@@ -58,10 +58,11 @@ enum DeclaredType {
     Duration,
 }
 
-/// Parses the settings in a response to `describe`. The error continues a sentence that starts with
-/// the program's name.
+/// Parses the node settings that a program declares in its response to `describe`. An error is a
+/// phrase to be appended to the program's name.
 ///
-/// The option declarations are leaked, because a contract is `Copy`. A program is described only once.
+/// The option declarations are leaked so that the contract can be `Copy`. This is harmless, because
+/// each program is described only once.
 pub(crate) fn read(response: &Json) -> Result<SettingsSupport, String> {
     let mut declaration = Declaration::deserialize(response)
         .map_err(|error| format!("declares invalid settings: {error}"))?;

@@ -35,7 +35,7 @@ invariant! {
 #[derive(Debug)]
 struct PendingAdminOp {
     id: OpId,
-    /// The sequence number of the invocation.
+    /// The sequence number of the event that invoked the operation.
     seq: u64,
     goal: Goal,
 }
@@ -45,12 +45,13 @@ struct PendingAdminOp {
 enum Goal {
     Change {
         changes: Vec<ConfChange>,
-        /// The index of the latest configuration at the time of the request. Reports of this or an
-        /// older configuration don't count as progress.
+        /// The log index of the latest configuration at the time of the request. Only
+        /// configurations with a higher index count as progress.
         base: u64,
         /// Whether a configuration that includes the changes has been in effect.
         met: bool,
-        /// The most recent report of a joint configuration, as a node and a sequence number.
+        /// The node that most recently reported a joint configuration, and the sequence number of
+        /// that event.
         joint: Option<(NodeId, u64)>,
     },
     Transfer {
@@ -69,15 +70,16 @@ pub(crate) struct AdminAnswers {
     open: Vec<PendingAdminOp>,
     /// The highest term in which each node was leader.
     led: PerNode<u64>,
-    /// The term and sequence number of each node's transfer in progress.
+    /// For each node that is transferring its leadership, the term in which the transfer started
+    /// and the sequence number of its start event.
     begun: PerNode<Option<(u64, u64)>>,
-    /// Whether any node has ever reported a configuration. The next field is the same for leaders.
+    /// Whether any node has ever reported a configuration.
     reports_configuration: bool,
     reports_leader: bool,
 }
 
 impl AdminAnswers {
-    /// Forgets the node's transfer in progress when it restarts.
+    /// Discards the record of any leadership transfer that the restarting node had in progress.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.begun[node] = None;
     }
@@ -138,7 +140,8 @@ impl AdminAnswers {
         }
     }
 
-    /// Processes a Raft event, which `replica` must already reflect.
+    /// Updates the pending admin operations with a Raft event, and checks any transfer that it
+    /// reports as complete. `replica` must already have been updated with the event.
     pub(crate) fn observe(
         &mut self,
         event: NodeEvent<'_>,
@@ -196,7 +199,8 @@ impl AdminAnswers {
         }
     }
 
-    /// Checks a node's claim that the transfer it started has completed.
+    /// Checks a node's report that its leadership transfer succeeded: the target must have become
+    /// leader in a later term.
     fn check_transfer_completed(
         &self,
         event: NodeEvent<'_>,

@@ -22,19 +22,21 @@ invariant! {
 /// Tracks the commit index of each node.
 #[derive(Debug, Default)]
 pub(crate) struct CommitMonotonic {
-    /// The commit index in the current incarnation, and the sequence number of the event that
-    /// reported it.
+    /// For each node, the commit index in its current incarnation, and the sequence number of the
+    /// event that reported that index.
     commit: PerNode<(u64, u64)>,
 }
 
 impl CommitMonotonic {
-    /// Resets the commit index of a restarting node. It may legitimately recover a lower one.
+    /// Resets the tracked commit index of a restarting node, which may legitimately recover a lower
+    /// commit index than it had before.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.commit[node] = (0, 0);
     }
 
-    /// Checks the recovered commit index against the recovered log. `event` is the first event
-    /// after recovery, and `replica` doesn't reflect it yet.
+    /// Checks that the commit index that a node recovered from disk is not past the end of its
+    /// recovered log. `event` is the first event after recovery, and has not been applied to
+    /// `replica` yet.
     pub(crate) fn recovered(
         &self,
         event: NodeEvent<'_>,

@@ -28,7 +28,7 @@ invariant! {
     }
 }
 
-/// Tracks the highest commit that has been checked.
+/// The state of the `commit-quorum` check: the highest commit index that has been verified.
 #[derive(Debug, Default)]
 pub(crate) struct CommitQuorum {
     /// The highest index that any node has reported as committed.
@@ -36,7 +36,8 @@ pub(crate) struct CommitQuorum {
 }
 
 impl CommitQuorum {
-    /// Checks a Raft event, which the node's replica must already reflect.
+    /// Checks that a newly committed entry is durable on a quorum. `replicas` must already have
+    /// been updated with `event`.
     pub(crate) fn observe(
         &mut self,
         event: NodeEvent<'_>,

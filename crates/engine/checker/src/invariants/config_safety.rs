@@ -60,7 +60,8 @@ impl ConfigSafety {
         ConfigSafety { known: [(members.index, (members, None))].into(), votes: BTreeMap::new() }
     }
 
-    /// Checks a Raft event, which `replica` must already reflect.
+    /// Checks a vote, election, append or configuration event against the membership rules.
+    /// `replica` must already have been updated with the event.
     pub(crate) fn observe(
         &mut self,
         event: NodeEvent<'_>,
@@ -87,8 +88,8 @@ impl ConfigSafety {
         }
     }
 
-    /// Checks a committed configuration against the one known for its index or, if it is new,
-    /// against its predecessor.
+    /// Checks a committed configuration. If another one was already reported at the same index, the
+    /// two must be equal. Otherwise, it must be a safe successor of the previous configuration.
     fn entered(&mut self, event: NodeEvent<'_>, new: Configuration, findings: &mut ViolationLog) {
         let new_event = (event.node, event.seq);
         if let Some((old, first)) = self.known.get_mut(&new.index) {
@@ -150,7 +151,8 @@ impl ConfigSafety {
     }
 }
 
-/// Checks that a leader appending a membership change has no earlier uncommitted one in its log.
+/// Checks that a leader that appends a membership change has no earlier, uncommitted membership
+/// change in its log.
 fn check_one_change_at_a_time(
     event: NodeEvent<'_>,
     (index, leads): (u64, bool),

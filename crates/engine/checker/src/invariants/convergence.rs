@@ -14,8 +14,8 @@ invariant! {
     }
 }
 
-/// Compares the state digests of all running members. `seq` is the event that triggers the
-/// comparison.
+/// Checks that running members with the same applied index have the same state digest. `seq` is the
+/// sequence number of the event that triggers the comparison.
 pub(crate) fn compare(
     seq: u64,
     members: NodeSet,

@@ -35,7 +35,8 @@ invariant! {
 /// The maximum number of lost operations that a violation lists.
 const MAX_LISTED_OPS: usize = 8;
 
-/// Collects the state recovered from each disk.
+/// The state of the `durability` check, which collects the contents of each disk after the final
+/// power failure.
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
     disks: BTreeMap<NodeId, (u64, DiskContents)>,
@@ -55,7 +56,8 @@ impl Durability {
         self.disks.insert(node, (seq, found.clone()));
     }
 
-    /// Records the event at which the cluster has converged.
+    /// Records the sequence number of the event at which the cluster converged after the fault
+    /// phase.
     pub(crate) fn settled(&mut self, seq: u64) {
         self.settled = Some(seq);
     }
@@ -72,11 +74,11 @@ impl Durability {
         self.pruned_log = self.pruned_log.max(index);
     }
 
-    /// Returns `true` if the disks are certain to hold every write whose operation or log entry was
-    /// pruned.
+    /// Returns `true` if the disks are certain to hold every write whose client operation or log
+    /// entry the checker has pruned.
     ///
-    /// It is no longer known which of the pruned indexes were acknowledged, so this requires all of
-    /// them to be durable.
+    /// The checker no longer knows which of the pruned log indexes belong to acknowledged writes,
+    /// so it requires every one of them to be durable.
     pub(crate) fn holds_pruned(
         &self,
         configuration: &Configuration,
@@ -140,9 +142,9 @@ impl Durability {
         !self.disks.is_empty() && (committed.last_index() > 0 || !states.is_empty())
     }
 
-    /// Returns `true` if the entry at `index` can't belong to an operation that returned at
-    /// `returned_seq`: the cluster converged after the operation returned, but the index was
-    /// committed only after that.
+    /// Returns `true` if the entry at `index` was committed too late to belong to an operation that
+    /// returned at the event `returned_seq`. That is the case if the operation returned before the
+    /// cluster converged, and the entry was first committed afterward.
     fn committed_too_late(
         &self,
         returned_seq: u64,

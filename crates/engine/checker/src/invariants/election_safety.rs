@@ -61,8 +61,9 @@ impl ElectionSafety {
 
     /// Handles the restart of a node whose persisted term is `durable`.
     ///
-    /// Returns the first term that the node neither persisted nor revealed to others. Its
-    /// leadership of that or any later term is forgotten.
+    /// Returns the lowest term that the node neither persisted nor used in a message. If the node
+    /// was leader in that term or a later one, no other node can know it, so the check discards the
+    /// record.
     pub(crate) fn start(&mut self, node: NodeId, durable: u64) -> u64 {
         self.leads[node] = 0;
         let never = self.sent[node].max(durable).saturating_add(1);
@@ -71,7 +72,7 @@ impl ElectionSafety {
         never
     }
 
-    /// Checks a role change.
+    /// Checks that a node that has just become leader is the first leader of its term.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         let RaftEvent::Role { role, term, .. } = *event.note else { return };
         let leads = if role == Role::Leader { term } else { 0 };

@@ -44,7 +44,8 @@ pub const RAFT_EVENT_ORDER: &[(&str, &str)] = &[
     ("SnapshotTaken", "Compact"),
 ];
 
-/// Stands for the second event of a pair when `Recovered` is missing or late.
+/// A placeholder for "any other event" in an ordering rule. It is used to report that `Recovered`
+/// did not come first.
 const ANY_OTHER: &str = "";
 
 /// Returns the pair in [`RAFT_EVENT_ORDER`] that is violated if `late` is reported after `early`.
@@ -88,8 +89,8 @@ fn reversed(late: &RaftEvent, early: &RaftEvent) -> Option<(&'static str, &'stat
     Some(pair)
 }
 
-/// An event that triggered a violation, which a later event at the same virtual time may show to be
-/// an ordering error.
+/// An event that triggered a violation. If the same node goes on to report, at the same virtual
+/// time, an event that should have come first, the violation is reclassified as an ordering error.
 #[derive(Clone, Copy, Debug)]
 struct Suspect {
     at: Nanos,
@@ -110,7 +111,8 @@ pub(crate) struct EventOrder {
 }
 
 impl EventOrder {
-    /// Runs before the other checks see `event`. `replica` doesn't reflect the event yet.
+    /// Checks whether `event` is out of order. Call this before the other checks see the event, and
+    /// before it is applied to `replica`.
     #[inline]
     pub(crate) fn before(
         &mut self,
@@ -147,8 +149,9 @@ impl EventOrder {
         }
     }
 
-    /// Runs after the other checks have seen `event`. `known` is the number of violations before
-    /// it.
+    /// Checks whether the violations that `event` has just triggered may be due to misordered
+    /// events. Call this after the other checks have seen the event. `known` is the number of
+    /// violations that had been found before the event.
     #[inline]
     pub(crate) fn after(
         &mut self,
@@ -177,7 +180,8 @@ impl EventOrder {
         }
     }
 
-    /// Replaces the suspect's violations with an ordering error if `event` should have preceded it.
+    /// If `event` should have been reported before the `suspect` event, replaces the violations
+    /// that `suspect` triggered with an ordering error.
     fn explain(&mut self, suspect: Suspect, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         if event.at != suspect.at {
             self.suspect = None;

@@ -34,8 +34,8 @@ invariant! {
 /// The maximum number of writes that one value is decomposed into.
 const MAX_WRITES_PER_VALUE: usize = 1_000;
 
-/// The puts, appends and reads of one key. The maps give the writer of each value, or `None` if
-/// several operations may have written it.
+/// The puts, appends and reads of one key. `puts` and `appends` map each written value to the
+/// operation that wrote it, or to `None` if several operations may have written it.
 #[derive(Default)]
 struct Writers<'a> {
     puts: BTreeMap<&'a [u8], Option<&'a Operation>>,

@@ -26,7 +26,7 @@ invariant! {
     }
 }
 
-/// The extent of a node's log at the time it became leader.
+/// The range of entries that a node had in its log when it became leader.
 #[derive(Clone, Copy, Debug)]
 struct Election {
     /// The sequence number of the role change.
@@ -40,23 +40,25 @@ struct Election {
     last_seq: u64,
 }
 
-/// Tracks every election.
+/// The state of the `leader-completeness` check: a summary of each leader's log at the time of its
+/// election.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCompleteness {
-    /// Keyed by `(term, leader)`.
+    /// The log summary of each election, keyed by `(term, leader)`.
     elections: BTreeMap<(u64, NodeId), Election>,
 }
 
 impl LeaderCompleteness {
-    /// Forgets a restarting node's elections from the term `never` onward, which no other node can
-    /// know about.
+    /// Discards the elections that a restarting node won in the term `never` or later. The node
+    /// neither persisted those terms nor sent messages in them, so no other node can know about
+    /// those elections.
     pub(crate) fn start(&mut self, node: NodeId, never: u64) {
         let later = self.elections.split_off(&(never, 0));
         self.elections.extend(later.into_iter().filter(|((_, leader), _)| *leader != node));
     }
 
-    /// Checks a new leader's log against the committed entries. `replica` must already reflect the
-    /// event.
+    /// Checks that a new leader's log contains the entries that were committed in earlier terms.
+    /// `replica` must already have been updated with the event.
     pub(crate) fn observe(
         &mut self,
         event: NodeEvent<'_>,
@@ -109,8 +111,8 @@ impl LeaderCompleteness {
     }
 }
 
-/// Reports that a leader lacks `entry`. `held` is the term of the entry that it has at that index
-/// instead, if any.
+/// Reports that a leader lacks the committed `entry`. If the leader has a different entry at that
+/// index, `held` is that entry's term.
 fn missing(
     (term, leader): (u64, NodeId),
     election: &Election,

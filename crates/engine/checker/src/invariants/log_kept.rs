@@ -35,18 +35,20 @@ pub(crate) struct LogKept {
 }
 
 impl LogKept {
-    /// Exempts a node whose disk may have lost durable data.
+    /// Exempts `node` from the check, because a disk fault may have destroyed data that it had
+    /// persisted.
     pub(crate) fn damaged(&mut self, node: NodeId) {
         self.damaged.insert(node);
     }
 
-    /// Returns the last index that the node has persisted and not replaced since.
+    /// Returns the index of the last entry that the node has persisted and has not truncated or
+    /// replaced since.
     pub(crate) fn durable_index(&self, node: NodeId) -> u64 {
         self.durable[node].0
     }
 
-    /// Checks that the recovered log is long enough. `event` is the first event after recovery, and
-    /// `replica` doesn't reflect it yet.
+    /// Checks that a restarted node recovered every entry that it had persisted. `event` is the
+    /// first event after recovery, and has not been applied to `replica` yet.
     pub(crate) fn recovered(
         &self,
         event: NodeEvent<'_>,
@@ -68,8 +70,8 @@ impl LogKept {
         }
     }
 
-    /// Compares a recovered entry with the one that the node persisted at the same index. `digest`
-    /// is `None` for the entry just before the start of the log, of which only the term is known.
+    /// Compares a recovered entry with the one that the node had persisted at the same index.
+    /// `digest` is `None` for the last compacted entry, because only its term is known.
     fn compare(
         &self,
         event: NodeEvent<'_>,
@@ -99,7 +101,8 @@ impl LogKept {
         }
     }
 
-    /// Checks a Raft event against the state of `replica` before the event.
+    /// Tracks how much of the node's log is durable, and checks that recovered entries are
+    /// unchanged. `event` must not have been applied to `replica` yet.
     pub(crate) fn observe(
         &mut self,
         event: NodeEvent<'_>,

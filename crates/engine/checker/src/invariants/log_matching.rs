@@ -46,8 +46,8 @@ pub(crate) struct SeenEntry {
 pub(crate) struct LogMatching {
     /// The entries seen at each index, one per term. There is almost always just one.
     pub(crate) entries: IndexTable<Vec<SeenEntry>>,
-    /// The state of each node at its most recent recovery. Anything beyond it may have been lost in
-    /// the crash.
+    /// The term and persisted log index of each node at its most recent recovery. Later terms and
+    /// entries may have been lost in the crash.
     recovered: PerNode<Recovered>,
 }
 
@@ -76,8 +76,8 @@ impl LogMatching {
         (at == index).then_some(term)
     }
 
-    /// Records that a node has recovered with `term`, and had persisted its log up to the index
-    /// `durable`.
+    /// Records that a node has restarted in `term`, and that its log was durable up to the index
+    /// `durable` before the crash.
     pub(crate) fn recovered(&mut self, event: NodeEvent<'_>, term: u64, durable: u64) {
         self.recovered[event.node] = Recovered { term, durable, seq: event.seq };
     }

@@ -20,7 +20,8 @@ use crate::violation_log::ViolationLog;
 
 type KeyOperations<'a> = Vec<&'a Operation>;
 
-/// Reports the first key whose last acknowledged write is missing from its final value.
+/// Reports a violation if the final value of some key doesn't reflect the last acknowledged write
+/// to that key. If several keys are affected, only the earliest loss is reported.
 pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
     let mut keys: BTreeMap<&Key, KeyOperations<'_>> = BTreeMap::new();
     for operation in &history.operations {
@@ -62,7 +63,8 @@ fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
         }
     }?;
     let message = format!(
-        "the {} of {key} (op {id}) was acknowledged, but the final read of {key} returned {held}",
+        "the {} to key {key} (op {id}) was acknowledged, but the final read of {key} \
+             returned {held}",
         write.op.name(),
         id = write.id,
         key = display_bytes(write.op.key()),
@@ -92,8 +94,8 @@ fn written(op: &Op) -> Option<&Value> {
     }
 }
 
-/// Returns `true` if `op` could leave the key with `value`. An append could if `value` ends with
-/// the appended bytes.
+/// Returns `true` if the key could have `value` immediately after `op`. For an append, that is the
+/// case if `value` ends with the appended bytes.
 fn may_produce(op: &Op, value: &Value) -> bool {
     match op.change() {
         ValueChange::Append(end) => value.ends_with(end),
@@ -150,7 +152,7 @@ mod tests {
         let found =
             check(vec![put(1, "a", (0, 1)), put(2, "b", (2, 3)), read(3, Some("a"), (4, 5))]);
         assert_eq!(found[0].signature(), "durability/acked-write-lost");
-        assert!(found[0].message.contains("the put of x (op c1.2)"), "{}", found[0].message);
+        assert!(found[0].message.contains("the put to key x (op c1.2)"), "{}", found[0].message);
         let found = check(vec![put(1, "a", (0, 1)), read(2, None, (4, 5))]);
         assert_eq!(found.len(), 1);
     }

@@ -29,8 +29,8 @@ invariant! {
 /// Tracks when each node last heard from each other node.
 #[derive(Debug, Default)]
 pub(crate) struct ReadQuorum {
-    /// For each receiver and sender, the highest sequence number of a send whose message was
-    /// delivered.
+    /// For each receiver and sender, the sequence number of the send event of the newest message
+    /// that was delivered.
     heard: PerNode<LastHeard>,
 }
 
@@ -51,7 +51,8 @@ impl ReadQuorum {
         *last = sent.max(*last);
     }
 
-    /// Checks that a quorum can have confirmed a read since the node received `request`.
+    /// Checks that the leader serving a ReadIndex read has heard from a quorum since it received
+    /// `request`.
     pub(crate) fn observe(
         &self,
         event: NodeEvent<'_>,
@@ -75,8 +76,8 @@ impl ReadQuorum {
                 Kind::Unconfirmed,
                 &[since, request.seq, event.seq].map(|seq| (event.node, seq)),
                 format!(
-                    "n{} served a ReadIndex read without a quorum: at most {} can have confirmed \
-                     its leadership ({configuration})",
+                    "n{} served a ReadIndex read without a quorum: at most {} could have \
+                         confirmed its leadership ({configuration})",
                     event.node,
                     node_list(confirmed)
                 ),

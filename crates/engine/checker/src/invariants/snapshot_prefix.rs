@@ -21,7 +21,8 @@ invariant! {
     }
 }
 
-/// Reports a mismatch in which at least one of the two states comes from a snapshot.
+/// Reports that two state digests for the same index differ, where at least one of them comes from
+/// a snapshot.
 pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let holder = if new.is_snapshot { new } else { old };

@@ -14,7 +14,7 @@ invariant! {
     }
 }
 
-/// Reports a mismatch between two states that were both reached by applying entries.
+/// Reports that two nodes applied the entry at the same index and ended up in different states.
 pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let what = if mismatch.terms_differ() {

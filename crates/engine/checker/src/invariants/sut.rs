@@ -23,7 +23,8 @@ pub(crate) fn panicked(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut
     findings.add(found.with_events(&[(node, seq)]));
 }
 
-/// Tracks which nodes have a legitimate reason to find their data corrupt.
+/// Checks node halts. Remembers which disks were damaged by faults, because those nodes may
+/// legitimately halt on corrupt data.
 #[derive(Debug, Default)]
 pub(crate) struct HaltCheck {
     damaged: NodeSet,

@@ -34,7 +34,8 @@ impl TermMonotonic {
         self.current[node] = (0, 0);
     }
 
-    /// Checks an event that carries the node's term.
+    /// Checks that the term in `event` is not lower than the node's previous term or, after a
+    /// restart, its persisted term.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         let node = event.node;
         let (term, bound, how) = match *event.note {

@@ -28,7 +28,8 @@ struct VoteRecord {
 /// Tracks the most recent vote of each node.
 #[derive(Debug, Default)]
 pub(crate) struct VoteKept {
-    /// The latest vote in the current incarnation, binding or not.
+    /// Each node's latest vote in its current incarnation, whether or not the vote has been
+    /// persisted or sent.
     decided: PerNode<VoteRecord>,
     /// The latest vote that was persisted or sent.
     binding: PerNode<VoteRecord>,
@@ -40,8 +41,8 @@ impl VoteKept {
         self.decided[node] = VoteRecord::default();
     }
 
-    /// Marks the node's vote as binding if this message reveals it, by requesting or granting a
-    /// vote.
+    /// Marks the node's vote as binding if the outgoing message is a vote request or a granted
+    /// vote, because other nodes may now rely on the vote.
     pub(crate) fn send(&mut self, node: NodeId, seq: u64, summary: &MessageSummary) {
         let shows = match summary.kind {
             MessageKind::Vote => true,
@@ -55,7 +56,7 @@ impl VoteKept {
         }
     }
 
-    /// Checks an event that carries the node's vote.
+    /// Checks that the vote in `event` doesn't contradict an earlier vote by the same node.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         let node = event.node;
         match *event.note {

@@ -31,7 +31,8 @@ pub(super) struct Events {
 }
 
 impl Events {
-    /// Adds an event. `at` is its timestamp, if it has one.
+    /// Adds an event that `process` logged on the given line of the file. `at` is the event's
+    /// timestamp, if it has one.
     pub(super) fn take(
         &mut self,
         line: u64,

@@ -23,13 +23,14 @@ use super::{
 /// The comment that marks a file in which a read of `nil` means that the key was absent.
 pub(super) const NIL_IS_ABSENCE: &str = "; squall: nil is absence";
 
-/// Translates the maps of one file into events.
+/// Translates the EDN maps of one Jepsen history into invocation and completion events.
 struct Translator {
     /// Whether a read of `nil` means that the key is absent.
     nil_is_absence: bool,
     keys: Keys,
     model: Option<HistoryModel>,
-    /// The object's model, if the operations are calls on objects.
+    /// The model of the object under test, such as a queue or set, or `None` for key-value
+    /// operations.
     object: Option<&'static dyn squall_system::Model>,
     /// The kinds of operation seen so far, from which the model is inferred.
     kinds: BTreeSet<OpKind>,
@@ -146,8 +147,8 @@ fn value(form: &EdnValue) -> Option<Value> {
     }
 }
 
-/// Returns whether the value in a completion is consistent with the invocation `open`. `nil` always
-/// is.
+/// Returns whether the value in a completion is consistent with its invocation, `open`. A `nil`
+/// value matches any invocation.
 fn matches_invocation(open: &Op, inner: &EdnValue) -> bool {
     if *inner == EdnValue::Nil || lock::is_acquire(open) || lock::is_release(open) {
         return true;
@@ -196,8 +197,8 @@ impl Translator {
         }
     }
 
-    /// Extracts the key and the value from a map. For a completion, `open` is the key of the
-    /// invocation.
+    /// Extracts the key and the value from an event's EDN map. If the event is a completion, `open`
+    /// is the key of the matching invocation.
     fn parts<'a>(
         &self,
         form: &'a EdnValue,
@@ -288,10 +289,13 @@ impl Translator {
         if let Some(open) = open
             && *open.key() != key
         {
-            return Err("the key differs from the invocation".to_owned());
+            return Err("the completion's key differs from the invocation".to_owned());
         }
         if open.is_some_and(|open| !matches_invocation(open, inner)) {
-            return Err(format!("the value differs from the invocation: {}", inner.short()));
+            return Err(format!(
+                "the completion's value differs from the invocation: {}",
+                inner.short()
+            ));
         }
         Ok(match (open.map(Op::output_kind), value(inner)) {
             (Some(OutputKind::Value), None) if !self.nil_is_absence => EventKind::Info,

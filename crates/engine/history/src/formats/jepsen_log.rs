@@ -89,7 +89,7 @@ fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String
     if matches!(kind, ":ok" | ":fail") && !matches!(f, ":read") && value != ":timed-out" {
         let repeated = op(f, &value)?;
         if open.is_some_and(|open| *open != repeated) {
-            return Err("the value differs from the invocation".to_owned());
+            return Err("the completion's value differs from the invocation".to_owned());
         }
     }
     Ok(Some((process, found)))

@@ -129,8 +129,8 @@ fn expected(found: &str) -> String {
     format!("expected `PROCESS :invoke|:ok|:fail|:info :f VALUE`, found `{found}`")
 }
 
-/// Converts one operation to an EDN map. The flag is set if it has an error text, which may
-/// continue on the next lines.
+/// Converts one operation line to an EDN map. Also returns whether the line ends with an error
+/// message, which may continue on the following lines.
 fn operation(fields: &str) -> Result<(EdnValue, bool), String> {
     let mut reader = EdnReader::new(fields);
     let mut next = |name: &str| match reader.form() {

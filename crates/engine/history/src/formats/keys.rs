@@ -29,7 +29,7 @@ pub(super) enum Keys {
     Pair,
 }
 
-/// The evidence that a single event gives about keys.
+/// What a single event indicates about whether the history's values are `[key value]` pairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeyEvidence {
     One,
@@ -37,7 +37,8 @@ enum KeyEvidence {
     Either,
 }
 
-/// Determines where the keys are. `known` overrides the inference of whether there are any.
+/// Determines where the history stores its keys. If `known` is set, it specifies whether operations
+/// have keys; otherwise, this is inferred from the values.
 pub(super) fn decide(
     forms: &[(u64, EdnValue)],
     known: Option<bool>,

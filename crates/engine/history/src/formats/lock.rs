@@ -7,7 +7,7 @@ use squall_system::{Key, Op};
 pub const FREE: &[u8] = b"free";
 /// The value of a held lock.
 pub const HELD: &[u8] = b"held";
-/// The key that all operations get in a history that has no keys of its own.
+/// The placeholder key that is assigned to every operation in a history that has no keys.
 pub const ONLY_KEY: &[u8] = b"x";
 
 /// Returns the operation that acquires the lock `key`.

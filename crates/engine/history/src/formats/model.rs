@@ -62,7 +62,7 @@ impl HistoryModel {
         }
     }
 
-    /// Returns whether any operation of this kind is valid in this model.
+    /// Returns whether this model supports at least some operations of the given kind.
     pub(crate) fn supports_kind(self, kind: OpKind) -> bool {
         match self {
             HistoryModel::Kv => kind != OpKind::Call,

@@ -64,7 +64,7 @@ pub(super) fn invoke(
     }
 }
 
-/// Converts an `:ok` completion to the result of the `open` call.
+/// Converts an `:ok` completion to the result of `open`, the call that it completes.
 pub(super) fn answer(f: &str, value: &EdnValue, open: Option<&Op>) -> Result<EventKind, String> {
     let Some(call) = open.and_then(Op::call) else { return Ok(EventKind::Ok(Output::Done)) };
     if call.kind.name != f {

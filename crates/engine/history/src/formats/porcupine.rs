@@ -139,7 +139,7 @@ fn output(op: &Op, output: JsonFields<'_>) -> Result<Output, String> {
     })
 }
 
-/// Sorts the operations and assigns sequence numbers and ids. At equal times, invocations precede
+/// Sorts the operations and assigns sequence numbers and IDs. At equal times, invocations precede
 /// returns, so intervals that touch count as concurrent.
 fn order(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations.sort_by_key(|operation| operation.invoked_at);

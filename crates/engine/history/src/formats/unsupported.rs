@@ -15,7 +15,8 @@ struct Workload {
     models: &'static [&'static str],
 }
 
-/// Also used for histories whose values look like transactions, whatever their `:f` is.
+/// The transactional workloads. An operation whose value looks like a transaction is also treated
+/// as one of these, regardless of its `:f`.
 const TRANSACTIONS: Workload = Workload {
     objects: "transactions",
     tool: ELLE,
@@ -28,7 +29,8 @@ const ELLE: &str = "elle-cli";
 /// The recommendation for workloads that no tool has a built-in model for.
 const CUSTOM_MODEL: &str = "Porcupine with a custom model";
 
-/// No operation or model name may appear in more than one entry.
+/// The known workloads that Squall can't check. No operation or model name may appear in more than
+/// one of them.
 const WORKLOADS: [Workload; 6] = [
     TRANSACTIONS,
     Workload { objects: "bank accounts", tool: ELLE, operations: &["transfer"], models: &["bank"] },

@@ -29,17 +29,18 @@ use super::subhistory::Subhistory;
 use crate::formats::lock::{is_acquire, is_release};
 use crate::{Operation, Outcome, Violation};
 
-/// The maximum number of operations that a violation lists. Witnesses come first, followed by the
-/// most recent other operations.
+/// The maximum number of operations that a violation lists. The operations that its message relies
+/// on take priority, followed by the most recent others.
 const OPS_MAX: usize = 64;
 
-/// The maximum number of candidates to examine for one explanation.
+/// The maximum number of candidate operations or suffixes to examine when testing one explanation
+/// of a violation.
 const SUSPECTS_MAX: usize = 64;
 
 /// The number of recent acquisitions to consider when looking for a lock's holder.
 const HOLDERS_MAX: usize = 64;
 
-/// Builds the violation that reports `claim` about the last response of `part`.
+/// Builds the violation for the last response in `part`, which `claim` shows to be impossible.
 pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, vocabulary: Vocabulary) -> Violation {
     let last = part.last();
     let mut operations: Vec<&Operation> = claim.witnesses();
@@ -55,7 +56,8 @@ pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, vocabulary: Vocabu
     found
 }
 
-/// Determines what contradicts the last response of `part`. `all` holds every operation on the key.
+/// Determines why the last response in `part` is impossible. `all` holds every operation on the
+/// key.
 pub(super) fn claim(part: &Subhistory<'_>, all: &[&Operation]) -> Claim {
     let last = part.last();
     let found = match (Vocabulary::of(part.initial, all), observed(last)) {
@@ -126,8 +128,8 @@ fn both_swapped(
     Some(Claim::BothSwapped { other: (*other).clone(), since })
 }
 
-/// Diagnoses the observation of an overwritten value, and chooses the most specific kind of anomaly
-/// for it.
+/// Diagnoses an operation that observed a value after it had been overwritten, and chooses the most
+/// specific kind of anomaly.
 fn replaced(
     last: &Operation,
     seen: Content<'_>,
@@ -159,7 +161,7 @@ fn replaced(
         let is_swap = matches!(o.outcome, Outcome::Ok { output: Output::Swapped(true), .. });
         is_swap || matches!(o.outcome, Outcome::Ok { output: Output::Done, .. })
     };
-    // A window lacks the writes that precede it, so search the full history.
+    // This subhistory may omit the start of the history. If so, search all writes on the key.
     let known = if part.start == 0 { &part.operations } else { all };
     let newer = latest(known, &writes);
     if let Some(newer) = newer {
@@ -184,7 +186,7 @@ fn replaced_in_part(
     all: &[&Operation],
 ) -> Option<Claim> {
     let bound = write_bound(last, seen, part.initial, &part.operations);
-    // A window doesn't show how often the value was written before it starts.
+    // A subhistory that omits the start of the history may omit earlier writes of the value.
     let is_once = bound.is_once && part.start == 0;
     if bound.observer.is_some() && !is_once {
         return None;
@@ -227,8 +229,9 @@ fn conflicting_reads(
     })
 }
 
-/// Checks whether an overwritten value has returned permanently, meaning that every later
-/// observation sees it too. If so, returns an operation that observed a different value in between.
+/// Checks whether the overwritten value `seen` has reappeared permanently, meaning that every
+/// observation after `last` sees it too. If so, returns an operation that observed a different
+/// value before it reappeared.
 ///
 /// `witness`, which comes from the subhistory, is preferred. Other operations are considered only
 /// if at least one later observation confirms the value.
@@ -356,8 +359,8 @@ fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> 
 }
 
 /// Returns the last operation of the shortest prefix of `operations`, in invocation order, that
-/// satisfies `can_make`. The full list must satisfy it, and the operations invoked before `last`
-/// returned must not.
+/// satisfies `can_build`. The full list must satisfy `can_build`, and the operations invoked before
+/// `last` returned must not.
 fn first_needed<'a>(
     last: &Operation,
     operations: impl Iterator<Item = &'a Operation>,

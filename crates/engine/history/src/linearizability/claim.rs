@@ -38,7 +38,7 @@ check! {
     }
 }
 
-/// The reason why the failing response of a [`Counterexample`](super::Counterexample) is
+/// An explanation of why the failing response in a [`Counterexample`](super::Counterexample) is
 /// impossible.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
@@ -59,8 +59,8 @@ pub enum Claim {
     BothSwapped {
         /// The other compare-and-swap.
         other: Operation,
-        /// An earlier observation that proves the value had already been written, if the write's
-        /// own return doesn't prove that.
+        /// An earlier operation that observed the replaced value, proving that it had been written
+        /// by then. Set only if the write returned too late to prove this.
         since: Option<Operation>,
     },
     /// The observed value had been overwritten, and no operation of the counterexample can have
@@ -68,8 +68,8 @@ pub enum Claim {
     Overwritten {
         /// An operation that completed earlier, and wrote or observed a different value.
         by: Operation,
-        /// An earlier observation that proves the value had already been written, if the write's
-        /// own return doesn't prove that.
+        /// An earlier operation that observed the overwritten value, proving that it had been
+        /// written by then. Set only if the write returned too late to prove this.
         since: Option<Operation>,
         /// The kind of anomaly: [`AnomalyKind::StaleRead`], [`AnomalyKind::LostUpdate`],
         /// [`AnomalyKind::ValueReappeared`] or [`AnomalyKind::NonMonotonicReads`].
@@ -80,17 +80,18 @@ pub enum Claim {
     ConflictingReads {
         /// The operation that observed the other value.
         other: Operation,
-        /// Earlier observations that prove the two values had already been written, where the
-        /// writes' own returns don't prove that.
+        /// Earlier operations that observed the two values, proving that they had been written by
+        /// then. One is included only if the value's write returned too late to prove this.
         since: Vec<Operation>,
     },
     /// A compare-and-swap returned false although the key held the expected value. The field is the
     /// operation that wrote or observed that value, or `None` if it is the initial value.
     SpuriousMismatch(Option<Operation>),
-    /// A lock was acquired while the client that made this acquisition still held it.
+    /// A lock was acquired while another client still held it. The field is the holder's acquire
+    /// operation.
     LockHeld(Operation),
-    /// A free lock was released. The field is an earlier release that no acquisition can have
-    /// followed, if there is one.
+    /// A lock was released while it was free. The field is an earlier release after which no client
+    /// can have acquired the lock, if there is one.
     LockNotHeld(Option<Operation>),
     /// No order of these operations explains the response, and no more specific claim applies.
     NoOrder(Vec<Operation>),

@@ -13,11 +13,12 @@ use super::objects::LongestOrder;
 use super::subhistory::{self, Subhistory};
 use crate::{OpId, Operation, Outcome, Violation};
 
-/// The largest counterexample for which an order is computed. [`OrderSearch`] uses a 64-bit set.
+/// The maximum number of operations in a counterexample for which an example order is computed.
+/// [`OrderSearch`] tracks operations in a 64-bit set.
 const ORDERED_MAX: usize = 64;
 
-/// Limits the search for an order. Many optional operations can allow billions of orders, and the
-/// result is only an illustration that the verdict doesn't depend on.
+/// The maximum number of search states to visit when looking for an example order. Operations with
+/// unknown outcomes can allow billions of orders, and the verdict doesn't depend on finding one.
 const TRIED_MAX: usize = 1 << 16;
 /// The number of operations to report from the end of an object's longest partial linearization.
 const OBJECT_ORDER_MAX: usize = 12;
@@ -50,7 +51,7 @@ pub struct Counterexample {
     pub violation: Violation,
     /// The contradiction that the violation's message describes.
     pub claim: Claim,
-    /// The terms to use when describing the operations.
+    /// Whether to describe the operations as key-value operations or as lock operations.
     pub vocabulary: Vocabulary,
     /// The operations that prove the violation, in invocation order.
     ///
@@ -130,8 +131,8 @@ struct OrderSearch<'a> {
 }
 
 impl OrderSearch<'_> {
-    /// Returns the sequence number by which `operation` must take effect, or `u64::MAX` if it is
-    /// optional here.
+    /// Returns the sequence number by which `operation` must take effect, or `u64::MAX` if the
+    /// order may omit it.
     fn deadline(&self, operation: &Operation) -> u64 {
         let is_inside = operation.invoked_seq > self.start || self.start == 0;
         let must = is_inside && operation.returned_seq < self.horizon;

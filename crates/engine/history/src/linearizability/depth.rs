@@ -28,10 +28,10 @@
 //!   which leaves the most freedom.
 //! * An optional operation is linearized only if the next operation can observe its result.
 //!   Otherwise, omitting it is just as good.
-//! * A configuration is skipped if a visited one dominates it (see [`visited`]).
+//! * A search state is skipped if a visited one dominates it (see [`visited`]).
 //!
 //! The worst case is exponential in the number of concurrent operations, and memory grows with the
-//! number of configurations visited. Unlike the frontier search, this search has no limit on open
+//! number of search states visited. Unlike the frontier search, this search has no limit on open
 //! operations and can stop at the first linearization that it finds. It is therefore the better
 //! choice for correct histories with many unknown outcomes.
 
@@ -41,14 +41,16 @@ use super::limits::{Bounds, Progress, SearchResult};
 use super::model::{Action, KeyModel, State, Step, UNOBSERVED};
 use visited::Visited;
 
-/// The fixed cost of visiting a configuration, in addition to one unit per operation examined.
+/// The fixed cost of visiting a search state, in units of the search budget. Each operation
+/// examined costs one more unit.
 const CONFIGURATION_COST: u64 = 16;
 
 /// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 20;
 
-/// The largest number of groups for which [`Visited`] compares usage counts. With more groups, the
-/// counts are hashed into the fingerprint, so only identical configurations are skipped.
+/// The maximum number of groups of optional operations for which [`Visited`] compares usage counts.
+/// With more groups, the counts are hashed into the fingerprint, so only identical search states
+/// are skipped.
 const GROUPS_MAX: usize = 64;
 
 /// The sentinel node of the circular list.
@@ -107,7 +109,7 @@ pub(super) struct DepthFirstSearch<'a> {
     choices: Vec<Candidate>,
     visited: Visited,
     counts: Vec<u16>,
-    /// The work done in the current turn.
+    /// The budget spent since the current call to [`DepthFirstSearch::run`] began.
     cost: u64,
     has_started: bool,
 }
@@ -134,8 +136,8 @@ impl<'a> DepthFirstSearch<'a> {
         }
     }
 
-    /// Returns the memory in use, plus any that recording the next configuration would allocate, in
-    /// bytes.
+    /// Returns the memory in use, in bytes, including any that recording the next search state
+    /// would allocate.
     pub(super) fn bytes(&self) -> u64 {
         let frames = self.frames.capacity() * size_of::<Frame>();
         let rest = self.choices.capacity() * size_of::<Candidate>() + self.taken.capacity() * 4;
@@ -143,7 +145,8 @@ impl<'a> DepthFirstSearch<'a> {
         self.visited.bytes() + (frames + rest + list) as u64
     }
 
-    /// Continues the search within `bounds`. Returns `None` if the turn ended without a result.
+    /// Resumes the search. Returns `None` if it uses up the work allowed by `bounds` before
+    /// reaching a result.
     pub(super) fn run(
         &mut self,
         bounds: Bounds,
@@ -246,8 +249,8 @@ impl<'a> DepthFirstSearch<'a> {
         self.fingerprint ^= mix(u64::from(step));
     }
 
-    /// Enters the configuration that results from a choice. Pushes a frame if it is new, and
-    /// backtracks otherwise. Returns a result only if the linearization is complete.
+    /// Enters the search state that results from a choice. Pushes a stack frame if that state is
+    /// new, and backtracks otherwise. Returns a result only if the linearization is complete.
     fn enter(&mut self, before: Undo) -> Option<SearchResult> {
         self.linearize_pure();
         if self.pending.is_empty() {
@@ -265,8 +268,8 @@ impl<'a> DepthFirstSearch<'a> {
         None
     }
 
-    /// Linearizes every eligible read and mismatch that the current state satisfies, and updates
-    /// `now`.
+    /// Linearizes every read and failed comparison that can come next and is consistent with the
+    /// key's current value, and updates `now`.
     fn linearize_pure(&mut self) {
         let mut last = None;
         while let Some(pos) = self.pending.after(last) {
@@ -290,7 +293,8 @@ impl<'a> DepthFirstSearch<'a> {
         }
     }
 
-    /// Records the current configuration. Returns `false` if a visited one dominates it.
+    /// Records the current search state. Returns `false` if it can be skipped, because a visited
+    /// search state allows all the same continuations.
     fn is_new(&mut self) -> bool {
         let mut fingerprint = self.fingerprint
             ^ mix(u64::from(self.state) << 1 | u64::from(self.must_observe) | 1 << 62);
@@ -298,7 +302,7 @@ impl<'a> DepthFirstSearch<'a> {
             let used = self.optional.used(group);
             if self.optional.has_dominance {
                 let action = self.optional.groups[group as usize].action;
-                // The count of an obsolete group must not distinguish configurations.
+                // The count of an obsolete group must not distinguish search states.
                 self.counts[group as usize] =
                     if self.is_obsolete(action) { 0 } else { used as u16 };
             } else {
@@ -440,7 +444,8 @@ struct Group {
 }
 
 impl Group {
-    /// Returns whether an unused member was invoked before endpoint `now`.
+    /// Returns whether the group has an unused operation that was invoked before position `now` in
+    /// the history.
     fn is_available(&self, now: u32) -> bool {
         self.calls.get(self.used as usize).is_some_and(|&call| call < now)
     }

@@ -6,7 +6,8 @@ use super::effects::seen_by;
 use crate::formats::lock;
 use crate::{Operation, Outcome, UNTIMED};
 
-/// The set of terms in which messages describe the operations on a key.
+/// Selects the wording that messages use for the operations on a key: key-value or lock
+/// terminology.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vocabulary {
     /// Key-value terms: read, put, cas, append and delete.

@@ -85,14 +85,15 @@ pub(super) fn can_replace(operation: &Operation, value: Content<'_>) -> bool {
 pub(super) struct WriteBound<'a> {
     /// The value can't have been written after this sequence number.
     pub(super) until: u64,
-    /// The operation whose response gives the bound, if it observed the value before the only
-    /// writer returned.
+    /// The operation that first observed the value, if the value has a single writer and was
+    /// observed before that writer returned. Its return then provides the bound.
     pub(super) observer: Option<&'a Operation>,
     /// Whether the value has at most one source, counting the initial value as a source.
     pub(super) is_once: bool,
 }
 
-/// Computes how late the value `seen`, which `last` observed, can have been written.
+/// Computes the latest point at which the value `seen`, which `last` observed, could have been
+/// written.
 pub(super) fn write_bound<'a>(
     last: &Operation,
     seen: Content<'_>,

@@ -2,13 +2,13 @@
 //! linearization.
 //!
 //! This is just-in-time linearization (Lowe, "Testing for Linearizability", 2017), run
-//! breadth-first. The search visits the endpoints in time order and maintains a set of
-//! [`Configuration`]s, the *frontier*. An invocation only gives the operation a slot. At a return,
-//! every configuration that hasn't linearized the returning operation is expanded with sequences of
-//! open operations that end with it. Configurations that can't be expanded are dropped.
+//! breadth-first. The search visits the endpoints in time order and maintains a set of [search
+//! states](Configuration), called the *frontier*. An invocation only gives the operation a slot. At
+//! a return, every search state that hasn't linearized the returning operation is expanded with
+//! sequences of open operations that end with it. Search states that can't be expanded are dropped.
 //!
-//! The invariant is that, if the whole history has a linearization, some configuration in the
-//! frontier can be extended to one, and that every configuration corresponds to a valid
+//! The invariant is that, if the whole history has a linearization, some search state in the
+//! frontier can be extended to one, and that every search state corresponds to a valid
 //! linearization of the operations that have returned. The history is therefore linearizable if and
 //! only if the frontier never becomes empty.
 //!
@@ -32,10 +32,10 @@
 //!
 //! # Pruning
 //!
-//! With `k` open operations and `s` states, the frontier is bounded by a function that is
+//! With `k` open operations and `s` distinct values, the frontier is bounded by a function that is
 //! exponential in `k` and linear in `s`, and for fixed `k` and `s` the running time is linear in
 //! the length of the history. The following rules keep the frontier small in practice. Each
-//! discards a configuration only if a remaining one is at least as good.
+//! discards a search state only if a remaining one is at least as good.
 //!
 //! * Reads and mismatches are linearized as soon as the state satisfies them. They don't change the
 //!   state, so waiting has no benefit.
@@ -55,9 +55,9 @@
 //!
 //! * It is dropped once it can no longer affect a response.
 //! * A write of a value that nobody observes can only serve to explain a mismatch. Such writes are
-//!   interchangeable, so they move to a *pool*, and each configuration just counts how many it has
+//!   interchangeable, so they move to a *pool*, and each search state just counts how many it has
 //!   used.
-//! * If every configuration has several unused operations with the same action, further ones are
+//! * If every search state has several unused operations with the same action, further ones are
 //!   *deferred* without a slot. If an expansion uses up all that have slots, deferred ones are
 //!   promoted and the expansion is repeated.
 //!
@@ -72,12 +72,12 @@ use configuration::{Configuration, Frontier, SLOTS_MAX, Slots};
 /// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 14;
 
-/// When more slots than this are taken, optional swaps that could only explain a mismatch are
-/// dropped, at the cost of completeness.
+/// When more than this many slots are in use, the search drops optional swaps whose only use is to
+/// explain a failed comparison. After that, it can no longer prove a violation.
 const SLOTS_TIGHT: u32 = 96;
 
-/// An optional operation is deferred if every configuration has at least this many unused ones with
-/// the same action.
+/// An optional operation is deferred, instead of getting a slot, if every search state has at least
+/// this many unused operations with the same action.
 const SPARE_MIN: u32 = 4;
 
 /// A resumable frontier search over the operations on one key.
@@ -94,7 +94,8 @@ pub(super) struct FrontierSearch<'a> {
     hidden: Slots,
     /// Optional operations that have been invoked but have no slot yet.
     deferred: Vec<Deferred>,
-    /// The number of pooled writes. See [`Configuration::pool_used`].
+    /// The number of optional writes of unobserved values, which are counted instead of occupying
+    /// slots. See [`Configuration::pool_used`].
     pool: u32,
     /// Whether an optional operation has received a slot since the last call to `simplify`.
     has_new_optional: bool,
@@ -108,7 +109,7 @@ pub(super) struct FrontierSearch<'a> {
     is_incomplete: bool,
     /// The position of the next endpoint to process.
     next: usize,
-    /// The work done in the current turn.
+    /// The budget spent since the current call to [`FrontierSearch::run`] began.
     cost: u64,
 }
 
@@ -142,18 +143,18 @@ impl<'a> FrontierSearch<'a> {
         self.cost
     }
 
-    /// Returns the number of endpoints processed so far.
+    /// Returns the number of invocations and returns processed so far.
     pub(super) fn done(&self) -> usize {
         self.next
     }
 
-    /// Returns the memory that the frontier occupies between turns, in bytes.
+    /// Returns the memory that the frontier occupies while the search is paused, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.frontier.bytes()
     }
 
-    /// Continues the search within `bounds`. Returns `None` if the turn ended without a result; the
-    /// next call then restarts the endpoint that was interrupted.
+    /// Resumes the search. Returns `None` if it uses up the work allowed by `bounds` before
+    /// reaching a result. The next call then reprocesses the event that was interrupted.
     pub(super) fn run(
         &mut self,
         bounds: Bounds,
@@ -213,8 +214,9 @@ impl<'a> FrontierSearch<'a> {
         Some(if action.is_pure() { after } else { self.canonical(after) })
     }
 
-    /// Linearizes `open` if that leaves the state unchanged. A read or mismatch becomes done. Any
-    /// other operation becomes "either", because it may be more useful later.
+    /// Linearizes `open` if doing so leaves the key's value unchanged. A read or failed comparison
+    /// is marked as done. Any other operation is marked as "either" (done or not done), because it
+    /// may be more useful later.
     fn settle(&self, configuration: &mut Configuration, open: OpenOperation) {
         if (configuration.done | configuration.either) & open.bit() != 0 {
             return;
@@ -232,8 +234,8 @@ impl<'a> FrontierSearch<'a> {
         self.try_defer(step) || self.open(step)
     }
 
-    /// Assigns a slot to an operation and adds it to every configuration. Returns `false` if no
-    /// slot is free.
+    /// Assigns a slot to an operation and adds it to every search state. Returns `false` if no slot
+    /// is free.
     fn open(&mut self, step: u32) -> bool {
         let Step { action, deadline, .. } = self.model.steps[step as usize];
         self.upcoming.invoked(self.model.steps[step as usize]);
@@ -266,8 +268,8 @@ impl<'a> FrontierSearch<'a> {
         true
     }
 
-    /// Processes a return, replacing the frontier with the configurations in which the operation
-    /// has been linearized.
+    /// Processes a return, replacing the frontier with the search states in which the operation has
+    /// been linearized.
     ///
     /// # Errors
     ///
@@ -304,7 +306,7 @@ impl<'a> FrontierSearch<'a> {
             if !exhausted.contains(&true) {
                 break next;
             }
-            // Some configuration ran out of optional operations. Promote deferred ones and retry.
+            // Some search state ran out of optional operations. Promote deferred ones and retry.
             if !self.promote_deferred(&exhausted) {
                 return Err(SearchResult::OutOfSlots);
             }
@@ -315,8 +317,9 @@ impl<'a> FrontierSearch<'a> {
         Ok(())
     }
 
-    /// Adds the configurations that have already linearized `returning` to `next`, and returns the
-    /// ones that need expansion. A configuration in which it is "either" can end up in both.
+    /// Adds the search states that have already linearized `returning` to `next`, and returns those
+    /// that still need to. A search state that marks `returning` as "either" (done or not done) can
+    /// end up in both sets.
     fn split_frontier(&self, returning: OpenOperation, next: &mut Frontier) -> Frontier {
         let bit = returning.bit();
         let mut work = Frontier::default();
@@ -352,10 +355,10 @@ impl<'a> FrontierSearch<'a> {
 }
 
 impl FrontierSearch<'_> {
-    /// Expands the configurations in `work` with sequences of open operations until `returning` is
+    /// Expands the search states in `work` with sequences of open operations until `returning` is
     /// linearized, and adds the results to `next`.
     ///
-    /// Sets `exhausted[i]` if some configuration has used every slotted operation with the same
+    /// Sets `exhausted[i]` if some search state has used every slotted operation with the same
     /// action as `self.deferred[i]`.
     ///
     /// # Errors
@@ -422,7 +425,7 @@ impl FrontierSearch<'_> {
     /// bit.
     ///
     /// The list includes one representative of each deferred action. Otherwise the expansion would
-    /// never reach a configuration that needs a deferred operation, and would not promote it.
+    /// never reach a search state that needs a deferred operation, and would not promote it.
     fn dependents(&self) -> Vec<(Slots, OpenOperation)> {
         let open = self.open.iter().map(|open| (open.bit(), *open));
         let deferred = self.deferred().map(|action| {
@@ -537,8 +540,8 @@ impl FrontierSearch<'_> {
         (held.max(self.now), self.model.next_overwrite[self.now as usize])
     }
 
-    /// Returns the configuration after linearizing `open`, or `None` if that destroys a state that
-    /// is still needed.
+    /// Returns the search state after linearizing `open`, or `None` if `open` would overwrite a
+    /// value that another operation still needs and nothing can restore.
     fn after(
         &self,
         from: &Configuration,
@@ -567,7 +570,8 @@ impl FrontierSearch<'_> {
         }
     }
 
-    /// Returns whether `action` writes an obsolete state or, for a swap, expects one.
+    /// Returns whether `action` writes a value that no remaining operation depends on, or is a swap
+    /// that expects such a value.
     fn is_obsolete(&self, action: Action) -> bool {
         match action {
             Action::Write(to) => self.canonical(to) == UNOBSERVED,
@@ -577,8 +581,8 @@ impl FrontierSearch<'_> {
         }
     }
 
-    /// Returns whether it can matter that `action` is linearized last, as opposed to being
-    /// overwritten.
+    /// Returns whether a later response could depend on the result of `action`. If not, the action
+    /// can be treated as already overwritten.
     fn may_be_observed(&self, action: Action) -> bool {
         !self.no_mismatch_left
             || match action {
@@ -625,8 +629,9 @@ impl FrontierSearch<'_> {
         is_needed
     }
 
-    /// Frees the slots of optional operations that no longer need one, canonicalizes obsolete
-    /// states, and merges the configurations that become equal as a result.
+    /// Frees the slots of optional operations that no longer need one, replaces values that no
+    /// longer matter with [`UNOBSERVED`], and merges the search states that become equal as a
+    /// result.
     fn simplify(&mut self) {
         self.no_mismatch_left = self.model.last_mismatch.is_none_or(|until| until < self.now);
         let is_stale = |c: &Configuration| self.canonical(c.state) != c.state;
@@ -664,7 +669,7 @@ impl FrontierSearch<'_> {
     }
 
     /// Breaks the symmetry between optional operations with the same action. Only the number used
-    /// matters, so each configuration is rewritten to have used the lowest slots.
+    /// matters, so each search state is rewritten to have used the lowest slots.
     fn break_symmetry(&mut self) {
         let mut groups: Vec<(Action, Slots)> = Vec::new();
         for open in self.open.iter().filter(|open| open.is_optional()) {
@@ -684,8 +689,8 @@ impl FrontierSearch<'_> {
         }
     }
 
-    /// Returns the optional swaps whose expected state no configuration holds and no operation can
-    /// produce.
+    /// Returns the slots of optional swaps that can never succeed, because no search state holds
+    /// their expected value and no operation can produce it.
     fn dead(&self) -> Slots {
         let is_dead = |open: &&OpenOperation| {
             let Action::Swap(from, _) = open.action else { return false };
@@ -704,7 +709,7 @@ impl FrontierSearch<'_> {
     }
 
     /// Returns two sets of optional operations that no longer need a slot: those to drop, and those
-    /// to move to the pool.
+    /// to add to the pool of interchangeable writes.
     fn droppable(&mut self) -> (Slots, Slots) {
         let all_done = self.frontier.list().iter().fold(Slots::MAX, |all, c| all & c.done);
         let is_tight = self.taken.count_ones() > SLOTS_TIGHT;
@@ -741,8 +746,8 @@ impl FrontierSearch<'_> {
         }
     }
 
-    /// Defers a newly invoked operation if enough equivalent ones have slots. Returns whether it
-    /// did.
+    /// Defers a newly invoked optional operation, instead of giving it a slot, if enough equivalent
+    /// operations already have slots. Returns whether it was deferred.
     fn try_defer(&mut self, step: u32) -> bool {
         let KeyModel { steps, .. } = self.model;
         let action = steps[step as usize].action;
@@ -759,7 +764,7 @@ impl FrontierSearch<'_> {
         true
     }
 
-    /// Promotes deferred operations until every configuration has [`SPARE_MIN`] unused ones per
+    /// Promotes deferred operations until every search state has [`SPARE_MIN`] unused ones per
     /// action. Returns `false` if the slots run out.
     fn replenish_deferred(&mut self) -> bool {
         for pos in 0..self.deferred.len() {
@@ -819,8 +824,8 @@ impl FrontierSearch<'_> {
         }
     }
 
-    /// Returns the smallest number of unused optional operations with this action in any
-    /// configuration.
+    /// Returns the minimum, over all search states, of the number of unused optional operations
+    /// with this action.
     fn spare(&self, action: Action) -> u32 {
         let slots = self.slots_of(action);
         let left = |configuration: &Configuration| (slots & !configuration.done).count_ones();
@@ -865,7 +870,7 @@ fn lowest(slots: Slots, count: u32) -> Slots {
 /// Deferred optional operations that have the same action.
 ///
 /// A deferred operation is treated as if it hadn't been invoked yet. That loses nothing as long as
-/// every configuration still has an equivalent operation available.
+/// every search state still has an equivalent operation available.
 #[derive(Debug)]
 struct Deferred {
     action: Action,

@@ -7,7 +7,7 @@
 
 const EMPTY: u32 = 0;
 
-/// Assigns ids to `(space, value)` pairs in order of first appearance. A space is a namespace, such
+/// Assigns IDs to `(space, value)` pairs in order of first appearance. A space is a namespace, such
 /// as one key's values. A value of `None` represents an absent key.
 #[derive(Debug, Default)]
 pub(super) struct Interner<'a> {
@@ -28,12 +28,12 @@ impl<'a> Interner<'a> {
         self.list.len()
     }
 
-    /// Returns the value with the given id.
+    /// Returns the value with the given ID.
     pub(super) fn get(&self, number: u32) -> Option<&'a [u8]> {
         self.list[number as usize].1
     }
 
-    /// Returns the id of `value` in `space`, assigning a new one if necessary.
+    /// Returns the ID of `value` in `space`, assigning a new one if necessary.
     pub(super) fn add(&mut self, space: u32, value: Option<&'a [u8]>) -> u32 {
         if self.list.len() * 2 >= self.slots.len() {
             self.grow();
@@ -49,7 +49,7 @@ impl<'a> Interner<'a> {
         }
     }
 
-    /// Returns the id of `value` in `space`, if it has one.
+    /// Returns the ID of `value` in `space`, if it has one.
     pub(super) fn find(&self, space: u32, value: Option<&[u8]>) -> Option<u32> {
         if self.slots.is_empty() {
             return None;
@@ -57,7 +57,7 @@ impl<'a> Interner<'a> {
         self.lookup(space, value).ok()
     }
 
-    /// Returns the id of `value`, or the free slot where it belongs.
+    /// Returns the ID of `value`, or the free slot where it belongs.
     ///
     /// The first space to contain a value stores it under the hash of the value alone, which
     /// preserves the locality described at [`Hash::pos`]. Other spaces mix their number into the

@@ -1,14 +1,17 @@
-//! Resource limits for a check, and the types through which the searches report against them.
+//! Resource limits for a linearizability check, and the types that the searches use to report
+//! progress and results.
 
 /// Selects the algorithms that a check may use. Variants other than `All` exist for tests and
 /// benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchMethod {
-    /// The zone test where it applies, and both searches otherwise.
+    /// Uses the O(n log n) zone test where it applies, and otherwise the frontier and depth-first
+    /// searches.
     All,
-    /// Only the zone test. Keys that it can't decide are reported as unknown.
+    /// Uses only the zone test, which needs each observed value to have a single writer. Keys that
+    /// it can't decide are reported as unknown.
     Zones,
-    /// Both searches, without the zone test.
+    /// Uses the frontier and depth-first searches, but not the zone test.
     Searches,
     /// Only the frontier search.
     Frontier,
@@ -36,7 +39,7 @@ pub const DEFAULT_MEMORY_LIMIT: u64 = 1 << 30;
 /// Resource limits and algorithm options for a linearizability check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SearchLimits {
-    /// The maximum number of search configurations to explore, summed over all keys.
+    /// The maximum number of search states to explore, summed over all keys.
     pub configurations_max: u64,
     /// The maximum memory that the searches may use at once, in bytes.
     pub bytes_max: u64,
@@ -50,7 +53,7 @@ pub struct SearchLimits {
 }
 
 impl SearchLimits {
-    /// Creates limits that allow `configurations_max` configurations and [`DEFAULT_MEMORY_LIMIT`]
+    /// Creates limits that allow `configurations_max` search states and [`DEFAULT_MEMORY_LIMIT`]
     /// bytes. All algorithms are enabled, and the log-order shortcut is disabled.
     #[must_use]
     pub fn new(configurations_max: u64) -> SearchLimits {
@@ -70,7 +73,7 @@ pub(super) enum SearchResult {
     Yes,
     /// No linearization exists.
     No,
-    /// The configuration budget ran out.
+    /// The search explored the maximum number of search states.
     OutOfBudget,
     /// The memory limit was reached.
     OutOfMemory,
@@ -87,7 +90,7 @@ pub(super) type Progress<'a> = dyn FnMut(u64, u64) -> bool + 'a;
 /// The resources that remain for checking a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Budget {
-    /// The number of configurations that may still be explored.
+    /// The number of search states that may still be explored.
     pub(super) configurations: u64,
     /// The memory limit, in bytes.
     pub(super) bytes: u64,
@@ -99,10 +102,10 @@ impl Budget {
     }
 }
 
-/// The limits for one turn of a search.
+/// The limits on how much work and memory a search may use before it pauses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// The work allowed in this turn, measured in configurations.
+    /// The work allowed before the search pauses, measured in search states.
     pub(super) cost: u64,
     /// The memory limit, in bytes.
     pub(super) bytes: u64,

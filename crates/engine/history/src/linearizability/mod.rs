@@ -23,7 +23,7 @@
 //!
 //! | Layer | Module | Purpose |
 //! |---|---|---|
-//! | Basics | `limits`, `intern`, `effects` | Budgets; value ids; what one operation reads and writes |
+//! | Basics | `limits`, `intern`, `effects` | Budgets; value IDs; what one operation reads and writes |
 //! | | `model` | Reduces a key's operations to integer states and actions |
 //! | Algorithms | `zones` | Decides in O(n log n) if each observed value has one writer |
 //! | | `frontier` | Tracks all viable partial linearizations in one pass |
@@ -91,8 +91,7 @@ pub enum Decision {
     Unknown(String),
 }
 
-/// Checks whether `history` is linearizable, exploring at most `configurations_max` search
-/// configurations.
+/// Checks whether `history` is linearizable, exploring at most `configurations_max` search states.
 ///
 /// A violation on one key is reported even if other keys remain undecided. If several keys have
 /// violations, the earliest one is reported.
@@ -149,7 +148,7 @@ pub fn decide(history: &History, limits: SearchLimits) -> Decision {
 /// Returns whether the operations on a single, initially absent key are provably not linearizable.
 ///
 /// `operations` must be in invocation order. Returns `false` if the check needs more than
-/// `configurations_max` configurations.
+/// `configurations_max` search states.
 #[must_use]
 pub fn has_violation(operations: &[&Operation], configurations_max: u64) -> bool {
     if objects::is_object(operations) {
@@ -228,10 +227,8 @@ fn check_keys<'a>(
             }
             SearchResult::OutOfBudget => {
                 let spent = limits.configurations_max;
-                unknown = Some(format!(
-                    "key {}: undecided after exploring {spent} configurations",
-                    key()
-                ));
+                unknown =
+                    Some(format!("key {}: undecided after exploring {spent} search states", key()));
             }
             SearchResult::Cancelled => {
                 unknown = Some(format!("key {}: undecided at the time limit", key()));

@@ -27,7 +27,7 @@
 //! # Lifetimes
 //!
 //! The model also records the last endpoint at which each state matters. After that point the
-//! searches treat the state as [`UNOBSERVED`], which merges configurations that differ only in
+//! searches treat the state as [`UNOBSERVED`], which merges search states that differ only in
 //! obsolete values.
 
 use squall_system::{Output, ValueChange};
@@ -36,7 +36,7 @@ use super::effects::{Content, expected_by, seen_by};
 use super::intern::Interner;
 use crate::{Operation, Outcome};
 
-/// The integer id of a value that the key can hold.
+/// The integer ID of a value that the key can hold.
 pub(super) type State = u32;
 
 /// The state that stands for every value that no remaining operation reads or compares against.
@@ -54,7 +54,7 @@ pub(super) enum Action {
     Write(State),
     /// Requires the first state, and replaces it with the second.
     Swap(State, State),
-    /// Appends the suffix with this id.
+    /// Appends the suffix with this ID.
     Append(u32),
 }
 
@@ -96,14 +96,14 @@ pub(super) struct KeyModel {
     /// All invocations and returns, in time order.
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) initial: State,
-    /// For each state, the last endpoint at which a response can depend on it.
+    /// For each state, the position of the last event at which a response can depend on that state.
     pub(super) relevant_until: Vec<u32>,
-    /// For each state, the outgoing append edges as `(suffix, result)`.
+    /// For each state, the appends that lead from it to another known state, as `(suffix, result)`.
     pub(super) appended: Vec<Vec<(u32, State)>>,
-    /// For each state, the suffixes of its incoming append edges.
+    /// For each state, the suffixes that can be appended to another state to produce it.
     pub(super) made_by: Vec<Vec<u32>>,
-    /// For each suffix, the last endpoint at which a response can depend on a result of appending
-    /// it.
+    /// For each suffix, the position of the last event at which a response can depend on a value
+    /// that appending the suffix produces.
     pub(super) suffix_relevant_until: Vec<u32>,
     /// The return of the last [`Action::Mismatch`], if there is one.
     pub(super) last_mismatch: Option<u32>,
@@ -112,15 +112,15 @@ pub(super) struct KeyModel {
     pub(super) held_until: Vec<u32>,
     /// For each state, the last invocation of an [`Action::Mismatch`] on it.
     pub(super) last_mismatch_call: Vec<u32>,
-    /// For each endpoint, the earliest return of any write that is invoked after it. A value that
-    /// is current at the endpoint has been overwritten by then.
+    /// For each event, the position of the earliest return among the writes invoked after that
+    /// event. Whatever value the key held at the event has been overwritten by that position.
     pub(super) next_overwrite: Vec<u32>,
 }
 
 /// The only interner namespace that the model needs.
 const VALUES: u32 = 0;
 
-/// The ids of observed values and of appended suffixes.
+/// The IDs of observed values and of appended suffixes.
 #[derive(Debug, Default)]
 struct Values<'a> {
     states: Interner<'a>,
@@ -141,7 +141,7 @@ impl<'a> Values<'a> {
     }
 }
 
-/// The outcome of an operation, as known at the horizon.
+/// The outcome of an operation, as known at the point where the history is cut off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     /// There is no response, so the operation is optional.
@@ -468,7 +468,8 @@ fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, s
     edges.retain(|&(_, suffix, _)| !settled[suffix as usize]);
 }
 
-/// Removes the edges whose source state is unreachable, and returns the origins of every state.
+/// Removes the append edges whose source state is unreachable, and returns the ways in which each
+/// state can be reached.
 fn drop_unreachable(model: &KeyModel, edges: &mut Vec<Edge>, states: usize) -> Vec<StateSources> {
     let mut origins = vec![StateSources::default(); states];
     origins[model.initial as usize].direct += 1;

@@ -19,7 +19,7 @@ use squall_system::{OpKind, Value};
 use super::limits::{Budget, Progress, SearchResult};
 use crate::{Operation, Outcome};
 
-/// The number of configurations between calls to the progress callback.
+/// The number of search states between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 12;
 
 /// The estimated fixed size of a memo entry, in bytes.
@@ -35,7 +35,7 @@ pub(super) fn is_object(operations: &[&Operation]) -> bool {
 pub(super) struct LongestOrder {
     /// Indexes of the linearized operations, in order.
     pub(super) order: Vec<usize>,
-    /// The sequence number of the earliest return among the operations that `order` lacks.
+    /// The sequence number of the earliest return among the operations that are not in `order`.
     pub(super) blocked_at: u64,
 }
 
@@ -163,7 +163,7 @@ impl ObjectSearch<'_> {
         Some(choices)
     }
 
-    /// Records the current configuration, and returns whether it is new.
+    /// Records the current search state, and returns whether it is new.
     fn is_new(&mut self, last: usize, state: &Option<Value>) -> bool {
         let before: Vec<usize> = self.remaining.range(..last).copied().collect();
         self.bytes += TRIED_BYTES + 8 * before.len() as u64;

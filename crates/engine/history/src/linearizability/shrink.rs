@@ -35,17 +35,20 @@ use super::subhistory::{self, Subhistory};
 use super::{anomaly, zones};
 use crate::{Operation, Outcome};
 
-/// Limits the total size of all candidates that shrinking checks, in operations.
+/// The maximum work that shrinking may do, measured as the total number of operations in the
+/// candidates that it checks.
 const SHRINK_BUDGET: usize = 2_000_000;
 
-/// The maximum number of operations in a guessed counterexample.
+/// The maximum number of operations in a candidate counterexample that is guessed before delta
+/// debugging starts.
 const GUESS_MAX: usize = 12;
 
-/// A counterexample of at most this size is accepted without trying a window.
+/// A counterexample with at most this many operations is accepted without looking for a smaller one
+/// at the end of the history.
 const SMALL: usize = 4;
 
-/// With more distinct observed values than this, appends are kept without searching the values for
-/// their suffixes.
+/// If more than this many distinct values were observed, shrinking keeps all appends instead of
+/// searching every value for their suffixes.
 const DISTINCT_VALUES_MAX: usize = 200;
 
 /// Returns a small non-linearizable subhistory of `operations`, which must be non-linearizable and
@@ -80,8 +83,8 @@ pub(super) fn counterexample<'a>(
     with_witnesses(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part)
 }
 
-/// Looks for an equivalent counterexample that contains all witnesses of `claim`. Returns `None` if
-/// `part` already contains them or none is found.
+/// Looks for an equivalent counterexample that contains every operation that `claim` cites. Returns
+/// `None` if `part` already contains them all, or if no such counterexample is found.
 fn with_witnesses<'a>(
     part: &Subhistory<'a>,
     claim: &Claim,
@@ -201,8 +204,8 @@ fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
     }
 }
 
-/// Returns `pos` together with the positions of all operations that observed its value,
-/// transitively.
+/// Returns `pos` together with the positions of all operations that directly or indirectly observed
+/// the value written by the operation at `pos`.
 fn with_dependents(part: &Subhistory<'_>, pos: usize) -> Vec<usize> {
     let mut chosen: BTreeSet<usize> = [pos].into();
     let mut left = vec![pos];
@@ -294,9 +297,9 @@ impl<'a> Observations<'a> {
         observations
     }
 
-    /// Returns whether an observer of `value` may have got it from `write`. That is ruled out only
-    /// if the set has another writer of `value`, and `write` was overwritten before the first
-    /// observer was invoked.
+    /// Returns whether an operation that observed `value` may have seen the result of `write`. This
+    /// is ruled out only if another operation in the set also writes `value`, and `write` was
+    /// overwritten before the first observer was invoked.
     fn may_have_seen(&self, value: Option<&[u8]>, write: &Operation) -> bool {
         let Some(&first) = self.values.get(&value) else { return false };
         !self.written.contains(&value) || !self.overwrites.hides(write.returned_seq, value, first)
@@ -326,7 +329,8 @@ impl<'a> Observations<'a> {
     }
 }
 
-/// A write's invocation sequence number plus one (zero for no write), and its value.
+/// A write, as its invocation's sequence number plus one and its value. A number of zero means that
+/// there is no write.
 type LatestWrite<'a> = (u64, Option<&'a [u8]>);
 
 /// An index of completed unconditional writes, sorted by return.
@@ -404,8 +408,8 @@ fn observation(operation: &Operation, horizon: u64) -> Observation<'_> {
     }
 }
 
-/// Removes those of the operations at `positions` that can be removed safely, provided that the
-/// rest is still not linearizable. Returns whether anything was removed.
+/// Removes the operations at `positions`, except those that a remaining response may depend on,
+/// provided that the result is still not linearizable. Returns whether anything was removed.
 fn try_remove(part: &mut Subhistory<'_>, positions: &[usize]) -> bool {
     let smaller = without(part, positions);
     let is_shorter = smaller.operations.len() < part.operations.len();

@@ -17,7 +17,8 @@ use super::model::KeyModel;
 use super::zones::{self, KeyDecision};
 use crate::Operation;
 
-/// The first turn lasts `FIRST_TURN` configurations, plus `FIRST_TURN_PER_ENDPOINT` per endpoint.
+/// The budget for a search's first turn, in search states. `FIRST_TURN_PER_ENDPOINT` is added for
+/// each invocation and return.
 const FIRST_TURN: u64 = 50_000;
 const FIRST_TURN_PER_ENDPOINT: u64 = 128;
 
@@ -108,7 +109,7 @@ pub(super) fn decide_model(
 }
 
 /// Returns whether the operations on one key, cut off at `horizon`, can be proved non-linearizable
-/// within `configurations_max` configurations.
+/// within `configurations_max` search states.
 pub(super) fn has_violation(
     initial: Option<&[u8]>,
     operations: &[&Operation],

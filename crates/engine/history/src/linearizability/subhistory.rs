@@ -24,12 +24,14 @@ use squall_system::{Output, Value, ValueChange};
 use super::solver::has_violation;
 use crate::{Operation, Outcome};
 
-/// The maximum number of returns in a window.
+/// The maximum number of completed operations in a window (a subhistory that omits the start of the
+/// history).
 const RETURNS_MAX: usize = 400;
-/// The maximum number of initial values to try for a window.
+/// The maximum number of initial values to try for a subhistory that omits the start of the
+/// history.
 const INITIAL_VALUES_MAX: usize = 40;
 
-/// The budget for checking one subhistory, in configurations. An undecided subhistory counts as
+/// The budget for checking one subhistory, in search states. An undecided subhistory counts as
 /// linearizable, so shrinking keeps the operations that it tried to remove.
 const CHECK_BUDGET: u64 = 4_000_000;
 
@@ -43,13 +45,14 @@ pub(super) struct Subhistory<'a> {
     pub(super) horizon: u64,
     /// The key's value at the start of the full history.
     pub(super) initial: Option<&'a [u8]>,
-    /// For a window, the sequence number after which it begins, with an arbitrary value. Zero for a
-    /// prefix.
+    /// The sequence number after which the subhistory begins, or 0 if it includes the start of the
+    /// history. If nonzero, the subhistory is a *window*, and the key may hold any value at this
+    /// point.
     pub(super) start: u64,
 }
 
 impl<'a> Subhistory<'a> {
-    /// Returns the operation with the last response before the horizon.
+    /// Returns the last operation that completed successfully within the subhistory.
     pub(super) fn last(&self) -> &'a Operation {
         let returned = self.operations.iter().filter(|o| o.returned_seq <= self.horizon);
         returned
@@ -62,8 +65,8 @@ impl<'a> Subhistory<'a> {
         self.operations.iter().any(|other| other.id == operation.id)
     }
 
-    /// Returns whether the subhistory is provably not linearizable. A window must fail for every
-    /// possible initial value.
+    /// Returns whether the subhistory is provably not linearizable. If it omits the start of the
+    /// history, it must fail for every possible initial value.
     pub(super) fn has_violation(&self) -> bool {
         if self.start == 0 {
             return has_violation(self.initial, &self.operations, self.horizon, CHECK_BUDGET);
@@ -78,8 +81,8 @@ impl<'a> Subhistory<'a> {
     }
 }
 
-/// Returns the shortest non-linearizable window at the end of `part`, found by doubling the size
-/// and then bisecting.
+/// Returns the shortest suffix of `part` that is not linearizable from any initial value. The size
+/// is found by doubling and then bisecting.
 pub(super) fn shortest_window<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a>> {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq <= part.horizon).collect();

@@ -3,11 +3,12 @@
 //!
 //! In that case each read identifies its write, and no search is needed (Gibbons and Korach,
 //! "Testing Shared Memories", 1997). The terminology follows Golab, Li and Shah, "Analyzing
-//! Consistency Properties for Fun and Profit", 2011.
+//! Consistency Properties for Fun and Profit", 2011, except that their clusters are called groups
+//! here.
 //!
-//! A *cluster* is a write together with the reads of its value. In a linearization, a cluster is
+//! A *group* is a write together with the reads of its value. In a linearization, a group is
 //! contiguous and starts with the write. A successful compare-and-swap must directly follow the
-//! cluster of the value that it replaced, so it chains two clusters. A maximal chain is a *block*.
+//! group of the value that it replaced, so it chains two groups. A maximal chain is a *block*.
 //!
 //! The *zone* of a block is the interval between its earliest return and its latest invocation. If
 //! the return comes first, the zone is *forward*, and the block occupies all of it. Otherwise the
@@ -17,7 +18,7 @@
 //! A linearization exists if and only if
 //!
 //! 1. every observed value was written, and no read returned before its write was invoked;
-//! 2. swaps form simple chains, in which no operation returned before one in an earlier cluster was
+//! 2. swaps form simple chains, in which no operation returned before one in an earlier group was
 //!    invoked; and
 //! 3. no two forward zones overlap, and no backward zone lies inside a forward zone.
 //!
@@ -48,7 +49,7 @@ use super::intern::Interner;
 use super::model::{Action, KeyModel, UNOBSERVED};
 use crate::{History, Operation, Outcome};
 
-/// Marks the absence of a cluster or block.
+/// Marks the absence of a group or block.
 const NONE: u32 = u32::MAX;
 
 /// The time of an event that never happens. Real events have times from 1, and the initial value is
@@ -63,28 +64,29 @@ const KEYS: u32 = 0;
 pub(super) enum KeyDecision {
     /// The key is linearizable.
     Yes,
-    /// The key is not linearizable, because these two clusters conflict. They may be the same
-    /// cluster.
+    /// The key is not linearizable, because these two groups conflict. They may be the same group.
     No(u32, u32),
     /// The zone test doesn't apply.
     Undecided,
 }
 
-/// A write and the operations that observed its value.
+/// A group in the zone test: a write and the operations that observed its value.
 #[derive(Clone, Copy, Debug)]
 struct ValueCluster {
     /// The write's invocation time, or [`NEVER`] if the value has no writer.
     call: u64,
     /// The write's return time, or [`NEVER`] if it is optional.
     returned: u64,
-    /// The earliest return in the cluster. The write is included once blocks have been built.
+    /// The earliest return among the group's reads and, once groups have been chained into blocks,
+    /// its write.
     first_return: u64,
-    /// The latest invocation in the cluster. The write is included once blocks have been built.
+    /// The latest invocation among the group's reads and, once groups have been chained into
+    /// blocks, its write.
     last_call: u64,
     key: u32,
-    /// The cluster whose value the write replaced if it is a swap, or [`NONE`].
+    /// If the write is a swap, the group whose value it replaced. Otherwise [`NONE`].
     from: u32,
-    /// The cluster's block, or [`NONE`] if it isn't part of a chain.
+    /// The index of the chain of swaps that the group belongs to, or [`NONE`] if there is none.
     block: u32,
     seen: bool,
     /// Whether the value has further writers, which are listed in [`ValueClusters::extra_writes`].
@@ -107,7 +109,7 @@ struct ExtraWrite {
     returned: u64,
 }
 
-/// The clusters of one or more keys.
+/// The groups of one or more keys.
 #[derive(Debug, Default)]
 pub(super) struct ValueClusters {
     list: Vec<ValueCluster>,
@@ -128,7 +130,7 @@ impl ValueClusters {
         }
     }
 
-    /// Allocates clusters up to index `cluster`, if necessary.
+    /// Allocates groups up to index `cluster`, if necessary.
     #[inline]
     fn cluster(&mut self, cluster: u32, key: u32) {
         while self.list.len() <= cluster as usize {
@@ -147,7 +149,7 @@ impl ValueClusters {
         }
     }
 
-    /// Records a read of the cluster's value.
+    /// Records a read of the group's value.
     fn read(&mut self, cluster: u32, call: u64, returned: u64) {
         let cluster = &mut self.list[cluster as usize];
         cluster.seen = true;
@@ -155,7 +157,7 @@ impl ValueClusters {
         cluster.last_call = cluster.last_call.max(call);
     }
 
-    /// Records a write of the cluster's value. For a swap, `from` is the cluster that it replaced.
+    /// Records a write of the group's value. For a swap, `from` is the group that it replaced.
     fn write(&mut self, cluster: u32, from: u32, call: u64, returned: u64) {
         if from != NONE && returned != NEVER {
             self.list[from as usize].seen = true;
@@ -173,12 +175,12 @@ impl ValueClusters {
         self.extra_writes.push(ExtraWrite { cluster: pos, call, returned });
     }
 
-    /// Records a compare-and-swap that didn't find the cluster's value.
+    /// Records a compare-and-swap that didn't find the group's value.
     fn mismatch(&mut self, cluster: u32, call: u64, returned: u64) {
         self.mismatches.push(FailedCas { cluster, call, returned });
     }
 
-    /// Runs the zone test and returns one decision per key. Also assigns clusters to blocks.
+    /// Runs the zone test and returns one decision per key. Also assigns groups to blocks.
     fn decide(&mut self) -> Vec<KeyDecision> {
         let mut decisions = vec![KeyDecision::Yes; self.undecided.len()];
         self.drop_unseen();
@@ -222,8 +224,8 @@ impl ValueClusters {
         }
     }
 
-    /// Chains clusters into blocks and computes their zones, rejecting keys that violate conditions
-    /// 1 or 2.
+    /// Chains groups into blocks and computes their zones. Rejects keys that violate condition 1 or
+    /// 2 in the module documentation.
     fn build_blocks(&mut self, decisions: &mut [KeyDecision]) -> (Vec<Block>, Zones) {
         let mut next: Vec<u32> = Vec::new();
         let mut zones = Zones::default();
@@ -271,12 +273,12 @@ impl ValueClusters {
         (blocks, zones)
     }
 
-    /// Builds the block that starts at cluster `head`, and returns the number of clusters after the
+    /// Builds the block that starts at group `head`, and returns the number of groups after the
     /// head.
     ///
-    /// Afterward, each cluster's `last_call` includes its predecessors and its `first_return`
+    /// Afterward, each group's `last_call` includes its predecessors and its `first_return`
     /// includes its successors. The two then bound the interval in which the key must hold that
-    /// cluster's value.
+    /// group's value.
     fn chain_block(
         &mut self,
         head: usize,
@@ -361,7 +363,7 @@ impl ValueClusters {
         }
     }
 
-    /// Records the cluster's value as the initial one, by giving it a write at time 0.
+    /// Records the group's value as the initial one, by giving it a write at time 0.
     fn set_initial(&mut self, cluster: u32) {
         let pos = cluster;
         let cluster = &mut self.list[pos as usize];
@@ -379,8 +381,8 @@ impl ValueClusters {
     }
 }
 
-/// Runs the zone test on a model, in which appends may have been rewritten as swaps. Cluster
-/// indexes in the result are model states.
+/// Runs the zone test on a model, in which appends may have been rewritten as swaps. Group indexes
+/// in the result are model states.
 pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
     let moment = |pos: u32| match pos {
         u32::MAX => NEVER,
@@ -407,18 +409,19 @@ pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
     clusters.decide().pop().expect("a model has exactly one key")
 }
 
-/// A chain of clusters that are linked by swaps.
+/// A chain of groups that are linked by swaps.
 #[derive(Clone, Copy, Debug)]
 struct Block {
     /// The earliest return in the block.
     first_return: u64,
     /// The latest invocation in the block.
     last_call: u64,
-    /// The first cluster of the chain.
+    /// The first group of the chain.
     cluster: u32,
 }
 
-/// The zone of a block, of a single cluster, or of an unobserved write.
+/// The interval between the earliest return and the latest invocation of a block, a single group or
+/// an unobserved write.
 #[derive(Clone, Copy, Debug)]
 struct Zone {
     left: u64,
@@ -547,13 +550,13 @@ pub(super) fn conflict<'a>(
     Some(operations.iter().filter(belongs).copied().collect())
 }
 
-/// Builds clusters directly from operations.
+/// Builds groups directly from operations.
 struct ClusterBuilder<'a> {
     keys: Interner<'a>,
     values: Interner<'a>,
     clusters: ValueClusters,
-    /// The cluster of the most recent put or delete on each key. Most reads return that value,
-    /// which saves a hash lookup.
+    /// The group of the most recent put or delete on each key. Most reads return that value, which
+    /// saves a hash lookup.
     latest: Vec<u32>,
     horizon: u64,
 }
@@ -569,7 +572,7 @@ impl<'a> ClusterBuilder<'a> {
         }
     }
 
-    /// Builds the clusters of a single key, which gets number 0.
+    /// Builds the groups of a single key, which gets number 0.
     fn of_key(operations: &[&'a Operation], horizon: u64) -> Self {
         let mut builder = ClusterBuilder::new(operations.len(), horizon);
         let key = builder.keys.add(KEYS, Some(b""));

@@ -139,7 +139,7 @@ fn exhausted_limits_give_unknown_with_reason() {
     let Decision::Unknown(why) = by(SearchMethod::All, 10_000, &history) else {
         panic!("expected an unknown result")
     };
-    assert!(why.contains("undecided after exploring 10000 configurations"), "{why}");
+    assert!(why.contains("undecided after exploring 10000 search states"), "{why}");
     let limits = SearchLimits { bytes_max: 1_000, ..SearchLimits::new(u64::MAX) };
     let Decision::Unknown(why) = decide(&history, limits) else {
         panic!("expected an unknown result")

@@ -70,7 +70,7 @@ impl PerNodeRange for Distance {
 }
 
 squall_system::named! {
-    /// The direction of a clock error.
+    /// The direction in which a clock deviates from the true time.
     pub enum Direction {
         /// The clock runs fast or jumps forward.
         Ahead = "ahead",
@@ -81,8 +81,8 @@ squall_system::named! {
 
 const DIRECTION: Choice<Direction> = Choice::new("direction");
 
-/// The `direction` field. The list is not sampled at planning time, because each affected clock
-/// picks its own direction.
+/// The `direction` field of a clock fault. The plan keeps the whole list of directions, because
+/// each affected clock picks its own when the fault starts.
 impl FaultField for Vec<Direction> {
     type Range = Vec<Direction>;
     type One = Vec<Direction>;
@@ -92,7 +92,8 @@ impl FaultField for Vec<Direction> {
         vec![property(
             "direction",
             direction,
-            "The direction of the clock error. Default: chosen at random.",
+            "Whether the clock gets ahead of the true time or falls behind it. Default: \
+                 chosen at random.",
         )]
     }
 

@@ -3,7 +3,7 @@
 
 use squall_system::Nanos;
 
-/// The meaning of a fault's `for` key.
+/// How a kind of fault interprets the duration given in its `for` key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timing {
     /// `for` is the time during which the fault is active.
@@ -12,7 +12,8 @@ pub enum Timing {
     Downtime,
     /// The fault is instantaneous, and `for` is ignored.
     Instant,
-    /// `for` is the time allowed for an administrative change to complete.
+    /// The `for` key is the time allowed for a membership change or leadership transfer to
+    /// complete.
     Deadline,
 }
 
@@ -108,7 +109,8 @@ macro_rules! faults {
                 match self { $(Fault::$name(_) => $key,)+ }
             }
 
-            /// Returns the entries of [`FaultKind::variants`] that apply to this fault.
+            /// Returns the subtypes that this fault belongs to, such as its partition shape. They
+            /// are a subset of [`FaultKind::variants`].
             #[must_use]
             pub fn variants(&self) -> Vec<&'static str> {
                 match self {
@@ -118,7 +120,8 @@ macro_rules! faults {
                 }
             }
 
-            /// Serializes the fault's own fields, without its timing.
+            /// Serializes the fault's parameters, except for the scheduling keys `at`, `when` and
+            /// `for`.
             fn write(&self) -> Json {
                 let mut table = json!({});
                 match self {
@@ -146,7 +149,8 @@ macro_rules! faults {
                 match self { $(FaultRange::$name { .. } => $key,)+ }
             }
 
-            /// Serializes the range's own fields, without its timing.
+            /// Serializes the parameter ranges, except for the scheduling keys such as `every` and
+            /// `for`.
             fn write(&self) -> Json {
                 let mut table = json!({});
                 match self {
@@ -157,7 +161,8 @@ macro_rules! faults {
                 table
             }
 
-            /// Returns the name and inclusive range of each knob.
+            /// Returns the name and inclusive range of each parameter that is sampled once per
+            /// seed.
             fn knob_ranges(&self) -> Vec<(&'static str, (u64, u64))> {
                 match self {
                     $(FaultRange::$name { $($field),+ } => {
@@ -166,8 +171,9 @@ macro_rules! faults {
                 }
             }
 
-            /// Samples the knobs for one seed, narrows the ranges accordingly, and appends the
-            /// sampled values to the given list.
+            /// Samples the parameters that are chosen once per seed (the knobs), such as a loss
+            /// rate. Narrows this fault's ranges to match, and appends the sampled values to
+            /// `values`.
             pub fn sample_knobs(&mut self, knobs: &mut RngStream, values: &mut KnobValues) {
                 match self {
                     $(FaultRange::$name { $($field),+ } => {

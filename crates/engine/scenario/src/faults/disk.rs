@@ -117,8 +117,8 @@ pub struct DiskFaultOptions {
     pub room: u64,
     /// The number of damaged locations, at least 1. Used by `bit-rot` and `unreadable`.
     pub count: u32,
-    /// Whether the node restarts as if it were new, unaware that it lost data. Used by `wipe`. Raft
-    /// does not tolerate this; see `budget.silent-loss`.
+    /// For a `wipe` fault, whether the node restarts as if it were new, unaware that it lost data.
+    /// Raft is not safe under such a fault; see `budget.silent-loss`.
     pub unnoticed: bool,
     /// The factor by which disk operations slow down. Used by `slow`.
     pub times: u32,
@@ -127,10 +127,11 @@ pub struct DiskFaultOptions {
     /// The age of the backup in nanoseconds, or 0 to copy the disk when the fault starts. Used by
     /// `restore`.
     pub age: Nanos,
-    /// The node whose files are restored, if they are not the target's own. Used by `restore`.
+    /// For a `restore` fault, the node whose files are copied to the target. `None` restores the
+    /// target's own backup.
     pub from: Option<NodeId>,
-    /// The path prefix of the affected files, or `None` for all files. Not used by `stall`, `full`,
-    /// `wipe` and `restore`.
+    /// Restricts the fault to files whose path has this prefix. `None` selects all files. Ignored
+    /// by `stall`, `full`, `wipe` and `restore` faults.
     pub files: Option<PathPrefix>,
 }
 
@@ -165,7 +166,8 @@ const KIND: Choice<DiskFaultKind> = Choice::new("disk fault");
 const OPTIONS: [&str; 9] =
     ["chance", "room", "count", "unnoticed", "times", "sync", "age", "from", "files"];
 
-/// The `what` key of a disk fault, and the parameters of the selected kinds.
+/// Parses the `what` key, which selects the kind of disk fault, together with the parameters for
+/// that kind.
 impl FaultField for DiskFaultOptions {
     type Range = Vec<DiskFaultOptions>;
     type One = DiskFaultOptions;
@@ -176,8 +178,8 @@ impl FaultField for DiskFaultOptions {
              sync-drops, sync-keeps, lying-sync and misdirect.";
         let unnoticed = "For wipe: start the node as if it were new. By default, the node detects \
             the data loss and refuses to start.";
-        let age = "For restore: the age of the backup, measured back from `at` (even if the fault \
-                 has a `when` condition).";
+        let age = "For restore: how long before `at` the backup was taken. It is relative to `at` \
+             even if the fault has a `when` condition.";
         let from = "For restore: the node whose files are restored. Default: the target itself.";
         let files = "Restricts the fault to files whose path starts with this prefix; `*` matches \
             any characters. Does not apply to stall, full, wipe and restore. Default: all files.";

@@ -19,25 +19,25 @@ use crate::schema::build::{
     described, flag, one_kind, one_or_more, property, reference, table, text,
 };
 
-/// A `[[swarm]]` entry: a generator of random faults of one kind.
+/// A generator of random faults of one kind, as configured by a `[[swarm]]` table in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Swarm {
-    /// The probability that a seed enables this entry.
+    /// The probability that a given seed uses this fault generator at all.
     pub probability: Ppm,
-    /// The range of the mean gap between the end of one occurrence and the start of the next, in
-    /// nanoseconds. Each seed samples its own mean from this range.
+    /// The minimum and maximum of the mean time between the end of one generated fault and the
+    /// start of the next, in nanoseconds. Each seed samples its own mean from this range.
     pub every: (Nanos, Nanos),
-    /// The minimum and maximum duration of an occurrence, in nanoseconds.
+    /// The minimum and maximum duration of each generated fault, in nanoseconds.
     pub duration: (Nanos, Nanos),
-    /// Trigger conditions. Each occurrence picks one at random and waits for it. If the list is
-    /// empty, occurrences start at their sampled time.
+    /// The conditions that can trigger a generated fault. Each fault picks one at random and waits
+    /// for it. If the list is empty, faults start at their sampled times.
     pub when: Vec<When>,
     /// The kind of fault and the ranges of its parameters.
     pub fault: FaultRange,
 }
 
-/// A fault with its schedule: either a `[[fault]]` entry or one sampled occurrence of a `[[swarm]]`
-/// entry.
+/// A concrete fault with its start time and duration. It was either written as a `[[fault]]` table
+/// or generated from a `[[swarm]]` table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptedFault {
     /// The fault's unique name. Defaults to `f1`, `f2` and so on, by position.
@@ -50,18 +50,19 @@ pub struct ScriptedFault {
     /// The duration in nanoseconds. For a crash, this is the time until the restart. Instantaneous
     /// faults use 0.
     pub duration: Nanos,
-    /// Whether the run can pass even if this fault has no effect. Always `true` for sampled faults.
+    /// Whether the run can pass even if this fault has no effect. Always `true` for randomly
+    /// generated faults.
     pub optional: bool,
     /// The fault to inject.
     pub fault: Fault,
 }
 
 impl ScriptedFault {
-    /// Returns the number that keys this fault's random stream: 7 for the id `f7`, or the given
-    /// position in the plan if the id has another form.
+    /// Returns the number that selects this fault's random number stream. For an ID of the form
+    /// `f7` this is 7; for any other ID it is `index`, the fault's position in the plan.
     ///
-    /// Keying the stream by id keeps a fault's random choices stable when the shrinker removes
-    /// earlier faults.
+    /// Deriving the stream from the ID keeps a fault's random choices stable when the shrinker
+    /// removes earlier faults.
     #[must_use]
     pub fn stream_number(&self, index: u32) -> u64 {
         let number = self.id.strip_prefix('f').and_then(|number| number.parse().ok());
@@ -102,8 +103,8 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<Swarm> {
     Some(Swarm { probability: on, every: every?, duration: duration?, when, fault: fault? })
 }
 
-/// Parses one `[[fault]]` entry. `number` is its 1-based position, from which the default id is
-/// formed.
+/// Parses one `[[fault]]` table. `number` is the table's 1-based position in the file, which
+/// determines the default fault ID, such as `f1`.
 pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Option<ScriptedFault> {
     let kinds = FaultKind::names(false);
     let known = [&["id", "optional"], &kinds[..]].concat();
@@ -127,7 +128,8 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
     Some(ScriptedFault { id, at: at?, when, duration: duration?, optional, fault: fault? })
 }
 
-/// Opens the inner table of an entry, which accepts the timing keys and the keys of its kind.
+/// Returns the table that holds a fault's parameters, such as the value of `crash`. Reports any key
+/// that is neither in `times` nor a parameter of this kind of fault.
 fn kind_table<'a>(
     reader: &mut Reader,
     entry: Table<'a>,
@@ -178,11 +180,15 @@ pub(crate) fn swarm_document(swarm: &Swarm) -> Json {
 
 /// Returns the JSON schema of a `[[swarm]]` entry.
 pub(crate) fn swarm_schema() -> Json {
-    let every = "The mean gap between the end of one occurrence and the start of the next. Given a \
-         range, each seed samples its own mean.";
+    let every = "The mean time between the end of one generated fault and the start of the next. If \
+         this is a range, each seed samples its own mean from it.";
     let times = [
         ("when", one_or_more(When::schema())),
-        property("on", reference("chance"), "The probability that a seed enables this entry."),
+        property(
+            "on",
+            reference("chance"),
+            "The probability that a given seed uses this fault generator at all.",
+        ),
         property("every", reference("durations"), every),
     ];
     one_kind(&[], &[], &kinds(true, "durations", &times))
@@ -190,8 +196,8 @@ pub(crate) fn swarm_schema() -> Json {
 
 /// Returns the JSON schema of a `[[fault]]` entry.
 pub(crate) fn fault_schema() -> Json {
-    let at = "When the fault starts. With `when`, this is when it starts waiting for the trigger, \
-         and defaults to 0s.";
+    let at = "The time at which the fault starts. If the fault has a `when` condition, this is the \
+         time at which it starts waiting for that condition, and defaults to 0s.";
     let at = property("at", reference("duration"), at);
     let optional = "Allows the run to pass even if this fault has no effect. By default, such a \
         run is inconclusive.";

@@ -8,57 +8,64 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::property;
 
-/// The knobs that a seed sampled for one `[[swarm]]` entry, as `(name, value)` pairs.
+/// The fault parameters that were sampled once per seed for one `[[swarm]]` table, as
+/// `(name, value)` pairs.
 pub type KnobValues = Vec<(&'static str, u64)>;
 
 /// A field of a fault, in its two forms: a distribution under `[[swarm]]`, and a concrete value
 /// under `[[fault]]`.
 pub(crate) trait FaultField {
-    /// The field's type under `[[swarm]]`.
+    /// The type that describes the field's possible values in a random (`[[swarm]]`) fault.
     type Range;
-    /// The field's type under `[[fault]]`.
+    /// The type of the field's concrete value in a scripted (`[[fault]]`) fault.
     type One;
 
-    /// Whether the field can be sampled. If not, its fault can only be scripted.
+    /// Whether values of the field can be generated randomly. If not, faults with this field can
+    /// only be scripted.
     const SUPPORTS_SWARM: bool = true;
-    /// The required keys: first for `[[swarm]]`, then for `[[fault]]`.
+    /// The TOML keys that must be present. Element 0 applies to `[[swarm]]` tables and element 1 to
+    /// `[[fault]]` tables.
     const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&[], &[]];
 
-    /// Returns the variants of this field that a sweep should cover.
+    /// Returns the names of the field's alternatives, such as the crash modes, for which sweeps
+    /// report coverage separately.
     fn variants() -> Vec<&'static str> {
         Vec::new()
     }
-    /// Returns the variants that apply to the given value.
+    /// Returns the names from `variants` that describe the given value.
     fn variants_of(_one: &Self::One) -> Vec<&'static str> {
         Vec::new()
     }
 
     /// Returns the field's keys with their schemas, for either `[[swarm]]` or `[[fault]]`.
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)>;
-    /// Parses the `[[swarm]]` form. Returns `None` after reporting an error.
+    /// Parses the field's range of values from a `[[swarm]]` table. Returns `None` after reporting
+    /// an error.
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Self::Range>;
-    /// Parses the `[[fault]]` form. Returns `None` after reporting an error.
+    /// Parses the field's concrete value from a `[[fault]]` table. Returns `None` after reporting
+    /// an error.
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<Self::One>;
-    /// Serializes the `[[swarm]]` form into `table`.
+    /// Serializes the field's range of values into `table`, in `[[swarm]]` syntax.
     fn write_range(range: &Self::Range, table: &mut Json);
-    /// Serializes the `[[fault]]` form into `table`.
+    /// Serializes the field's concrete value into `table`, in `[[fault]]` syntax.
     fn write(one: &Self::One, table: &mut Json);
 
-    /// Returns the name and inclusive range of each knob.
+    /// Returns the name and inclusive range of each parameter that is sampled once per seed.
     fn knob_ranges(_range: &Self::Range) -> Vec<(&'static str, (u64, u64))> {
         Vec::new()
     }
-    /// Samples the knobs for one seed and narrows the range accordingly.
+    /// Samples the parameters that are chosen once per seed, narrows the range to match, and
+    /// records the sampled values.
     fn sample_knobs(_range: &mut Self::Range, _knobs: &mut RngStream, _values: &mut KnobValues) {}
-    /// Samples the value for one occurrence.
+    /// Samples the field's value for one generated fault.
     fn draw(range: &Self::Range, stream: &mut RngStream) -> Self::One;
 
     /// Replaces a symbolic target, such as the leader, with the given node.
     fn pin_target(_one: &mut Self::One, _node: NodeId) {}
 }
 
-/// Expands to the type that parses a field: the explicitly named one, or else the field's value
-/// type.
+/// Expands to the type that implements parsing for a fault field: the second argument if there is
+/// one, and otherwise the field's value type.
 macro_rules! part {
     ($one:ty) => {
         $one
@@ -69,8 +76,8 @@ macro_rules! part {
 }
 pub(super) use part;
 
-/// Implements the `[[swarm]]` side of a field that can only be scripted, using an uninhabited range
-/// type.
+/// Implements the random-generation methods of `FaultField` as stubs, for a field that can only be
+/// scripted. The range type is uninhabited, so no value is ever sampled.
 macro_rules! never_drawn {
     () => {
         type Range = std::convert::Infallible;
@@ -89,8 +96,9 @@ macro_rules! never_drawn {
 }
 pub(super) use never_drawn;
 
-/// A field that is still a range in each occurrence, because every affected node samples its own
-/// value. The per-seed knob lowers the upper bound.
+/// A fault field whose value remains a range even in a concrete fault, because each affected node
+/// samples its own value, such as a clock drift rate. For random faults, each seed first samples a
+/// new upper bound from the range.
 pub(crate) trait PerNodeRange {
     type Value: Copy + Into<u64> + TryFrom<u64>;
     const KEY: &'static str;

@@ -75,8 +75,8 @@ impl LinkRange {
         ]
     }
 
-    /// Returns the conditions at the lower end of every range. Once the knobs have been sampled,
-    /// each range holds only that value.
+    /// Returns link conditions that use the minimum of every range. After per-seed sampling, each
+    /// range holds a single value, so these are the sampled conditions.
     fn lower_bounds(&self) -> LinkConditions {
         let min = |range: Option<(Ppm, Ppm)>| range.map(|range| range.0);
         LinkConditions {
@@ -173,8 +173,8 @@ impl FaultField for LinkConditions {
         chances.chain(links.bandwidth.map(|range| ("bandwidth", range))).collect()
     }
 
-    /// Consumes a random number for every condition, even an absent one, so that adding or removing
-    /// a condition doesn't change the others.
+    /// Samples each link condition for one seed. A random number is consumed even for absent
+    /// conditions, so that adding or removing one doesn't change the values of the others.
     fn sample_knobs(links: &mut LinkRange, knobs: &mut RngStream, knob_values: &mut KnobValues) {
         let LinkRange { loss, duplicate, reorder, corrupt, bandwidth, .. } = links;
         let chances =
@@ -251,7 +251,8 @@ impl FaultField for Period {
     }
 }
 
-/// The optional link selection of a `links` fault. Without one, the fault affects all links.
+/// The optional field that selects the links affected by a `links` fault. If it is omitted, the
+/// fault affects all links.
 pub(crate) struct OptionalShape;
 
 impl FaultField for OptionalShape {

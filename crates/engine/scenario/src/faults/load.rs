@@ -11,7 +11,7 @@ use crate::parse::source::{Node, Value};
 use crate::schema::build::{one_of, one_or_more, property, reference, text};
 use crate::workload::{Pace, PaceCodec, client};
 
-/// The pace of clients while a `load` fault is active.
+/// The rate at which clients start operations while a `load` fault is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PaceOverride {
     /// Clients keep the workload's pace.
@@ -32,8 +32,8 @@ pub struct LoadChange {
     pub clients: Vec<ClientId>,
     /// The pace at which the clients start operations.
     pub pace: PaceOverride,
-    /// The node that receives the first attempt of each operation. By default, clients use the node
-    /// that responded last.
+    /// The node to which the clients first send each operation. If `None`, each client uses the
+    /// node that last responded to it.
     pub to: Option<NodeId>,
 }
 
@@ -43,15 +43,15 @@ impl FaultField for LoadChange {
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let clients = "The affected clients, such as \"c1\". Default: all.";
-        let pace = "The clients' pace during the fault: a value as in [workload], or \"none\" to \
-            pause them.";
+        let pace = "The rate at which the clients start operations during the fault, in the same \
+             format as `workload.pace`, or \"none\" to pause them.";
         vec![
             property("clients", one_or_more(text()), clients),
             property("pace", json!({ "anyOf": [one_of(&[PAUSED]), PaceCodec.schema()] }), pace),
             property(
                 "to",
                 reference("node"),
-                "The node that receives the first attempt of each operation.",
+                "The node to which the clients first send each operation.",
             ),
         ]
     }

@@ -56,7 +56,8 @@ squall_system::named! {
     }
 }
 
-/// Bounds on the number of voters. The nemesis makes no random change that would cross them.
+/// The minimum and maximum number of voters. Random membership changes always keep the cluster
+/// within these bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterBounds {
     /// The minimum number of voters, at least 1.
@@ -87,7 +88,7 @@ pub struct MemberRange {
 pub struct MemberChange {
     /// The kind of change.
     pub kind: MemberChangeKind,
-    /// The seed for choosing among the eligible nodes.
+    /// The random seed that determines which of the eligible nodes are added or removed.
     pub seed: u64,
     /// Whether to use joint consensus even for a single-node change.
     pub joint: bool,
@@ -134,7 +135,12 @@ impl FaultField for MemberChange {
         }
         vec![
             property("kind", kind, "The kind of change."),
-            property("draw", seed(), "The seed for choosing among the eligible nodes. Default: 0."),
+            property(
+                "draw",
+                seed(),
+                "The random seed that determines which of the eligible nodes are changed. \
+                 Default: 0.",
+            ),
             property("joint", flag(), JOINT),
             ("voters", voters),
         ]
@@ -189,7 +195,8 @@ fn voters(reader: &mut Reader, node: &Node) -> Option<VoterBounds> {
     Some(VoterBounds { min, max })
 }
 
-/// A key that lists nodes, paired with the constructor of the change to apply to each.
+/// A key of a `reconfigure` fault, such as `add`, and a function that builds the membership change
+/// for each node listed under that key.
 type List = (&'static str, fn(NodeId) -> ConfChange);
 
 impl FaultField for Vec<ConfChange> {
@@ -226,8 +233,8 @@ impl FaultField for Vec<ConfChange> {
         Some(changes)
     }
 
-    /// Uses the `add`, `learner` and `remove` lists if they preserve the order, and `changes`
-    /// otherwise.
+    /// Serializes the changes as separate `add`, `learner` and `remove` lists if that preserves
+    /// their order, and as a single `changes` list otherwise.
     fn write(changes: &Vec<ConfChange>, table: &mut Json) {
         if changes.is_empty() || !changes.is_sorted_by_key(list_of) {
             let lines = changes.iter().map(|c| format!("{} n{}", LISTS[list_of(c)].0, c.node()));

@@ -12,13 +12,16 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, int, one_or_more, reference};
 
-/// The number of upcoming effects among which a random crash point is chosen.
+/// A randomly timed crash hits one of the node's next `CRASH_EFFECTS` effects (writes, syncs, sends
+/// and so on).
 pub const CRASH_EFFECTS: u64 = 40;
 
-/// Replaces [`CRASH_EFFECTS`] when only one class of effect is counted.
+/// The equivalent of [`CRASH_EFFECTS`] for a crash that targets only one class of effect, such as
+/// syncs.
 const CRASH_EFFECTS_PER_CLASS: u64 = 10;
 
-/// The largest power failure outcome that a scenario can specify.
+/// The largest allowed value of a crash's `outcome` key, which selects the unsynced data that
+/// survives a power failure.
 const OUTCOME_MAX: u64 = 1 << 52;
 
 squall_system::named! {
@@ -80,18 +83,19 @@ impl FaultField for CrashMode {
 /// A graceful stop always uses [`CrashPoint::Now`], because it is delivered as an ordinary input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashPoint {
-    /// As soon as the fault starts.
+    /// The node crashes as soon as the fault starts.
     Now,
-    /// At one of the effects that the node performs after the fault starts.
+    /// The node crashes at one of the effects (such as a write, sync or send) that it performs
+    /// after the fault starts.
     Effect {
-        /// The 1-based number of the effect.
+        /// Which effect triggers the crash: 1 is the first matching effect after the fault starts.
         n: u32,
-        /// The class of effects to count.
+        /// The class of effects that count toward `n`, such as writes or syncs.
         class: EffectClass,
         /// Whether the crash happens before, during or after the effect.
         stage: EffectStage,
-        /// The index of the power failure outcome, which determines what survives of the unsynced
-        /// data. `None` picks an outcome at random.
+        /// Selects which unsynced data survives a power failure, as an index into the possible disk
+        /// states. `None` picks a state at random.
         outcome: Option<u64>,
     },
 }
@@ -99,16 +103,16 @@ pub enum CrashPoint {
 /// The distribution from which crash points are sampled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CrashPointRange {
-    /// The probability that a crash waits for an effect instead of happening immediately. Ignored
-    /// for graceful stops.
+    /// The probability that a crash is timed to hit a write, sync or other effect instead of
+    /// happening immediately. Ignored for graceful stops.
     pub chance: squall_system::options::Ppm,
-    /// The classes of effect to wait for. Each occurrence picks one; an empty list allows any
-    /// effect.
+    /// The classes of effect that a crash can be timed to hit. Each generated crash picks one
+    /// class; an empty list allows any effect.
     pub classes: Vec<EffectClass>,
 }
 
 squall_system::named! {
-    /// A class of effects that a crash can wait for.
+    /// A class of node actions, such as writes or syncs, that a crash can be timed to hit.
     #[derive(Default)]
     pub enum EffectClass {
         /// Any effect.
@@ -166,7 +170,8 @@ impl FaultField for CrashPoint {
         let effect = int(
             1,
             u32::MAX.into(),
-            "Delays the crash until the node's n-th effect after the fault starts.",
+            "Delays the crash until the node performs its n-th effect (a write, sync, send \
+                 and so on) after the fault starts.",
         );
         let description = "For power failures: selects which unsynced data survives, where 0 \
             loses all of it. Default: random. See `squall crash-test`.";

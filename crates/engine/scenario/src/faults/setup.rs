@@ -15,8 +15,8 @@ use crate::parse::source::Span;
 use crate::scenario::Scenario;
 use crate::schema::build::{described, int, one_or_more, property, reference, table as table_of};
 
-/// Candidate values for each setting that a `restart` fault changes. Every occurrence picks one
-/// value per setting.
+/// The candidate values for each node setting that a `restart` fault changes. Each restart picks
+/// one value per setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SetupChoices(pub Vec<(Cow<'static, str>, Vec<OptionValue>)>);
 
@@ -38,10 +38,11 @@ const SAMPLING_ORDER: [&str; 10] = [
 const MEMBERS: &str = "Forces this set of voters for one start, overriding the log, to recover a \
     cluster that has permanently lost its quorum. Data held only by the other nodes is lost.";
 
-/// The only portable setting that must be equal on all nodes.
+/// The key of the tick length. Among the settings common to all systems, it is the only one that
+/// must be equal on all nodes.
 const TICK: &str = "tick";
 
-/// Returns the portable settings that a restart can change.
+/// Returns the node settings that are common to all systems and that a restart can change.
 fn fields() -> impl Iterator<Item = &'static OptionField<PortableSettings>> {
     PortableSettings::FIELDS.iter().filter(|field| field.key != TICK)
 }
@@ -105,8 +106,8 @@ impl FaultField for ConfigOverrides {
         let release = int(
             1,
             2,
-            "For a system with two releases, the one to run: 1 for the old release, 2 for \
-                 the new one.",
+            "The release to restart with, for a system that provides two: 1 for the old \
+                 release or 2 for the new one.",
         );
         let options = options
             .chain([(ConfigOverrides::RELEASE, release), (ConfigOverrides::MEMBERS, members)]);

@@ -11,8 +11,8 @@ use crate::parse::reader::{Reader, Table, parse_node, suggestion};
 use crate::parse::source::{Node, Span, Value};
 use crate::schema::build::{described, one_or_more, reference};
 
-/// The keys that select links by their endpoints. They are mutually exclusive, except that `from`
-/// and `to` can be combined.
+/// The TOML keys that select links by naming the nodes at their ends. The keys are mutually
+/// exclusive, except that `from` and `to` can be combined.
 pub(crate) const ENDPOINT_KEYS: [&str; 4] = ["groups", "pairs", "from", "to"];
 
 /// A set of directed links between nodes. The variants are described for a partition, which cuts
@@ -90,7 +90,8 @@ impl LinkShape {
         ]
     }
 
-    /// Parses a shape given either by name or as a table of endpoints.
+    /// Parses a link selection, written either as a shape name such as `halves` or as a table with
+    /// `groups`, `pairs`, or `from` and `to`.
     pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
         if matches!(node.value, Value::Table(_)) {
             let table = reader.table(node, "this shape", &ENDPOINT_KEYS);
@@ -129,7 +130,8 @@ impl LinkShape {
         }
     }
 
-    /// Parses a fault's link selection, given by `shape` or by the endpoint keys.
+    /// Parses the links that a fault affects, from its `shape`, `groups`, `pairs`, or `from` and
+    /// `to` keys.
     pub(super) fn read(reader: &mut Reader, table: Table<'_>) -> Option<LinkShape> {
         match endpoint_key(reader, table, &["shape"])? {
             "shape" => reader.optional(table, "shape", LinkShape::read_one),
@@ -137,7 +139,7 @@ impl LinkShape {
         }
     }
 
-    /// Serializes the shape into a fault's table, as the inverse of [`Shape::read`].
+    /// Serializes the link selection into a fault's table, as the inverse of [`LinkShape::read`].
     pub(super) fn write(&self, table: &mut Json) {
         if !write_endpoints(self, table) {
             table["shape"] = self.write_one();
@@ -153,7 +155,8 @@ impl LinkShape {
     }
 }
 
-/// The `shape` field of a fault. With `HAS_DEFAULTS`, a `[[swarm]]` entry may omit it.
+/// The `shape` field of a fault, which selects the affected links. If `HAS_DEFAULTS` is true, a
+/// `[[swarm]]` table may omit the field and gets a default list of shapes.
 pub(crate) struct Shapes<const HAS_DEFAULTS: bool>;
 
 impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
@@ -162,8 +165,8 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
     const REQUIRED_KEYS: [&'static [&'static str]; 2] =
         [if HAS_DEFAULTS { &[] } else { &["shape"] }, &[]];
 
-    /// Only partitions track their shapes as variants. Covering each shape again for clogs and
-    /// flaps would add little.
+    /// Returns the names of all shapes for partitions, and nothing for other faults. Sweeps report
+    /// the coverage of each shape only for partitions.
     fn variants() -> Vec<&'static str> {
         let targeted = TARGETED.map(|targeted| targeted(Target::Any));
         let named = [
@@ -214,20 +217,20 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
     }
 }
 
-/// Returns the schemas of the endpoint keys.
+/// Returns the JSON schemas of the keys `groups`, `pairs`, `from` and `to`.
 pub(crate) fn endpoint_schemas() -> [(&'static str, Json); 4] {
     let ends = |description| described(one_or_more(reference("target")), description);
-    let from = "The sending ends of the selected links. Default: all nodes.";
+    let from = "Selects links by the nodes that send on them. Default: all nodes.";
     [
         ("groups", reference("groups")),
         ("pairs", reference("pairs")),
         ("from", ends(from)),
-        ("to", ends("The receiving ends of the selected links. Default: all nodes.")),
+        ("to", ends("Selects links by the nodes that receive on them. Default: all nodes.")),
     ]
 }
 
-/// Returns the one endpoint key, or key from `others`, that the table contains. Reports an error if
-/// there is none or more than one.
+/// Returns the key that the table uses to select links: `groups`, `pairs`, `from` or `to`, or a key
+/// in `others`. Reports an error if the table has none of them, or has conflicting ones.
 pub(super) fn endpoint_key(
     reader: &mut Reader,
     table: Table<'_>,
@@ -238,7 +241,8 @@ pub(super) fn endpoint_key(
     reader.exactly_one(table, &[&["groups", "pairs", end], others].concat())
 }
 
-/// Parses the shape under `key`, which must be an endpoint key.
+/// Parses a link selection that names nodes explicitly. `key` must be `groups`, `pairs`, `from` or
+/// `to`.
 pub(super) fn read_endpoints(
     reader: &mut Reader,
     table: Table<'_>,
@@ -258,7 +262,8 @@ pub(super) fn read_endpoints(
     }
 }
 
-/// Serializes a shape that names its endpoints. Returns `false` for any other shape.
+/// Serializes a shape that is written with `groups`, `pairs`, or `from` and `to`. For any other
+/// shape, writes nothing and returns `false`.
 pub(super) fn write_endpoints(shape: &LinkShape, table: &mut Json) -> bool {
     let name = |id: &NodeId| format!("n{id}");
     match shape {
@@ -379,7 +384,8 @@ impl Target {
     }
 }
 
-/// The `target` key. A scripted fault can use `node` instead.
+/// Parses the node that a fault affects from the `target` key or, in a scripted fault,
+/// alternatively from the `node` key.
 impl FaultField for Target {
     type Range = Vec<Target>;
     type One = Target;

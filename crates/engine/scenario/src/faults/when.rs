@@ -15,18 +15,18 @@ use crate::schema::build::{described, int, property, reference, table, text};
 pub struct When {
     /// The event or coverage point to wait for.
     pub trigger: Trigger,
-    /// The number of matches to wait for, at least 1.
+    /// The number of times that the trigger must match before the fault starts, at least 1.
     pub nth: u32,
     /// The delay between the triggering match and the start of the fault, in nanoseconds.
     pub after: Nanos,
     /// The number of times the fault is injected. Each repetition waits for `nth` further matches.
     pub times: u32,
-    /// The cooldown in nanoseconds. Matches within this time after a trigger don't count toward the
-    /// next repetition.
+    /// The time after each firing, in nanoseconds, during which further matches of the trigger are
+    /// ignored.
     pub cooldown: Nanos,
 }
 
-/// The occurrence that a [`When`] condition counts.
+/// The event or coverage point that a [`When`] condition waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trigger {
     /// An event matches this filter.
@@ -38,10 +38,11 @@ pub enum Trigger {
 const TIMES_MAX: u32 = 1_000;
 
 impl When {
-    /// Returns the one-shot condition for the given 1-based repetition of the fault.
+    /// Returns a condition that fires only once, for one repetition of a repeating fault.
+    /// Repetitions are numbered from 1.
     ///
-    /// Without a cooldown, repetition `k` waits for `k * nth` matches. With one, the count restarts
-    /// after each trigger.
+    /// Without a cooldown, repetition `k` waits for `k * nth` matches. With a cooldown, the count
+    /// restarts each time the fault fires.
     #[must_use]
     pub fn for_repetition(&self, time: u32) -> When {
         let times = if self.cooldown > 0 { 1 } else { time };

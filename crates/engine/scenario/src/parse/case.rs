@@ -9,8 +9,8 @@ use crate::case::{CASE_VERSION, Case, CaseExpect, CaseOrigin, scenario_expect};
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
 
-/// The keys that are specific to cases. `expect` also exists in scenarios, but with a different
-/// syntax.
+/// The top-level keys that a case file has in addition to those of a scenario. `expect` also exists
+/// in scenarios, but with a different syntax.
 pub(crate) const CASE_KEYS: &[&str] =
     &["squall-case", "title", "expect", "scenario", "seed", "recorded"];
 
@@ -138,7 +138,7 @@ fn case(
     Some(Case { title: title?, expect, base_scenario: based_on, scenario, seed: seed?, recorded })
 }
 
-/// Loads and validates the base scenario, and returns its tree.
+/// Loads and validates the scenario that a case inherits from, and returns its parsed value tree.
 fn base(
     reader: &mut Reader,
     name: &str,

@@ -68,8 +68,8 @@ impl<T: OptionType> ValueCodec<T> for OptionKind {
     }
 }
 
-/// The codec for an enum whose variants are written by name. The string names the enum in
-/// diagnostics.
+/// The codec for an enum whose variants are written by name. The string field is the noun that
+/// error messages use for the enum, such as "direction".
 pub(crate) struct Choice<T: 'static>(&'static str, PhantomData<fn() -> T>);
 
 impl<T: Named> Choice<T> {
@@ -103,8 +103,8 @@ impl<T: Named> ValueCodec<T> for Choice<T> {
     }
 }
 
-/// The codec for a node count. The range only goes into the schema, because the parser checks the
-/// total cluster size separately.
+/// The codec for a number of nodes. The allowed range appears in the JSON schema but is not
+/// enforced here, because the parser checks the total cluster size separately.
 pub(crate) struct Nodes(pub(crate) RangeInclusive<u64>);
 
 impl ValueCodec<u64> for Nodes {
@@ -121,7 +121,8 @@ impl ValueCodec<u64> for Nodes {
     }
 }
 
-/// One key of a table that is parsed into an `S`.
+/// The parser, serializer and schema for one key of a TOML table, which corresponds to one field of
+/// the struct `S`.
 pub(crate) trait Entry<S> {
     fn key(&self) -> &'static str;
     /// Parses the value and stores it in the corresponding field of `into`.

@@ -14,15 +14,15 @@ use super::source::{Field, Node, Span, Value};
 use super::{parse_scenario, set};
 use crate::scenario::{Draw, Scenario};
 
-/// The sections whose keys can be sampled.
+/// The scenario sections whose keys a `[[draw]]` table may randomize.
 pub(crate) const DRAW_SECTIONS: &[&str] =
     &["cluster", "node", "workload", "net", "disk", "budget", "limits"];
 
 /// The keys of a `[[draw]]` entry, each with its list of values.
 type Lines<'a> = Vec<(&'a Field, &'a [Node])>;
 
-/// Parses the `[[draw]]` entries of an otherwise valid scenario. Entries that overlap a `--set`
-/// override are dropped.
+/// Parses the `[[draw]]` tables of an otherwise valid scenario. A table is dropped if a `--set`
+/// flag overrides one of its keys.
 pub(super) fn draws(
     reader: &mut Reader,
     root: &Node,
@@ -44,7 +44,8 @@ pub(super) fn draws(
     })
 }
 
-/// Validates the keys and list lengths of an entry, and returns its lists sorted by key.
+/// Checks that a `[[draw]]` table has valid keys and value lists of equal length, and returns the
+/// lists sorted by key.
 fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
     let Value::Table(fields) = &entry.value else {
         return reader.wrong_type(entry, "a table");
@@ -100,8 +101,8 @@ fn choice(reader: &mut Reader, lines: &Lines<'_>, nth: usize) -> Option<Vec<Json
     nodes.map(|node| json(&node.value).or_else(|| reader.wrong_type(node, expected))).collect()
 }
 
-/// Checks that each choice yields a valid scenario, and reports the first error of each invalid
-/// choice at that choice.
+/// Checks that each alternative in a `[[draw]]` table yields a valid scenario. For each one that
+/// doesn't, reports the first error at the location of that alternative.
 fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &Lines<'_>) {
     for nth in 0..lines[0].1.len() {
         let mut tree = root.clone();
@@ -135,7 +136,8 @@ fn json(value: &Value) -> Option<Json> {
 }
 
 impl Scenario {
-    /// Returns one scenario per `[[draw]]` choice, with only that choice applied.
+    /// Returns one scenario for each alternative of each `[[draw]]` table, with only that
+    /// alternative applied.
     pub fn variants(&self) -> impl Iterator<Item = Scenario> {
         self.draws.iter().flat_map(|draw| {
             (0..draw.choices.len()).map(|choice| {

@@ -44,10 +44,11 @@ pub(crate) fn check(
     }
 }
 
-/// An error as `(offending key, message, label)`.
+/// The reason that a fault cannot have an effect, as `(offending key, message, label)`.
 type FaultError = (&'static str, String, &'static str);
 
-/// Checks whether a fault is ineffective regardless of the other faults.
+/// Returns an error if the fault cannot have an effect, whatever other faults the scenario
+/// contains.
 fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<FaultError> {
     if fault.at >= context.fault_phase {
         let (at, fault_phase) = (write_duration(fault.at), write_duration(context.fault_phase));
@@ -95,7 +96,8 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
     cuts_nothing.then(|| (key, "this fault affects no links".to_owned(), label))
 }
 
-/// Checks whether a fault targets a node that another scripted fault keeps down at that time.
+/// Returns an error if the fault targets a node that is down at the fault's start time because of
+/// another scripted fault.
 fn check_target_down(
     fault: &ScriptedFault,
     faults: &[ScriptedFault],

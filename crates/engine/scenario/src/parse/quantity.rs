@@ -128,7 +128,10 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
     let values: Vec<Nanos> = values.into_iter().collect::<Option<_>>()?;
     if !values.is_sorted() {
         let written: Vec<String> = values.iter().map(|nanos| write_duration(*nanos)).collect();
-        let message = format!("the bounds of this delay are out of order: {}", written.join(" > "));
+        let message = format!(
+            "the values of this delay distribution are not in ascending order: {}",
+            written.join(" > ")
+        );
         let label = format!("expected {}", keys.join(" <= "));
         return reader.reject("S019", message, node.span, label);
     }

@@ -18,11 +18,12 @@ use crate::parse::source::{Field, Node, Span, Value};
 /// names.
 pub(crate) struct Reader {
     pub(crate) diagnostics: Vec<Diagnostic>,
-    /// The highest valid node id.
+    /// The highest valid node ID.
     pub(crate) nodes: u64,
-    /// The location of the cluster size in the source, if it is given explicitly.
+    /// The location in the scenario file that sets the cluster size, or `None` if the default size
+    /// is used.
     pub(crate) nodes_span: Option<Span>,
-    /// The highest valid client id.
+    /// The highest valid client ID.
     pub(crate) clients: u64,
 }
 
@@ -33,9 +34,11 @@ pub(crate) struct Table<'a> {
     /// The table's name in diagnostics, such as `[net]`.
     name: &'static str,
     span: Span,
-    /// Set if the value is absent or not a table, which suppresses errors about missing keys.
+    /// True if the table is absent or its value is not a table. Errors about missing keys are
+    /// suppressed in that case.
     is_invalid: bool,
-    /// Set if the table has an unknown key, which is probably a misspelling of the missing one.
+    /// True if the table has an unknown key. A missing key is then probably just misspelled, so
+    /// some errors about missing keys are suppressed.
     has_unknown_key: bool,
 }
 
@@ -84,7 +87,7 @@ impl Reader {
         self.diagnostics.last_mut().expect("just pushed")
     }
 
-    /// Reports an error that leaves no usable value, and returns `None`.
+    /// Records an error and returns `None`, for callers that cannot produce a value.
     pub(crate) fn reject<T>(
         &mut self,
         code: &'static str,
@@ -96,7 +99,8 @@ impl Reader {
         None
     }
 
-    /// Opens a table, reporting duplicate keys and keys that are not in `known`.
+    /// Returns `node` as a table, and reports duplicate keys and keys that are not in `known`.
+    /// `what` names the table in error messages.
     pub(crate) fn table<'a>(
         &mut self,
         node: &'a Node,
@@ -321,7 +325,8 @@ impl Reader {
         parts
     }
 
-    /// Parses one of the given keywords and returns its associated value.
+    /// Parses a string that must be one of the keywords in `words`, and returns the value paired
+    /// with that keyword.
     pub(crate) fn keyword<T: Clone>(
         &mut self,
         node: &Node,
@@ -384,7 +389,7 @@ impl Reader {
         self.known_node(id, node.span)
     }
 
-    /// Checks that the cluster has a node with this id.
+    /// Returns `id` if the cluster has a node with that ID, and reports an error otherwise.
     pub(crate) fn known_node(&mut self, id: NodeId, span: Span) -> Option<NodeId> {
         if (1..=self.nodes.min(NodeSet::MAX)).contains(&id) {
             return Some(id);
@@ -408,7 +413,8 @@ impl Reader {
     }
 }
 
-/// Returns a help message that suggests the name closest to a misspelled one, if there is one.
+/// Returns a help message that suggests the known name closest to `misspelled`, or `None` if no
+/// name is similar.
 pub(crate) fn suggestion(noun: &str, misspelled: &str, known: &[&str]) -> Option<String> {
     let near = closest_match(misspelled, known)?;
     let article = if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
@@ -420,7 +426,7 @@ pub(crate) fn quoted(names: &[&str]) -> String {
     names.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
-/// Parses a node name such as `n2` into its id, without checking that the node exists.
+/// Parses a node name such as `n2` into its ID, without checking that the node exists.
 pub(crate) fn parse_node(text: &str) -> Option<NodeId> {
     let digits = text.strip_prefix('n')?;
     let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());

@@ -127,7 +127,8 @@ fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
     }
 }
 
-/// Parses a section and returns it with its table. An absent section has its default values.
+/// Parses a section such as `[cluster]`, and returns both its values and its raw table. If the
+/// section is absent, all values are defaults.
 fn section<'a, S: Section>(
     reader: &mut Reader,
     top: Table<'a>,
@@ -241,7 +242,7 @@ pub(crate) fn coverage_point(reader: &mut Reader, node: &Node) -> Option<Coverag
     found
 }
 
-/// Checks that fault ids are unique.
+/// Reports an error if two faults have the same ID.
 fn check_ids(reader: &mut Reader, top: Table<'_>, faults: &[ScriptedFault]) {
     let mut ids: Vec<&str> = faults.iter().map(|fault| fault.id.as_str()).collect();
     ids.sort_unstable();

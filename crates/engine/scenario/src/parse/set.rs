@@ -13,7 +13,8 @@ pub(crate) fn flag_text((key, value): &(String, String)) -> String {
     format!("{key}={value}")
 }
 
-/// Applies the `--set` flags in order. Their spans use the source numbers from 1.
+/// Applies the `--set` flags to the value tree, in order. The n-th flag is identified as source `n`
+/// in diagnostics.
 pub(crate) fn apply_all(reader: &mut Reader, root: &mut Node, flags: &[(String, String)]) {
     (1..).zip(flags).for_each(|(source, flag)| apply(reader, root, source, flag));
 }
@@ -65,8 +66,8 @@ fn walk(
     *node = value;
 }
 
-/// Returns the child called `name`. A missing table key is created; a missing list item is an
-/// error.
+/// Returns the table value or list item that the path segment `name` refers to. A missing table key
+/// is created; a missing list item is an error.
 fn step<'a>(
     node: &'a mut Node,
     name: &str,

@@ -16,8 +16,8 @@ use super::{finish, parse_tree, set, text_of};
 use crate::diagnostic::Diagnostics;
 use crate::scenario::Scenario;
 
-/// Opens a table that may contain system-specific keys in addition to the `known` ones. Returns the
-/// table and the additional fields, in alphabetical order.
+/// Validates a table that may contain system-specific keys in addition to the `known` ones. Returns
+/// the table and the system-specific fields, in alphabetical order.
 pub(crate) fn open_table<'a>(
     reader: &mut Reader,
     node: &'a Node,
@@ -31,7 +31,8 @@ pub(crate) fn open_table<'a>(
     (reader.table(node, what, &keys), others)
 }
 
-/// Reads the `[node]` table, and also returns it for locating further problems.
+/// Parses the `[node]` table into portable settings and system-specific options. Also returns the
+/// raw table, so that the caller can report errors in it.
 pub(super) fn node_table<'a>(
     reader: &mut Reader,
     top: Table<'a>,
@@ -114,7 +115,7 @@ pub fn check_settings(
 struct SettingsCheck<'a> {
     reader: Reader,
     contract: &'a Contract,
-    /// The scenario keys whose values are not in effect.
+    /// The scenario keys whose values the system under test does not honor.
     unsupported: Vec<String>,
 }
 
@@ -156,7 +157,7 @@ impl SettingsCheck<'_> {
         self.reader.error("S010", message, span, "").help = Some(help);
     }
 
-    /// Checks one key in the `setup` of a restart.
+    /// Validates one node setting that a `restart` fault changes.
     fn restart(&mut self, field: &Field) {
         let key = field.name.as_str();
         if [ConfigOverrides::MEMBERS, ConfigOverrides::RELEASE].contains(&key) {
@@ -170,7 +171,8 @@ impl SettingsCheck<'_> {
         }
     }
 
-    /// Checks the two settings that are outside the `[node]` table.
+    /// Checks that the system supports `workload.read` and `profile`, the two node settings that
+    /// are outside the `[node]` table.
     fn read_mode_and_profile(&mut self, root: &Node, scenario: &Scenario) {
         if let Some(value) = root.get("workload").and_then(|workload| workload.get("read")) {
             let requested = scenario.workload.read;

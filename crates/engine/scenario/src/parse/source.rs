@@ -11,10 +11,11 @@ use toml::de::{DeTable, DeValue};
 /// A byte range in the scenario file or in a `--set` flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Span {
-    /// 0 for the file, or `n` for the n-th `--set` flag.
+    /// Identifies the input that contains the span: 0 for the file, or `n` for the n-th `--set`
+    /// flag.
     pub(crate) source: usize,
     pub(crate) start: usize,
-    /// Exclusive.
+    /// The byte offset just past the end of the span.
     pub(crate) end: usize,
 }
 
@@ -47,7 +48,8 @@ pub(crate) struct Field {
 }
 
 impl Node {
-    /// Translates former key names throughout this value, which is stored under the key `table`.
+    /// Replaces old key names with their current names, recursively. `table` is the key under which
+    /// this value is stored.
     pub(crate) fn rename_old_keys(&mut self, table: &str) {
         match &mut self.value {
             Value::List(items) => items.iter_mut().for_each(|item| item.rename_old_keys(table)),
@@ -100,11 +102,12 @@ impl Value {
     }
 }
 
-/// The source that a piece of text comes from, used to build its spans.
+/// The file or `--set` flag that a piece of text comes from, and the text's offset within it. Used
+/// to compute source spans.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin {
     pub(crate) source: usize,
-    /// The offset of the text within its source.
+    /// The byte offset at which the text starts within its file or flag.
     pub(crate) shift: usize,
 }
 

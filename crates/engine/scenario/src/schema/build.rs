@@ -86,7 +86,7 @@ pub(crate) fn seed() -> Value {
     ]})
 }
 
-/// Returns a described property of a table.
+/// Returns a key paired with its schema, after adding `description` to the schema.
 pub(crate) fn property(
     key: &'static str,
     schema: Value,

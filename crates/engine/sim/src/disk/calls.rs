@@ -19,10 +19,11 @@ use super::fault::OperationKind;
 use super::outcome::{OpOutcome, OpRandomness};
 use super::{Disk, InjectedDiskFault};
 
-/// The state of a disk's synchronous calls.
+/// The bookkeeping for blocking file calls, which return their results before the simulation
+/// performs them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Calls {
-    /// The lookahead copy, in which all pending calls have taken effect.
+    /// A copy of the disk on which all pending calls have already taken effect.
     lookahead: Option<Box<Disk>>,
     /// The calls that have returned but haven't been performed, oldest first.
     pending: VecDeque<PendingCall>,
@@ -45,9 +46,9 @@ struct PendingCall {
 impl Disk {
     /// Returns the result of a file operation immediately, based on the faults that are active now.
     ///
-    /// Reads see the operation's effect at once, but crashes don't until it has been performed. The
-    /// caller must pass the same operations to [`Disk::perform`] in the same order, or abandon them
-    /// with [`Disk::discard_pending_calls`].
+    /// Reads see the operation's effect at once, but a crash discards the operation unless it has
+    /// been performed. The caller must pass the same operations to [`Disk::perform`] in the same
+    /// order, or abandon them with [`Disk::discard_pending_calls`].
     ///
     /// # Panics
     ///
@@ -91,7 +92,8 @@ impl Disk {
         }
     }
 
-    /// Performs a pending call with its recorded outcome, unless the node crashes during it.
+    /// Performs a blocking call whose result the node has already received, reusing the recorded
+    /// outcome. If `crashes` is set, the operation is interrupted instead.
     pub(super) fn perform_called(
         &mut self,
         called: &ResolvedEffect,
@@ -133,7 +135,8 @@ impl Disk {
         result
     }
 
-    /// Applies an operation that didn't come from a call to the lookahead copy, if there is one.
+    /// Keeps the lookahead copy of the disk, if there is one, up to date with an operation that
+    /// didn't come from a blocking call.
     #[inline]
     pub(super) fn apply_to_lookahead<M>(
         &mut self,

@@ -44,7 +44,7 @@ pub struct DiskFaultRates {
     pub misdirect: u32,
 }
 
-/// The way in which a disk misbehaves while a fault is active. The default has no effect.
+/// Describes how a disk misbehaves while a fault is active. The default value has no effect.
 #[derive(Clone, Debug)]
 pub struct DiskFaultSpec {
     /// The probabilities that operations fail.
@@ -76,8 +76,9 @@ impl Default for DiskFaultSpec {
 pub struct InjectedDiskFault {
     /// The kind of fault.
     pub kind: DiskFault,
-    /// The number that was passed to [`Disk::set_fault`](super::Disk::set_fault), or 0 if no such
-    /// fault was the cause.
+    /// The ID of the fault that caused this, as passed to
+    /// [`Disk::set_fault`](super::Disk::set_fault), or 0 if the cause was something else, such as
+    /// the disk's options.
     pub fault: u32,
     /// The affected file or directory. Empty if the fault affected the whole disk.
     pub path: FilePath,
@@ -121,7 +122,7 @@ impl DiskFaultRates {
         }
     }
 
-    /// Asserts that no rate exceeds one million.
+    /// Asserts that no rate exceeds 100% (1,000,000 ppm).
     pub(super) fn assert_valid(&self) {
         for kind in DiskFault::ALL {
             let rate = self.of(kind);
@@ -141,8 +142,8 @@ impl DiskFaultRates {
         }
     }
 
-    /// Decides an operation's outcome from its random word. If several faults fire, the first one
-    /// checked wins.
+    /// Decides an operation's outcome from the random number `word`. If several faults fire, the
+    /// first one checked wins.
     pub(super) fn outcome(&self, word: u64, execute: OperationKind) -> OpOutcome {
         let fires = |kind| fires(word, kind, self.of(kind));
         let is_sync = matches!(execute, OperationKind::Sync | OperationKind::SyncDir);

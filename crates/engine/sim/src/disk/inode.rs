@@ -13,7 +13,7 @@ pub(super) struct Inode {
     data: Vec<u8>,
     /// The undo log, oldest change first.
     dirty: Vec<ContentChange>,
-    /// The number of written bytes that the next successful sync accounts for.
+    /// The number of bytes written since the last sync, which the next successful sync will report.
     dirty_bytes: u64,
     /// The numbers of the sectors that fail to read.
     unreadable: BTreeSet<usize>,
@@ -95,8 +95,8 @@ impl Inode {
         std::mem::take(&mut self.dirty_bytes)
     }
 
-    /// Marks all changes as reported durable without syncing them. Returns the number of dirty
-    /// bytes.
+    /// Simulates a sync that reports success but does nothing: flags all changes as acknowledged
+    /// without making them durable. Returns the number of dirty bytes.
     pub(super) fn pretend_sync(&mut self) -> u64 {
         self.dirty.iter_mut().for_each(|change| change.reported_durable = true);
         self.dirty_bytes
@@ -228,7 +228,7 @@ impl Inode {
 pub(super) struct ContentChange {
     pub(super) randomness: OpRandomness,
     pub(super) state: Durability,
-    /// Whether a lying sync reported this change as durable.
+    /// Whether a faulty sync reported this change as durable without writing it.
     pub(super) reported_durable: bool,
     pub(super) kind: ContentChangeKind,
 }
@@ -255,8 +255,8 @@ pub(super) enum ContentChangeKind {
         end: usize,
         /// The file's length before the write.
         old_len: usize,
-        /// The overwritten bytes, which are none for an append. [`ContentChangeKind::undo`] replaces them
-        /// with the written bytes, so that the write can be reapplied.
+        /// The bytes that the write overwrote; empty for an append. [`ContentChangeKind::undo`]
+        /// replaces them with the written bytes, so that the write can be reapplied.
         bytes: Vec<u8>,
     },
     /// A truncation to `len` bytes.

@@ -29,7 +29,7 @@ struct NameChange {
     randomness: OpRandomness,
     /// Whether an interrupted sync made the change durable.
     durable: bool,
-    /// Whether a lying sync reported the change as durable.
+    /// Whether a faulty sync reported the change as durable without writing it.
     reported_durable: bool,
     inode: InodeId,
     kind: NameChangeKind,
@@ -127,7 +127,8 @@ impl Namespace {
         }
     }
 
-    /// Marks the changes in `dir` as reported durable without syncing them.
+    /// Simulates a sync of `dir` that reports success but does nothing: flags its changes as
+    /// acknowledged without making them durable.
     pub(super) fn pretend_sync(&mut self, dir: &str) {
         for change in &mut self.dirty {
             change.reported_durable |= change.kind.directory() == dir;

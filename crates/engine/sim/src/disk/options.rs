@@ -74,8 +74,8 @@ pub struct PowerLossReport {
     pub torn_writes: u32,
     /// The number of creations, renames and removals that were undone.
     pub lost_names: u32,
-    /// The number of changes that were partly or fully lost after a lying sync had reported them
-    /// durable.
+    /// The number of changes that were partly or fully lost even though a faulty sync had reported
+    /// them as durable.
     pub lost_after_sync: u32,
     /// The number of outcomes that [`Disk::power_loss_with`](super::Disk::power_loss_with) can
     /// choose from, or 0 if the outcome was random.

@@ -4,14 +4,14 @@
 use super::DiskOptions;
 use crate::rng::{RngStream, hits, mix, scale};
 
-/// The four random words of one operation. An unsynced change keeps them until a sync or a power
-/// failure.
+/// The four random numbers sampled for one disk operation. An unsynced change keeps them until it
+/// is synced or the power fails.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpRandomness {
     /// Decides whether the change survives a power failure, is torn or is lost.
     pub(super) survive: u64,
-    /// Decides which sectors of a torn write survive, and whether an interrupted sync reaches the
-    /// change.
+    /// Decides which sectors of a torn write survive, and whether an interrupted sync makes the
+    /// change durable.
     pub(super) sectors: u64,
     /// Decides how far the operation gets if the node crashes during it.
     pub(super) interruption: u64,
@@ -19,7 +19,8 @@ pub(super) struct OpRandomness {
     pub(super) fault: u64,
 }
 
-/// The way in which a disk operation executes.
+/// How a disk operation turns out: it completes normally, is interrupted by a crash, or hits a
+/// fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum OpOutcome {
     /// The operation executes normally.
@@ -71,13 +72,14 @@ impl Tear {
 
 /// The strategy that decides which changes survive a power failure.
 pub(super) enum Survivors<'a> {
-    /// Use each change's random words with the probabilities in these options.
+    /// Decides randomly, using each change's random numbers and the probabilities in these options.
     Random(&'a DiskOptions),
-    /// Decode an outcome number as a mixed-radix integer that has one digit per change.
+    /// Decides according to an outcome number, which is decoded as a mixed-radix integer with one
+    /// digit per change.
     Chosen {
         /// The digits that haven't been consumed yet.
         number: u64,
-        /// The product of the radixes so far.
+        /// The number of possible outcomes for the changes decided so far.
         outcomes: u64,
     },
 }
@@ -119,7 +121,7 @@ impl Survivors<'_> {
 }
 
 impl OpRandomness {
-    /// Consumes four words from `stream`.
+    /// Samples the random numbers for one operation, consuming four 64-bit words from `stream`.
     #[inline]
     pub(super) fn draw(stream: &mut RngStream) -> Self {
         let [survive, sectors] = [stream.next_u64(), stream.next_u64()];
@@ -127,8 +129,8 @@ impl OpRandomness {
         OpRandomness { survive, sectors, interruption, fault }
     }
 
-    /// Derives the words for the directory entry that a write creates, so that name and content
-    /// survive independently.
+    /// Derives separate random numbers for the directory entry that a write creates, so that the
+    /// file's name and content survive a power failure independently.
     pub(super) fn of_name(self) -> Self {
         OpRandomness { survive: mix(self.survive), sectors: mix(self.sectors), ..self }
     }

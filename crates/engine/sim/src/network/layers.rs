@@ -46,7 +46,8 @@ impl Layer {
 pub(super) struct Layers {
     base: NetworkOptions,
     layers: Vec<Layer>,
-    /// The effective options, cached as long as every override applies to all messages.
+    /// The effective options for all messages, or `None` if some override applies only to certain
+    /// links or message types.
     global: Option<NetworkOptions>,
 }
 
@@ -216,7 +217,8 @@ impl Matrix {
     }
 }
 
-/// The active clogs. A link that several faults clog is released when the last of them ends.
+/// The active clogs, which are faults that hold a link's messages and deliver them later. A link
+/// that several faults clog is released when the last of them ends.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clogs {
     /// The links that each fault clogs.

@@ -5,26 +5,26 @@ use squall_system::Nanos;
 use super::NetworkOptions;
 use crate::rng::{RngStream, between, hits};
 
-/// The longest that a message waits for bandwidth: one second, in nanoseconds. Beyond that it is
-/// dropped, as if the send buffer were full.
+/// The maximum time that a message may wait for bandwidth: one second, in nanoseconds. A message
+/// that would wait longer is dropped, as if the send buffer were full.
 pub const BACKLOG_MAX: Nanos = 1_000_000_000;
 
 const SECOND: u128 = 1_000_000_000;
 
-/// The network's decision about a message. Exactly one of `arrival` and `lost` is set.
+/// Describes whether and when a message arrives. Exactly one of `arrival` and `lost` is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageOutcome {
     /// The arrival time, or `None` if the message is lost.
     pub arrival: Option<Nanos>,
     /// The arrival time of a duplicate, if there is one.
     pub duplicate: Option<Nanos>,
-    /// The reason why the message is lost, if it is.
+    /// The cause of the loss, or `None` if the message arrives.
     pub lost: Option<LossCause>,
     /// If the message is corrupted, the random value to pass to [`corrupt_bytes`].
     pub corruption: Option<u64>,
 }
 
-/// The reason why a message was lost.
+/// The cause of a message's loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossCause {
     /// Random packet loss.
@@ -44,7 +44,7 @@ pub(super) struct Link {
     pub(super) sent: u64,
     /// The time at which the sender finishes transmitting the queued messages.
     pub(super) free_at: Nanos,
-    /// The latest arrival time assigned while the link was in order.
+    /// The latest arrival time assigned to a message while in-order delivery was enabled.
     pub(super) last_arrival: Nanos,
 }
 

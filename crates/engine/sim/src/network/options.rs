@@ -59,7 +59,7 @@ pub struct LinkConditions {
 }
 
 impl LinkConditions {
-    /// Returns `below` with this override applied.
+    /// Returns the options in `below`, with each field that this override sets replaced.
     pub(super) fn on(&self, below: NetworkOptions) -> NetworkOptions {
         NetworkOptions {
             delay: self.delay.unwrap_or(below.delay),

@@ -171,7 +171,7 @@ impl Script {
     }
 }
 
-/// Parses the optional argument `name=DEFAULT_SEED_COUNT`.
+/// Parses the optional argument `name=N`.
 fn number<T: FromStr>(args: &mut ArgumentConsumer<'_>, name: &str) -> Result<Option<T>, T::Err> {
     args.take_key(name).map(str::parse).transpose()
 }

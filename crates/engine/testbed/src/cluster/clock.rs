@@ -17,7 +17,7 @@ pub(crate) struct Clock {
     since: Nanos,
     /// The local time at `since`.
     local_time: Nanos,
-    /// The fault that set the drift, or 0 if there is none.
+    /// The ID of the fault that set the drift, or 0 if there is none.
     pub(crate) fault: u32,
 }
 

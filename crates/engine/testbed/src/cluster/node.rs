@@ -66,10 +66,10 @@ const SUPERVISOR_DELAY: u64 = 500_000_000;
 /// The time that a node has for a graceful stop before it is killed.
 const STOP_TIMEOUT: Nanos = 5_000_000_000;
 
-/// The number of random words reserved for each iteration of a crash loop.
+/// The number of values reserved in the random stream for each iteration of a crash loop.
 const WORDS_PER_ITERATION: u64 = 8;
 
-/// The number of iterations per node after which a crash loop reuses its random words.
+/// The number of crash loop iterations on one node after which the random choices repeat.
 const MAX_ITERATIONS: u64 = 1 << 20;
 
 /// The lifecycle state of a node.
@@ -98,12 +98,14 @@ pub(crate) struct QueuedInput<M> {
 /// A crash that will fire at one of the node's upcoming effects.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ArmedCrash {
-    /// The number of matching effects until the crash, including the one at which it fires.
+    /// The number of effects of the matching class that remain until the crash, including the
+    /// effect that triggers it.
     pub(crate) remaining: u32,
     /// The class of effects to count.
     pub(crate) class: EffectClass,
     pub(crate) stage: EffectStage,
-    /// The index of the power failure outcome, or `None` for a random one.
+    /// Selects which unsynced data survives a power failure, as an index into the possible disk
+    /// states. `None` selects a random state.
     pub(crate) outcome: Option<u64>,
     pub(crate) how: CrashMode,
     pub(crate) fault: u32,
@@ -147,9 +149,11 @@ pub(crate) struct SimNode<S: System> {
     pub(super) has_prior_state: bool,
     /// The end time of the current disk stall, and the fault that caused it.
     pub(crate) stall: (Nanos, FaultId),
-    /// Whether the node has been charged to the data-loss budget.
+    /// Whether a fault may have destroyed durable data on this node. Such nodes count toward
+    /// `budget.data-loss`.
     pub(crate) at_risk: bool,
-    /// Whether the node has been charged to the silent-loss budget.
+    /// Whether the node may rejoin after losing durable data without noticing. Such nodes count
+    /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
     mailbox: VecDeque<QueuedInput<S::Message>>,
     /// The requests that the node has accepted but not answered, with their delivery times.
@@ -160,15 +164,16 @@ pub(crate) struct SimNode<S: System> {
     current: Option<Effect<S::Message>>,
     /// The asynchronous disk operations in flight.
     submissions: Submissions,
-    /// The cost of buffered writes and CPU work that the node has not waited for yet.
+    /// The accumulated time for buffered writes and CPU work, which the node must wait out before
+    /// its next send, reply or sync.
     pending_latency: Nanos,
     timers: Timers,
     pub(crate) crash: Option<ArmedCrash>,
     pub(crate) crash_loop: Option<CrashLoopState>,
     stopping: Option<Stopping>,
-    /// The fault that has suspended the process, or 0.
+    /// The ID of the fault that has paused the process, or 0 if it isn't paused.
     pub(crate) paused_by: u32,
-    /// The fault that has stalled the timers, or 0.
+    /// The ID of the fault that keeps the node's timers from firing, or 0 if there is none.
     pub(crate) timers_stalled_by: u32,
     /// The machine's clock, which keeps its offset across restarts.
     pub(crate) clock: Clock,
@@ -188,8 +193,8 @@ pub(crate) struct SimNode<S: System> {
 /// skipped.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReportedInfo {
-    /// Whether this incarnation has emitted a role event. Until it does, the role is read from its
-    /// status, because a node may restart as leader.
+    /// Whether the node has emitted a role event since its last start. Until then, the simulator
+    /// reads the role from the node's status, because a node may restart as leader.
     role_events: bool,
     /// Whether the node has ever revealed its role, through an event or its status.
     pub(super) role: bool,
@@ -269,8 +274,8 @@ impl<S: System> SimNode<S> {
         (self.is_up() && self.incarnation == incarnation).then_some(self)
     }
 
-    /// Refreshes the role and term from the node's status, unless this incarnation reports them
-    /// through events.
+    /// Updates the cached role and term from the node's status. Does nothing if the node has
+    /// emitted a role event since its last start.
     fn refresh_role(&mut self) {
         if !self.reported.role_events
             && let Some(system) = &self.system
@@ -361,8 +366,8 @@ impl<S: System> SimNode<S> {
         self.is_runnable() && self.mailbox.is_empty() && self.effects.is_empty()
     }
 
-    /// The fast path for an idle node, which most messages and timers take. The input is passed as
-    /// a closure to avoid copying the large enum.
+    /// Delivers an input directly to an idle node, bypassing the mailbox. Most messages and timers
+    /// take this fast path. The input is passed as a closure to avoid copying the large enum.
     #[inline(always)]
     fn handle_immediately(
         &mut self,
@@ -472,8 +477,8 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// The fast path for the most common effects: Raft events, and messages that can be sent
-    /// immediately. Returns `false` if the next effect is neither.
+    /// Performs the next effect if it is a Raft event or a message that can be sent without delay,
+    /// which are the most common cases. Returns `false` if the next effect is neither.
     #[inline(always)]
     fn perform_fast_path(&mut self, world: &mut World<'_, S::Message>) -> bool {
         let is_note = |effect: &Effect<_>| matches!(effect, Effect::RaftEvent(_));
@@ -490,7 +495,8 @@ impl<S: System> SimNode<S> {
         true
     }
 
-    /// Performs an effect. Breaks if it is still in flight, or if the node has exited.
+    /// Performs one effect. Returns `Break` if the node must wait for the effect to complete, or if
+    /// the node has exited.
     fn perform_one(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -522,7 +528,8 @@ impl<S: System> SimNode<S> {
         ControlFlow::Continue(())
     }
 
-    /// Blocks the node for `latency` plus its accumulated pending latency.
+    /// Blocks the node for `latency` plus the time accumulated for earlier buffered writes and CPU
+    /// work.
     fn wait(&mut self, world: &mut World<'_, S::Message>, latency: Nanos) -> ControlFlow<()> {
         self.busy = true;
         let after = latency + std::mem::take(&mut self.pending_latency);
@@ -530,7 +537,8 @@ impl<S: System> SimNode<S> {
         ControlFlow::Break(())
     }
 
-    /// Adds the CPU time for encoding or decoding `bytes` to the node's pending latency.
+    /// Charges the node for the CPU time needed to encode or decode `bytes` bytes. The time delays
+    /// its next send, reply or sync.
     pub(super) fn charge_cpu(&mut self, world: &World<'_, S::Message>, bytes: u64) {
         if let Some(bandwidth) = world.scenario().cluster.cpu_bandwidth {
             self.pending_latency += bytes.saturating_mul(SECOND) / bandwidth;
@@ -597,8 +605,9 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// Samples the latency of a disk operation that starts after the given pending latency. Also
-    /// returns whether it blocks, which is the case for syncs and during a disk stall.
+    /// Samples the latency of a disk operation that starts `pending_latency` nanoseconds from now.
+    /// Returns the latency and whether the operation blocks the node. Syncs always block, and other
+    /// operations block only during a disk stall.
     fn disk_latency<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -637,8 +646,8 @@ impl<S: System> SimNode<S> {
         result.map(|_| ())
     }
 
-    /// Records the faults that the disk has injected since the last call. Those without a fault id
-    /// are attributed to `number`.
+    /// Records a trace event for each fault that the disk has injected since the last call. Faults
+    /// that have no ID are attributed to the fault `number`.
     pub(crate) fn record_disk_faults(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -652,7 +661,8 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// Discards the effects queued after a failed one, and makes the failure the node's next input.
+    /// Discards the effects queued behind a failed disk operation, and delivers the failure as the
+    /// node's next input.
     fn drop_effects(&mut self, failure: DiskFailure) {
         let dropped = self.effects.len();
         self.effects.clear();
@@ -661,12 +671,13 @@ impl<S: System> SimNode<S> {
         self.mailbox.push_front(QueuedInput { input, cause });
     }
 
-    /// Queues the input that reports a submission's completion.
+    /// Queues the input that tells the node that a batch of asynchronous disk operations has
+    /// completed or failed.
     fn post_completion(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
         self.post(Input::Completed { token: submission.token, failure }, submission.cause);
     }
 
-    /// Blocks the node until all of its submissions have completed.
+    /// Blocks the node until all of its asynchronous disk operations have completed.
     fn await_submissions(&mut self) {
         assert!(
             self.submissions.is_busy() && !self.busy,
@@ -693,7 +704,8 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// Continues the submissions after the latency of one of their operations has elapsed.
+    /// Resumes the queue of asynchronous disk operations once the current operation's latency has
+    /// elapsed.
     fn submitted_done(&mut self, world: &mut World<'_, S::Message>) {
         if let Some(effect) = self.submissions.current.take() {
             self.complete_submitted(world, &effect);
@@ -702,7 +714,8 @@ impl<S: System> SimNode<S> {
         self.run_until_blocked(world);
     }
 
-    /// Performs submitted operations in order until one has to wait.
+    /// Performs the queued asynchronous disk operations in order, until one of them has to wait for
+    /// its latency.
     fn drive_submissions(&mut self, world: &mut World<'_, S::Message>) {
         while let Some(first) = self.submissions.waiting.front_mut() {
             let next = first.effects.pop_front();
@@ -738,8 +751,8 @@ impl<S: System> SimNode<S> {
         self.schedule(world, after, ScheduledNodeEvent::Submitted);
     }
 
-    /// Applies a submitted operation to the disk. If it fails, all pending submissions fail with
-    /// it.
+    /// Applies an asynchronous operation to the disk. If the operation fails, all pending batches
+    /// of asynchronous operations fail too.
     fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
         let cause = self.submissions.waiting.front().expect("a submission is in flight").cause;
         let Err(error) = self.apply_to_disk(world, effect, cause) else { return };
@@ -794,8 +807,8 @@ impl<S: System> SimNode<S> {
         self.run_until_blocked(world);
     }
 
-    /// Counts an effect toward the armed crash, and crashes the node if its turn has come. Returns
-    /// `true` if the node crashed.
+    /// Counts `effect` toward a crash that is set to occur at the node's nth effect, and crashes
+    /// the node if this is that effect. Returns `true` if the node crashed.
     fn crashes_at<M>(&mut self, world: &mut World<'_, S::Message>, effect: &Effect<M>) -> bool {
         let Some(armed) = self.count_down(effect) else { return false };
         let mut next_is_immediate = false;
@@ -816,8 +829,9 @@ impl<S: System> SimNode<S> {
         true
     }
 
-    /// Counts an effect from the node's own queue toward the armed crash. Unlike a submitted
-    /// effect, it can be a message, which is sent first if the crash comes after it.
+    /// Counts an effect from the node's main effect queue toward a pending crash, and returns
+    /// `true` if the node crashed. If the effect is a message and the crash is set to occur after
+    /// it, the message is sent first.
     fn crashes_at_own(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -836,8 +850,8 @@ impl<S: System> SimNode<S> {
         true
     }
 
-    /// Decrements the countdown if the effect's class matches. Returns the armed crash when the
-    /// countdown reaches zero.
+    /// Decrements the pending crash's countdown if `effect` belongs to the class being counted.
+    /// Returns the crash when the countdown reaches zero.
     fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
         let armed = self.crash.as_mut().expect("a crash is armed");
         if !is_in_class(armed.class, effect) {
@@ -847,8 +861,9 @@ impl<S: System> SimNode<S> {
         (armed.remaining == 0).then_some(*armed)
     }
 
-    /// Fires an armed crash. The flag says whether the next effect would have started at the same
-    /// instant, which lets the exhaustive crash test skip an equivalent crash point.
+    /// Crashes the node at `effect` and schedules its restart. `next_is_immediate` is true if the
+    /// next effect would have started at the same instant, which lets the exhaustive crash test
+    /// skip an equivalent crash point.
     fn fire_crash<M>(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -1022,8 +1037,8 @@ impl<S: System> SimNode<S> {
         );
     }
 
-    /// Terminates the process and records the crash. A power failure also loses unsynced data, as
-    /// selected by `outcome` or at random.
+    /// Terminates the process and records the crash. A power failure also loses unsynced data:
+    /// `outcome` selects which data survives, and `None` makes the choice random.
     fn terminate(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -1134,8 +1149,8 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// Arms the next crash before a node in a crash loop restarts. The node crashes at one of its
-    /// first effects or after a random uptime, whichever comes first.
+    /// Sets up the next crash of a node in a crash loop, just before the node restarts. The node
+    /// will crash at one of its first effects or after a random uptime, whichever comes first.
     pub(super) fn prepare_loop(&mut self, world: &mut World<'_, S::Message>) {
         let now = world.now();
         let Some(mut state) = self.crash_loop.filter(|state| now < state.until) else {
@@ -1203,7 +1218,8 @@ impl<S: System> SimNode<S> {
         self.disk.borrow_mut()
     }
 
-    /// Erases the disk. If `unnoticed` is set, the node next starts as if it were new.
+    /// Erases the disk. If `unnoticed` is true, the node isn't told at its next start that it had
+    /// earlier state, so it behaves like a new node.
     pub(crate) fn wipe(&mut self, unnoticed: bool) {
         self.disk_mut().wipe();
         if unnoticed {
@@ -1281,17 +1297,19 @@ fn iteration_stream<M>(
 #[derive(Default)]
 struct Submissions {
     waiting: VecDeque<Submission>,
-    /// The operation whose latency is elapsing.
+    /// The disk operation that is currently in flight.
     current: Option<FileEffect>,
-    /// The cost of buffered writes that has not been waited for yet.
+    /// The accumulated latency of buffered writes, which must elapse before the batch completes.
     pending_latency: Nanos,
-    /// A failure that has not been delivered to the node yet. No disk operation starts until it is.
+    /// A disk failure that has not been reported to the node yet. No further disk operation starts
+    /// until it has been reported.
     failure: Option<DiskFailure>,
     /// Whether the node is blocked until the queue is empty.
     is_awaited: bool,
 }
 
-/// A batch of disk operations whose completion is reported as one input.
+/// A batch of asynchronous disk operations. The node receives a single completion input for the
+/// whole batch.
 struct Submission {
     token: u64,
     effects: VecDeque<FileEffect>,

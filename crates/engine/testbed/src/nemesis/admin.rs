@@ -38,7 +38,7 @@ struct AdminOp {
     deadline: Nanos,
     attempt: u32,
     done: bool,
-    /// The name of the most recent rejection.
+    /// The name of the error with which a node most recently rejected the request.
     last_refusal: Option<&'static str>,
     cause: u64,
     /// The node for the next attempt, or 0 to use the current leader.
@@ -162,8 +162,8 @@ impl<S: System> Injector<'_, '_, S> {
         self.world.record(cause, EventKind::FaultEnd { fault, name: "admin".into() });
     }
 
-    /// Returns a failure if a request that `quorum` could have completed has been pending for at
-    /// least `bound`.
+    /// Returns a liveness failure if a membership change or leadership transfer has been pending
+    /// for at least `bound`, although the nodes in `quorum` are enough to complete it.
     pub(crate) fn overdue_change(&self, quorum: NodeSet, bound: Nanos) -> Option<LivenessFailure> {
         let current = self.members();
         let mut operations = self.nemesis.admin.operations.iter().zip(1..);

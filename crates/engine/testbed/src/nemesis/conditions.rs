@@ -17,7 +17,8 @@ struct PendingTrigger {
     from: Nanos,
     /// The number of matches so far.
     seen: u32,
-    /// The coverage point's hit count before `from`.
+    /// The number of times the coverage point was hit before the time `from`. These hits don't
+    /// count toward the trigger.
     before: u32,
 }
 
@@ -33,7 +34,7 @@ pub(crate) struct Triggered {
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     waiting: Vec<PendingTrigger>,
-    /// A prefilter for the event types that any of the filters can match.
+    /// Quickly rejects events whose type cannot match any pending trigger.
     prefilter: KindPrefilter,
     /// The total number of coverage hits when the conditions were last evaluated.
     hits: Option<u64>,

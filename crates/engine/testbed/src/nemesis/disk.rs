@@ -79,8 +79,9 @@ impl<S: System> Inject<S> for Disk {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Returns the explicitly targeted node if it is down and the fault is instantaneous. Such a
-    /// fault can damage the disk without a running process.
+    /// Returns the targeted node if it is named by ID, is currently down, and the fault is
+    /// instantaneous (such as a bit flip). Such a fault can damage a disk while its node isn't
+    /// running. Returns an empty set otherwise.
     fn offline_target(&self, target: Target, kind: DiskFaultKind) -> NodeSet {
         let Target::Node(named) = target else { return NodeSet::EMPTY };
         let is_down = self.cluster[named].lifecycle == NodeLifecycle::Down;
@@ -139,7 +140,8 @@ impl<S: System> Injector<'_, '_, S> {
         self.cluster[id].record_disk_faults(self.world, number);
     }
 
-    /// Filters the victims by the data-loss budget, and charges it for those that remain.
+    /// Returns the nodes that a fault may damage without exceeding `budget.data-loss`, and counts
+    /// them toward that limit.
     fn within_data_loss_budget(
         &mut self,
         wanted: NodeSet,
@@ -160,8 +162,8 @@ impl<S: System> Injector<'_, '_, S> {
         victims
     }
 
-    /// Returns `true` if the node is allowed to lose durable data, charging the budget if
-    /// necessary.
+    /// Returns `true` if `budget.data-loss` allows this node to lose durable data. If so, the node
+    /// counts toward that limit from now on.
     fn may_lose_data(&mut self, id: NodeId) -> bool {
         let spent = self.cluster.iter().filter(|node| node.at_risk).count() as u64;
         let scenario = &self.world.scenario();
@@ -181,9 +183,9 @@ impl<S: System> Injector<'_, '_, S> {
         self.cluster.ids(|node| !node.at_risk && node.id != id)
     }
 
-    /// Returns `true` if the current configuration and all requested ones keep a majority of intact
-    /// nodes without `id`. The budget alone doesn't ensure this, because the cluster may have
-    /// shrunk.
+    /// Returns `true` if node `id` can lose its data and still leave a majority of undamaged
+    /// voters, both in the current configuration and in every requested one. The data-loss budget
+    /// alone doesn't ensure this, because the cluster may have shrunk.
     fn is_dispensable(&self, id: NodeId) -> bool {
         let intact = self.intact_nodes_except(id);
         let (voters, outgoing) = self.world.monitor().configuration();
@@ -191,8 +193,8 @@ impl<S: System> Injector<'_, '_, S> {
         configurations.filter(|set| !set.is_empty()).all(|set| set.has_majority_in(intact))
     }
 
-    /// Backs up all disks for a `restore` fault, because its target is not resolved until it
-    /// starts.
+    /// Takes a backup of every disk for a later `restore` fault. All disks are copied because the
+    /// fault's target isn't known until the fault starts.
     pub(crate) fn back_up(&mut self, number: FaultId) {
         assert!(
             matches!(plan::fault(self.world.plan, number).fault, Fault::Disk(_)),
@@ -223,7 +225,7 @@ impl<S: System> Injector<'_, '_, S> {
     }
 }
 
-/// The backups taken for each `restore` fault, indexed by node id minus one.
+/// For each `restore` fault, a backup of every node's disk, indexed by node ID minus one.
 pub(super) type Backups = BTreeMap<FaultId, Vec<DiskImage>>;
 
 /// Returns the time of the backup for each `restore` fault that needs one.

@@ -13,9 +13,9 @@ use crate::plan;
 /// A planned fault that had no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissedFault {
-    /// The fault's id in the plan, such as `f3`.
+    /// The fault's ID in the plan, such as `f3`.
     pub id: String,
-    /// The scenario key of the fault's kind, such as `crash`.
+    /// The kind of fault, as it is written in a scenario file, such as `crash`.
     pub kind: &'static str,
     /// The planned start time.
     pub at: Nanos,
@@ -23,7 +23,7 @@ pub struct MissedFault {
     pub optional: bool,
     /// Whether the fault was skipped because the system under test doesn't support it.
     pub unsupported: bool,
-    /// A human-readable reason why the fault had no effect.
+    /// A human-readable explanation of why the fault had no effect.
     pub reason: String,
 }
 
@@ -36,7 +36,7 @@ impl MissedFault {
     }
 }
 
-/// The reason why a fault had no effect.
+/// Why a planned fault had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MissReason {
     /// The target was down.
@@ -53,13 +53,15 @@ pub(crate) enum MissReason {
     Budget,
     /// The fault would have exceeded `budget.data-loss`.
     DataLoss,
-    /// The shape selected no links.
+    /// The fault's partition shape matched no network links.
     NoLink,
     /// No membership change of this kind was possible.
     NoChange,
-    /// An administrative request did not complete. Holds the last rejection, if any.
+    /// A membership change or leadership transfer did not complete. Holds the last error response,
+    /// if any.
     Incomplete(Option<&'static str>),
-    /// The node never reached the effect at which it was to crash.
+    /// The crash was set to occur at a particular effect, such as the third sync, but the node
+    /// never performed that effect.
     NoEffect,
     /// No disk operation was affected while the fault was active.
     NoOperation,
@@ -84,19 +86,21 @@ impl MissReason {
             MissReason::Stopping => "the target was already shutting down".to_owned(),
             MissReason::Budget => "it would have exceeded `budget.unavailable`".to_owned(),
             MissReason::DataLoss => "it would have exceeded `budget.data-loss`".to_owned(),
-            MissReason::NoLink => "its shape selected no links".to_owned(),
+            MissReason::NoLink => "it matched no network links".to_owned(),
             MissReason::NoChange => {
-                "no such change was possible with the current members".to_owned()
+                "this membership change was not possible with the current members".to_owned()
             }
             MissReason::Incomplete(None) => "the change did not complete in time".to_owned(),
             MissReason::Incomplete(Some(refusal)) => {
                 format!("the change did not complete (last response: {refusal})")
             }
-            MissReason::NoEffect => "the node never reached the specified effect".to_owned(),
+            MissReason::NoEffect => "the node never reached the configured crash point".to_owned(),
             MissReason::NoOperation => "no disk operation was affected".to_owned(),
             MissReason::NotTriggered { seen: 0 } => "its `when` condition never matched".to_owned(),
             MissReason::NotTriggered { seen } => {
-                format!("its `when` condition matched too few times ({seen})")
+                format!(
+                    "its `when` condition matched too few times to trigger it (matches: {seen})"
+                )
             }
             MissReason::FaultPhaseEnded => "the fault phase had ended".to_owned(),
             MissReason::Unsupported(reason) => {
@@ -115,7 +119,8 @@ pub(crate) struct MissTracker {
 }
 
 impl MissTracker {
-    /// Registers a fault that only takes effect once a suitable effect or disk operation occurs.
+    /// Registers a fault that has started but will only take effect when the node performs a
+    /// matching action, such as a disk write.
     pub(crate) fn wait(&mut self, fault: FaultId) {
         self.waiting.push(fault);
     }
@@ -163,7 +168,8 @@ impl MissTracker {
     }
 }
 
-/// Returns `true` if starting the fault doesn't guarantee that it has an effect.
+/// Returns `true` if the fault only takes effect when the node later performs a matching action,
+/// which may never happen.
 pub(crate) fn is_deferred(fault: &Fault) -> bool {
     match fault {
         Fault::Crash(crash) => crash.point != CrashPoint::Now,
@@ -172,7 +178,8 @@ pub(crate) fn is_deferred(fault: &Fault) -> bool {
     }
 }
 
-/// Returns the reason why the run is inconclusive, if any required fault had no effect.
+/// Returns a message explaining that the run is inconclusive because a required fault had no
+/// effect, or `None` if there is no such fault.
 pub(crate) fn inconclusive(missed: &[MissedFault]) -> Option<String> {
     let mut needed = missed.iter().filter(|fault| !fault.optional && !fault.unsupported);
     let first = needed.next()?.message();

@@ -65,8 +65,8 @@ impl Nemesis {
 
 /// The behavior of one kind of fault.
 pub(crate) trait Inject<S: System> {
-    /// Whether the fault can block progress in a way that the liveness monitor cannot see from node
-    /// and link states. No progress is required while such a fault is active.
+    /// Whether the fault can block progress even though all nodes and links appear healthy to the
+    /// liveness monitor. The cluster isn't required to make progress while such a fault is active.
     const SUSPENDS_LIVENESS: bool;
 
     /// Starts the fault, or returns the reason why it has no effect.
@@ -139,8 +139,8 @@ impl<S: System> Injector<'_, '_, S> {
         }
     }
 
-    /// Returns `true` if the fault can block progress in a way that the liveness monitor cannot
-    /// see.
+    /// Returns `true` if the fault can block progress even though all nodes and links appear
+    /// healthy to the liveness monitor.
     pub(crate) fn suspends_liveness(fault: &Fault) -> bool {
         fn of<S: System, F: Inject<S>>(_: &F) -> bool {
             F::SUSPENDS_LIVENESS
@@ -167,7 +167,7 @@ impl<S: System> Injector<'_, '_, S> {
         if targets.is_empty() { Err(self.miss_reason(target)) } else { Ok(targets) }
     }
 
-    /// Returns the reason why no running node matches `target`.
+    /// Returns why no running node matches `target`.
     fn miss_reason(&self, target: Target) -> MissReason {
         let Target::Node(node) = target else { return MissReason::NoRunningTarget };
         match self.cluster[node].lifecycle {
@@ -183,8 +183,8 @@ impl<S: System> Injector<'_, '_, S> {
         resolve_target(target, up, || self.cluster.leader(), stream)
     }
 
-    /// Returns the subset of `victims` that `budget.unavailable` allows, chosen at random if not
-    /// all of them fit.
+    /// Returns the nodes in `victims` that can be made unavailable without exceeding
+    /// `budget.unavailable`. If not all of them fit, a random subset is chosen.
     fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
         let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
         let unavailable_now = self.unavailable(&[]);
@@ -203,16 +203,17 @@ impl<S: System> Injector<'_, '_, S> {
         taken
     }
 
-    /// Returns `true` if `budget.unavailable` allows these links to be cut as well.
+    /// Returns `true` if the given links can be cut, in addition to the active faults, without
+    /// exceeding `budget.unavailable`.
     fn budget_allows_cut(&self, pairs: &[DirectedLink]) -> bool {
         let Some(budget) = self.world.scenario().budget.unavailable else { return true };
         let unavailable_now = self.unavailable(pairs).len() as u64;
         unavailable_now <= budget || unavailable_now == self.unavailable(&[]).len() as u64
     }
 
-    /// Returns the members that count against `budget.unavailable` if the links in `cut` are cut
-    /// too. These are the members that are down, paused, about to stop, on a faulty disk, or unable
-    /// to reach a majority.
+    /// Returns the members that would count toward `budget.unavailable` if the links in `cut` were
+    /// cut in addition to the active faults. A member counts if it is down, paused, about to stop,
+    /// on a faulty disk, or unable to reach a majority.
     fn unavailable(&self, cut: &[DirectedLink]) -> NodeSet {
         self.unavailable_without(NodeSet::EMPTY, cut)
     }
@@ -274,8 +275,8 @@ fn pick_many(mut from: NodeSet, count: u64, stream: &mut RngStream) -> NodeSet {
     picked
 }
 
-/// Returns the members that are not in `up`, or that lack two-way connections to a majority of the
-/// members.
+/// Returns the members that are unavailable, either because they are not in `up` or because they
+/// lack two-way connections to a majority of the members.
 pub fn unavailable(
     members: NodeSet,
     up: NodeSet,

@@ -11,7 +11,8 @@ use super::{Inject, Injection, Injector, StartResult, shuffled};
 use crate::nemesis::missed::MissReason;
 use crate::world::ScheduledEvent;
 
-/// The links that faults currently block, which count against the availability budget.
+/// The network links that are currently blocked by faults. Nodes that they cut off count toward
+/// `budget.unavailable`.
 #[derive(Default)]
 pub(super) struct Cuts {
     /// The directed links that each fault cuts, clogs or flaps.
@@ -124,8 +125,8 @@ impl<S: System> Injector<'_, '_, S> {
         self.world.schedule(now + flapping.period, ScheduledEvent::Flap { fault });
     }
 
-    /// Resolves a shape, checks it against the budget and records the start of the fault. Returns
-    /// the affected links.
+    /// Resolves a partition shape to network links, checks that blocking them stays within
+    /// `budget.unavailable`, and records the start of the fault. Returns the affected links.
     fn start_link_fault(
         &mut self,
         injection: &mut Injection,
@@ -143,8 +144,8 @@ impl<S: System> Injector<'_, '_, S> {
         Ok(pairs)
     }
 
-    /// Resolves a shape for the current cluster state. Returns the links and their description for
-    /// the trace.
+    /// Resolves a partition shape, such as "isolate the leader", for the current cluster state.
+    /// Returns the affected links and a description of them for the trace.
     fn links_of(
         &self,
         shape: &LinkShape,

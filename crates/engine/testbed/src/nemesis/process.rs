@@ -102,8 +102,8 @@ impl<S: System> Inject<S> for CrashLoop {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Resolves a target and filters it by the budget. A graceful stop skips nodes that are already
-    /// stopping.
+    /// Resolves a fault's target to the nodes that can be taken down within `budget.unavailable`.
+    /// For a graceful stop, nodes that are already stopping are excluded.
     fn victims(
         &self,
         target: Target,

@@ -76,8 +76,9 @@ pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
     Some(Candidate { scenario, seed: best.seed })
 }
 
-/// Decrements all node names above `gone`, and drops list items that refer to `gone`. Returns
-/// `false` if the value as a whole depends on that node.
+/// Updates the node names in a JSON value after node `gone` has been removed: higher-numbered nodes
+/// move down by one, and list items that refer to `gone` are dropped. Returns `false` if the whole
+/// value must be dropped too.
 fn rename(value: &mut Value, gone: u64) -> bool {
     match value {
         Value::String(text) => {

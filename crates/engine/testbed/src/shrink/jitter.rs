@@ -11,10 +11,11 @@ use squall_system::options::MILLI;
 
 use super::{Candidate, Search};
 
-/// Longer runs are too slow to retry hundreds of times.
+/// The jitter pass skips runs with more events than this, because they are too slow to retry
+/// hundreds of times.
 const MAX_EVENTS: u64 = 2_000;
 
-/// The number of faults and operations at which a run is small enough.
+/// The jitter pass stops once the run has at most this many faults and operations in total.
 const TARGET_ENTRIES: u64 = 2;
 
 const MAX_FAILED_ATTEMPTS: u64 = 800;
@@ -22,8 +23,9 @@ const MAX_FAILED_ATTEMPTS: u64 = 800;
 /// The maximum distance by which a start time moves.
 const MAX_JITTER: Nanos = 60 * MILLI;
 
-/// Tries jittered candidates until the run is small enough or too many attempts in a row have
-/// failed.
+/// Repeatedly tries to remove one random fault or operation while jittering the timing of the rest.
+/// Stops when the run is small enough or too many consecutive attempts have failed to reproduce the
+/// failure.
 pub(super) fn remove(search: &mut Search<'_>) {
     search.pass = "chance";
     let mut failed_attempts = 0;
@@ -82,7 +84,8 @@ fn jittered(best: &Candidate, rng: &mut RngStream) -> Option<Candidate> {
     Some(candidate)
 }
 
-/// Returns `at` unchanged in half of the calls, and otherwise a nearby time in whole milliseconds.
+/// With 50% probability, returns a random time near `at`, rounded to whole milliseconds. Otherwise,
+/// returns `at` unchanged.
 fn jitter(at: Nanos, rng: &mut RngStream) -> Nanos {
     if rng.below(2) == 0 {
         return at;

@@ -12,14 +12,14 @@ use squall_trace::{Event, EventKind};
 
 use super::Search;
 
-/// The number of operations below which thinning out is not worth a run.
+/// The workload is not reduced further once a run has at most this many operations.
 const FEW_OPERATIONS: u64 = 20;
 
-/// The think times to try, in milliseconds.
+/// The pauses between a client's operations to try, in milliseconds.
 const PAUSES: [u64; 4] = [1_000, 200, 50, 20];
 
-/// Tries fewer clients and longer think times for a random workload. One success can remove
-/// hundreds of operations.
+/// Reduces a random workload by trying fewer clients and longer pauses between operations. A single
+/// accepted change can remove hundreds of operations.
 pub(super) fn thin_out(search: &mut Search<'_>) {
     search.pass = "workload";
     if !search.best.scenario.workload.script.is_empty() {

@@ -25,7 +25,8 @@ struct ObservedFault {
     changes: Vec<(u64, AdminRequest)>,
 }
 
-/// Tries to pin all faults at once, and falls back to pinning them one by one.
+/// Rewrites each fault to name the nodes and start time that it had in the best run. Tries all
+/// faults at once first, and then one at a time.
 pub(super) fn pin(search: &mut Search<'_>) {
     search.pass = "targets";
     let injected = observed(search);

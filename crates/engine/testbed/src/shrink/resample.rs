@@ -12,7 +12,7 @@ use squall_system::options::MILLI;
 use super::{Candidate, Search};
 use crate::shrink::cluster::without_node;
 
-/// The number of events below which sampling is not worthwhile.
+/// Shorter runs are sampled only while the best run has more events than this.
 const SMALL_ENOUGH: u64 = 1_500;
 
 /// The simulation step budget of one sampling pass, which takes a few seconds.
@@ -23,7 +23,8 @@ const MAX_FAULTS: u64 = 3;
 
 const SEEDS: u64 = 24;
 
-/// The number of events below which other fault schedules are not worth trying.
+/// Other seeds of the original scenario are tried only while the best run has more events than
+/// this.
 const SHORT_ENOUGH: u64 = 1_500;
 
 /// The number of events below which another seed is unlikely to fail sooner.
@@ -118,7 +119,7 @@ pub(super) fn other_schedules(search: &mut Search<'_>, plan: &Plan) {
     }
 }
 
-/// Looks for a seed with which the best scenario fails sooner.
+/// Looks for a seed with which the smallest failing scenario fails in fewer events.
 pub(super) fn other_seeds(search: &mut Search<'_>) {
     search.pass = "seeds";
     let first = search.best.seed;

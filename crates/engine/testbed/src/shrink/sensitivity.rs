@@ -13,12 +13,12 @@ use super::{Candidate, Search};
 /// The number of other seeds to try.
 const SEEDS: u64 = 20;
 
-/// The upper end of the search, as a multiple of the original value.
+/// The largest start time or duration to try for a fault, as a multiple of its original value.
 const MAX_FACTOR: Nanos = 8;
 
-/// Returns sentences that describe the tolerated range of each fault's start and duration, and how
-/// many other seeds fail. Each value is varied on its own. If the search is cancelled, the list is
-/// incomplete.
+/// Varies each fault's start time and duration, one at a time, and returns sentences that describe
+/// the ranges in which the run still fails. The last sentence says how many other seeds also fail.
+/// If shrinking is cancelled, the list is incomplete.
 pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
     search.pass = "timing ranges";
     let best = search.best.clone();

@@ -9,7 +9,8 @@ use super::{Candidate, Search};
 /// The sections whose options are reset to their defaults.
 const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];
 
-/// Sets an option to the given value, unless it is at its default. Returns `true` if it changed.
+/// A function that sets a scenario option to the given value, unless the option has its default
+/// value. It returns `true` if the option changed.
 type Set = fn(&mut Scenario, u64) -> bool;
 
 /// Options that a failure may depend on, each with more aggressive values that can trigger it
@@ -31,8 +32,8 @@ fn set_unless_default<T: Copy + PartialEq>(option: &mut T, default: T, value: T)
     changes
 }
 
-/// Resets whole sections, or else single options, to their defaults. Then tries constant latencies
-/// and fewer ticks.
+/// Tries to reset each section of the scenario to its defaults, falling back to one option at a
+/// time. Afterward, tries fixed latencies and longer ticks.
 pub(super) fn simplify(search: &mut Search<'_>) {
     search.pass = "options";
     let defaults = Scenario::default().to_document();

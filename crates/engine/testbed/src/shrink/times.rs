@@ -6,7 +6,8 @@ use squall_system::options::MILLI;
 
 use super::Search;
 
-/// The maximum number of distinct start times for which moving entries earlier is attempted.
+/// Faults and operations are moved earlier only if they have at most this many distinct start
+/// times.
 const MAX_START_TIMES: usize = 60;
 
 /// Shortens each fault, the gaps between faults and operations, and the fault phase.
@@ -47,7 +48,8 @@ fn round(search: &mut Search<'_>) {
     });
 }
 
-/// Tries 1/8, 1/4, 1/2 and 3/4 of a duration, and keeps the first that still fails.
+/// Tries 1/8, 1/4, 1/2 and 3/4 of a duration, and keeps the shortest with which the run still
+/// fails.
 fn minimize(search: &mut Search<'_>, now: Nanos, set: impl Fn(&mut Scenario, Nanos)) {
     for eighths in [1, 2, 4, 6] {
         let shorter = (now / 8 * eighths).next_multiple_of(MILLI);

@@ -28,7 +28,7 @@ pub(crate) struct Transport<M> {
     arrived: Vec<u64>,
     /// For each sender, the peers that it has been told are down.
     known_down: Vec<NodeSet>,
-    /// The messages held on cut links, for systems that require lossless delivery.
+    /// Messages held back until a partition heals. Used for systems that require lossless links.
     held: Vec<Arrival<M>>,
 }
 
@@ -82,7 +82,8 @@ impl<M> Transport<M> {
         std::mem::take(&mut self.held)
     }
 
-    /// Records whether `from` can reach `to`. Returns `true` if that has changed.
+    /// Records whether node `from` can reach node `to`. Returns `true` if this differs from the
+    /// previously recorded state.
     pub(crate) fn update_link_state(&mut self, from: u64, to: u64, up: bool) -> bool {
         let down = &mut self.known_down[from as usize];
         let has_changed = down.contains(to) == up;

@@ -27,18 +27,20 @@ pub trait AsyncSystem: 'static {
     /// The type of the messages that nodes exchange.
     type Message: Clone + 'static;
 
-    /// Returns the guarantees and capabilities of the system; see [`System::contract`].
+    /// Returns the faults that the system tolerates and the operations it supports; see
+    /// [`System::contract`].
     fn contract(config: &Self::Config) -> Contract;
 
-    /// Returns the configuration for a restart with `setup`. See [`System::apply_overrides`].
+    /// Returns the node's configuration with the overrides in `setup` applied, for use after a
+    /// restart. See [`System::apply_overrides`].
     #[must_use]
     fn configured(config: &Self::Config, setup: &squall_system::ConfigOverrides) -> Self::Config {
         let _ = setup;
         config.clone()
     }
 
-    /// Runs one incarnation of a node, and returns the reason why it halts. A crash drops the
-    /// future at its current await point.
+    /// Runs a node from startup until it exits, and returns the reason for the exit. If the node
+    /// crashes, the future is dropped at its current await point.
     fn run(config: Self::Config, host: Host<Self::Message>)
     -> impl Future<Output = Halt> + 'static;
 
@@ -81,13 +83,15 @@ impl<M: 'static> Host<M> {
         self.0.incarnation
     }
 
-    /// Returns how the node should start if its disk is empty.
+    /// Returns whether the node should bootstrap a new cluster or join an existing one if its disk
+    /// is empty.
     #[must_use]
     pub fn start(&self) -> StartMode {
         self.0.start
     }
 
-    /// Whether the node has answered others: see [`Boot::has_prior_state`].
+    /// Returns whether this node sent messages or replies before it last restarted; see
+    /// [`Boot::has_prior_state`].
     #[must_use]
     pub fn has_prior_state(&self) -> bool {
         self.0.has_prior_state
@@ -103,7 +107,8 @@ impl<M: 'static> Host<M> {
         self.0.inputs.take().expect("`Host::inputs` can be called only once")
     }
 
-    /// Sends a message to a peer. It leaves after all earlier file operations have completed.
+    /// Sends a message to a peer. The message is held back until all earlier file operations have
+    /// completed.
     pub fn send(&self, to: NodeId, message: M) {
         self.0.effects.send(to, message);
     }
@@ -118,7 +123,7 @@ impl<M: 'static> Host<M> {
         self.0.effects.emit(event);
     }
 
-    /// Says what [`System::status`] shows from now on.
+    /// Sets the Raft state that [`System::status`] returns for this node.
     pub fn set_status(&self, status: NodeStatus) {
         *self.0.status.borrow_mut() = status;
     }
@@ -135,7 +140,8 @@ impl<M: 'static> Host<M> {
         &self.0.effects
     }
 
-    /// Performs the file operations that `push` enqueues, while other tasks continue to run.
+    /// Calls `push` to enqueue file operations, then executes them in the background and waits for
+    /// them to finish. Other tasks continue to run in the meantime.
     ///
     /// # Errors
     ///
@@ -168,8 +174,8 @@ pub struct AsyncNode<P: AsyncSystem> {
 
 /// A monotonic clock derived from the host's clock, which can jump.
 ///
-/// It never moves backward, and never passes the deadline of the pending timer before that timer
-/// fires.
+/// This clock never moves backward, and never advances past the deadline of the pending wake-up
+/// timer until that timer has fired.
 #[derive(Default)]
 struct Clock {
     now: Nanos,
@@ -191,8 +197,8 @@ impl Clock {
 }
 
 impl<P: AsyncSystem> AsyncNode<P> {
-    /// Runs the tasks and sets a timer for the earliest sleeper. Returns the halt reason if the
-    /// main task has finished.
+    /// Polls the tasks until all are pending, and sets a timer for the earliest sleep deadline.
+    /// Returns the node's exit reason if the main task has finished.
     fn run_tasks(&mut self, now: Nanos) -> Option<Halt> {
         let AsyncNode { disk, runtime, host, clock, .. } = self;
         disk.enter(|| runtime.run(now));

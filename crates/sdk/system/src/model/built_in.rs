@@ -34,7 +34,7 @@ impl Model for Counter {
         (sum.clone(), sum)
     }
 
-    /// Treats the empty initial state as zero.
+    /// Compares two counter values, treating the empty initial state as zero.
     fn accepts(&self, expected: &str, answer: &str) -> bool {
         let value = |text: &str| if text.is_empty() { "0".to_owned() } else { text.to_owned() };
         value(expected) == value(answer)
@@ -196,7 +196,7 @@ impl Model for Set {
         (items.join(" "), index.is_ok().to_string())
     }
 
-    /// Ignores the order of elements.
+    /// Compares two sets, ignoring the order of their elements.
     fn accepts(&self, expected: &str, answer: &str) -> bool {
         let sorted = |text| {
             let mut items = items(text);

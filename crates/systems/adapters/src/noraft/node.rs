@@ -70,7 +70,8 @@ impl System for Node {
                     stored::log(&durable),
                 )
             }
-            // The lowest voter creates the cluster, and the others learn the configuration from it.
+            // The voter with the lowest ID creates the cluster, and the others learn the
+            // configuration from it.
             (None, StartMode::Bootstrap { voters, .. })
                 if voters.iter().next() == Some(boot.id) =>
             {
@@ -245,9 +246,12 @@ impl Node {
         self.compact(effects);
     }
 
-    /// Returns the index that a leader had committed before it appended entries in this call. If it
-    /// has just left a joint configuration as the only voter, it committed the later entries alone,
-    /// and they are reported afterwards.
+    /// Returns the commit index that the leader had reached before it appended new entries in the
+    /// current library call.
+    ///
+    /// This can be lower than `commit` if the leader has just left a joint configuration and is now
+    /// the only voter. It has then committed the later entries on its own, and their commit must be
+    /// reported after the membership change.
     fn committed_before(&self, commit: u64) -> u64 {
         let NodeStatus { term, last_index, outgoing, .. } = self.status();
         if commit <= last_index || outgoing.is_empty() {
@@ -257,8 +261,8 @@ impl Node {
         (self.replica.last_conf_index(last_index)..=last_index).find(is_own).unwrap_or(0)
     }
 
-    /// Takes a snapshot if one is due, or if the library has compacted its log further than the
-    /// replica.
+    /// Takes a snapshot if one is due, or if the library has compacted its log past the adapter's
+    /// latest snapshot.
     fn compact(&mut self, effects: &Effects<Packet>) {
         let (log, applied) = (self.raft.log(), self.status().applied);
         let last = self.replica.snapshot().index;

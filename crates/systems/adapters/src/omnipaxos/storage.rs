@@ -24,7 +24,8 @@ impl Entry for Proposal {
     type Snapshot = Commands;
 }
 
-/// A snapshot that lists all of its commands, so that a lost or repeated command is detectable.
+/// A snapshot that contains every command that it covers, so that a lost or repeated command can be
+/// detected.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Commands(pub(super) Vec<Proposal>);
 
@@ -55,8 +56,8 @@ pub(super) struct State {
     snapshot: Option<Commands>,
     log: Vec<Proposal>,
     sign: Option<StopSign>,
-    /// The length of the log prefix that is unchanged since the last record, or `None` if nothing
-    /// has changed.
+    /// The length of the log prefix that is unchanged since the last WAL record was written, or
+    /// `None` if nothing has changed.
     kept: Option<usize>,
 }
 

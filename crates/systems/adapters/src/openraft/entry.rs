@@ -15,7 +15,8 @@ use squall_system::{EntryKind, NodeId, NodeSet};
 
 use super::Types;
 
-/// The multiplier for combining a term with a node ID, which is at most 63.
+/// The factor used to pack an `openraft` term and a node ID into one number. It must exceed the
+/// largest node ID, 63.
 const NODES: u64 = 100;
 
 pub(super) fn term(leader: &LeaderId<NodeId>) -> u64 {
@@ -31,12 +32,13 @@ pub(super) fn index(id: Option<LogId<NodeId>>) -> u64 {
     id.map_or(0, |id| id.index + 1)
 }
 
-/// Returns the combined term of a log ID, or 0 for `None`.
+/// Returns the term and leader of a log ID packed into one number, or 0 for `None`.
 pub(super) fn log_term(id: Option<LogId<NodeId>>) -> u64 {
     id.map_or(0, |id| term(&id.leader_id))
 }
 
-/// Converts a one-based index and a combined term to a log ID. Returns `None` for index 0.
+/// Builds a log ID from a one-based index and a term that is packed with its leader's ID. Returns
+/// `None` for index 0.
 pub(super) fn log_id(index: u64, term: u64) -> Option<LogId<NodeId>> {
     Some(LogId::new(leader(term), index.checked_sub(1)?))
 }
@@ -75,7 +77,8 @@ pub(super) fn from_disk(index: u64, entry: &WalEntry) -> openraft::Entry<Types> 
     openraft::Entry { log_id: log_id(index, entry.term).expect("indexes start at 1"), payload }
 }
 
-/// Converts a membership. In a joint configuration, the library lists the outgoing voters first.
+/// Converts an `openraft` membership to Squall's representation. In a joint configuration, the
+/// library lists the outgoing voters first.
 pub(super) fn members(membership: &Membership<NodeId, ()>) -> ClusterConfig {
     let mut halves = membership.get_joint_config().iter().rev();
     let mut half = || halves.next().into_iter().flatten().copied().collect();

@@ -30,8 +30,8 @@ pub(crate) struct Message {
     /// The ID that matches a response to its request.
     call: u64,
     pub(super) summary: MessageSummary,
-    /// The library's request or response, whose type follows from the summary's kind. It is shared
-    /// because some of these types aren't `Clone`.
+    /// The library's request or response, whose type is determined by `summary.kind`. It is behind
+    /// an `Rc` because some of these types aren't `Clone`.
     body: Rc<Cell<Option<Box<dyn Any>>>>,
 }
 

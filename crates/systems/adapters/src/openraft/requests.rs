@@ -19,7 +19,8 @@ use super::{Raft, Workarounds};
 /// The request timeout that [`Workarounds::Timeouts`] enables.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Handles one client request. Its methods return `Err` with the reply when the request ends early.
+/// Handles one client request. When a request fails early, the methods return the reply to send as
+/// their `Err` value.
 pub(super) struct Handler {
     pub(super) raft: Raft,
     pub(super) store: Store,
@@ -131,8 +132,8 @@ impl Handler {
     }
 }
 
-/// Completes interrupted membership changes. As documented, the library otherwise stays in their
-/// joint configuration.
+/// Periodically completes any interrupted membership change. Otherwise the cluster would stay in
+/// the joint configuration, as the library's documentation warns.
 pub(super) async fn leave_joint(raft: Raft, store: Store) {
     loop {
         sleep(Duration::from_millis(100)).await;

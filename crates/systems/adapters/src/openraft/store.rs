@@ -42,8 +42,8 @@ const FRAME_POSITION: FramePosition =
 /// The maximum number of client sessions in the state machine.
 const SESSIONS_MAX: u64 = 1_000;
 
-/// Values of the WAL's vote field: the vote was granted to a candidate, or is committed because
-/// that candidate won. The candidate's ID is part of the term.
+/// The value of the WAL's vote field for a vote that was granted to a candidate that has not won
+/// yet. The candidate's ID is packed into the term field.
 pub(super) const GRANTED: u64 = 1;
 
 pub(super) const COMMITTED: u64 = 2;
@@ -73,7 +73,8 @@ pub(crate) struct Store {
 
 pub(super) struct State {
     pub(super) wal: Wal,
-    /// The term, vote and log. Its snapshot field only marks where the log starts, and has no data.
+    /// The current term, vote and log entries. The `snapshot` field only marks where the log
+    /// starts, and has no data.
     pub(super) log: DurableState,
     pub(super) machine: ReplicatedState,
     pub(super) applied: Option<LogId<NodeId>>,
@@ -82,7 +83,8 @@ pub(super) struct State {
     /// The index and contents of the latest configuration, which the library uses even if it is
     /// uncommitted.
     pub(super) current_config: (u64, squall_kit::ClusterConfig),
-    /// The vote under which this node was leader until it was removed from the cluster.
+    /// The `openraft` vote (term and leader ID) with which this node was the leader when it was
+    /// removed from the cluster.
     pub(super) abandoned_vote: Option<Vote<NodeId>>,
 }
 
@@ -150,7 +152,7 @@ impl Store {
         self.publish_status();
     }
 
-    /// Reports the entries after index `after`, and any configurations among them.
+    /// Emits events for the entries after index `after`, and for any membership changes among them.
     pub(super) fn report_entries(&self, after: u64) {
         for (index, entry) in self.state().entries_after(after) {
             let EntryFingerprint { term, digest } = entry.fingerprint();
@@ -159,8 +161,9 @@ impl Store {
         self.report_membership(after);
     }
 
-    /// Reports the configurations after index `after`, starting with the applied one, and records
-    /// the last as current.
+    /// Emits an event for each cluster configuration after index `after`, considering both the
+    /// applied configuration and those in unapplied entries. The last one becomes the current
+    /// configuration.
     pub(super) fn report_membership(&self, after: u64) {
         let mut state = self.state();
         let mut all = vec![(index(*state.members.log_id()), members(state.members.membership()))];
@@ -397,7 +400,7 @@ impl RaftLogStorage<Types> for Store {
         Ok((state.log.vote != 0).then(|| state.vote()))
     }
 
-    /// The library treats this method as optional. But unless the commit index is durable, a
+    /// Durably saves the commit index. The library treats this method as optional, but without it a
     /// restarted leader serves reads that miss acknowledged writes.
     async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> Result<(), Failure> {
         let index = index(committed);
@@ -469,7 +472,7 @@ impl RaftLogStorage<Types> for Store {
     }
 }
 
-/// A copy of the state, from which a snapshot is built.
+/// A copy of the state machine, from which the library builds a snapshot.
 pub(crate) struct Builder {
     store: Store,
     snapshot: Snapshot,

@@ -1,5 +1,6 @@
-//! The ways of driving raft-rs, and the workarounds that an application needs beyond the library's
-//! documentation. Each one can be disabled to show the failure that it prevents.
+//! The modes in which the adapter can drive raft-rs, and the workarounds that an application needs
+//! beyond what the library documents. Each workaround can be disabled to show the failure that it
+//! prevents.
 
 use raft::{Config, ReadOnlyOption};
 use squall_system::{PortableSettings, Random};
@@ -9,20 +10,21 @@ use squall_system::{PortableSettings, Random};
 pub(crate) enum Workaround {
     /// Enable pre-vote and check-quorum, which are off by default.
     PreVoteCheckQuorum,
-    /// Apply membership changes after `advance`. The documentation applies them before.
+    /// Apply membership changes after calling `advance`, instead of before as the documentation
+    /// shows.
     LateChanges,
     /// Step down after losing voter status, and shut down after being removed.
     StepDownWhenRemoved,
-    /// Apply configuration entries that have no data, which is how a joint configuration is left.
-    /// The documentation skips all empty entries.
+    /// Apply configuration entries that have no data, because such an entry ends a joint
+    /// configuration. The documentation's example skips all empty entries.
     EmptyChanges,
     /// Call `report_snapshot` and `report_unreachable`, which no example does.
     ReportDelivery,
-    /// Reject a membership change while another is pending. The library accepts it and silently
-    /// turns it into a no-op.
+    /// Reject a membership change while another is pending. The library would accept the second
+    /// change and silently turn it into a no-op.
     OneChangeAtATime,
-    /// Reject reads until the leader has committed an entry in its term. The library silently drops
-    /// them.
+    /// Reject reads until the leader has committed an entry in its term. The library would silently
+    /// drop such reads.
     RejectEarlyReads,
     /// Persist the commit index when it covers a membership change. The documentation says that
     /// this is not required.
@@ -61,8 +63,8 @@ pub(crate) enum DriverMode {
     /// Uses every workaround, and reports each `Ready` as persisted after a delay, through the
     /// asynchronous API.
     Async,
-    /// Uses every workaround, and enables group commit with three groups, two of which must store
-    /// each entry.
+    /// Uses every workaround, and enables group commit. The nodes are split into three groups, and
+    /// an entry must reach two groups to commit.
     GroupCommit,
 }
 

@@ -51,7 +51,7 @@ pub(super) fn context(state: &ConfState) -> Bytes {
     state.write_to_bytes().expect("encoding to memory cannot fail").into()
 }
 
-/// Converts a configuration to the replica's form.
+/// Converts a raft-rs `ConfState` to Squall's representation of a cluster membership.
 pub(super) fn members(state: &ConfState) -> ClusterConfig {
     let [voters, outgoing, learners] = [&state.voters, &state.voters_outgoing, &state.learners]
         .map(|ids| ids.iter().copied().collect());

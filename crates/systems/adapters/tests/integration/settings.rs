@@ -1,8 +1,9 @@
-//! Every adapter either applies a node setting or reports it as unsupported.
+//! Tests that every adapter either applies each node setting or reports it as unsupported.
 
 use crate::found::run_adapters;
 
-/// Runs two seconds of `steady` with additional arguments, and returns the output.
+/// Runs the `steady` scenario for two simulated seconds with additional arguments, and returns the
+/// output.
 fn run(exit_code: i32, sut: &str, arguments: &[&str]) -> String {
     let short =
         ["--set", "limits.duration=2s", "--set", "cluster.nodes=3", "--set", "cluster.clients=1"];

@@ -2,8 +2,8 @@
 
 use crate::found::run_adapters;
 
-/// Every adapter except `raft-consensus`, which fails even without faults, and the variants that
-/// exist to demonstrate a bug.
+/// The adapters to test. This excludes `raft-consensus`, which fails even without faults, and the
+/// variants that exist to demonstrate a bug.
 const SYSTEMS: [&str; 16] = [
     "little-raft-0.2",
     "noraft-0.4",
@@ -44,8 +44,8 @@ fn every_library_passes_without_faults() {
     }
 }
 
-/// An `openraft` leader resumes leading after a restart without an election, and the adapter must
-/// report that.
+/// After a restart, an `openraft` leader resumes leading without an election, and the adapter must
+/// report it as the leader again.
 #[test]
 fn openraft_leader_resumes_after_restart() {
     assert_passes("openraft-0.9-answers", "single-node", 3, &[]);

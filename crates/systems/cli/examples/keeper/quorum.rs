@@ -33,7 +33,7 @@ const RESEND_TIMEOUT: Duration = Duration::from_millis(60);
 /// tie-breakers.
 type Timestamp = (u64, NodeId, u64);
 
-/// A register's value and the timestamp of the write that stored it.
+/// A register's value, paired with the timestamp of the write that stored it.
 type Versioned = (Timestamp, Option<Value>);
 
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub(crate) enum Message {
     Query { operation: u64, key: Key },
     /// Requests that the recipient store a value, unless it has a newer one.
     Store { operation: u64, key: Key, held: Versioned },
-    /// The response to both requests: the sender's current value.
+    /// The response to a `Query` or `Store` request, containing the sender's current value.
     Reply { operation: u64, held: Versioned },
 }
 

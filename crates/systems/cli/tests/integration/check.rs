@@ -223,7 +223,7 @@ fn memory_limit_gives_unknown_verdict() {
 }
 
 /// A history in the style of Jepsen's register test: 500 operations by ten clients on five values,
-/// 10 % with unknown outcome.
+/// 10% of them with an unknown outcome.
 const REGISTER: &str = include_str!("../histories/register-500.jsonl");
 
 #[test]

@@ -225,7 +225,10 @@ fn unknown_system_is_rejected() {
     {
         let result = run(&tmp, "", &["run", "s.toml", "--sut", name]);
         assert_eq!(result.code, 2, "{result:?}");
-        assert!(result.stderr.contains(&format!("no system `{name}`; ")), "{result:?}");
+        assert!(
+            result.stderr.contains(&format!("unknown system under test `{name}`; ")),
+            "{result:?}"
+        );
         assert!(result.stderr.contains(hint), "{result:?}");
     }
 }

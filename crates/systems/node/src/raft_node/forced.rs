@@ -21,13 +21,15 @@ use super::RaftNode;
 use crate::conf::{ChangeContext, conf_change};
 
 impl RaftNode {
-    /// Returns whether the membership is overridden and the log has not caught up with it yet.
+    /// Returns whether a forced membership (for disaster recovery) is in effect, which is the case
+    /// until the membership in the log matches it.
     #[must_use]
     pub fn is_forcing(&self) -> bool {
         !self.config.forced_members.is_empty()
     }
 
-    /// Makes the library use the forced members, and ends the override once the log agrees.
+    /// Makes the Raft library use the forced membership, and ends the override once the membership
+    /// in the log matches it.
     pub(super) fn force_members(&mut self) {
         if !self.is_forcing() {
             return;
@@ -44,9 +46,11 @@ impl RaftNode {
         }
     }
 
-    /// Returns the logged membership after `change`, or `None` if the change is invalid.
+    /// Returns the membership that the log defines after `change`, or `None` if the change is
+    /// invalid.
     ///
-    /// The node's own instance of the library holds the forced members, so this uses a scratch one.
+    /// The node's own Raft instance holds the forced membership, so this applies the change to a
+    /// temporary instance.
     pub(super) fn logged_members_after(
         &self,
         context: Option<ChangeContext>,
@@ -65,7 +69,8 @@ impl RaftNode {
         scratch.apply_conf_change(change).ok()
     }
 
-    /// On the leader, appends the next change that moves the log toward the forced members.
+    /// If this node is the leader, appends the next change that brings the membership in the log
+    /// closer to the forced membership.
     pub(super) fn log_forced_members(&mut self) {
         self.force_members();
         if !self.is_forcing() || !self.is_leader() || self.raw.raft.has_pending_conf() {

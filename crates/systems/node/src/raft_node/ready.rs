@@ -32,11 +32,13 @@ use crate::semantics::{AckMode, ApplyMode};
 use crate::store::{Effects, entry_bytes};
 use crate::{format, message};
 
-/// The reply to a proposal whose index was committed with a different entry.
+/// The reply to a client whose proposal failed because a different entry was committed at its
+/// index.
 const OVERWRITTEN: Reply = Reply::Failed(Refusal::Dropped);
 
 impl RaftNode {
-    /// Processes the library's output until there is none left, then does end-of-turn housekeeping.
+    /// Processes the Raft library's output until there is none left. Then resolves any leadership
+    /// transfer, takes a snapshot if one is due, and starts shutting down if this node was removed.
     pub(super) fn drain(&mut self, now: Nanos, effects: &Effects) {
         while self.lifecycle != Lifecycle::Halted {
             self.begin_reads(now);
@@ -175,8 +177,8 @@ impl RaftNode {
         assert!(last == end, "about to acknowledge entry {last}, but the saved log ends at {end}");
     }
 
-    /// Syncs the commit index if `committed` includes a membership change, before other nodes learn
-    /// of it.
+    /// If `committed` includes a membership change, syncs the commit index to disk before other
+    /// nodes learn of the commit.
     ///
     /// A removed member halts as soon as it learns of the commit. If this node then crashed and
     /// forgot the commit, it would wait forever for that member's vote.
@@ -312,8 +314,8 @@ impl RaftNode {
             && !has_conf_change(ready.committed_entries())
     }
 
-    /// Handles a `Ready` asynchronously: submits its writes, and holds the messages that depend on
-    /// them.
+    /// Handles a `Ready` asynchronously: starts its disk writes in the background, and holds back
+    /// the messages that depend on those writes.
     pub(super) fn submit(&mut self, mut ready: Ready, effects: &Effects) {
         assert!(ready.snapshot().is_empty(), "snapshots must be saved synchronously");
         let number = ready.number();
@@ -350,8 +352,8 @@ impl RaftNode {
         }
     }
 
-    /// Handles the completion of the submission for `Ready` `number` by releasing the held
-    /// messages. Does nothing if a synchronous save has already released them.
+    /// Sends the messages that were held back until the `Ready` with the given `number` became
+    /// durable. Does nothing if a synchronous save has already sent them.
     pub(super) fn on_persisted(&mut self, number: u64, effects: &Effects) {
         let mut last = None;
         while let Some(pending) = self.pending_readies.pop_completed(number) {
@@ -365,11 +367,12 @@ impl RaftNode {
         }
     }
 
-    /// Releases all held messages after a synchronous save, which waits for every earlier
-    /// submission. The library learns of their completion from the synchronous `Ready`.
+    /// Sends all held-back messages after a synchronous save, which implies that all earlier
+    /// asynchronous writes have completed. The library learns of their completion when it advances
+    /// past the synchronous `Ready`.
     ///
-    /// If `is_reported`, a newer `Persisted` event has just been reported, so the held ones are
-    /// dropped.
+    /// `is_reported` means that a newer `Persisted` event has just been emitted, in which case the
+    /// held-back events are dropped.
     fn release_held(&mut self, is_reported: bool, effects: &Effects) {
         while let Some(pending) = self.pending_readies.pop_completed(u64::MAX) {
             let event = pending.event.filter(|_| !is_reported);
@@ -415,7 +418,8 @@ impl RaftNode {
         }
     }
 
-    /// Acknowledges committed blind writes before they are applied.
+    /// Acknowledges committed writes before they are applied, if their result doesn't depend on the
+    /// current state.
     fn acknowledge(&mut self, entries: &[Entry], effects: &Effects) {
         for entry in entries {
             let Some(command) = format::command(&entry.data) else { continue };
@@ -459,16 +463,16 @@ impl RaftNode {
         }
     }
 
-    /// Decodes the command in an entry. Returns `None` if it has none or if this node skips its
-    /// format.
+    /// Decodes the command in an entry. Returns `None` if the entry has no command, or if this node
+    /// is configured to skip commands in a newer format.
     fn command(&self, entry: &Entry) -> Option<Command> {
         let is_unknown =
             self.config.semantics.skip_newer && self.config.format < format::detect(&entry.data);
         if is_unknown { None } else { format::command(&entry.data) }
     }
 
-    /// Applies a membership change and replies to `request` once it is complete. If the library
-    /// rejects the change, it does so on every node, and the entry is a no-op.
+    /// Applies a membership change, and replies to `request` once the change is complete. A change
+    /// that the library rejects is rejected on every node, so its entry is a no-op.
     fn apply_change(
         &mut self,
         entry: &Entry,
@@ -609,8 +613,8 @@ impl RaftNode {
         self.reported.last_index = last.index;
     }
 
-    /// Asserts that the library, the store, the state machine and the reported events agree. This
-    /// holds at the end of every turn.
+    /// Asserts that the Raft library, the store, the state machine and the emitted events agree.
+    /// This must hold at the end of every flush.
     fn assert_consistent(&self) {
         let (log, store) = (&self.raw.raft.raft_log, self.raw.store());
         let (applied, committed, last) = (self.applied, log.committed, store.last_index());
@@ -677,7 +681,7 @@ fn decode_change(entry: &Entry) -> Option<ConfChangeV2> {
     }
 }
 
-/// The state that has been reported as Raft events so far, used to report each change exactly once.
+/// The Raft state as last reported in events, used to report each change exactly once.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reported {
     pub(super) role: (Role, u64, NodeId),
@@ -692,9 +696,11 @@ pub(super) struct PendingReadies(VecDeque<PendingReady>);
 
 /// The output that is held back until one `Ready` is durable.
 struct PendingReady {
-    /// The library's number for the `Ready`, also used as the submission token.
+    /// The Raft library's sequence number for the `Ready`, which is also the token of its disk
+    /// write.
     number: u64,
-    /// Whether the `Ready` had any writes. If not, it is complete as soon as its predecessor is.
+    /// Whether the `Ready` had any disk writes. A `Ready` without writes is complete as soon as the
+    /// previous one is.
     is_submitted: bool,
     /// The messages that acknowledge the writes.
     pub(super) messages: Vec<Message>,
@@ -717,8 +723,8 @@ impl PendingReadies {
         self.0.push_back(pending);
     }
 
-    /// Lowers the held `Persisted` events after the log was truncated at `index`, so that they
-    /// don't cover replaced entries.
+    /// Caps the last index in the held-back `Persisted` events after the log is truncated at
+    /// `index`, so that they don't report the replacement entries as durable.
     fn truncate(&mut self, index: u64) {
         for pending in &mut self.0 {
             if let Some(RaftEvent::Persisted { last_index, .. }) = &mut pending.event {
@@ -727,8 +733,8 @@ impl PendingReadies {
         }
     }
 
-    /// Removes and returns the oldest `Ready` if it is complete, given that `Ready` `number` is
-    /// durable.
+    /// Removes and returns the oldest pending `Ready` if it is complete. `number` is the newest
+    /// `Ready` known to be durable.
     fn pop_completed(&mut self, number: u64) -> Option<PendingReady> {
         let is_saved = |first: &PendingReady| first.number <= number || !first.is_submitted;
         self.0.front().is_some_and(is_saved).then(|| self.0.pop_front()).flatten()

@@ -29,15 +29,16 @@ use crate::config::Config;
 use crate::format;
 use crate::store::{Effects, LogPosition, SnapshotFile, TempSnapshot};
 
-/// The approximate number of log bytes dropped per turn after a large snapshot.
+/// The approximate number of log bytes to drop in each step of the incremental compaction that
+/// follows a large snapshot.
 const COMPACTED_BYTES: u64 = 4 << 20;
 
 /// An error indicating that the node has halted.
 pub(super) struct Halted;
 
 impl RaftNode {
-    /// Restores the state machine from a leader's snapshot. Returns its temporary file if it
-    /// arrived in chunks.
+    /// Restores the state machine from a leader's snapshot. Returns the snapshot's temporary file
+    /// if the snapshot arrived in chunks.
     ///
     /// # Errors
     ///
@@ -86,9 +87,9 @@ impl RaftNode {
         Ok(temp_file)
     }
 
-    /// If the library asked for a snapshot, builds one from the current state and sends it to the
-    /// lagging followers right away. It is not cached, because compaction would soon make it
-    /// useless.
+    /// If the Raft library has asked for a snapshot, builds one from the current state and sends it
+    /// to the lagging followers right away. The snapshot is not cached, because log compaction
+    /// would soon make it useless.
     pub(super) fn offer_snapshot(&mut self) {
         if !self.raw.mut_store().take_snapshot_request() || !self.is_leader() {
             return;
@@ -186,8 +187,9 @@ impl RaftNode {
         effects.emit(RaftEvent::Compact { first_index });
     }
 
-    /// Lowers the compaction point `first_index` to the first entry that a connected follower
-    /// needs, unless those entries are larger than both the state and `catch_up_bytes`.
+    /// Returns the index to compact the log to: `first_index`, or the first entry that a connected
+    /// follower still needs if that is lower. The extra entries are not retained if the remaining
+    /// log would be larger than both the state machine and `catch_up_bytes`.
     ///
     /// Without this, a follower that has just received a large snapshot could immediately need
     /// another.
@@ -228,7 +230,7 @@ impl RaftNode {
         }
     }
 
-    /// Allocates a token for a background submission.
+    /// Returns a new token to identify a background disk write.
     pub(super) fn next_submission(&mut self) -> u64 {
         self.chunked.last_submission += 1;
         BACKGROUND | self.chunked.last_submission
@@ -257,8 +259,8 @@ impl RaftNode {
         self.chunked.writer = Some(writer);
     }
 
-    /// Handles the completion of a background submission: continues or finishes the local snapshot,
-    /// or acknowledges a received chunk.
+    /// Handles the completion of a background disk write, by continuing or finishing the local
+    /// snapshot or by acknowledging a received chunk.
     pub(super) fn on_background_completed(&mut self, token: u64, effects: &Effects) {
         assert!(
             token & !BACKGROUND <= self.chunked.last_submission,
@@ -305,7 +307,8 @@ impl RaftNode {
         self.fill_window(to, effects);
     }
 
-    /// Handles a follower's progress report by sliding the window, resending it or giving up.
+    /// Handles a follower's acknowledgment of snapshot chunks by sending more chunks, resending the
+    /// unacknowledged ones or abandoning the transfer.
     fn on_chunk_ack(
         &mut self,
         from: NodeId,
@@ -388,8 +391,8 @@ impl RaftNode {
         usize::try_from(self.config.snapshot_chunk_bytes).unwrap_or(usize::MAX)
     }
 
-    /// Handles a snapshot chunk or a chunk acknowledgment. Returns the message if it should go to
-    /// the library instead.
+    /// Handles `message` if it is a snapshot chunk or a chunk acknowledgment. Returns the message
+    /// if it must be passed on to the Raft library.
     pub(super) fn intercept_chunk_message(
         &mut self,
         message: Box<Message>,
@@ -415,7 +418,7 @@ impl RaftNode {
     }
 
     /// Handles a snapshot chunk. If the node doesn't need the snapshot, returns the message without
-    /// its data, so that the library can tell the leader.
+    /// its data, so that the Raft library can reply to the leader with the node's progress.
     fn on_chunk(
         &mut self,
         mut message: Message,
@@ -467,9 +470,9 @@ impl RaftNode {
         self.install_received(effects);
     }
 
-    /// Passes a complete snapshot to the library, once a leader is known that can receive the
-    /// response. It need not be the leader that sent it, because committed state stays committed in
-    /// later terms.
+    /// Passes a fully received snapshot to the Raft library, once there is a known leader to
+    /// respond to. That leader need not be the one that sent the snapshot, because committed state
+    /// stays committed in later terms.
     pub(super) fn install_received(&mut self, effects: &Effects) {
         let leader = self.raw.raft.leader_id;
         let is_due = |receiver: &mut SnapshotReceiver| receiver.is_complete() && leader != 0;
@@ -539,7 +542,8 @@ impl SnapshotDeliveries {
         self.last_token
     }
 
-    /// Handles a delivery report. Returns false if it refers to a superseded or expired snapshot.
+    /// Stops tracking a snapshot when the host reports whether it was delivered. Returns false if
+    /// the report is for a superseded or expired snapshot.
     pub(super) fn end(&mut self, to: NodeId, token: u64) -> bool {
         let is_latest = self.in_flight.get(&to).is_some_and(|delivery| delivery.token == token);
         is_latest && self.in_flight.remove(&to).is_some()

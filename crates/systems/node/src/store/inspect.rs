@@ -39,7 +39,8 @@ pub enum PartContent {
     Record {
         /// A description of each item in the record.
         items: Vec<String>,
-        /// Whether the record's chain CRC matches the previous record. True if that is unknown.
+        /// Whether the record contains the checksum of the previous record, as it should. Also true
+        /// if the previous checksum is unknown.
         follows: bool,
     },
     /// Bytes that don't form a valid record.
@@ -49,7 +50,8 @@ pub enum PartContent {
     },
 }
 
-/// Describes WAL segments. Pass them in order, so that it can verify the CRC chain.
+/// Produces human-readable descriptions of WAL segments. Segments must be passed in order, because
+/// each record is checked against the checksum of the previous one.
 #[derive(Debug, Default)]
 pub struct WalInspector {
     /// The CRC of the previous frame, if known.
@@ -111,7 +113,8 @@ impl WalInspector {
 ///
 /// # Errors
 ///
-/// Returns the reason if `path` is not the name of a snapshot or the contents are invalid.
+/// Returns a description of the problem if `path` is not a snapshot file name or the contents are
+/// invalid.
 pub fn read_snapshot(path: &str, bytes: Vec<u8>) -> Result<SnapshotFile, &'static str> {
     let place = snapshot::parse_path(path).ok_or("not a snapshot file name")?;
     snapshot::decode(bytes, place)
@@ -179,7 +182,7 @@ fn describe_entry(entry: &Entry) -> String {
         EntryType::EntryNormal if entry.data.is_empty() => "empty".to_owned(),
         EntryType::EntryNormal => match format::command(&entry.data) {
             Some(command) => describe_command(&command),
-            None => format!("{} bytes that are not a command", entry.data.len()),
+            None => format!("{} bytes that cannot be decoded as a command", entry.data.len()),
         },
         EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
             format!("membership change, {} bytes", entry.data.len())

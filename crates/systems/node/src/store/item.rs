@@ -24,7 +24,8 @@ const NEXT: u8 = 7;
 /// One item in a WAL record.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum WalItem {
-    /// The first item of a segment: its sequence number and the last log position before it.
+    /// The first item of a segment. Holds the segment's sequence number, and the index and term of
+    /// the last entry at the time the segment was started.
     Header { sequence: u64, last: LogPosition },
     /// The new term, vote and commit index.
     HardState(HardState),

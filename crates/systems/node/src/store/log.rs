@@ -52,8 +52,8 @@ impl MemLog {
         self.bytes
     }
 
-    /// Returns the index just past the shortest prefix that occupies at least `bytes`, or past the
-    /// whole log if it is smaller.
+    /// Returns the index that follows the shortest log prefix of at least `bytes` bytes. If the
+    /// whole log is smaller than that, returns the last index plus one.
     pub(super) fn index_after_prefix(&self, bytes: u64) -> u64 {
         let mut sum = 0;
         let mut is_within = |entry: &&Entry| {
@@ -65,8 +65,8 @@ impl MemLog {
         self.first_index() + count as u64
     }
 
-    /// Returns the lowest index such that the entries from there through `end` occupy at most
-    /// `bytes`.
+    /// Returns the first index of the longest run of entries that ends at `end` and occupies at
+    /// most `bytes` bytes.
     pub(super) fn suffix_start(&self, end: u64, bytes: u64) -> u64 {
         let mut sum = 0;
         let mut fits = |index: &u64| {

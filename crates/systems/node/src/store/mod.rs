@@ -77,7 +77,7 @@ pub struct Store {
     /// The configuration after the last applied change. The library reads it at startup.
     conf_state: ConfState,
     initial_conf: Option<ConfState>,
-    /// The newest snapshot that is durable and recorded in the WAL.
+    /// The index and term of the newest snapshot that is durable and recorded in the WAL.
     mark: Option<LogPosition>,
     /// The retained snapshot files, oldest first.
     files: Vec<LogPosition>,
@@ -136,12 +136,14 @@ impl Store {
         self.log.bytes()
     }
 
-    /// See [`MemLog::index_after_prefix`].
+    /// Returns the index that follows the shortest log prefix of at least `bytes` bytes. See
+    /// [`MemLog::index_after_prefix`].
     pub(crate) fn index_after_prefix(&self, bytes: u64) -> u64 {
         self.log.index_after_prefix(bytes)
     }
 
-    /// See [`MemLog::suffix_start`].
+    /// Returns the first index of the longest run of entries that ends at `end` and fits in `bytes`
+    /// bytes. See [`MemLog::suffix_start`].
     pub(crate) fn suffix_start(&self, end: u64, bytes: u64) -> u64 {
         self.log.suffix_start(end, bytes)
     }
@@ -158,12 +160,12 @@ impl Store {
         self.log.get(index)
     }
 
-    /// Returns the configuration that the library reads at startup.
+    /// Returns the cluster membership that the Raft library reads at startup.
     pub(crate) fn conf_state(&self) -> &ConfState {
         &self.conf_state
     }
 
-    /// Records the configuration after applying a membership change.
+    /// Records the cluster membership that results from applying a membership change.
     pub fn set_applied_conf(&mut self, conf_state: ConfState) {
         self.conf_state = sorted(conf_state);
     }
@@ -185,8 +187,8 @@ impl Store {
         self.outgoing = snapshot;
     }
 
-    /// Returns whether the library has asked for a snapshot that wasn't available, and clears the
-    /// flag.
+    /// Returns whether the Raft library has asked for a snapshot that wasn't available since the
+    /// last call to this method.
     #[must_use]
     pub fn take_snapshot_request(&mut self) -> bool {
         self.snapshot_requested.take()
@@ -327,11 +329,11 @@ impl Store {
         self.install(snapshot, None, entries, hard_state);
     }
 
-    /// Implements [`Store::install_snapshot`]. If the snapshot arrived in chunks, `temp_file` is its
-    /// file.
+    /// Implements [`Store::install_snapshot`]. If the snapshot arrived in chunks, `temp_file` is
+    /// the file that holds them.
     ///
-    /// Returns the queue position from which the effects only delete obsolete files, and so can run
-    /// in the background.
+    /// Returns a position in the effect queue. The effects from that position onward only delete
+    /// obsolete files, so they can run in the background.
     pub(crate) fn install(
         &mut self,
         snapshot: &Snapshot,
@@ -387,10 +389,11 @@ impl Store {
         self.mark_snapshot(snapshot.position(), |effects| snapshot::write(effects, snapshot));
     }
 
-    /// Works like [`Store::take_snapshot`] for a snapshot that was written in chunks.
+    /// Renames a snapshot that was written in chunks into place and records it in the WAL, like
+    /// [`Store::take_snapshot`].
     ///
-    /// Returns the queue position from which the effects only delete obsolete files, and so can run
-    /// in the background.
+    /// Returns a position in the effect queue. The effects from that position onward only delete
+    /// obsolete files, so they can run in the background.
     pub(crate) fn publish_snapshot(&mut self, temp_file: &TempSnapshot) -> usize {
         self.mark_snapshot(temp_file.position(), |effects| temp_file.publish(effects))
     }
@@ -415,7 +418,8 @@ impl Store {
         cleanup_from
     }
 
-    /// Makes a snapshot file durable with `write`, and then syncs the WAL record that refers to it.
+    /// Calls `write` to make a snapshot file durable, and then appends and syncs `record`, the WAL
+    /// record that refers to that file.
     fn append_mark(&mut self, record: Vec<u8>, write: impl FnOnce(&Effects)) {
         if self.config.semantics.mark_before_snapshot {
             self.append(record, true);
@@ -552,10 +556,10 @@ impl Storage for Store {
     }
 }
 
-/// Formats `DIRECTORY/DEFAULT_SEED_COUNT-DEFAULT_SEED_COUNT.CASE_SUFFIX`, with 16 hex digits per number so that names sort
-/// numerically.
+/// Builds a path such as `snap/0000000000000002-00000000000001f4.snap`. Each number has 16 hex
+/// digits, so that names sort numerically.
 ///
-/// This avoids `format!`, whose padding costs 3 % of a run with small segments.
+/// This avoids `format!`, whose padding takes 3% of the run time when segments are small.
 fn numbered_path(directory: &str, numbers: &[u64], ending: &str) -> FilePath {
     assert!(!numbers.is_empty(), "a file name in {directory} needs at least one number");
     let mut name = String::with_capacity(directory.len() + 17 * numbers.len() + ending.len());

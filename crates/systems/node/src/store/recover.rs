@@ -141,8 +141,8 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
     ))
 }
 
-/// Picks the newest valid snapshot that matches the log, and removes unneeded files. Returns it
-/// together with the retained snapshots, oldest first.
+/// Picks the newest valid snapshot that matches the log, and removes unneeded files. Returns that
+/// snapshot and the positions of all retained snapshots, oldest first.
 fn choose_snapshot(
     effects: &Effects,
     replay: &WalReplay,
@@ -200,19 +200,20 @@ struct WalReplay {
     initial_conf: Option<ConfState>,
     mark: Option<LogPosition>,
     segments: VecDeque<Segment>,
-    /// The CRC of the last frame, excluding links.
+    /// The CRC of the last record read, ignoring the link records that end each segment.
     chain: u32,
-    /// The offset just past the last valid frame in the last segment read, excluding its link.
+    /// The offset just past the last valid record in the most recently read segment, ignoring its
+    /// link to the next segment.
     position: u64,
     truncated_bytes: u64,
-    /// The valid bytes of the newest segment that lie after its last watermark.
+    /// The valid bytes at the end of the newest segment that are not known to have been synced.
     unsynced: Vec<u8>,
     /// The sequence number of the newest segment, if its creation was interrupted.
     unfinished: Option<u64>,
     /// Whether the last segment read ends with a link to the next one.
     has_next: bool,
-    /// The second-newest segment, if the newest has only a header. Its link may be missing or not
-    /// durable, so it must be rewritten.
+    /// The second-newest segment, if the newest has only a header. In that case, the link between
+    /// them may be missing or not durable, and must be rewritten.
     closed: Option<ClosedSegment>,
 }
 
@@ -223,7 +224,8 @@ impl WalReplay {
         let Some((&newest, older)) = sequences.split_last() else { return Ok(replay) };
         let newest_bytes = read_file(effects, &wal::path(newest))?.unwrap_or_default();
         let header = frame::read(&newest_bytes, newest, 0);
-        // Records are only written after the link is durable, so a bare segment may lack one.
+        // Records are only written to a segment once the link to it is durable, so the link to a
+        // segment without records may be missing.
         let is_bare = header.as_ref().is_none_or(|header| header.end == newest_bytes.len());
         for &sequence in older {
             let bytes = read_file(effects, &wal::path(sequence))?.unwrap_or_default();

@@ -80,7 +80,10 @@ pub(super) fn write(effects: &Effects, snapshot: &SnapshotFile) {
         parse_path(&name) == Some(position),
         "{name} does not parse back to {position:?}"
     );
-    debug_assert!(decode(encode(snapshot), position).is_some(), "{name} does not round-trip");
+    debug_assert!(
+        decode(encode(snapshot), position).is_some(),
+        "{name} cannot be decoded after encoding"
+    );
     let temporary: FilePath = numbered_path(DIRECTORY, &[snapshot.term, snapshot.index], ".tmp");
     effects.push(Effect::Append { path: temporary.clone(), data: encode(snapshot) });
     effects.push(Effect::Sync { path: temporary.clone() });
@@ -135,13 +138,14 @@ pub(super) fn decode(bytes: Vec<u8>, position: LogPosition) -> Option<SnapshotFi
 
 /// A snapshot file that is written in chunks under a temporary name.
 ///
-/// The file is renamed just before the WAL records it, and recovery removes any that are left over.
-/// All writes to it are background submissions ([`Effect::Submit`]), which keeps them in order.
+/// The file is renamed just before the WAL records it, and recovery removes leftover temporary
+/// files. All writes to the file are submitted in the background ([`Effect::Submit`]), which keeps
+/// them in order.
 pub(crate) struct TempSnapshot {
     position: LogPosition,
     path: FilePath,
     crc: Hasher,
-    /// The file header, until it is written together with the first chunk.
+    /// The file header, which is written together with the first chunk and is empty afterwards.
     header: Vec<u8>,
 }
 

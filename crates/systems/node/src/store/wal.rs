@@ -32,11 +32,11 @@ pub(super) const DIRECTORY: &str = "wal";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) sequence: u64,
-    /// The last log position at the time the segment was started.
+    /// The index and term of the last log entry at the time the segment was started.
     pub(super) last: LogPosition,
 }
 
-/// The end of a segment that is about to be linked to its successor.
+/// A finished WAL segment that still needs its final record, the link to the next segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClosedSegment {
     pub(super) sequence: u64,
@@ -111,7 +111,8 @@ impl SegmentedWal {
         self.position
     }
 
-    /// Seals and appends a frame that was created with [`frame::begin`].
+    /// Fills in the header and checksum of a record that was created with [`frame::begin`], and
+    /// appends the record to the active segment.
     pub(super) fn append(&mut self, effects: &Effects, mut data: Vec<u8>) {
         let sequence = self.segments.back().expect("there is an active segment").sequence;
         let (offset, watermark) = (self.position, self.synced);

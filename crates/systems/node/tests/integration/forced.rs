@@ -1,4 +1,5 @@
-//! Forcing a single-node cluster must work for any log that a survivor can have.
+//! Tests disaster recovery: forcing a surviving node to be the only member must work whatever its
+//! log contains.
 
 use squall_node::Config;
 use squall_system::ConfChange::{AddLearner, AddVoter, Remove};
@@ -21,8 +22,8 @@ fn reconfigure(world: &mut TestCluster, changes: &[ConfChange]) {
     world.request(1, Request::Admin(admin));
 }
 
-/// Completes all but the last of `changes`, crashes every node after `messages` deliveries of the
-/// last one, and forces `survivor` to be the only member.
+/// Completes all but the last of `changes`, proposes the last one, and crashes every node after
+/// `messages` messages have been delivered. Then forces `survivor` to be the only member.
 fn force(voters: u64, changes: &[&[ConfChange]], messages: u64, survivor: u64, config: Config) {
     let mut world = TestCluster::new(config);
     let founder =
@@ -51,7 +52,8 @@ fn force(voters: u64, changes: &[&[ConfChange]], messages: u64, survivor: u64, c
     }
 }
 
-/// Forces every node at every stage of the last change, with and without snapshots.
+/// Runs disaster recovery with each node as the survivor, at every stage of the last membership
+/// change, with and without snapshots.
 fn force_at_every_stage(voters: u64, changes: &[&[ConfChange]]) {
     for snapshot_every in [0, 1] {
         let timing = Config { election_ticks: 10, heartbeat_ticks: 2, ..Config::default() };

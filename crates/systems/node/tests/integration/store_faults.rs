@@ -23,7 +23,7 @@ struct FaultyStore {
     durable: (u64, u64),
 }
 
-/// The reason why an incarnation ended.
+/// The fault that ended one incarnation of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     DiskFailed,

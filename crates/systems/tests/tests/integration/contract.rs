@@ -86,8 +86,8 @@ fn built_in() -> Vec<Scenario> {
     paths.iter().map(read).collect()
 }
 
-/// Runs the reference node under `contract`. Returns the report, and the first event that breaches
-/// `promised`.
+/// Runs the reference node while declaring `contract` for it. Returns the report and a description
+/// of the first event, if any, that the `promised` contract forbids.
 fn run(
     scenario: &Scenario,
     contract: Contract,
@@ -151,7 +151,8 @@ fn weaker_contracts_cause_no_false_alarms() {
     assert!(failures.is_empty(), "{}: {failures:#?}", failures.len());
 }
 
-/// With this seed, n3 has been removed but is still running when another member is to be replaced.
+/// Regression test: with this seed, n3 has been removed but is still running when another member is
+/// replaced. It must not be chosen as the replacement, because it cannot restart.
 #[test]
 fn volatile_node_is_not_readded() {
     let swarm = built_in().into_iter().find(|scenario| scenario.name == "swarm").expect("swarm");

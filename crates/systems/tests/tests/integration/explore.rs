@@ -1,5 +1,5 @@
-//! Tests that branches share a prefix with the original run, and that `explore` finds when a
-//! failure was decided.
+//! Tests that a run forked with a new seed matches the original up to the fork, and that `explore`
+//! finds the time at which a failure became inevitable.
 
 use squall_scenario::{Plan, RandomSource, Reseed, parse_scenario};
 use squall_testbed::explore::explore;

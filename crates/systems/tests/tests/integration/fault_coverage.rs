@@ -7,7 +7,7 @@ use squall_trace::EventKind;
 
 use crate::runs::scenarios;
 
-/// The number of seeds per scenario after which a fault is considered unreachable.
+/// The number of seeds to try per scenario before concluding that it never injects a given fault.
 const MAX_SEEDS: u64 = 20;
 
 /// The counters of faults that affect individual messages and files.
@@ -27,7 +27,7 @@ fn names(kind: &str, variants: Vec<&str>) -> Vec<String> {
     [kind.to_owned()].into_iter().chain(variants).collect()
 }
 
-/// Returns the planned fault that an event proves to have taken effect.
+/// Returns the planned fault that took effect in this event, if any.
 fn fired<'a>(plan: &'a Plan, event: &EventKind) -> Option<&'a Fault> {
     let (EventKind::FaultStart { fault, .. } | EventKind::Crash { fault, .. }) = event else {
         return None;

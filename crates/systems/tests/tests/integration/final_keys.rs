@@ -36,7 +36,8 @@ const FAILOVER: &str = r#"
     fault = [{ crash = { at = "600ms", for = "500ms", target = "leader" } }]
 "#;
 
-/// Names for `$a` and `$b`: generated ones, others in both orders, and those of the final writes.
+/// The key names to substitute for `$a` and `$b`: the names that random workloads use, arbitrary
+/// names in both orders, and the names reserved for the final writes.
 const NAMINGS: [[&str; 2]; 6] =
     [["k0", "k1"], ["k1", "k0"], ["x", "y"], ["y", "x"], ["end1", "end2"], ["end1_", "end1"]];
 

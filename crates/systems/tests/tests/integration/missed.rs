@@ -77,9 +77,9 @@ fn fault_over_budget_is_missed() {
 #[test]
 fn impossible_partition_or_change_is_missed() {
     let bridge = "partition = { at = \"1s\", for = \"1s\", shape = \"bridge\" }";
-    assert_eq!(why(&[bridge], "[cluster]\nnodes = 2"), "its shape selected no links");
+    assert_eq!(why(&[bridge], "[cluster]\nnodes = 2"), "it matched no network links");
     let add = "membership = { at = \"1s\", kind = \"add\" }";
-    assert_eq!(why(&[add], ""), "no such change was possible with the current members");
+    assert_eq!(why(&[add], ""), "this membership change was not possible with the current members");
     let stop = "crash = { at = \"1s\", for = \"2s\", node = \"n1\", how = \"stop\" }";
     let transfer = "transfer = { at = \"1500ms\", for = \"500ms\", to = \"n1\" }";
     let reason = why(&[stop, transfer], "");
@@ -91,7 +91,7 @@ fn impossible_partition_or_change_is_missed() {
 #[test]
 fn deferred_fault_that_never_fires_is_missed() {
     let crash = "crash = { at = \"1s\", for = \"1s\", node = \"n1\", effect = 4000000 }";
-    assert_eq!(why(&[crash], ""), "the node never reached the specified effect");
+    assert_eq!(why(&[crash], ""), "the node never reached the configured crash point");
     let disk = "disk = { at = \"1s\", for = \"10ms\", node = \"n1\", what = \"io-error\", \
                 chance = \"1ppm\" }";
     assert_eq!(why(&[disk], ""), "no disk operation was affected");

@@ -52,7 +52,8 @@ fn message_track(node: NodeId) -> u64 {
 struct Timeline<'a> {
     out: &'a mut dyn Write,
     is_first: bool,
-    /// The start time and label of each node's current role slice.
+    /// For each node, the time at which it entered its current role, and the label to show for that
+    /// role.
     roles: BTreeMap<NodeId, (Nanos, String)>,
 }
 
@@ -134,7 +135,8 @@ impl Timeline<'_> {
         self.put(at, "i", json!({ "name": text::describe(kind), "tid": track, "s": scope }))
     }
 
-    /// Writes one end of a message: a 1 µs slice, and the flow event that binds an arrow to it.
+    /// Writes the sending or the receipt of a message, as a 1 µs slice plus a flow event that
+    /// attaches the message's arrow to that slice.
     fn message(
         &mut self,
         at: Nanos,

@@ -8,8 +8,9 @@ use super::index::{self, Received, TraceIndex, nodes};
 use super::members;
 use super::reason::{Explanation, Reason};
 
-/// Explains a commit without a quorum. The candidates are an acknowledgement sent before the fsync,
-/// a follower that committed on its own, and a leader that used an outdated configuration.
+/// Explains why an entry was committed without a quorum. The possible causes are an acknowledgement
+/// sent before the fsync, a follower that committed on its own, and a leader that used an outdated
+/// configuration.
 pub(crate) fn explain_commit(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let commit = trace.event(*violation.core.last()?)?;
     let EventKind::Note { node, note: RaftEvent::Commit { index } } = commit.kind else {
@@ -37,7 +38,8 @@ pub(crate) fn explain_commit(trace: &TraceIndex<'_>, violation: &Violation) -> O
     Some(committed_without_acks(trace, commit, node, index))
 }
 
-/// Explains a commit by a leader when no more specific cause was found.
+/// Explains why a leader committed an entry without enough acknowledgements. This is the fallback
+/// when no more specific cause is found.
 fn committed_without_acks(
     trace: &TraceIndex<'_>,
     commit: &Event,
@@ -59,8 +61,8 @@ fn committed_without_acks(
     Explanation::new(sentence, [Reason::of(commit), absent].into_iter().chain(reasons).collect())
 }
 
-/// Returns the first acknowledgement of `index` from `voter` that the leader received before
-/// `until`.
+/// Returns the first message in which `voter` acknowledged the entry at `index`, among those that
+/// the leader received before the event `until`.
 fn acknowledged<'a>(
     trace: &TraceIndex<'a>,
     leader: NodeId,

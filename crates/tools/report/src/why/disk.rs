@@ -17,7 +17,8 @@ pub(crate) struct Unsynced<'a> {
     /// The current path of the file, after any renames.
     pub(crate) path: &'a str,
     pub(crate) write: &'a Event,
-    /// The Raft event that reported the write as durable anyway, if any.
+    /// The Raft event in which the node reported the write as durable despite the missing sync, if
+    /// any.
     pub(crate) trusted_by: Option<&'a Event>,
 }
 
@@ -92,9 +93,10 @@ pub(crate) fn unsynced_but_reported<'a>(
 pub(crate) struct Failed<'a> {
     pub(crate) event: &'a Event,
     pub(crate) path: &'a str,
-    /// The node's next action, unless it halted or crashed instead.
+    /// The node's first action after the failure, or `None` if it halted or crashed instead.
     pub(crate) next_action: Option<&'a Event>,
-    /// For a failed sync, a later successful sync of the same file with no write in between.
+    /// If the failed operation was a sync, a later sync of the same file that succeeded although
+    /// the data had not been rewritten.
     pub(crate) trusted_by: Option<&'a Event>,
 }
 

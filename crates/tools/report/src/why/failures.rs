@@ -37,8 +37,8 @@ pub(crate) fn panicked(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
     Some(why)
 }
 
-/// Explains a log that is shorter than what the node had persisted or acknowledged before
-/// restarting.
+/// Explains a panic in a node that restarted with a shorter log than it had previously persisted or
+/// acknowledged.
 fn log_shrank(trace: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Explanation> {
     let start = trace.start(node, panic.seq)?;
     let now = trace.last_index(node, panic.seq);

@@ -111,17 +111,19 @@ impl<'a> TraceIndex<'a> {
         before.find(|event| matches!(event.kind, EventKind::Start { .. }))
     }
 
-    /// Returns the sequence number of [`start`](Self::start), or 0 if there is none.
+    /// Returns the sequence number of the node's last start event at or before `seq`, or 0 if there
+    /// is none.
     pub(crate) fn start_seq(&self, node: NodeId, seq: u64) -> u64 {
         self.start(node, seq).map_or(0, |event| event.seq)
     }
 
-    /// Returns `event` as a reason, with its direct cause below it.
+    /// Creates a [`Reason`] for `event`, with the event that directly caused it as its child.
     pub(crate) fn reason_with_cause(&self, event: &Event) -> Reason {
         Reason::of(event).because(self.event(event.cause).map(Reason::of))
     }
 
-    /// Returns `event` as a reason, with the start of the fault that caused it below it.
+    /// Creates a [`Reason`] for `event`. If a fault caused the event, the start of that fault is
+    /// added as a child.
     pub(crate) fn reason_with_fault(&self, event: &Event) -> Reason {
         let id = event.kind.subject().fault;
         let mut before = self.range(0..event.seq.saturating_add(1)).iter().rev();
@@ -133,8 +135,8 @@ impl<'a> TraceIndex<'a> {
         Reason::of(event).because(start.map(Reason::of))
     }
 
-    /// Returns the crash, halt or panic that followed the node's last recovery before `seq`. If
-    /// there is none, returns the event `seq` itself.
+    /// Returns the crash, halt or panic that stopped the node after its last successful recovery
+    /// before `seq`. If there is none, returns the event whose sequence number is `seq`.
     pub(crate) fn end(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
         let mut notes = self.notes(node, 0..seq).rev();
         let began = notes.find(|(_, note)| matches!(note, RaftEvent::Recovered { .. }));
@@ -238,7 +240,8 @@ impl<'a> TraceIndex<'a> {
         })
     }
 
-    /// Returns the node, term and event of the last election before `seq`.
+    /// Returns the most recent election before `seq`, as the new leader, its term, and the event in
+    /// which it became leader.
     pub(crate) fn leader(&self, seq: u64) -> Option<(NodeId, u64, &'a Event)> {
         self.range(0..seq).iter().rev().find_map(|event| match event.kind {
             EventKind::Note { node, note: RaftEvent::Role { role: Role::Leader, term, .. } } => {

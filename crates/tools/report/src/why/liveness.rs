@@ -12,7 +12,8 @@ use super::index::{Members, TraceIndex, nodes};
 use super::reason::{Explanation, Reason};
 use super::recovery::refused;
 
-/// How far back to look for messages. This is longer than any election.
+/// How far before a liveness violation to look for messages, in nanoseconds. This is longer than
+/// any election takes.
 const WINDOW: Nanos = 2_000_000_000;
 
 /// Explains the liveness violation that was reported in the event `found`.
@@ -37,7 +38,8 @@ pub(crate) fn explain_stall(
     }
 }
 
-/// Returns the nodes that a violation lists or, if there are none, those that its message mentions.
+/// Returns the nodes that a violation lists as involved. If it lists none, returns the nodes that
+/// are named in its message.
 fn involved(violation: &Violation) -> Vec<NodeId> {
     if !violation.nodes.is_empty() {
         return violation.nodes.clone();
@@ -214,8 +216,8 @@ impl ClusterState<'_, '_> {
         Some(Explanation::new(sentence, reasons))
     }
 
-    /// Explains a lagging node to which the leader has stopped sending entries, or sends them
-    /// without effect.
+    /// Explains a follower that doesn't catch up, either because the leader has stopped sending it
+    /// entries or because the follower doesn't accept them.
     pub(super) fn behind(&self, involved: &[NodeId]) -> Option<Explanation> {
         let (leader, _) = self.leader()?;
         let newest = self.last_index(leader);
@@ -346,7 +348,8 @@ impl ClusterState<'_, '_> {
         Some(Explanation::new(sentence, reasons.into_iter().flatten().collect()))
     }
 
-    /// Explains a remaining voter that still considers itself a learner.
+    /// Explains a cluster that can't elect a leader because a remaining voter still considers
+    /// itself a learner.
     fn unaware_voter(
         &self,
         halt: &Event,
@@ -470,12 +473,14 @@ impl ClusterState<'_, '_> {
     }
 }
 
-/// The state of every node at the time of a violation, and the window of events before it.
+/// The state of every node at the time of a liveness violation, and the range of recent events in
+/// which to look for its cause.
 pub(super) struct ClusterState<'a, 'b> {
     pub(super) trace: &'b TraceIndex<'a>,
     /// The sequence number of the violation.
     pub(super) seq: u64,
-    /// The sequence number of the first event in the window.
+    /// The sequence number of the first event that occurred at most [`WINDOW`] before the
+    /// violation.
     pub(super) from: u64,
     /// The state of every node that has started.
     pub(super) states: Vec<(NodeId, NodeState)>,
@@ -522,8 +527,8 @@ impl<'a> ClusterState<'a, '_> {
         })
     }
 
-    /// Returns the node's heartbeats, vote requests and responses, newest first. Unlike appends,
-    /// these don't depend on client requests.
+    /// Returns the events in which the node sent a heartbeat, a vote request or a response, newest
+    /// first. Unlike appends, these messages should be sent even when no client is active.
     pub(super) fn own_messages(&self, node: NodeId) -> impl Iterator<Item = &'a Event> {
         const OWN: [MessageKind; 7] = [
             MessageKind::Heartbeat,

@@ -11,8 +11,8 @@ use super::disk::{self, Failed, Unsynced};
 use super::index::{TraceIndex, fault};
 use super::reason::{Explanation, Reason};
 
-/// Explains why a node restarted at `start` without the state that it committed to in the event
-/// `promise`.
+/// Explains why a node restarted, at the event `start`, without the state that it had persisted or
+/// announced in the event `promise`.
 pub(crate) fn forgotten(
     trace: &TraceIndex<'_>,
     node: NodeId,
@@ -26,12 +26,14 @@ pub(crate) fn forgotten(
         .or_else(|| cut(trace, node, start))
 }
 
-/// Returns the event that ended the incarnation before `start`, with the fault that caused it.
+/// Creates a [`Reason`] for the crash or halt that preceded the node's restart at the event
+/// `start`, including the fault that caused it.
 pub(crate) fn end(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Reason> {
     trace.end(node, start).map(|event| trace.reason_with_fault(event))
 }
 
-/// Describes how the incarnation before `start` ended, as in `Fault f20 cut its power`.
+/// Describes how the node went down before its restart at the event `start`, as in
+/// `Fault f20 cut its power`.
 pub(crate) fn ended_by(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> String {
     let Some(event) = trace.end(node, start) else {
         return "It stopped".into();

@@ -1,10 +1,11 @@
-//! Why did a run fail? The events that led to a violation, and what they mean, in words.
+//! Explains why a run failed, with a short summary and the events that led to the violation.
 //!
-//! * [`why`] answers for anything in a trace, with a [`Explanation`]: a sentence and a tree of reasons.
-//! * Each family of violations has rules of its own, which look for a cause in the events. They
-//!   know what Raft demands, and nothing of the program under test.
+//! [`why`] returns an [`Explanation`] of a violation, or of an event, fault, node, message, log
+//! entry or operation in a trace. Each family of violations has its own rules, which search the
+//! events for a cause. The rules rely on what Raft requires, not on the internals of the system
+//! under test.
 //!
-//! **Invariant:** any trace gets an answer that ends, also one that is damaged.
+//! Producing an explanation always terminates, even if the trace is corrupt.
 
 mod commits;
 mod disk;
@@ -67,8 +68,8 @@ pub fn why(events: &[Event], target: &ExplainTarget) -> Result<Explanation, Stri
     Ok(why)
 }
 
-/// Returns the violation with the given signature or, without one, the violation whose evidence was
-/// complete first.
+/// Returns the violation with the given signature, and the event that reported it. If `signature`
+/// is `None`, returns the earliest violation, judged by the last event that each one cites.
 fn violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
@@ -96,7 +97,8 @@ fn violation<'a>(
 /// A function that searches the trace for the cause of a violation.
 type Rule = fn(&TraceIndex<'_>, &Event, &Violation) -> Option<Explanation>;
 
-/// The rules, keyed by check name or by signature. The first match wins.
+/// The explanation rules, each paired with the check name or violation signature that it applies
+/// to. The first matching rule is used.
 const RULES: &[(&str, Rule)] = &[
     ("commit-quorum", |trace, _, found| commits::explain_commit(trace, found)),
     ("vote-persistence", |trace, _, found| votes::forgotten(trace, found)),

@@ -41,7 +41,8 @@ pub(crate) fn contradict(trace: &TraceIndex<'_>, violation: &Violation) -> Optio
     found.or_else(twice)
 }
 
-/// Explains a successful operation if it was an unsafe read or was acknowledged too early.
+/// Explains what was wrong with a successful operation, if it was an unsafe read or a write that
+/// was acknowledged too early.
 pub(crate) fn explain_if_unsafe(trace: &TraceIndex<'_>, op: OpId) -> Option<Explanation> {
     let end = returned(trace, op)?;
     unsafe_read(trace, op, end).or_else(|| early(trace, op, end))
@@ -139,8 +140,8 @@ fn early(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
     Some(Explanation::new(sentence, reasons))
 }
 
-/// Returns the proposal event and, if the request was forwarded to the leader, what happened to the
-/// message.
+/// Creates a [`Reason`] for a proposal. If the request was forwarded to the leader, the reason also
+/// shows whether that message was delivered.
 fn proposal_reason(trace: &TraceIndex<'_>, node: NodeId, proposed: &Event) -> Reason {
     let sent =
         trace.at_node(node, proposed.seq..u64::MAX).take(20).find_map(|event| match &event.kind {

@@ -52,14 +52,15 @@ impl<'a> Read<'a> {
         Read::of(trace, event)
     }
 
-    /// Returns the read as a reason, with its request as the cause.
+    /// Creates a [`Reason`] for this read, with the arrival of its request as the cause.
     fn reason(&self) -> Reason {
         let what = format!("serves op {} from its state at index {}", self.op, self.index);
         Reason::described(self.event, what).because([Reason::of(self.taken)])
     }
 }
 
-/// Returns the highest commit that any node reported before `seq`.
+/// Returns the highest commit index that any node reported before `seq`, with the event and the
+/// node that reported it.
 fn committed<'a>(trace: &TraceIndex<'a>, seq: u64) -> Option<(&'a Event, NodeId, u64)> {
     let commits = trace.range(0..seq).iter().filter_map(|event| match event.kind {
         EventKind::Note { node, note: RaftEvent::Commit { index } } => Some((event, node, index)),
@@ -265,7 +266,8 @@ fn heard<'a>(
     last.max_by_key(|message| message.event.seq)
 }
 
-/// Returns the response that completed the leader's most recent quorum between `from` and `to`.
+/// Returns the response that marks the last time the leader had heard from a quorum, considering
+/// only the events between `from` and `to`.
 fn last_quorum_response<'a>(
     trace: &TraceIndex<'a>,
     leader: NodeId,

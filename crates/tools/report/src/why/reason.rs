@@ -1,4 +1,4 @@
-//! The structure of an explanation.
+//! The types that represent an explanation, and their formatting as text.
 
 use squall_system::{Nanos, NodeId};
 use squall_trace::{Event, text};
@@ -12,7 +12,8 @@ const MAX_DESCRIPTION_WIDTH: usize = 84;
 /// The assumed terminal width. Sequence numbers are aligned in a column if they fit.
 const COLUMNS: usize = 80;
 
-/// An explanation: a summary and a tree of the events that support it.
+/// An explanation of a violation or other event: a prose summary, and a tree of the events that
+/// support it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
     /// A description of the violation, event or other target that is explained.
@@ -23,7 +24,8 @@ pub struct Explanation {
     pub reasons: Vec<Reason>,
 }
 
-/// A node in an explanation tree: an event, or the absence of an event that should have occurred.
+/// One item in an explanation's tree of causes: either an event, or an event that should have
+/// occurred but didn't.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reason {
     /// The sequence number of the event, or `None` for a missing event.
@@ -34,7 +36,8 @@ pub struct Reason {
     pub actor: String,
     /// A description of the event.
     pub description: String,
-    /// The number of similar events that this one stands for.
+    /// The number of additional, similar events that were omitted from the explanation in favor of
+    /// this one.
     pub omitted: u64,
     /// The causes of the event, newest first.
     pub because: Vec<Reason>,
@@ -45,8 +48,8 @@ impl Explanation {
         Explanation { about: String::new(), sentence: sentence.into(), reasons }
     }
 
-    /// Sorts the top-level reasons newest first and merges duplicates. A missing event stays
-    /// directly after the reason that preceded it.
+    /// Sorts the top-level reasons newest first and merges duplicates. A reason for a missing event
+    /// has no time, so it stays directly after the reason that it originally followed.
     pub(crate) fn sorted(mut self) -> Explanation {
         let mut position = u64::MAX;
         let mut placed: Vec<(u64, Reason)> = Vec::new();
@@ -134,7 +137,7 @@ impl Reason {
         Reason { actor: who.into(), description: what.into(), ..Reason::default() }
     }
 
-    /// Like [`absent`](Self::absent), for an event that should have occurred at `node`.
+    /// Creates a reason for an event that should have occurred at `node` but didn't.
     pub(crate) fn missing(node: NodeId, what: impl Into<String>) -> Reason {
         Reason::absent(format!("n{node}"), what)
     }
@@ -145,13 +148,13 @@ impl Reason {
         self
     }
 
-    /// Records that this reason also stands for `count` similar events.
+    /// Records that `count` more events similar to this one were omitted.
     pub(crate) fn with_similar(mut self, count: usize) -> Reason {
         self.omitted += count as u64;
         self
     }
 
-    /// Returns the size of this subtree.
+    /// Returns the number of reasons in this subtree, including this one.
     fn len(&self) -> usize {
         1 + self.because.iter().map(Reason::len).sum::<usize>()
     }

@@ -38,8 +38,8 @@ pub(crate) fn write_path_bug(
         .or_else(|| removed(trace, node, start, detail))
 }
 
-/// Returns the sequence number at which the disk was read: the failed start, or the final
-/// durability check.
+/// Returns the sequence number of the event at which recovery read the disk. This is either the
+/// node's failed start or the final durability check.
 fn moment(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> u64 {
     match event.kind {
         EventKind::DiskContents { .. } => event.seq,

@@ -11,7 +11,7 @@ use squall_trace::{Event, EventKind};
 use super::index::{TraceIndex, english_list, nodes};
 use super::reason::{Explanation, Reason};
 
-/// A proposal, and the log index that it was assigned.
+/// A client request that a node proposed, and the log index at which it was appended.
 #[derive(Clone, Copy, Debug)]
 struct Proposed<'a> {
     event: &'a Event,
@@ -19,18 +19,19 @@ struct Proposed<'a> {
     index: u64,
 }
 
-/// An operation with its proposals and the log index in its response.
+/// A client operation that may have been retried: its key, each time that it was proposed, and the
+/// log index in its response.
 struct RetriedOp<'a> {
     key: &'a Key,
     requests: Vec<(&'a Event, NodeId)>,
     answered_at: Option<u64>,
 }
 
-/// Finds an operation that took effect twice on one of the keys of `ops`. Operations in `ops` are
-/// preferred, and then the most recent ones.
+/// Explains an operation that took effect twice, searching the keys that `ops` access. Operations
+/// in `ops` are considered first, followed by the others from newest to oldest.
 ///
-/// A session answers a retry with the result of the first entry, so a response with a later index
-/// shows that the retry was not deduplicated.
+/// A deduplicated retry is answered with the result of the operation's first log entry, so a
+/// response with a later index shows that the retry was not deduplicated.
 pub(crate) fn twice(trace: &TraceIndex<'_>, ops: &[OpId]) -> Option<Explanation> {
     let mut asked: BTreeMap<OpId, RetriedOp<'_>> = BTreeMap::new();
     for event in trace.events() {

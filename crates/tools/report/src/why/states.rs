@@ -24,9 +24,10 @@ struct ReportedState<'a> {
 /// The first pair of conflicting states in a run.
 struct Mismatch<'a> {
     wrong: ReportedState<'a>,
-    /// The conflicting report, which is presumed to be correct.
+    /// The other report for the same index, which is presumed to be correct.
     first: ReportedState<'a>,
-    /// A report of the wrong digest at a different index, if there is one.
+    /// An earlier report with the same digest as `wrong` but for a different index, if there is
+    /// one.
     same_digest: Option<ReportedState<'a>>,
 }
 
@@ -43,8 +44,8 @@ fn reported_state<'a>(event: &'a Event) -> Option<ReportedState<'a>> {
     Some(ReportedState { event, node, index, digest })
 }
 
-/// Finds the first conflicting pair of states. The one that was more recently restored from a
-/// snapshot is presumed to be wrong.
+/// Finds the first two reports of different states at the same index. Of the two, the state that
+/// was more recently restored from a snapshot is presumed to be wrong.
 fn first_mismatch<'a>(trace: &TraceIndex<'a>, until: u64) -> Option<Mismatch<'a>> {
     let mut at: BTreeMap<u64, ReportedState<'a>> = BTreeMap::new();
     for now in trace.range(0..until.saturating_add(1)).iter().filter_map(reported_state) {
@@ -69,8 +70,8 @@ fn first_mismatch<'a>(trace: &TraceIndex<'a>, until: u64) -> Option<Mismatch<'a>
     None
 }
 
-/// Returns the event and index of the snapshot that a node's state is based on, and a phrase for
-/// how the node got it.
+/// Returns the snapshot from which a node last restored its state: the event, the snapshot's index,
+/// and a phrase that says whether it was installed or recovered from disk.
 fn base<'a>(
     trace: &TraceIndex<'a>,
     state: &ReportedState<'_>,

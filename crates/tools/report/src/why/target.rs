@@ -1,4 +1,4 @@
-//! The things in a trace that can be explained.
+//! The targets that an explanation can be requested for, such as a violation, a node or a message.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use squall_history::line::{parse_canonical_number, parse_op_id, parse_tagged};
 use squall_system::NodeId;
 use squall_trace::{FaultId, MessageId};
 
-/// The subject of an explanation.
+/// The violation, event or other item in a trace that the user wants explained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExplainTarget {
     /// The violation with this signature, such as `vote-persistence/forgotten`, or the first violation if

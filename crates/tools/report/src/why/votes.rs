@@ -23,7 +23,8 @@ pub(crate) fn forgotten(trace: &TraceIndex<'_>, violation: &Violation) -> Option
     Some(why)
 }
 
-/// Returns the event that made the node's state binding, together with its cause.
+/// Creates a [`Reason`] for the event in which the node persisted or announced its state, with that
+/// event's cause as a child.
 fn promised(trace: &TraceIndex<'_>, promise: &Event) -> Reason {
     let decided = trace.event(promise.cause);
     Reason::of(promise).because(decided.map(Reason::of))
@@ -109,12 +110,14 @@ pub(crate) fn elected_without_quorum(
 pub(crate) struct Election<'a> {
     pub(crate) node: NodeId,
     pub(crate) term: u64,
-    /// The event in which each voter sent its vote or, for the leader, voted for itself.
+    /// For each voter, the event in which it sent its vote. For the leader, this is the event in
+    /// which it voted for itself.
     pub(crate) votes: BTreeMap<NodeId, &'a Event>,
 }
 
 impl<'a> Election<'a> {
-    /// Collects the votes that led to the role change `leads`.
+    /// Collects the votes that elected a leader. `leads` is the event in which the node became
+    /// leader.
     pub(crate) fn of(trace: &TraceIndex<'a>, leads: &Event) -> Option<Election<'a>> {
         let EventKind::Note { node, note: RaftEvent::Role { term, .. } } = leads.kind else {
             return None;
@@ -154,7 +157,7 @@ impl<'a> Election<'a> {
         self.votes.keys().copied().chain([self.node]).filter(|node| *node <= NodeSet::MAX).collect()
     }
 
-    /// Returns the election as a reason, with the votes and the leader's configuration as its
+    /// Creates a [`Reason`] for this election, with the votes and the leader's configuration as its
     /// causes.
     pub(crate) fn reason(&self, trace: &TraceIndex<'_>, leads: &Event) -> Reason {
         let Election { node, term, .. } = *self;

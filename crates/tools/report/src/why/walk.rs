@@ -36,8 +36,8 @@ fn chain(trace: &TraceIndex<'_>, event: &Event) -> Vec<Reason> {
     reasons
 }
 
-/// Returns an event as a reason, with the votes if it is an election, or else with the fault that
-/// caused it.
+/// Creates a [`Reason`] for an event. An election gets its votes as causes, and any other event
+/// gets the fault that caused it, if there is one.
 fn with_detail(trace: &TraceIndex<'_>, event: &Event) -> Reason {
     match &event.kind {
         EventKind::Note { note: RaftEvent::Role { role: Role::Leader, .. }, .. } => {
@@ -135,7 +135,7 @@ pub(crate) fn fault(trace: &TraceIndex<'_>, id: FaultId) -> Option<Explanation> 
     (!reasons.is_empty()).then(|| Explanation::new(format!("Fault f{id} {effects}."), reasons))
 }
 
-/// Explains a node's final state through its last start, stop or role change.
+/// Explains a node's final state by explaining its most recent start, stop or role change.
 pub(crate) fn node(trace: &TraceIndex<'_>, node: NodeId) -> Option<Explanation> {
     let last = trace.at_node(node, 0..u64::MAX).rev().find(|event| {
         matches!(

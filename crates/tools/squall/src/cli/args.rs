@@ -59,8 +59,8 @@ pub(crate) struct OverrideArgs {
 }
 
 impl OverrideArgs {
-    /// Returns the `--set` overrides as key-value pairs, followed by those implied by the shorthand
-    /// flags.
+    /// Returns all scenario overrides as key-value pairs: first those from `--set`, then those
+    /// implied by `--inject-bug` and `--sut`.
     pub(crate) fn to_pairs(&self) -> Vec<(String, String)> {
         let named = [("inject-bug", &self.inject_bug), ("sut", &self.sut)];
         let named = named.into_iter().filter_map(|(key, name)| Some((key.into(), name.clone()?)));
@@ -82,7 +82,8 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// A hidden `--timeout` flag that always fails with an error listing the limits to use instead.
+/// A hidden `--timeout` flag. Passing it is always an error, and the message lists the `limits.*`
+/// scenario keys to use instead.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TimeoutArgs {
     /// Not supported, because it could mean simulated time or wall-clock time.

@@ -26,7 +26,7 @@ use crate::cli::output::{Color, CommandError, Format, Style};
 use crate::cli::sweep::Signals;
 use crate::{InjectedBug, Sut};
 
-/// The scenario that is tried first.
+/// The scenario in which the benchmark first looks for each bug, unless `--scenario` is given.
 const DEFAULT_SCENARIO: &str = "swarm";
 
 /// Runs the benchmark, prints the results, and returns the exit code.
@@ -104,8 +104,8 @@ fn run_benchmark(
     Ok(rows)
 }
 
-/// Runs all trials for each (bug, scenario) pair in parallel. After a signal, returns only the
-/// trials that completed.
+/// Runs all trials for each (bug, scenario) pair in parallel. If interrupted by SIGINT or SIGTERM,
+/// returns only the trials that completed.
 fn run_trials(
     args: &BenchmarkArgs,
     pairs: &[(&InjectedBug, &str)],
@@ -333,11 +333,11 @@ fn run(scenario: &Scenario, seed: u64) -> RunReport {
     program::of(scenario).run(&squall_testbed::plan(scenario, seed), &mut |_| {})
 }
 
-/// The criterion for detecting a bug.
+/// The criterion that decides whether an injected bug has been detected.
 enum Detector {
-    /// A run fails.
+    /// The bug is detected as soon as any run fails.
     Verdict,
-    /// The recovery times collected so far exceed the scenario's bounds.
+    /// The bug is detected once the recovery times of the runs so far exceed the scenario's bounds.
     Recovery(RecoveryBounds, Histogram),
 }
 
@@ -365,8 +365,8 @@ impl Detector {
     }
 }
 
-/// Checks that nothing is detected without the bug. For a bug that is detected by a single failing
-/// run, only the last seed is rerun.
+/// Reruns the seeds without the injected bug and checks that they pass, which confirms that the bug
+/// caused the failure. If the bug was detected by a single failing run, only that seed is rerun.
 fn check_passes_without_bug(
     bug: &InjectedBug,
     scenario: &Scenario,
@@ -469,7 +469,8 @@ impl BenchmarkScenarios {
         let (ids, scenarios) = (ids.join(", "), args.scenario.join(", "));
         if !args.bugs.is_empty() {
             return Err(CommandError::bad_input(format!(
-                "cannot detect {ids}: no `[expect] recovery` bounds in {scenarios}"
+                "cannot detect {ids}, which only slows recovery: no `[expect] recovery` \
+                     bounds in {scenarios}"
             )));
         }
         if !args.output.quiet {

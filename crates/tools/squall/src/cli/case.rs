@@ -13,7 +13,7 @@ use crate::cli::output::{Color, CommandError};
 use crate::cli::{exit, find, fresh, program, record};
 use crate::lookup;
 
-/// How the run of a case compares with its expected verdict.
+/// The result of comparing a saved test case's actual verdict with its expected verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CaseOutcome {
     /// The verdict is the expected one.
@@ -24,7 +24,7 @@ pub(crate) enum CaseOutcome {
     Failed,
     /// The run was inconclusive.
     Unknown,
-    /// A second process produced a different trace hash.
+    /// Rerunning the case in a second process produced a different trace hash.
     Nondeterministic,
 }
 
@@ -107,7 +107,8 @@ pub(crate) fn compare_verdict(expect: &CaseExpect, verdict: &Verdict) -> CaseOut
     }
 }
 
-/// Records which build produced a run of `scenario`, and the run's trace hash and event count.
+/// Returns the provenance to store in a case file: the Squall and system versions, and the run's
+/// trace hash and event count.
 pub(crate) fn origin(scenario: &Scenario, hash: u64, events: u64) -> CaseOrigin {
     let build = record::build(scenario);
     CaseOrigin {

@@ -345,7 +345,7 @@ pub(crate) struct CheckResult<'a> {
     pub(crate) path: &'a Path,
     pub(crate) input: &'a ImportedHistory,
     pub(crate) explained: ExplainedVerdict,
-    /// Violations found by checks other than linearizability.
+    /// Violations of properties other than linearizability, such as Raft's invariants.
     pub(crate) other_violations: Vec<Violation>,
     pub(crate) wall: Duration,
 }
@@ -392,7 +392,7 @@ impl CheckResult<'_> {
         }
     }
 
-    /// Formats the result as human-readable text.
+    /// Formats the first differing event of the two runs as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         let wall = format::wall_time(self.wall);
         let mut out = match &self.explained {
@@ -530,13 +530,15 @@ impl CheckResult<'_> {
     }
 }
 
-/// Returns the operations that contradict the first response that can't be linearized.
+/// Returns the operations that conflict with the first non-linearizable response, such as the write
+/// that a stale read missed.
 fn witnesses(proof: &Counterexample) -> impl Iterator<Item = OpId> {
     proof.claim.witnesses().into_iter().map(|operation| operation.id)
 }
 
 /// Selects the operations of a counterexample to print, in invocation order. If there are too many,
-/// returns the offending operation and its witnesses, followed by the most recent of the rest.
+/// returns the non-linearizable operation and the operations that conflict with it, followed by the
+/// most recent of the rest.
 fn operations_to_list(proof: &Counterexample) -> Vec<OpId> {
     let ops = &proof.violation.ops;
     if ops.len() <= MAX_LISTED {

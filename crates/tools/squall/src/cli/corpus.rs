@@ -25,7 +25,8 @@ use crate::cli::args::FormatArgs;
 use crate::cli::case::CaseOutcome;
 use crate::cli::output::{Color, CommandError, Format, Style};
 
-/// The schema file that new cases refer to, if the corpus has one.
+/// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
+/// cases link to it for editor validation.
 const SCHEMA: &str = "case.schema.json";
 
 /// Arguments of `squall corpus`.
@@ -43,9 +44,9 @@ pub(crate) struct CorpusArgs {
 pub(crate) enum CorpusCommand {
     /// Save a run as a case, or change the expected verdict of a case
     Add(CorpusAddArgs),
-    /// List all cases and golden traces
+    /// List all cases and reference (golden) traces
     List(FormatArgs),
-    /// Run all cases and replay all golden traces
+    /// Run all cases and replay all reference (golden) traces
     Verify(CorpusVerifyArgs),
     /// List redundant cases, and delete them if --yes is given
     Prune(CorpusPruneArgs),
@@ -72,7 +73,7 @@ pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError
     }
 }
 
-/// A file in a corpus.
+/// A file in the regression corpus: either a test case or a recorded trace.
 enum CorpusEntry {
     Case(PathBuf),
     Trace(PathBuf),
@@ -250,15 +251,16 @@ fn expectation(
     }
 }
 
-/// Serializes the case, parses it again and runs it. Fails if the trace hash differs from that of
-/// the original run.
+/// Checks that a case survives serialization, by writing it as TOML, parsing the TOML and running
+/// the result. Fails if the trace hash differs from that of the original run.
 fn round_trip(case: &Case, color: Color) -> Result<(CaseOutcome, RunReport), CommandError> {
     let read = case::parse("the new case", case.to_toml().as_bytes(), &[], color)?;
     let (outcome, report) = case::run(&read)?;
     let hash = squall_trace::format_hash(report.hash);
     if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
         return Err(CommandError::bad_input(
-            "cannot save this run as a case: the case produces a different trace",
+            "cannot save this run as a case: rerunning it from the case file produces a \
+                 different trace",
         ));
     }
     Ok((outcome, report))
@@ -282,8 +284,8 @@ fn case_path(case: &Case, report: &RunReport) -> PathBuf {
     Path::new(folder).join(format!("{name}-{kind}-{}{CASE_SUFFIX}", &hash[..6]))
 }
 
-/// Returns whether `source` is a case in this corpus with the opposite expectation, which the new
-/// case replaces.
+/// Returns whether the new case supersedes the file at `source`. This happens when the expected
+/// verdict changes, so that the case moves between `known-bugs` and `regressions`.
 fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
     let old = match case.expect {
         CaseExpect::Pass { .. } => KNOWN_BUGS,
@@ -379,7 +381,8 @@ pub(crate) fn prune(
     Ok(exit::PASS)
 }
 
-/// Returns the paths of all cases except the `keep` shortest of each group.
+/// Groups the cases by scenario, expected verdict and signature, and returns the paths of all but
+/// the `keep` cases with the fewest events in each group.
 fn redundant_cases(cases: &[(PathBuf, Case)], keep: usize) -> Vec<&PathBuf> {
     let mut kinds: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (path, case) in cases {
@@ -420,7 +423,8 @@ struct VerifiedFile {
     note: String,
 }
 
-/// Runs every case, replays every golden trace, and returns the most severe exit code.
+/// Runs every case and replays every recorded trace in the corpus, and returns the exit code of the
+/// most severe outcome.
 pub(crate) fn verify(
     args: &CorpusVerifyArgs,
     directory: &Path,

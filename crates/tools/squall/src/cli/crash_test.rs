@@ -23,7 +23,8 @@ use crate::cli::{exit, find, format, program, record, runs};
 /// Arguments of `squall crash-test`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CrashTestArgs {
-    /// A scenario name or file. The scenario's own faults are injected as well.
+    /// A scenario name or file. Any faults that the scenario defines are injected in addition to
+    /// the crash.
     #[arg(value_name = "SCENARIO")]
     scenario: String,
     #[command(flatten)]
@@ -33,8 +34,9 @@ pub(crate) struct CrashTestArgs {
     /// Limit the workload to the scenario's first N client operations.
     #[arg(long, value_name = "N", default_value_t = 12, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     operations: u64,
-    /// Maximum number of disk states to try for each power failure. Each unsynced write can end up
-    /// in 2 or 4 states; if there are more than N combinations, N evenly spaced ones are tested.
+    /// Maximum number of disk states to test for each power failure. A power failure can leave each
+    /// unsynced write in one of 2 or 4 states. If that gives more than N combinations, N evenly
+    /// spaced ones are tested.
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     disk_states: u64,
     /// Number of additional runs in which two nodes crash at random points.
@@ -43,7 +45,8 @@ pub(crate) struct CrashTestArgs {
     /// How long a crashed node stays down, in simulated time.
     #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration)]
     down: Duration,
-    /// Test only part I of N of the crash points, such as 2/8, to split the work across machines.
+    /// Split the crash points into N parts and test only part I, such as 2/8. Use this to spread
+    /// the work across machines.
     #[arg(long, value_name = "I/N", default_value = "1/1", value_parser = parse_part)]
     part: (u64, u64),
     /// Also write the result to this file as JSON.

@@ -26,7 +26,7 @@ pub(crate) struct DiffArgs {
     pub(crate) second: String,
     #[command(flatten)]
     pub(crate) result: FormatArgs,
-    /// Maximum number of lines that describe differences after the first one.
+    /// Maximum number of lines to print about how the runs differ after they first diverge.
     #[arg(long, value_name = "N", default_value_t = 12)]
     pub(crate) limit: usize,
     /// Also write an HTML report that shows both runs.

@@ -118,7 +118,7 @@ enum Command {
     /// Print trace hashes for comparison with another process (internal)
     #[command(name = "__hash", hide = true)]
     Hash(HashArgs),
-    /// Run chunks of a sweep on behalf of a parent process (internal)
+    /// Run batches of seeds for a parent `sweep` process (internal)
     #[command(name = "__worker", hide = true)]
     Worker,
 }

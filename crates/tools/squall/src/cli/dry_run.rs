@@ -1,4 +1,5 @@
-//! The `--dry-run` flag, which prints the plan for a seed without running it.
+//! The `--dry-run` flag, which prints the faults and client operations that a seed would produce,
+//! without running the simulation.
 
 use squall_scenario::Plan;
 use squall_testbed::{EffectivePlan, PlannedOp};

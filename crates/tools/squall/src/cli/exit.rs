@@ -15,11 +15,12 @@ pub(crate) const BAD_INPUT: u8 = 2;
 pub(crate) const NOTHING_TO_RUN: u8 = 4;
 /// The result is inconclusive, because a limit was reached or there was nothing to check.
 pub(crate) const UNKNOWN: u8 = 5;
-/// A sweep passed vacuously: it missed its canary bug or a required coverage point.
+/// A sweep found no failures, but the result can't be trusted: it either failed to detect the known
+/// bug that it runs as a self-test (the canary), or never reached a required coverage point.
 pub(crate) const VACUOUS: u8 = 6;
 /// A recorded failure no longer reproduces with the same signature.
 pub(crate) const NOT_REPRODUCED: u8 = 7;
-/// Two runs of the same plan produced different events.
+/// Two runs with the same scenario and seed produced different events.
 pub(crate) const NONDETERMINISM: u8 = 8;
 /// The work is incomplete, and rerunning the command resumes it (`EX_TEMPFAIL`).
 pub(crate) const INCOMPLETE: u8 = 75;
@@ -38,7 +39,8 @@ pub(crate) fn for_verdict(verdict: &Verdict) -> u8 {
 /// An exit code with its description, for `--help` and `squall explain`.
 pub(crate) struct ExitCodeInfo {
     pub(crate) code: u8,
-    /// The verdict labels that are printed with this code.
+    /// The status labels, such as `PASS` or `NO-REPRO`, that are printed when a command exits with
+    /// this code.
     pub(crate) verdicts: &'static [&'static str],
     pub(crate) about: &'static str,
 }
@@ -55,7 +57,11 @@ pub(crate) const CODES: &[ExitCodeInfo] = &[
     code(BAD_INPUT, &[], "invalid arguments or input file"),
     code(NOTHING_TO_RUN, &["NOTHING"], "there was nothing to run"),
     code(UNKNOWN, &["UNKNOWN"], "inconclusive: a limit was reached, or there was nothing to check"),
-    code(VACUOUS, &["VACUOUS"], "vacuous pass: a sweep missed its canary bug or required coverage"),
+    code(
+        VACUOUS,
+        &["VACUOUS"],
+        "unreliable pass: a sweep missed its self-test bug or required coverage",
+    ),
     code(NOT_REPRODUCED, &["NO-REPRO"], "the recorded failure no longer reproduces"),
     code(
         NONDETERMINISM,

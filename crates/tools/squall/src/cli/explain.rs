@@ -15,10 +15,12 @@ const WORKER_SIGNATURES: &[(&str, &str)] = &[
     ("sut/hung", "the seed ran for longer than --wall-limit in wall-clock time"),
 ];
 
-/// An enum with more values than this is summarized by its count.
+/// The maximum number of enum values to list in a key's documentation. For a larger enum, only the
+/// number of values is shown.
 const CHOICES_MAX: usize = 20;
 
-/// Tables that have different keys for each kind of entry. `squall list keys` shows only the kinds.
+/// The scenario tables whose keys depend on the kind of fault or operation. `squall list keys`
+/// shows only the kinds, and omits the keys of each kind.
 const PER_KIND_TABLES: [&str; 3] = ["fault", "swarm", "op"];
 
 /// Runs `squall explain`.
@@ -109,8 +111,8 @@ fn exit_code(word: &str) -> Option<String> {
     Some(format!("exit code {code}{verdicts}: {about}\n"))
 }
 
-/// Returns a line stating what a run must contain to exercise `check`, or an empty string if every
-/// run exercises it.
+/// Returns a line describing what must happen in a run for `check` to have anything to verify, or
+/// an empty string if the check applies to every run.
 fn needs(check: &str) -> String {
     let needs = match check {
         "liveness" => Some("a run that continues until all faults are healed".to_owned()),

@@ -1,8 +1,8 @@
 //! The `squall explore` command, which estimates when a failure became inevitable.
 //!
-//! It branches the failing run at a series of times, reseeds the randomness after each branch
-//! point, and counts how many branches still fail. A jump in that fraction marks the decisive
-//! event.
+//! At each of a series of times, it forks the failing run into several copies (branches) that
+//! continue with different random seeds, and counts how many of them still fail. A sharp rise in
+//! the failure rate between two times means that the decisive event lies between them.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -26,7 +26,8 @@ pub(crate) struct ExploreArgs {
     /// takes seconds; a long run can take minutes.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
-    /// Number of reseeded runs to start from each branch point.
+    /// Number of runs to fork at each sampled time. Each one continues with a different random
+    /// seed.
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub(crate) branches: u64,
     /// Stop after this much wall-clock time and report the results so far.
@@ -40,7 +41,7 @@ pub(crate) struct ExploreArgs {
     pub(crate) print: OutputArgs,
 }
 
-/// Width of a 100 % bar, in characters.
+/// The width of a bar that represents 100%, in characters.
 const BAR_WIDTH: usize = 20;
 
 /// Runs `squall explore` and returns its exit code.
@@ -94,7 +95,8 @@ fn is_significant(event: &Event) -> bool {
     ) && about.message_kind.is_none_or(|kind| !beat.contains(&kind))
 }
 
-/// Converts the results to percentages, and annotates each jump with the last event before it.
+/// Converts the measured failure rates to a curve of percentages over time. Each sharp rise in the
+/// curve is annotated with the last event before it.
 fn curve(found: &Exploration, events: &[Event]) -> Curve {
     let moment = |(at, share): (Nanos, FailureRate)| CurvePoint {
         at,
@@ -141,7 +143,9 @@ fn render_text(found: &Curve, fails_at: Nanos, color: bool) -> String {
         let time = text::exact_time(*at);
         out.push_str(&format!("  {time:<9}  {percent:>4}%    {low:>3}-{high:<3}   |{bar}\n"));
     }
-    out.push_str("\n  P(fail) when one source of randomness is reseeded (low means it matters)\n");
+    out.push_str(
+        "\n  P(fail) with one source of randomness reseeded (low: the failure needs it)\n",
+    );
     for (name, percent) in &found.sources {
         out.push_str(&format!("  {name:<9}  {percent:>4}%\n"));
     }

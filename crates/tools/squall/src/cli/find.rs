@@ -85,7 +85,7 @@ pub(crate) fn parse(
     Ok(scenario)
 }
 
-/// Validates the node settings of a scenario or case against the declarations of its system.
+/// Checks that the system under test supports the node settings in a scenario or case.
 pub(crate) fn check_settings(
     file: &str,
     bytes: &[u8],

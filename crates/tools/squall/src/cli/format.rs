@@ -63,7 +63,8 @@ pub(crate) fn invoked_as() -> Option<String> {
 /// The assumed terminal width.
 const COLUMNS: usize = 80;
 
-/// The widest label after which wrapped text is still aligned with its first line.
+/// The maximum label width, in columns, for aligning wrapped lines with the text after the label.
+/// Lines with a wider label get a fixed indent instead.
 const NAME_MAX: usize = 40;
 
 /// Wraps each line to the terminal width, with a hanging indent after a label or a `name:` prefix.
@@ -96,8 +97,8 @@ pub(crate) fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Formats a scenario's fault or operation on one line, such as `partition at 1s for 600ms groups
-/// {n1}|{n2 n3}`.
+/// Formats a scripted fault or client operation from a scenario on one line, such as `partition at
+/// 1s for 600ms groups {n1}|{n2 n3}`.
 pub(crate) fn entry(entry: &Value) -> String {
     let Some(fields) = entry.as_object() else { return entry.to_string() };
     let mut words = Vec::new();
@@ -129,7 +130,8 @@ fn plain(value: &Value) -> String {
 /// Maximum length of a line of sampled settings, in characters.
 const LINE: usize = 70;
 
-/// Formats the scenario settings that the seed sampled as `key=value` pairs, wrapped into lines.
+/// Formats the settings that were chosen at random for this seed as `key=value` pairs, wrapped into
+/// lines.
 pub(crate) fn sampled_settings(plan: &squall_scenario::Plan) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for (word, _) in plan.knobs.iter().filter(|(word, _)| word.contains('=')) {

@@ -40,7 +40,7 @@ fn wait_for_output((child, _lifeline): (Child, ChildStdin)) -> Result<String, Co
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The details of a failure, as reported by a fresh process.
+/// The details of a failure, obtained by rerunning it in a child process.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Rerun {
     /// The trace hash.
@@ -52,7 +52,8 @@ pub(crate) struct Rerun {
 }
 
 impl Rerun {
-    /// Runs the plan in the current process and collects the details.
+    /// Runs the plan in the current process, and returns its trace hash and the time and cause of
+    /// its failure.
     pub(crate) fn run(plan: &Plan) -> Self {
         let (report, explanation) = run_and_explain(|observer| program::run(plan, observer));
         let at = match &report.verdict {
@@ -69,8 +70,8 @@ pub(crate) fn rerun(header: &TraceHeader) -> Result<Rerun, CommandError> {
     serde_json::from_str(&text).map_err(child_error)
 }
 
-/// Runs the plan both here and in a fresh process, and returns the first event that differs, if
-/// any.
+/// Runs the plan in both the current process and a child process, and returns the first event that
+/// differs, if any.
 pub(crate) fn difference(
     plan: &Plan,
     header: &TraceHeader,

@@ -18,7 +18,7 @@ use clap::Args;
 use super::{exit, format, output, program, runs};
 use crate::cli::output::{Color, CommandError, Style};
 
-/// The first prompt, which is answered with a number.
+/// The opening question of interactive `squall init`, which offers three numbered choices.
 const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
      implementation, in Rust\n  3  histories recorded by your own tests, in any language";
 

@@ -25,9 +25,9 @@ pub(crate) struct InspectArgs {
     /// Show the state of every node at this simulated time, such as 1.4905s.
     #[arg(long, value_name = "TIME", conflicts_with = "query")]
     pub(crate) at: Option<String>,
-    /// Show the causes of something, newest first. WHAT is an event number, a fault (f3), a node
-    /// (n2), a message (n1>n3#42), a log entry (n3@17) or an operation (c2.5). Defaults to the
-    /// violation.
+    /// Show the chain of events that led to WHAT, newest first. WHAT is an event number, a fault
+    /// (f3), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation (c2.5).
+    /// Defaults to the violation.
     #[arg(
         long,
         value_name = "WHAT",
@@ -152,8 +152,9 @@ fn format_explanation(explanation: &Explanation, lines: usize, format: Format) -
     }
 }
 
-/// Converts a cause and its own causes to JSON. If `seq` and `t` are null, the cause is the absence
-/// of an event.
+/// Converts one step of an explanation to JSON, recursively including the steps that caused it.
+/// `seq` and `t` are null if the step describes something that never happened, such as a missing
+/// fsync.
 fn reason(reason: &Reason) -> Value {
     json!({
         "seq": reason.seq,

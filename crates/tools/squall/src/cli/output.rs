@@ -31,7 +31,7 @@ impl CommandError {
         CommandError { code: exit::BAD_INPUT, message }
     }
 
-    /// Prints the error as a warning, for a step whose failure doesn't end the command.
+    /// Prints the error as a warning. Use this when a step fails but the command can continue.
     pub(crate) fn warn(&self) {
         eprint_line(&self.message.replacen("error", "warning", 1));
     }
@@ -112,7 +112,8 @@ pub(crate) fn verdict(verdict: &Verdict, color: bool) -> String {
     }
 }
 
-/// Formats one of the labeled detail lines that follow a verdict.
+/// Formats a `label  text` line for the details printed below a verdict, such as the path of the
+/// trace.
 pub(crate) fn detail(about: &str, text: &str) -> String {
     format!("  {about:<9}  {text}\n")
 }

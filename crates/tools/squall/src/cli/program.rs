@@ -21,10 +21,11 @@ mod subprocess;
 /// The command name to print if the name of the executable is unknown.
 const COMMAND: &str = "squall";
 
-/// The demo system, which every binary includes as the default canary of a sweep.
+/// The demo system, which every binary includes. By default, a sweep runs it with an injected bug
+/// as a self-test (the canary), to confirm that failures are detected.
 static DEMO: LazyLock<Sut> = LazyLock::new(demo::sut);
 
-/// Returns the system-specific options of the default system.
+/// Returns the implementation-specific node options that the default system under test accepts.
 pub(crate) fn declared_options() -> &'static [OptionSpec] {
     contract(&Scenario::default()).settings.options
 }
@@ -50,7 +51,8 @@ pub(crate) fn default() -> &'static Sut {
     &all()[0]
 }
 
-/// Returns the models of all systems, without duplicate names.
+/// Returns the data models (such as register or queue) of all registered systems, without
+/// duplicates.
 pub(crate) fn models() -> Vec<&'static dyn Model> {
     let mut models = Vec::new();
     for model in SYSTEMS.get().into_iter().flatten().chain([&*DEMO]).flat_map(Sut::models) {
@@ -82,11 +84,12 @@ fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("available systems: {}", names.join(", ")),
         };
-        format!("no system `{name}`; {hint}")
+        format!("unknown system under test `{name}`; {hint}")
     })
 }
 
-/// Like [`find`], but panics unless the scenario has passed [`check`].
+/// Returns the system under test that a scenario selects. Panics if there is no such system, which
+/// can't happen once the scenario has passed [`check`].
 pub(crate) fn of(scenario: &Scenario) -> &'static Sut {
     find(scenario).expect("the scenario has been validated")
 }
@@ -96,10 +99,11 @@ pub(crate) fn names() -> impl Iterator<Item = (&'static str, &'static str)> {
     all().iter().map(|program| (program.name(), program.version()))
 }
 
-/// Makes a recorded scenario select the system named `recorded`. A scenario omits `sut` if it ran
-/// on the default system of its binary, which may differ from the default of this one.
+/// Updates a scenario loaded from a trace so that it selects `recorded`, the system that produced
+/// the trace. This is needed because a scenario omits `sut` if it ran on its binary's default
+/// system, and this binary may have a different default.
 ///
-/// Returns an error if this binary doesn't have that system.
+/// Returns an error if this binary doesn't include that system.
 pub(crate) fn select(scenario: &mut Scenario, recorded: &str) -> Result<(), String> {
     if scenario.sut.is_none() && all()[0].name() != recorded {
         scenario.sut = Some(recorded.to_owned());
@@ -108,7 +112,8 @@ pub(crate) fn select(scenario: &mut Scenario, recorded: &str) -> Result<(), Stri
     Ok(())
 }
 
-/// Returns the system's configuration for a scenario as text, which is part of a sweep's identity.
+/// Returns the node configuration for a scenario as text. A sweep stores this text in its plan, so
+/// that it never reuses results from a different configuration.
 pub(crate) fn options(scenario: &Scenario) -> String {
     of(scenario).config_text(scenario)
 }
@@ -118,8 +123,8 @@ pub(crate) fn contract(scenario: &Scenario) -> Contract {
     of(scenario).contract(scenario)
 }
 
-/// Returns the plan with the voter count raised to the system's minimum. The resulting run is the
-/// same.
+/// Returns the plan with its voter count raised to the minimum that the system requires. The
+/// simulator makes the same adjustment, so the run doesn't change.
 pub(crate) fn with_minimum_voters(plan: &Plan) -> Cow<'_, Plan> {
     of(&plan.scenario).with_minimum_voters(plan)
 }

@@ -31,14 +31,14 @@ pub(crate) struct ProgressCounter {
     plural: &'static str,
 }
 
-/// The history events that the linearizability checker has processed for the current key.
+/// The number of history events that the linearizability checker has processed for the current key.
 pub(crate) static CHECKED: ProgressCounter =
     ProgressCounter::new("event of the current key", "events of the current key");
 
-/// The corpus files that have been verified.
+/// The number of files that `squall corpus verify` has checked.
 pub(crate) static VERIFIED: ProgressCounter = ProgressCounter::new("file", "files");
 
-/// The branch points that have been explored.
+/// The number of times in the run at which `squall explore` has measured the failure rate.
 pub(crate) static EXPLORED: ProgressCounter = ProgressCounter::new("branch point", "branch points");
 
 impl ProgressCounter {
@@ -51,7 +51,8 @@ impl ProgressCounter {
         }
     }
 
-    /// Records that `done` items out of `of` are complete.
+    /// Records that `done` items are complete, out of a total of `of`. A total of 0 means that it
+    /// is unknown.
     pub(crate) fn set(&self, done: u64, of: u64) {
         self.done.store(done, Ordering::Relaxed);
         self.total.store(of, Ordering::Relaxed);

@@ -66,8 +66,8 @@ pub(crate) fn run_traced_to_file(
     })
 }
 
-/// Reruns a failed plan to save its trace in `.squall/runs`, and returns the path. `hash` is the
-/// trace hash of the run.
+/// Reruns a failing plan to save its trace in `.squall/runs`, and returns the path. `hash` is the
+/// run's trace hash, which determines the directory name.
 pub(crate) fn save_trace(
     plan: &Plan,
     header: &TraceHeader,
@@ -125,7 +125,7 @@ pub(crate) struct TraceDifference {
 }
 
 impl TraceDifference {
-    /// Formats the result as human-readable text.
+    /// Formats the first differing event of the two runs as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         let label = output::label("NONDET", Style::Failure, color);
         if self.recorded.is_none() && self.now.is_none() {

@@ -24,8 +24,8 @@ pub(crate) struct ReportArgs {
     /// A trace, case or history file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     target: String,
-    /// The output file. Defaults to report.html, next to the trace for a saved run and in the
-    /// current directory otherwise.
+    /// The output file. Defaults to report.html, which is written next to the trace for a run in
+    /// .squall/runs, and to the current directory otherwise.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -53,8 +53,8 @@ pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError
     Ok(exit::PASS)
 }
 
-/// Writes a report next to a case, such as `shrunk.html` for `shrunk.case.toml`, and returns its
-/// path. A failure only produces a warning.
+/// Writes an HTML report next to a case, such as `shrunk.html` for `shrunk.case.toml`, and returns
+/// its path. On error, prints a warning and returns `None`.
 pub(crate) fn save_for_case(path: &Path, text: &str, color: Color) -> Option<PathBuf> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let stem = name.strip_suffix(".case.toml").or(name.strip_suffix(".toml")).unwrap_or(&name);
@@ -65,8 +65,8 @@ pub(crate) fn save_for_case(path: &Path, text: &str, color: Color) -> Option<Pat
     written.inspect_err(CommandError::warn).ok().map(|()| file)
 }
 
-/// Writes the report for a saved trace and returns its path. Very long runs are skipped, and a
-/// failure only produces a warning.
+/// Writes the HTML report for a saved trace and returns its path. Returns `None` if the run is too
+/// long to load into memory, or, after printing a warning, if an error occurs.
 pub(crate) fn save_for_trace(trace: &Path, file: &Path, events: u64) -> Option<PathBuf> {
     if events > BUFFERED_EVENTS_MAX {
         return None;
@@ -78,8 +78,9 @@ pub(crate) fn save_for_trace(trace: &Path, file: &Path, events: u64) -> Option<P
     written.inspect_err(CommandError::warn).ok().map(|()| file.to_owned())
 }
 
-/// Writes a report that includes the results of `squall explore` to `file`, or by default next to
-/// the trace of a saved run. Returns `None` if neither applies.
+/// Writes an HTML report that includes the results of `squall explore`, and returns its path. The
+/// report goes to `file` if one is given, or next to `source` if that is in `.squall/runs`.
+/// Otherwise, nothing is written and the result is `None`.
 pub(crate) fn save_explored(
     source: &Path,
     explored: FailureCurve,

@@ -49,7 +49,7 @@ const NON_FLAG_VARIABLES: [&str; 15] = [
 /// The settings file, which is looked up in the working directory.
 const NAME: &str = "squall.toml";
 
-/// The key for the positional scenario arguments of `squall sweep`.
+/// The name of the setting that supplies the positional scenario arguments of `squall sweep`.
 const SCENARIOS: &str = "scenarios";
 
 /// The glob suffix that selects every scenario in a directory.
@@ -62,7 +62,7 @@ struct Setting {
     name: String,
     /// The values; there can be several for a repeatable flag.
     values: Vec<String>,
-    /// The variable or table that defines the setting.
+    /// The environment variable or `squall.toml` table that the setting came from.
     origin: String,
 }
 
@@ -108,7 +108,8 @@ pub(crate) fn parse<Args: Parser>() -> Result<Args, ExitCode> {
     })
 }
 
-/// Replaces the former names of commands, flags and topics with the current ones.
+/// Rewrites deprecated names of commands, flags and `list` or `explain` topics to their current
+/// names.
 fn rename_old_arguments(mut typed: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut renamed: Vec<OsString> = typed.next().into_iter().collect();
     let mut command = None;

@@ -19,7 +19,8 @@ use crate::cli::output::{Color, CommandError, Format, StatusLine, Style};
 use crate::cli::sweep::Signals;
 use crate::lookup;
 
-/// Maximum number of faults, and of operations, to list.
+/// The maximum number of faults to list in the output. The same limit applies separately to
+/// operations.
 const MAX_LISTED: usize = 8;
 
 /// Arguments of `squall shrink`.
@@ -47,7 +48,7 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 /// The default file name of a shrunk case.
 pub(crate) const SHRUNK: &str = "shrunk.case.toml";
 
-/// A failing plan and its signature.
+/// A failing run: the plan that reproduces it, and the signature of its violation.
 pub(crate) struct Failure {
     title: String,
     pub(crate) signature: String,
@@ -60,8 +61,8 @@ struct ShrinkOutput {
     shrunk: ShrinkResult,
     case: Case,
     path: PathBuf,
-    /// Failures with other signatures that the search came across, and the case file saved for
-    /// each.
+    /// Unrelated failures found while shrinking: the signature of each, and the path of the case
+    /// file saved for it.
     other_failures: Vec<(String, PathBuf)>,
     /// The path of the HTML report.
     html_report: Option<PathBuf>,
@@ -163,7 +164,9 @@ fn attempt(
 ) -> squall_testbed::RunReport {
     let mut report = program::run(plan, observer);
     if plan.scenario.cluster.nodes < program::contract(&plan.scenario).min_voters {
-        report.verdict = squall_trace::Verdict::Unknown("the system needs more voters".into());
+        report.verdict = squall_trace::Verdict::Unknown(
+            "the cluster has fewer voters than the system requires".into(),
+        );
     }
     report
 }
@@ -207,7 +210,8 @@ pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandErr
     Ok(Failure { title, signature, plan })
 }
 
-/// Builds an unverified case from a candidate, with a placeholder hash.
+/// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so its
+/// trace hash is a placeholder.
 fn candidate_case(title: &str, signature: &str, candidate: &Candidate, size: RunSize) -> Case {
     let expect = CaseExpect::Fail { signature: signature.to_owned() };
     let plan = squall_testbed::plan(&candidate.scenario, candidate.seed);
@@ -216,8 +220,8 @@ fn candidate_case(title: &str, signature: &str, candidate: &Candidate, size: Run
     Case::from_run(title.to_owned(), expect, &candidate.scenario, run, recorded)
 }
 
-/// Serializes the best candidate as a case, parses it again, and checks that it fails as expected
-/// both here and in a fresh process.
+/// Converts the smallest failing run to a case and verifies it: after a round trip through TOML,
+/// the case must fail as expected in both this process and a child process.
 fn verified_case(
     failure: &Failure,
     shrunk: &ShrinkResult,
@@ -246,7 +250,9 @@ fn verified_case(
 fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
     let mut text = case.to_toml();
     if !ranges.is_empty() {
-        text.push_str("\n# The failure still occurs if any one of these is varied:\n");
+        text.push_str(
+            "\n# The failure still occurs if any one value is varied within its range:\n",
+        );
         text.extend(ranges.iter().map(|range| format!("#   {range}\n")));
     }
     runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
@@ -333,7 +339,7 @@ fn sizes(size: &RunSize) -> String {
     )
 }
 
-/// Formats the result as human-readable text.
+/// Formats the first differing event of the two runs as human-readable text.
 fn render_text(result: &ShrinkOutput, color: bool) -> String {
     let label = |word| output::label(word, Style::Plain, color);
     let [before, after] = &result.shrunk.size;

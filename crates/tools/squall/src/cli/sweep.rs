@@ -1,8 +1,8 @@
 //! The `squall sweep` command, which runs many seeds on a pool of worker processes.
 //!
-//! A plan divides the seeds into chunks. Each chunk's record is saved as soon as it completes, so
-//! rerunning an interrupted sweep resumes it. A sweep on one machine is simply shard 1 of 1, and
-//! uses the same code as a distributed one.
+//! A sweep plan divides the seeds into batches, called chunks. The results of each chunk are saved
+//! as soon as it completes, so rerunning an interrupted sweep resumes it. A sweep on one machine is
+//! simply shard 1 of 1, and uses the same code as a distributed one.
 
 mod args;
 mod merge;
@@ -36,7 +36,8 @@ use progress::SweepProgress;
 use squall_sweep::workers::{CrashRecord, PoolEvent, WorkerPool};
 use store::ResultsDir;
 
-/// How long in-flight chunks may keep running after a signal.
+/// How long workers may keep running their current batch of seeds after SIGINT or SIGTERM, before
+/// they are killed.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// The interval between progress updates and deadline checks.
@@ -127,8 +128,8 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
                 Ok(detected.shard)
             }
             Ok(None) => Err(CommandError::bad_input(
-                "--shard auto: no supported cluster or CI system was detected; use --shard \
-                     M/N",
+                "--shard auto: no supported job scheduler or CI system was detected; use \
+                     --shard M/N",
             )),
             Err(problem) => Err(CommandError::bad_input(format!("--shard auto: {problem}"))),
         },
@@ -177,7 +178,7 @@ fn banner(plan: &SweepPlan, words: &str, shard: Shard, jobs: usize, color: Color
     format!("{label}  {}", format::wrap(&about, 10, 10))
 }
 
-/// The destination of chunk records.
+/// The destination for the results of each completed chunk (batch of seeds).
 enum RecordSink {
     /// A results directory.
     Store(ResultsDir),
@@ -199,7 +200,7 @@ impl RecordSink {
         ResultsDir::open(&directory, plan).map(RecordSink::Store)
     }
 
-    /// Loads the records saved by earlier attempts at this sweep.
+    /// Loads the results saved by earlier runs of the same sweep, so that it can resume.
     fn load(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
         let RecordSink::Store(store) = self else { return Ok(()) };
         store::load(store.directory(), set)?;
@@ -229,8 +230,8 @@ impl RecordSink {
     }
 }
 
-/// Processes worker events, saving records and applying the stop conditions, until all workers have
-/// exited.
+/// Runs the sweep's main loop until all workers have exited. Saves results as they arrive, and
+/// stops the workers on a signal or when the time budget or failure limit is reached.
 fn run(
     args: &SweepArgs,
     color: Color,

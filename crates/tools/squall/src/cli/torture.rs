@@ -41,10 +41,11 @@ const SCENARIO: &str = "processes";
 /// How often to check for a signal while waiting for the linearizability checker.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How many more polls to wait for the checker after a signal.
+/// The number of polling intervals to keep waiting for the linearizability checker after SIGINT or
+/// SIGTERM.
 const POLLS_MAX: u32 = 10;
 
-/// The maximum number of faults listed before a violation.
+/// The maximum number of faults to list from those that preceded a violation.
 const FAULTS_SHOWN: usize = 5;
 
 /// Runs `squall torture` and returns its exit code.
@@ -199,8 +200,8 @@ fn banner(plan: &Plan, seed: Seed, program: &Path, color: Color) {
         format::count(plan.faults.len() as u64, "fault planned", "faults planned"),
     ));
     output::eprint_line(
-        "          the seed fixes the plan, but real timing varies, so the run cannot be \
-             replayed",
+        "          the seed determines the planned faults, but real timing varies, so the \
+             run cannot be replayed",
     );
     for difference in squall_torture::limitations(plan) {
         output::eprint_line(&format!("    note  {difference}"));
@@ -260,7 +261,7 @@ pub(crate) struct TortureArgs {
     pub(crate) scenario: Option<String>,
     #[command(flatten)]
     pub(crate) seed: SeedArgs,
-    /// Length of the fault phase. Short for --set limits.duration=DURATION.
+    /// How long to run clients and inject faults. Short for --set limits.duration=DURATION.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) time: Option<Duration>,
     /// Initial number of nodes. Short for --set cluster.nodes=N.
@@ -269,8 +270,8 @@ pub(crate) struct TortureArgs {
     /// The server executable to test. Defaults to `raftkv`, next to squall or in PATH.
     #[arg(long, alias = "raftkv", value_name = "PATH")]
     pub(crate) program: Option<PathBuf>,
-    /// The command line and HTTP API of --program: raftkv, raftexample (from etcd), or a TOML file
-    /// that describes them.
+    /// How to start and talk to the --program server: raftkv, raftexample (from etcd), or a TOML
+    /// file that describes its command line and HTTP API.
     #[arg(long, value_name = "WHOSE", default_value = "raftkv", requires = "program", value_parser = interface)]
     pub(crate) interface: NamedInterface,
     /// Make raftkv imitate another implementation. `raftexample` (etcd, 2018) loses acknowledged
@@ -396,7 +397,8 @@ impl TortureArgs {
         self.changes().into_iter().flat_map(|(_, keys)| keys).collect()
     }
 
-    /// Returns the command line that produces the same plan.
+    /// Returns a command line that repeats this torture test with the same planned faults and
+    /// operations.
     pub(crate) fn command(&self, program: &str, seed: u64) -> String {
         let scenario = self.scenario.iter().map(|name| crate::cli::format::shell_quote(name));
         let flags = self.changes().into_iter().map(|(flag, _)| flag);
@@ -486,7 +488,7 @@ struct Counts {
     unknown: u64,
     kills: u64,
     starts: u64,
-    /// Nodes that shut down cleanly after being removed from the cluster.
+    /// The number of nodes that shut down cleanly after being removed from the cluster.
     left: u64,
     /// The numbers of membership changes that succeeded and failed.
     changes: (u64, u64),
@@ -511,7 +513,7 @@ impl TortureResult<'_> {
         }
     }
 
-    /// Formats the result as human-readable text.
+    /// Formats the first differing event of the two runs as human-readable text.
     fn to_text(&self, color: bool) -> String {
         let mut text = self.check_result().to_text(color);
         let counts = counts(self.report);

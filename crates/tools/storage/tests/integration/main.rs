@@ -17,7 +17,7 @@ use store::{Store, Types};
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum StorageBug {
     None,
-    /// Writes that don't change the log are not synced.
+    /// Writes that only change the vote or the commit index are not synced.
     VoteNotSynced,
     /// Writes that change the log are not synced.
     LogNotSynced,

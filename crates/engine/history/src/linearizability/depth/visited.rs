@@ -1,43 +1,43 @@
 //! The memo table of the depth-first search.
 //!
-//! A configuration is stored as a 128-bit fingerprint, which covers the set of linearized completed
-//! operations and the state, together with the number of optional operations used from each group.
-//! Among configurations with the same fingerprint, one that has used no more operations from any
-//! group *dominates* the other: it can continue in every way that the other can. For example, after
-//! counts `[1, 1]` have been visited, `[2, 1]` is skipped but `[0, 2]` is not.
+//! A search state is stored as a 128-bit fingerprint, which covers the set of linearized completed
+//! operations and the key's value, together with the number of optional operations used from each
+//! group. Among search states with the same fingerprint, one that has used no more operations from
+//! any group *dominates* the other: it can continue in every way that the other can. For example,
+//! after counts `[1, 1]` have been visited, `[2, 1]` is skipped but `[0, 2]` is not.
 //!
-//! A fingerprint collision could make the search skip a configuration that it hasn't seen. If
+//! A fingerprint collision could make the search skip a search state that it hasn't seen. If
 //! fingerprints behave like random numbers, the probability of any collision among ten million
-//! configurations is below 10^-24.
+//! search states is below 10^-24.
 
-/// Limits the dominance check to the most recent configurations with the same fingerprint. Missing
+/// Limits the dominance check to the most recent search states with the same fingerprint. Missing
 /// an older one only causes repeated work.
 const CHAIN_MAX: usize = 256;
 
 /// Marks an empty table slot or the end of a chain.
 const NONE: u32 = u32::MAX;
 
-/// A set of visited configurations that supports dominance queries.
+/// A set of visited search states that supports dominance queries.
 #[derive(Debug)]
 pub(super) struct Visited {
-    /// Maps a fingerprint to its most recent configuration, using linear probing.
+    /// Maps a fingerprint to its most recent search state, using linear probing.
     table: Vec<(u128, u32)>,
     used: usize,
-    /// For each configuration, the previous one with the same fingerprint.
+    /// For each search state, the previous one with the same fingerprint.
     previous: Vec<u32>,
-    /// The usage counts of all configurations, `width` entries each.
+    /// The usage counts of all search states, `width` entries each.
     counts: Vec<u16>,
     width: usize,
 }
 
 impl Visited {
-    /// Creates an empty set for configurations with `width` usage counts.
+    /// Creates an empty set for search states with `width` usage counts.
     pub(super) fn new(width: usize) -> Visited {
         let table = vec![(0, NONE); 1 << 10];
         Visited { table, used: 0, previous: Vec::new(), counts: Vec::new(), width }
     }
 
-    /// Returns the memory in use, plus any that the next insertion would allocate, in bytes.
+    /// Returns the memory in use, in bytes, including any that the next insertion would allocate.
     pub(super) fn bytes(&self) -> u64 {
         let table = self.table.len() * size_of::<(u128, u32)>();
         let grows = if self.is_full() { table * 2 } else { 0 };
@@ -46,7 +46,7 @@ impl Visited {
         (table + grows + pool + pool_grows) as u64
     }
 
-    /// Inserts a configuration and returns `true`, unless a stored one dominates it.
+    /// Inserts a search state and returns `true`, unless a stored one dominates it.
     pub(super) fn insert(&mut self, key: u128, counts: &[u16]) -> bool {
         assert_eq!(counts.len(), self.width, "expected one count per group");
         if self.is_full() {

@@ -1,17 +1,17 @@
-//! Configurations of the frontier search, and the dominance relation between them.
+//! The search states of the frontier search, and the dominance relation between them.
 //!
-//! A configuration summarizes a partial linearization. It records the key's state, and one of three
+//! A search state summarizes a partial linearization. It records the key's value, and one of three
 //! statuses for every open operation:
 //!
 //! * *done*: the operation has been linearized;
 //! * *not done*: it must still be linearized before it returns;
 //! * *either*: both are possible.
 //!
-//! The third status lets one configuration stand for many. Suppose that `put 1`, `put 2` and
-//! `put 3` are open, and `put 3` is linearized. Each of the other two may have taken effect just
-//! before it, where nobody could see it, or may take effect later. Marking both as *either*
-//! replaces four configurations with one. An optional operation is *either* from its invocation,
-//! because it doesn't have to take effect at all.
+//! The third status lets one search state stand for many. Suppose that `put 1`, `put 2` and `put 3`
+//! are open, and `put 3` is linearized. Each of the other two may have taken effect just before it,
+//! where nobody could see it, or may take effect later. Marking both as *either* replaces four
+//! search states with one. An optional operation is *either* from its invocation, because it
+//! doesn't have to take effect at all.
 
 use crate::linearizability::model::{State, UNOBSERVED};
 
@@ -21,7 +21,8 @@ pub(super) type Slots = u128;
 /// The number of open operations that the frontier search can track at once.
 pub(super) const SLOTS_MAX: u32 = Slots::BITS;
 
-/// A summary of one way to linearize the history so far. `done` and `either` are disjoint.
+/// A search state: a summary of one way to linearize the history so far. `done` and `either` are
+/// disjoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Configuration {
     /// The key's value after the linearized operations.
@@ -59,7 +60,8 @@ impl Configuration {
     }
 }
 
-/// A set of configurations in which none dominates another.
+/// A set of search states without redundant members: none of them
+/// [dominates](Configuration::dominates) another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frontier {
     list: Vec<Configuration>,
@@ -68,8 +70,8 @@ pub(super) struct Frontier {
 }
 
 impl Frontier {
-    /// Adds `new` and removes the configurations that it dominates. Returns `false`, without
-    /// changing the set, if an existing configuration dominates `new`.
+    /// Adds `new` and removes the search states that it dominates. Returns `false`, without
+    /// changing the set, if an existing search state dominates `new`.
     pub(super) fn add(&mut self, new: Configuration, pure: Slots, no_mismatch_left: bool) -> bool {
         self.cost += 1 + self.list.len() as u64 / 16;
         if self.list.iter().any(|old| old.dominates(&new, pure, no_mismatch_left)) {
@@ -93,7 +95,7 @@ impl Frontier {
         &self.list
     }
 
-    /// Returns the configurations for modification, without dominance checks.
+    /// Returns the search states for modification, without dominance checks.
     pub(super) fn list_mut(&mut self) -> &mut Vec<Configuration> {
         &mut self.list
     }

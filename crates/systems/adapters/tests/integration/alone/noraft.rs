@@ -55,7 +55,7 @@ fn removed_leader_votes_twice_in_0_4() {
     assert_eq!(node.voted_for(), Some(third));
 }
 
-/// Version 0.7.1 still votes twice after removing itself.
+/// In version 0.7.1, a leader that removes itself can still vote twice in the same term.
 #[test]
 fn removed_leader_votes_twice_in_0_7() {
     use noraft::{Message, Node, NodeId};
@@ -87,7 +87,8 @@ fn rejected_vote_resets_election_timer() {
     assert!(node.voted_for().is_none() && node.actions().set_election_timeout);
 }
 
-/// A sole voter is a majority by itself, but version 0.4.0 only checks for that when it is elected.
+/// A sole voter is a majority by itself, but version 0.4.0 only checks for this case during an
+/// election. A leader that becomes the sole voter later cannot commit new entries.
 #[test]
 fn sole_remaining_voter_cannot_commit() {
     let [id, from] = [1, 2].map(NodeId::new);

@@ -28,7 +28,7 @@ fn settle(nodes: &mut [RaftNode], id: u64, event: Event) {
 }
 
 /// A leader that is removing itself must not count toward the new majority (*thesis §4.2.2*), but
-/// it does for reads.
+/// the library counts it when confirming reads.
 #[test]
 fn self_removing_leader_serves_stale_read() {
     let mut nodes = [(1, 2), (2, 1)].map(|(id, peer)| RaftNode::new(RaftConfig::new(id, [peer])));

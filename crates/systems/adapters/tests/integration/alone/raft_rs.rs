@@ -184,8 +184,8 @@ fn duplicate_read_index_confirms_later_reads() {
     assert_eq!(confirmed.collect::<Vec<_>>(), [b"new"]);
 }
 
-/// The entry that leaves a joint configuration has no data, and the documented loop skips empty
-/// entries.
+/// The entry that ends a joint configuration has no data, and the documented `Ready` loop skips
+/// empty entries, so the joint configuration never ends.
 #[test]
 fn documented_loop_never_leaves_joint_configuration() {
     let mut node = leader(&Config::new(1), &[1, 2, 3]);

@@ -33,9 +33,9 @@ pub(crate) struct State {
     pub(crate) committed: Option<LogId<u64>>,
     /// While this is set, `save_committed` and `install_snapshot` block.
     pub(crate) is_slow: bool,
-    /// The peers acknowledge appends that end at or before this entry. Other appends block.
+    /// The last entry that the peers acknowledge. An append that goes past this entry blocks.
     pub(crate) acknowledged: Option<LogId<u64>>,
-    /// The peers to which all appends block.
+    /// The unreachable peers. Every append sent to them blocks.
     pub(crate) cut_off: Vec<u64>,
     /// Responses to return instead of success, taken from the end of the list.
     pub(crate) refusals: Vec<fn() -> AppendEntriesResponse<u64>>,

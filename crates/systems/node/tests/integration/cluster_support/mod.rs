@@ -25,7 +25,8 @@ struct Host {
     node: Option<RaftNode>,
     start: StartMode,
     incarnation: u64,
-    /// The submissions that the disk has not executed yet.
+    /// The batches of asynchronous file effects that the disk has not executed yet, each with its
+    /// token.
     submitted: VecDeque<(u64, Vec<FileEffect>)>,
 }
 
@@ -64,11 +65,11 @@ pub(crate) struct TestCluster {
     pub(crate) rng: Option<KeyedRng>,
     /// The partitioned links, as `(from, to)` pairs.
     pub(crate) partitioned: BTreeSet<(NodeId, NodeId)>,
-    /// Whether submissions wait for an explicit call to `save`.
+    /// Whether asynchronous disk writes wait for an explicit call to `save`.
     pub(crate) disks_paused: bool,
     /// Whether the transcript includes every effect instead of only the notable ones.
     pub(crate) verbose: bool,
-    /// The transcript since it was last taken.
+    /// The log of effects since a test last cleared it.
     pub(crate) transcript: String,
     /// The reply to each request.
     pub(crate) replies: BTreeMap<RequestId, Reply>,
@@ -177,7 +178,8 @@ impl TestCluster {
         request_id
     }
 
-    /// Executes a node's oldest submission. Returns false if there is none.
+    /// Executes a node's oldest pending batch of asynchronous disk writes. Returns false if there
+    /// is none.
     pub(crate) fn save(&mut self, id: NodeId) -> bool {
         let host = self.hosts.get_mut(&id).expect("the node exists");
         let Some((token, effects)) = host.submitted.pop_front() else { return false };

@@ -16,8 +16,8 @@ use super::{conf_state, entry, hard_state, snapshot_file, snapshot_message};
 #[derive(Clone, Debug)]
 pub enum Call {
     Bootstrap,
-    /// Saves `terms.len()` entries of `bytes` bytes each, overwriting the last `back` entries.
-    /// `terms` and `commit` are increments.
+    /// Saves `terms.len()` entries of `bytes` bytes each, overwriting the last `back` entries. Each
+    /// element of `terms` is added to the current term, and `commit` is added to the commit index.
     Save {
         back: u64,
         terms: Vec<u64>,
@@ -66,7 +66,7 @@ impl State {
     }
 }
 
-/// A store and its disk, together with the states that it may recover to.
+/// A store and its disk, together with the states that recovery may produce after a crash.
 pub struct Run {
     pub options: Config,
     pub disk: SharedDisk,

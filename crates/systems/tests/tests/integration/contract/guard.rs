@@ -64,7 +64,8 @@ impl System for Restricted {
         Ok(guarded)
     }
 
-    /// Panics on unsupported request features, because they are not visible in events.
+    /// Panics if a request uses a feature that the contract excludes. This is checked here because
+    /// trace events don't show which features a request uses.
     fn handle(&mut self, now: Nanos, input: Input, effects: &Effects) {
         let Capabilities { sessions, lease_reads, .. } = self.offers;
         match &input {

@@ -147,7 +147,7 @@ fn paused_node_stops_on_resume_or_is_killed() {
     assert_eq!(starts(&long, 2), [6_300 * MS]);
 }
 
-/// The clock probe ignores stop requests.
+/// Uses the clock probe, a test system that ignores stop requests and therefore has to be killed.
 #[test]
 fn node_ignoring_stop_is_killed_after_timeout() {
     let stop = "[[fault]]\ncrash = { at = '1s', for = '100ms', node = 'n2', how = 'stop' }";
@@ -201,7 +201,8 @@ const STORM: &str = "[limits]\nduration = '6s'\n[budget]\nunavailable = 2\n\
     how = ['stop', 'kill', 'power'], at-effect = 0.5 }\n\
     [[swarm]]\npause = { every = '500ms', for = ['50ms', '600ms'], target = 'any' }\n";
 
-/// Random stops never wait for an effect, and stopping nodes count against the budget.
+/// Randomly generated graceful stops are never tied to a particular effect, and nodes that are
+/// stopping count toward `budget.unavailable`.
 #[test]
 fn random_stops_respect_budget() {
     let plan = squall_testbed::plan(&scenario(STORM), 3);

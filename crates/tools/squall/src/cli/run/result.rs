@@ -76,7 +76,7 @@ impl RunResult<'_> {
         found.iter().any(|violation| self.plan.scenario.expect.allows(&violation.signature()))
     }
 
-    /// Formats the result as human-readable text.
+    /// Formats the first differing event of the two runs as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         if let Verification::Diverged(difference) = &self.verified {
             return difference.to_text(color) + &self.next_steps();
@@ -163,7 +163,8 @@ impl RunResult<'_> {
         text.trim_end_matches(", ").to_owned() + "\n"
     }
 
-    /// Lists the checks that the run gave nothing to check.
+    /// Lists the checks that had nothing to verify, because the run produced none of the events
+    /// that they examine.
     fn not_exercised(&self) -> String {
         let exempt = &self.plan.scenario.exempt;
         let idle = self
@@ -195,7 +196,8 @@ impl RunResult<'_> {
             .collect()
     }
 
-    /// Lists the required scripted faults that had no effect, with a hint on making them optional.
+    /// Lists the non-optional `[[fault]]` tables of the scenario that had no effect, with a hint on
+    /// how to mark them as optional.
     fn missed(&self) -> String {
         let missed =
             self.report.missed.iter().filter(|fault| !fault.optional && !fault.unsupported);
@@ -336,7 +338,7 @@ impl RunResult<'_> {
     }
 }
 
-/// Returns the time at which a violation was proven, or `end` if the violation has no time.
+/// Returns the simulated time at which a violation occurred, or `end` if no time was recorded.
 pub(crate) fn failure_time(violation: &Violation, end: Nanos) -> Nanos {
     if violation.at == 0 { end } else { violation.at }
 }
@@ -369,8 +371,13 @@ fn other_violations(violations: &[Violation]) -> Option<String> {
     let more = thousands(violations.len() as u64 - 1);
     match (violations.len(), signatures.is_empty()) {
         (1, _) => None,
-        (_, true) => Some(format!("The run has {more} more with the same signature.")),
-        _ => Some(format!("The run has {more} more, including {}.", signatures.join(", "))),
+        (_, true) => {
+            Some(format!("Other violations in this run: {more}, all with the same signature."))
+        }
+        _ => Some(format!(
+            "Other violations in this run: {more}, including {}.",
+            signatures.join(", ")
+        )),
     }
 }
 

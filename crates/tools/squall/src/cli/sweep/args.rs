@@ -29,14 +29,16 @@ pub(crate) struct PlanContentArgs {
     pub(crate) seed: Option<Seed>,
     #[command(flatten)]
     pub(crate) overrides: OverrideArgs,
-    /// Number of seeds per chunk. A chunk is the unit of saving, resuming and sharding.
+    /// Number of seeds per chunk. Results are saved, resumed and divided among shards one chunk at
+    /// a time.
     #[arg(long, value_name = "S")]
     pub(crate) chunk: Option<u64>,
     /// Which passing seeds to rerun in a fresh process to check determinism: sample (1 in 100), all
     /// or none.
     #[arg(long, value_name = "WHICH", default_value = "sample", hide_possible_values = true)]
     pub(crate) verify: VerifyArg,
-    /// Use this scenario as the canary, which must fail for the sweep to count.
+    /// The scenario to run as a self-test. It must fail, to show that the checks work; otherwise
+    /// the sweep can't pass.
     #[arg(long, value_name = "SCENARIO", hide = true)]
     pub(crate) canary: Option<String>,
     /// Make the workers misbehave on one seed, to test the sweep itself. HOW is abort, kill, hang,
@@ -85,8 +87,9 @@ pub(crate) struct SweepArgs {
     /// Stop starting new chunks after this much wall-clock time, such as 3m.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
-    /// Kill a seed after this much wall-clock time and report it as sut/hung. This catches a node
-    /// that never returns; a livelock is caught by limits.steps-max.
+    /// Kill any run that takes longer than this in wall-clock time, and report it as sut/hung. This
+    /// catches a node that is stuck in a single call; livelocks are caught by limits.steps-max
+    /// instead.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10m")]
     pub(crate) wall_limit: Duration,
     /// Stop after this many distinct failure signatures, or 0 for no limit. Defaults to 10, or to
@@ -97,7 +100,7 @@ pub(crate) struct SweepArgs {
     #[arg(short = 'x', conflicts_with = "max_fail")]
     pub(crate) exit_first: bool,
     /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
-    /// of the cluster or CI system.
+    /// variables of the job scheduler or CI system.
     #[arg(long, value_name = "M/N|auto", value_parser = shard, conflicts_with = "shard_index")]
     pub(crate) shard: Option<ShardArg>,
     /// Run only the shard with this index, counting from 0.
@@ -159,7 +162,7 @@ pub(crate) struct MergeArgs {
     /// The plan file. Defaults to plan.json in the first directory.
     #[arg(long, value_name = "FILE")]
     pub(crate) plan: Option<PathBuf>,
-    /// Report a verdict on the available results even if some chunks are missing.
+    /// Report a verdict based on the available results, even if some seeds have not been run.
     #[arg(long)]
     pub(crate) allow_partial: bool,
     /// What to do if there were no seeds to run: fail (exit code 4), warn or pass.

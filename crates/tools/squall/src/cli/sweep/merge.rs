@@ -1,5 +1,5 @@
-//! The `squall sweep merge` and `squall sweep status` commands, which read the records of any
-//! number of shards.
+//! The `squall sweep merge` and `squall sweep status` commands, which combine the saved results of
+//! a sweep's shards.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -16,10 +16,12 @@ use crate::cli::{exit, find, program, record, runs};
 /// The default number of seeds.
 const DEFAULT_SEED_COUNT: u64 = 1000;
 
-/// The built-in scenario used as the canary. It has a known bug that every sweep must detect.
+/// The built-in scenario that a sweep runs as a self-test (the canary). It has a known bug, so if
+/// it passes, the checks are not working.
 const CANARY: &str = "raftexample";
 
-/// The canary for systems that are not known to fail any built-in scenario.
+/// The self-test (canary) scenario for binaries whose default system isn't known to fail any
+/// built-in scenario. It runs the demo system with an injected bug.
 const DEMO_CANARY: &str = r#"
 about = "The demo system loses acknowledged writes."
 sut = "squall-demo"

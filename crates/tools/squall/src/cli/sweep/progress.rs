@@ -30,10 +30,11 @@ pub(crate) struct SweepProgress {
     display: ProgressDisplay,
     color: bool,
     started: Instant,
-    /// The number of runs in this shard. Of these, `resumed` were completed by an earlier attempt.
+    /// The total number of runs in this shard, including the `resumed` runs that were completed
+    /// before the sweep was restarted.
     total: u64,
     resumed: u64,
-    /// The number of runs in completed chunks.
+    /// The number of runs whose results have been saved.
     done: u64,
     expectations: Expectations,
     signatures: BTreeMap<String, u64>,
@@ -75,7 +76,8 @@ impl SweepProgress {
         }
     }
 
-    /// Counts a completed chunk and prints its failures. The canary chunk is ignored.
+    /// Adds a completed batch of seeds to the progress count and prints its failures. Does nothing
+    /// if `canary` is true, meaning that the batch is the sweep's self-test.
     pub(crate) fn chunk(&mut self, record: &ChunkRecord, canary: bool) {
         if canary {
             return;
@@ -86,7 +88,8 @@ impl SweepProgress {
         }
     }
 
-    /// Counts the failures in a record from an earlier attempt, without printing them.
+    /// Counts the failures in results that were saved before the sweep was resumed, without
+    /// printing them.
     pub(crate) fn count_earlier(&mut self, record: &ChunkRecord) {
         for finding in self.expectations.unexpected(record) {
             self.failing += 1;
@@ -169,8 +172,8 @@ impl SweepProgress {
         }
     }
 
-    /// Removes the bar, and returns the number of runs completed in this attempt and the elapsed
-    /// time.
+    /// Removes the progress bar, and returns the number of runs completed since this command
+    /// started, and the elapsed time.
     pub(crate) fn end(self) -> (u64, Duration) {
         if let ProgressDisplay::Bar(bar) = &self.display {
             bar.finish_and_clear();

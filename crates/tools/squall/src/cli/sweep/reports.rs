@@ -1,4 +1,5 @@
-//! CI reports for a sweep, and the flags that adjust its requirements.
+//! Writes a sweep's CI reports (JUnit, Markdown, HTML and GitHub annotations), and applies its
+//! baseline and required-coverage flags.
 //!
 //! Failing to write a report is only a warning, and doesn't change the verdict or the exit code.
 
@@ -30,8 +31,8 @@ pub(crate) struct SweepReportArgs {
     /// Whether to emit GitHub Actions annotations and a job summary: auto, on or off.
     #[arg(long, value_name = "WHEN", default_value = "auto", hide_possible_values = true)]
     pub(crate) github: GitHub,
-    /// The --format json output of an earlier sweep. Its failure signatures are treated as
-    /// expected, so that only new ones fail this sweep.
+    /// A file with the --format json output of an earlier sweep. Failure signatures that appear in
+    /// it are treated as known, so only new ones fail this sweep.
     #[arg(long, value_name = "FILE")]
     pub(crate) baseline: Option<PathBuf>,
     /// Require that some seed reaches this coverage point, in addition to the scenarios' own
@@ -100,7 +101,8 @@ impl SweepReportArgs {
         })
     }
 
-    /// Applies the baseline and the coverage flags to a summary, updating its conclusion.
+    /// Applies `--baseline`, `--require-coverage` and `--no-require-coverage` to a sweep's summary,
+    /// which may change its verdict.
     pub(crate) fn require(&self, summary: &mut SweepSummary) -> Result<(), CommandError> {
         if let Some(earlier) = self.read_baseline()? {
             summary.apply_baseline(&earlier);

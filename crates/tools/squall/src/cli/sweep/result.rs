@@ -32,7 +32,8 @@ pub(crate) fn start(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
     format!("{line}\n")
 }
 
-/// In JSON mode, prints the findings of a chunk that has just completed.
+/// With `--format json`, prints one line for each failed, inconclusive or nondeterministic seed in
+/// a batch that has just completed.
 pub(crate) fn findings(
     args: &SweepArgs,
     plan: &SweepPlan,
@@ -64,7 +65,7 @@ pub(crate) fn print_speed(runs: u64, wall: Duration, used: &[WorkerUsage]) {
         let share = 100.0 * cpu.as_secs_f64() / (seconds * used.len() as f64);
         let workers = format::count(used.len() as u64, "worker", "workers");
         text.push_str(&format!(
-            "; {workers} at {share:.0} % CPU, using up to {:.1} MiB after the first chunk \
+            "; {workers} at {share:.0}% CPU, using up to {:.1} MiB after the first chunk \
                  and {:.1} MiB after the last",
             first as f64 / 1024.0,
             last as f64 / 1024.0,
@@ -119,7 +120,7 @@ pub(crate) fn end(
     Ok(exit_code(&summary, args.worker, args.no_seeds))
 }
 
-/// Returns the command line that runs the missing chunks.
+/// Returns the command line that resumes an incomplete sweep.
 pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> String {
     format!(
         "{} sweep --plan {} --out {}",
@@ -155,7 +156,7 @@ pub(crate) fn exit_code(summary: &SweepSummary, worker: bool, no_seeds: NoSeeds)
         }
         SweepVerdict::Nothing => {
             output::eprint_line(
-                "error: there were no seeds to run; pass --no-seeds pass to allow this",
+                "error: there were no seeds to run; use `--no-seeds pass` to allow this",
             );
             exit::NOTHING_TO_RUN
         }

@@ -20,7 +20,7 @@ const SIGNAL_EXIT_BASE: i32 = 128;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Signals {
     received: Arc<AtomicBool>,
-    /// The number of the most recent signal.
+    /// The signal number of the most recently received signal.
     number: Arc<AtomicUsize>,
 }
 

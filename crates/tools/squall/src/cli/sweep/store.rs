@@ -28,7 +28,7 @@ const PARTIAL: &str = ".tmp-";
 /// A temporary file older than this is assumed to belong to a dead process.
 const PARTIAL_AGE_MAX: Duration = Duration::from_secs(3600);
 
-/// A directory that holds the chunk records of one plan.
+/// A directory that holds a sweep's plan and one result file per completed chunk (batch of seeds).
 #[derive(Debug)]
 pub(crate) struct ResultsDir {
     directory: PathBuf,
@@ -86,7 +86,7 @@ impl ResultsDir {
         &self.directory
     }
 
-    /// Saves a chunk record atomically.
+    /// Atomically saves the results of one chunk (batch of seeds).
     pub(crate) fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
         self.write_atomically(&name(record.footer.chunk), &record.to_json_lines())
     }

@@ -21,9 +21,11 @@ const TRACES_MAX: usize = 10;
 /// The result of saving the failure traces.
 #[derive(Default)]
 pub(crate) struct SavedTraces {
-    /// The number of reruns whose hash differed from the worker's.
+    /// The number of seeds that produced a different trace hash when rerun to record their trace,
+    /// which indicates nondeterminism.
     pub(crate) differed: u64,
-    /// The HTML report for each signature, relative to the results directory.
+    /// Maps each failure signature to the path of its HTML report, relative to the results
+    /// directory.
     pub(crate) pages: BTreeMap<String, String>,
 }
 

@@ -100,8 +100,8 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
-    /// Runs the seeds at indexes `from..to` of a chunk. The canary chunk stops at its first
-    /// failure.
+    /// Runs the seeds at indexes `from..to` of a chunk (a batch of seeds). The chunk that holds the
+    /// sweep's self-test, the canary, stops at its first failure.
     fn run_chunk(&self, chunk: u64, from: u64, to: u64) -> Result<ChunkRecord, CommandError> {
         let work = self
             .plan
@@ -188,7 +188,8 @@ impl Worker<'_> {
     }
 }
 
-/// Converts a failed or inconclusive run to a finding. Returns `None` for a pass.
+/// Summarizes a failed or inconclusive run for the sweep's results. Returns `None` if the run
+/// passed.
 fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Option<SeedFinding> {
     let new = |verdict, message: &str| SeedFinding {
         t: Some(report.end_time),
@@ -237,7 +238,8 @@ fn divergence(difference: TraceDifference) -> Divergence {
     }
 }
 
-/// An optional worker fault and the seed that triggers it.
+/// A deliberate worker malfunction and the seed that triggers it, if `--worker-fault` was given.
+/// Used to test the sweep's own error handling.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WorkerFault(Option<(WorkerFaultKind, u64)>);
 
@@ -277,7 +279,8 @@ impl WorkerFault {
         Ok(WorkerFault(Some((how, seed.parse().map_err(|_| expected())?))))
     }
 
-    /// Aborts, kills, hangs or panics if `seed` is the trigger.
+    /// Makes this worker abort, get killed, hang or panic, as configured, if `seed` is the seed
+    /// named by `--worker-fault`.
     pub(crate) fn trigger(&self, seed: u64) {
         match self.0 {
             Some((WorkerFaultKind::Abort, at)) if at == seed => abort(),

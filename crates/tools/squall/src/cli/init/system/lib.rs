@@ -91,8 +91,8 @@ impl Node {
         self.process_output(self.replica.last_index(), vec![entry], effects);
     }
 
-    /// Handles the library's output in a safe order: persist, send, then apply. The log now
-    /// consists of its first `prefix_len` entries, followed by `entries`.
+    /// Handles the library's output in a safe order: persist, send, then apply. The new log
+    /// consists of the first `prefix_len` entries of the old log, followed by `entries`.
     fn process_output(&mut self, prefix_len: u64, entries: Vec<WalEntry>, effects: &Effects<()>) {
         // 9. Read the role, term, vote and leader from your library.
         let Node { id, term, .. } = *self;
