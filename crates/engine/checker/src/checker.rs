@@ -15,7 +15,9 @@
 
 use std::ops::RangeInclusive;
 
-use squall_history::linearizability::{Decision, ExplainedVerdict, SearchLimits, decide, explain};
+use squall_history::linearizability::{
+    Decision, ExplainedVerdict, SearchLimits, check_linearizable, explain,
+};
 use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
 use squall_system::{DiskFault, EntryFingerprint, NodeId, NodeStatus, RaftEvent};
 use squall_trace::{Event, EventKind, Phase, Verdict};
@@ -63,7 +65,7 @@ const INDEX_MARGIN: u64 = 256;
 /// get the verdict. See the [crate documentation](crate) for an example.
 #[derive(Debug, Default)]
 pub struct Checker {
-    findings: ViolationLog,
+    violation_log: ViolationLog,
     replicas: PerNode<Replica>,
     configuration: Configuration,
     pending_configs: PendingConfigs,
@@ -82,7 +84,7 @@ pub struct Checker {
     commit_monotonic: CommitMonotonic,
     vote_kept: VoteKept,
     durability: Durability,
-    note_order: EventOrder,
+    event_order: EventOrder,
     sut: HaltCheck,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
@@ -118,23 +120,23 @@ impl Checker {
             }
             EventKind::Receive { message, .. } => self.read_quorum.receive(*message, event.cause),
             EventKind::Request { node, id } => {
-                self.requests.record(seq, *node, *id, self.election_safety.highest());
+                self.requests.record(seq, *node, *id, self.election_safety.highest_leader_term());
             }
             EventKind::AdminInvoke { id, admin } => {
                 let Checker { admin_answers, configuration, replicas, .. } = self;
                 admin_answers.on_invoke((seq, *id), admin, configuration, replicas);
             }
             EventKind::AdminDone { id } => {
-                self.admin_answers.on_complete(seq, *id, true, &mut self.findings);
+                self.admin_answers.on_complete(seq, *id, true, &mut self.violation_log);
             }
             EventKind::AdminFailed { id, .. } => {
-                self.admin_answers.on_complete(seq, *id, false, &mut self.findings);
+                self.admin_answers.on_complete(seq, *id, false, &mut self.violation_log);
             }
             EventKind::Start { node, .. } => self.start(seq, *node),
             EventKind::Crash { node, .. } => self.replicas[*node].stop(),
             EventKind::Halt { node, reason, detail } => {
                 self.replicas[*node].stop();
-                self.sut.halted(seq, *node, *reason, detail, &mut self.findings);
+                self.sut.check_halt(seq, *node, *reason, detail, &mut self.violation_log);
             }
             EventKind::DiskFault { node, what, .. } => {
                 if *what == DiskFault::Quarantined {
@@ -147,24 +149,24 @@ impl Checker {
             }
             EventKind::Panic { node, panic } => {
                 self.replicas[*node].stop();
-                sut::panicked(seq, *node, panic, &mut self.findings);
+                sut::report_panic(seq, *node, panic, &mut self.violation_log);
             }
             EventKind::Phase { name: Phase::FinalReads } => {
                 self.durability.settled(seq);
                 let members = self.configuration.members();
-                convergence::compare(seq, members, &self.replicas, &mut self.findings);
+                convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
             }
             EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
             _ => {}
         }
-        self.findings.annotate(event);
+        self.violation_log.annotate(event);
     }
 
     /// Returns the violations found so far, in order of discovery. Each signature appears at most
     /// once.
     #[must_use]
     pub fn violations(&self) -> &[Violation] {
-        self.findings.found()
+        self.violation_log.found()
     }
 
     /// Returns the status of `node` as reconstructed from its Raft events.
@@ -177,7 +179,7 @@ impl Checker {
     /// Panics if `node` is greater than 63.
     #[must_use]
     pub fn status(&self, node: NodeId) -> NodeStatus {
-        self.replicas[node].view()
+        self.replicas[node].status()
     }
 
     /// Returns the term and digest of the entry at `index` in the node's log, as reconstructed from
@@ -217,19 +219,19 @@ impl Checker {
                 &self.configuration,
                 &self.committed,
                 &self.states,
-                &mut self.findings,
+                &mut self.violation_log,
             );
-            lost_writes::find(history, &mut self.findings);
-            exactly_once::find(history, &mut self.findings);
+            lost_writes::find(history, &mut self.violation_log);
+            exactly_once::find(history, &mut self.violation_log);
         }
         if self.is_pruned() {
             return self.pruned_verdict(history, limits);
         }
         let clients_saw = explain(history, limits, &mut |_, _| true);
         if let ExplainedVerdict::No(evidence) = &clients_saw {
-            self.findings.add(evidence.violation.clone());
+            self.violation_log.add(evidence.violation.clone());
         }
-        let found = self.findings.into_sorted();
+        let found = self.violation_log.into_sorted();
         if !found.is_empty() {
             return Verdict::Fail(found);
         }
@@ -256,20 +258,20 @@ impl Checker {
     }
 
     fn observe_raft_event(&mut self, event: NodeEvent<'_>) {
-        let known = self.findings.found().len();
-        self.note_order.before(event, &self.replicas[event.node], &mut self.findings);
-        self.before(event);
+        let known = self.violation_log.found().len();
+        self.event_order.before(event, &self.replicas[event.node], &mut self.violation_log);
+        self.check_before_update(event);
         self.replicas[event.node].observe(event);
-        self.after(event);
-        self.note_order.after(event, known, &mut self.findings);
+        self.check_after_update(event);
+        self.event_order.after(event, known, &mut self.violation_log);
     }
 
     /// Runs the checks that examine the node's state as it was before `event`.
-    fn before(&mut self, event: NodeEvent<'_>) {
-        let findings = &mut self.findings;
+    fn check_before_update(&mut self, event: NodeEvent<'_>) {
+        let findings = &mut self.violation_log;
         let replica = &self.replicas[event.node];
         if replica.ends_recovery(event.note) {
-            self.log_kept.recovered(event, replica, findings);
+            self.log_kept.check_recovered_log(event, replica, findings);
             self.commit_monotonic.recovered(event, replica, findings);
         }
         self.log_kept.observe(event, replica, findings);
@@ -289,7 +291,9 @@ impl Checker {
                 snapshot_prefix::observe(event, replica, findings);
             }
             RaftEvent::Read { request, .. } => {
-                if let Some(request) = self.requests.find(event.node, OpId::of(*request)) {
+                if let Some(request) =
+                    self.requests.find(event.node, OpId::from_request_id(*request))
+                {
                     lease::observe(event, request, replica, findings);
                     read_freshness::observe(event, request, findings);
                     self.read_quorum.observe(event, request, replica, findings);
@@ -300,8 +304,8 @@ impl Checker {
     }
 
     /// Runs the checks that examine the node's state after it has been updated with `event`.
-    fn after(&mut self, event: NodeEvent<'_>) {
-        let findings = &mut self.findings;
+    fn check_after_update(&mut self, event: NodeEvent<'_>) {
+        let findings = &mut self.violation_log;
         let replica = &self.replicas[event.node];
         match event.note {
             RaftEvent::Role { .. } => {
@@ -320,7 +324,7 @@ impl Checker {
                 self.commit_quorum.observe(event, &self.replicas, findings);
                 if let Some(entry) = self.committed.observe(event, replica) {
                     let logs = &self.log_matching;
-                    self.leader_completeness.committed(replica.term, entry, logs, findings);
+                    self.leader_completeness.check_commit(replica.term, entry, logs, findings);
                 }
             }
             RaftEvent::Append { .. } if replica.is_recovering => {
@@ -341,13 +345,13 @@ impl Checker {
         }
         let replica = &self.replicas[event.node];
         if !matches!(event.note, RaftEvent::Conf { .. }) {
-            self.config_safety.observe(event, replica, &mut self.findings);
+            self.config_safety.observe(event, replica, &mut self.violation_log);
         }
         for (seq, note) in self.pending_configs.observe(event, replica) {
             let event = NodeEvent { seq, note: &note, ..event };
             self.configuration.observe(event);
-            self.admin_answers.observe(event, replica, &mut self.findings);
-            self.config_safety.observe(event, replica, &mut self.findings);
+            self.admin_answers.observe(event, replica, &mut self.violation_log);
+            self.config_safety.observe(event, replica, &mut self.violation_log);
         }
     }
 
@@ -355,9 +359,9 @@ impl Checker {
     fn check_state(&mut self, event: NodeEvent<'_>) {
         let Some(mismatch) = self.states.observe(event) else { return };
         if mismatch.old.is_snapshot || mismatch.new.is_snapshot {
-            snapshot_prefix::report(&mismatch, &mut self.findings);
+            snapshot_prefix::report(&mismatch, &mut self.violation_log);
         } else {
-            state_machine_safety::report(&mismatch, &mut self.findings);
+            state_machine_safety::report(&mismatch, &mut self.violation_log);
         }
     }
 
@@ -377,15 +381,16 @@ impl Checker {
         let mut pruned = self.pruned.take().unwrap_or_default();
         // Wait until the history has doubled, so that the cost stays amortized even if nothing can
         // be pruned.
-        if history.retained() >= 2 * pruned.operations + RECENT_OPERATIONS {
+        if history.retained_count() >= 2 * pruned.operations + RECENT_OPERATIONS {
             history.prune(RECENT_OPERATIONS, limits, &mut |decided| {
-                exactly_once::find(decided, &mut self.findings);
+                exactly_once::find(decided, &mut self.violation_log);
                 self.durability.prune_writes(decided);
             });
-            pruned.operations = history.retained();
+            pruned.operations = history.retained_count();
         }
-        let logs = self.logs(compacted_max);
-        let needed = needed([&logs[..], &pruned.logs].concat(), self.committed.last_index());
+        let logs = self.live_index_ranges(compacted_max);
+        let needed =
+            indexes_to_retain([&logs[..], &pruned.logs].concat(), self.committed.last_index());
         self.committed.entries.prune(&needed);
         self.states.reports.prune(&needed);
         self.log_matching.entries.prune(&needed);
@@ -408,19 +413,22 @@ impl Checker {
 
     /// Returns the number of log indexes for which the checker holds records.
     #[must_use]
-    pub fn retained(&self) -> usize {
-        self.tables().iter().map(|table| table.retained()).max().unwrap_or(0)
+    pub fn retained_index_count(&self) -> usize {
+        self.tables().iter().map(|table| table.retained_count()).max().unwrap_or(0)
     }
 
     /// Returns the verdict of a pruned checker, which is `Pass` or `Unknown`.
     fn pruned_verdict(&self, history: &History, limits: SearchLimits) -> Verdict {
         let Checker { durability, configuration, committed, states, .. } = self;
-        let is_durable = self.stopped || durability.holds_pruned(configuration, committed, states);
+        let is_durable =
+            self.stopped || durability.pruned_writes_are_durable(configuration, committed, states);
         let unknown_reason = match self.violations().first() {
             Some(violation) => violation.signature(),
             None if !self.may_pass() => "a node reported a pruned log index".to_owned(),
             None if !is_durable => "pruned writes may be missing from the disks".to_owned(),
-            None if has_success(history) && decide(history, limits) == Decision::Yes => {
+            None if has_success(history)
+                && check_linearizable(history, limits) == Decision::Yes =>
+            {
                 return Verdict::Pass;
             }
             None => "the remaining history was not shown to be linearizable".to_owned(),
@@ -434,7 +442,7 @@ impl Checker {
 
     /// Returns, for each node, the range of log indexes that its future Raft events may still refer
     /// to. Nodes that are down are included.
-    fn logs(&self, compacted_max: u64) -> Vec<RangeInclusive<u64>> {
+    fn live_index_ranges(&self, compacted_max: u64) -> Vec<RangeInclusive<u64>> {
         let logs = self.replicas.iter().flat_map(|(_, node)| [&node.log, &node.previous_log]);
         let ranges = logs.map(|log| {
             log.base_index().saturating_sub(compacted_max.max(INDEX_MARGIN))
@@ -463,7 +471,7 @@ struct PruneState {
 
 /// Computes the log indexes that must survive pruning, given the cluster's commit index and the
 /// index `ranges` that the nodes' future events may still refer to.
-fn needed(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> RetainedIndexes {
+fn indexes_to_retain(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> RetainedIndexes {
     let current = ranges.iter().filter(|range| *range.end() >= commit);
     let first = current.map(|range| *range.start()).fold(commit, u64::min);
     RetainedIndexes { base: first.saturating_sub(1), ranges }

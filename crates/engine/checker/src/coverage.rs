@@ -75,18 +75,18 @@ struct NodeCoverage {
     /// `NOT_YET` until it has appended one.
     first_of_term: u64,
     /// The index of the last entry that the node appended as leader, or 0.
-    own: u64,
+    last_appended_as_leader: u64,
     /// The index of the last configuration entry in the log, or 0.
-    change: u64,
+    last_config_index: u64,
     /// The node has cast a vote that it has not persisted yet.
-    votes: bool,
+    has_unpersisted_vote: bool,
     /// The write-ahead log has unsynced writes.
     is_unsynced: bool,
     file: SnapshotSave,
     /// The number of snapshots installed in this incarnation.
     installs: u32,
     /// The peers to which this node has sent a snapshot that has not been delivered or dropped yet.
-    sent: NodeSet,
+    snapshots_in_flight: NodeSet,
 }
 
 impl NodeCoverage {
@@ -182,7 +182,7 @@ impl CoverageTracker {
 
     /// Sets the file name prefixes that identify the system's log and snapshot files.
     #[must_use]
-    pub fn with_files(self, files: FilePrefixes) -> CoverageTracker {
+    pub fn with_file_prefixes(self, files: FilePrefixes) -> CoverageTracker {
         CoverageTracker { files, ..self }
     }
 
@@ -202,7 +202,7 @@ impl CoverageTracker {
             EventKind::Send { .. } | EventKind::Timer { .. } | EventKind::Attempt { .. } => {}
             EventKind::Receive { message, kind } => {
                 if *kind == MessageKind::Snapshot {
-                    self.nodes[message.from].sent.remove(message.to);
+                    self.nodes[message.from].snapshots_in_flight.remove(message.to);
                 }
             }
             other => self.observe_rare(other),
@@ -218,13 +218,13 @@ impl CoverageTracker {
     /// Returns the total number of hits across all coverage points.
     #[inline]
     #[must_use]
-    pub fn total(&self) -> u64 {
+    pub fn total_hits(&self) -> u64 {
         self.counts.total
     }
 
     /// Returns the coverage points that the run has reached, in declaration order.
     #[must_use]
-    pub fn reached(&self) -> Vec<ReachedPoint> {
+    pub fn reached_points(&self) -> Vec<ReachedPoint> {
         let counts = &self.counts;
         let reached = CoveragePoint::ALL.iter().filter(|which| counts.hits[**which as usize] > 0);
         reached
@@ -244,7 +244,7 @@ impl CoverageTracker {
             | RaftEvent::Compact { .. }
             | RaftEvent::SnapshotTaken { .. } => {}
             RaftEvent::Append { index, kind, .. } => on_append(node, index, kind),
-            RaftEvent::Persisted { .. } => node.votes = false,
+            RaftEvent::Persisted { .. } => node.has_unpersisted_vote = false,
             RaftEvent::Commit { index } => on_commit(node, index, counts),
             RaftEvent::Truncate { from } => on_truncate(node, from, counts),
             RaftEvent::Proposed { forwarded, .. } => {
@@ -262,7 +262,7 @@ impl CoverageTracker {
                 node.is_rejoining &= leader == 0;
                 on_role(id, node, role, term, cluster, counts);
             }
-            RaftEvent::Vote { .. } => node.votes = true,
+            RaftEvent::Vote { .. } => node.has_unpersisted_vote = true,
             RaftEvent::Recovered { commit, first_index, snapshot_index, .. } => {
                 (node.commit, node.last) = (commit, first_index.saturating_sub(1));
                 counts.hit_if(snapshot_index > 0, CoveragePoint::RestartFromSnapshot);
@@ -273,7 +273,7 @@ impl CoverageTracker {
                 on_configuration(id, conf, nodes, cluster, counts);
             }
             RaftEvent::SnapshotSent { to, .. } => {
-                node.sent.insert(to);
+                node.snapshots_in_flight.insert(to);
                 counts.hit(CoveragePoint::SnapshotSent);
             }
             RaftEvent::SnapshotInstalled { index, .. } => {
@@ -306,7 +306,7 @@ impl CoverageTracker {
                 counts.hit_if(*why == DropReason::Corrupt, CoveragePoint::CorruptMessageDiscarded);
                 counts.hit_if(*why == DropReason::Queue, CoveragePoint::MailboxFull);
                 if *kind == MessageKind::Snapshot {
-                    nodes[message.from].sent.remove(message.to);
+                    nodes[message.from].snapshots_in_flight.remove(message.to);
                     counts.hit(CoveragePoint::SnapshotLost);
                 }
             }
@@ -318,7 +318,7 @@ impl CoverageTracker {
                 on_start(*node, *incarnation, &mut nodes[*node], cluster);
             }
             EventKind::Crash { node, during, lost_bytes, torn_writes, .. } => {
-                let loss = Loss { during: *during, bytes: *lost_bytes, torn: *torn_writes };
+                let loss = CrashLoss { during: *during, bytes: *lost_bytes, torn: *torn_writes };
                 on_crash(*node, loss, nodes, cluster, counts);
             }
             EventKind::Halt { node, reason, .. } => {
@@ -360,7 +360,7 @@ fn on_role(
             cluster.candidates.insert(id);
         }
         Role::Leader if is_new => {
-            (node.first_of_term, node.own) = (NodeCoverage::NOT_YET, 0);
+            (node.first_of_term, node.last_appended_as_leader) = (NodeCoverage::NOT_YET, 0);
             on_elected(id, term, cluster, counts);
         }
         _ => {}
@@ -417,13 +417,13 @@ fn on_proposal(node: &NodeCoverage, cluster: &ClusterCoverage, counts: &mut HitC
 fn on_append(node: &mut NodeCoverage, index: u64, kind: EntryKind) {
     node.last = index;
     if node.role == Role::Leader {
-        node.own = index;
+        node.last_appended_as_leader = index;
         if node.first_of_term == NodeCoverage::NOT_YET {
             node.first_of_term = index;
         }
     }
     if kind == EntryKind::Conf {
-        node.change = index;
+        node.last_config_index = index;
     }
 }
 
@@ -441,12 +441,12 @@ fn on_truncate(node: &mut NodeCoverage, from: u64, counts: &mut HitCounts) {
     let left = from.saturating_sub(1);
     counts.hit(CoveragePoint::TailTruncated);
     counts.hit_if(from <= node.recovered, CoveragePoint::RestartedTailTruncated);
-    counts.hit_if(from <= node.own, CoveragePoint::OwnEntriesTruncated);
-    counts.hit_if(from <= node.change, CoveragePoint::ChangeTruncated);
-    (node.last, node.own) = (left, 0);
+    counts.hit_if(from <= node.last_appended_as_leader, CoveragePoint::OwnEntriesTruncated);
+    counts.hit_if(from <= node.last_config_index, CoveragePoint::ChangeTruncated);
+    (node.last, node.last_appended_as_leader) = (left, 0);
     node.recovered = node.recovered.min(left);
-    if from <= node.change {
-        node.change = 0;
+    if from <= node.last_config_index {
+        node.last_config_index = 0;
     }
 }
 
@@ -460,12 +460,12 @@ fn on_snapshot_installed(node: &mut NodeCoverage, index: u64, counts: &mut HitCo
     counts.hit_if(node.last > index, CoveragePoint::SnapshotShortensLog);
     counts.hit_if(node.last == 0, CoveragePoint::NewcomerInstallsSnapshot);
     (node.last, node.commit) = (index, index);
-    (node.own, node.recovered, node.change) = (0, 0, 0);
+    (node.last_appended_as_leader, node.recovered, node.last_config_index) = (0, 0, 0);
 }
 
 /// Details of a crash: the disk operation that it interrupted, and the unsynced data that was lost
 /// or torn.
-struct Loss {
+struct CrashLoss {
     during: Option<EffectKind>,
     bytes: u64,
     torn: u32,
@@ -493,7 +493,7 @@ fn on_recovered(
 
 fn on_crash(
     id: NodeId,
-    loss: Loss,
+    loss: CrashLoss,
     nodes: &mut PerNode<NodeCoverage>,
     cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
@@ -509,7 +509,7 @@ fn on_crash(
     counts.hit_if(node.file == SnapshotSave::Unreferenced, CoveragePoint::CrashBeforeSnapshotMark);
     counts.hit_if(node.is_rejoining, CoveragePoint::CrashBeforeRejoining);
     counts.hit_if(node.role == Role::Candidate, CoveragePoint::CandidateCrashes);
-    counts.hit_if(node.votes, CoveragePoint::CrashBetweenVoteAndSync);
+    counts.hit_if(node.has_unpersisted_vote, CoveragePoint::CrashBetweenVoteAndSync);
     if node.role == Role::Leader {
         on_leader_crash(id, nodes, cluster, counts);
     }
@@ -529,8 +529,8 @@ fn on_leader_crash(
 ) {
     let node = &nodes[id];
     counts.hit_if(node.is_unsynced, CoveragePoint::LeaderCrashesBeforeSync);
-    counts.hit_if(node.change > node.commit, CoveragePoint::LeaderCrashesInChange);
-    counts.hit_if(!node.sent.is_empty(), CoveragePoint::SnapshotSenderCrashes);
+    counts.hit_if(node.last_config_index > node.commit, CoveragePoint::LeaderCrashesInChange);
+    counts.hit_if(!node.snapshots_in_flight.is_empty(), CoveragePoint::SnapshotSenderCrashes);
     let others = nodes.iter().filter(|(other, _)| *other != id);
     let known = others.map(|(_, other)| other.commit).max().unwrap_or(0);
     counts.hit_if(node.commit > known, CoveragePoint::LeaderCrashesWithCommit);
@@ -550,7 +550,7 @@ fn on_stop(id: NodeId, node: &mut NodeCoverage, cluster: &mut ClusterCoverage) {
     *node = NodeCoverage {
         commit: node.commit,
         last: node.last,
-        sent: NodeSet::EMPTY,
+        snapshots_in_flight: NodeSet::EMPTY,
         ..NodeCoverage::default()
     };
 }
@@ -628,7 +628,7 @@ fn on_read(
     if !matches!(path, ReadPath::ReadIndex | ReadPath::FollowerReadIndex) {
         return;
     }
-    if let Some(last) = current_op(OpId::of(request), last_ops) {
+    if let Some(last) = current_op(OpId::from_request_id(request), last_ops) {
         let is_later = last.node == id && last.term > 0 && last.term != node.term;
         counts.hit_if(is_later, CoveragePoint::ReadAcrossLeaders);
     }
@@ -693,9 +693,9 @@ struct ActiveFaults {
     /// [`fault::CRASH`].
     kinds: Vec<CowStr>,
     /// The number of active faults of each kind.
-    open: [u32; MAX_FAULT_KINDS],
+    active_counts: [u32; MAX_FAULT_KINDS],
     /// A bit mask of the kinds that have at least one active fault.
-    on: u32,
+    active_mask: u32,
     /// The nodes that have crashed and not yet recovered. A crash has no end event, so it counts as
     /// active until recovery.
     crashed: NodeSet,
@@ -705,22 +705,22 @@ impl ActiveFaults {
     fn new() -> ActiveFaults {
         ActiveFaults {
             kinds: vec![fault::CRASH.into()],
-            open: [0; MAX_FAULT_KINDS],
-            on: 0,
+            active_counts: [0; MAX_FAULT_KINDS],
+            active_mask: 0,
             crashed: NodeSet::EMPTY,
         }
     }
 
     /// Returns the mask of active kinds, or [`NO_FAULT_BIT`] if there are none.
     fn mask(&self) -> u32 {
-        let mask = self.on | u32::from(!self.crashed.is_empty());
+        let mask = self.active_mask | u32::from(!self.crashed.is_empty());
         if mask == 0 { NO_FAULT_BIT } else { mask }
     }
 
     /// Returns `true` if a fault of the kind `name` is active.
     fn is_active(&self, name: &str) -> bool {
         let bit = self.kinds.iter().position(|kind| kind == name);
-        bit.is_some_and(|bit| self.on & 1 << bit != 0)
+        bit.is_some_and(|bit| self.active_mask & 1 << bit != 0)
     }
 
     /// Returns `true` if a partition, steady or flapping, is active.
@@ -752,16 +752,16 @@ impl ActiveFaults {
             self.kinds.push(name.clone());
             self.kinds.len() - 1
         });
-        self.open[bit] += 1;
-        self.on |= 1 << bit;
+        self.active_counts[bit] += 1;
+        self.active_mask |= 1 << bit;
     }
 
     /// Marks one fault of the kind `name` as ended.
     fn end(&mut self, name: &str) {
         let Some(bit) = self.kinds.iter().position(|kind| kind == name) else { return };
-        self.open[bit] = self.open[bit].saturating_sub(1);
-        if self.open[bit] == 0 {
-            self.on &= !(1 << bit);
+        self.active_counts[bit] = self.active_counts[bit].saturating_sub(1);
+        if self.active_counts[bit] == 0 {
+            self.active_mask &= !(1 << bit);
         }
     }
 
@@ -775,6 +775,7 @@ impl ActiveFaults {
 
     /// Marks all faults as ended.
     fn heal(&mut self) {
-        (self.open, self.on, self.crashed) = ([0; MAX_FAULT_KINDS], 0, NodeSet::EMPTY);
+        (self.active_counts, self.active_mask, self.crashed) =
+            ([0; MAX_FAULT_KINDS], 0, NodeSet::EMPTY);
     }
 }

@@ -97,7 +97,7 @@ impl Prerequisite {
 ///
 /// Returns `None` if `check` is not the name of one of [`crate::checks`].
 #[must_use]
-pub fn prerequisites(check: &str) -> Option<String> {
+pub fn describe_prerequisites(check: &str) -> Option<String> {
     let (_, needs) = CHECKS.iter().find(|(known, _)| known.name == check)?;
     Some(needs.iter().map(|need| need.about()).collect::<Vec<_>>().join(" and "))
 }
@@ -285,8 +285,8 @@ mod tests {
     #[test]
     fn prerequisites_are_described() {
         let of_log_kept = "an appended entry and a report of persisted state and a node restart";
-        assert_eq!(prerequisites("log-persistence").as_deref(), Some(of_log_kept));
-        assert_eq!(prerequisites("taste"), None);
+        assert_eq!(describe_prerequisites("log-persistence").as_deref(), Some(of_log_kept));
+        assert_eq!(describe_prerequisites("taste"), None);
         let nothing = ExercisedChecks::default();
         assert!(nothing.is_vacuous());
         assert!(nothing.iter().all(|(_, fed)| !fed));

@@ -86,7 +86,7 @@ pub(crate) trait Prunable {
     fn had_miss(&self) -> bool;
 
     /// Returns the number of values in the table.
-    fn retained(&self) -> usize;
+    fn retained_count(&self) -> usize;
 }
 
 impl<T: Default> Prunable for IndexTable<T> {
@@ -106,7 +106,7 @@ impl<T: Default> Prunable for IndexTable<T> {
         self.missed.get()
     }
 
-    fn retained(&self) -> usize {
+    fn retained_count(&self) -> usize {
         self.recent.len() + self.old.len()
     }
 }

@@ -239,14 +239,14 @@ impl LivenessMonitor {
 
     /// If client responses have stalled, records the event at which the stall was first noticed.
     /// `events` is the number of events in the run so far. Must be called periodically.
-    pub fn check_answers(&mut self, now: Nanos, events: u64) {
+    pub fn check_responses(&mut self, now: Nanos, events: u64) {
         self.answered.check(now, events);
         self.requests.check(now, events);
     }
 
     /// Returns a node's progress as of the last update.
     #[must_use]
-    pub fn node(&self, id: NodeId) -> NodeProgress {
+    pub fn node_progress(&self, id: NodeId) -> NodeProgress {
         self.nodes[id as usize]
     }
 
@@ -279,7 +279,7 @@ impl LivenessMonitor {
 
     /// Returns a quorum that has been healthy for the whole liveness bound while clients kept
     /// sending requests, and therefore must have made progress. The bound is returned with it.
-    pub fn due_quorum(
+    pub fn quorum_expected_to_progress(
         &self,
         now: Nanos,
         status: impl Fn(NodeId) -> NodeStatus,
@@ -294,10 +294,10 @@ impl LivenessMonitor {
     }
 
     /// Returns a failure if no client has received a response within `bound`, or if either reads or
-    /// writes have stalled. Call this only if [`due_quorum`](Self::due_quorum) returned a quorum.
+    /// writes have stalled. Call this only if [`quorum_expected_to_progress`](Self::due_quorum) returned a quorum.
     #[must_use]
     pub fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
-        if self.answered.at + bound > now {
+        if self.answered.last_progress_at + bound > now {
             return self.requests.find_stall(now, bound);
         }
         let failure = LivenessFailure::new(Liveness::NoProgress, "no client received a response");
@@ -306,15 +306,19 @@ impl LivenessMonitor {
 
     /// Extends the message of `failure` with the `quorum` that should have made progress and the
     /// state of every `running` node.
-    pub fn explain(
+    pub fn add_cluster_state(
         &self,
         failure: LivenessFailure,
         quorum: NodeSet,
         bound: Nanos,
         running: impl Iterator<Item = (NodeId, NodeStatus)>,
     ) -> LivenessFailure {
-        let describe =
-            |(id, status)| format!("n{id} {}", describe_node(id, &status, self.node(id).commit.at));
+        let describe = |(id, status)| {
+            format!(
+                "n{id} {}",
+                describe_node(id, &status, self.node_progress(id).commit.last_progress_at)
+            )
+        };
         let states = running.map(describe).collect::<Vec<_>>().join("; ");
         let (stall, bound) = (&failure.message, time(bound));
         let message =
@@ -351,7 +355,7 @@ impl LivenessMonitor {
             has_lasted(self.open_since[from as usize][to as usize])
                 && has_lasted(self.open_since[to as usize][from as usize])
         };
-        candidates.iter().map(|center| connected(center, candidates, open)).find(|&set| {
+        candidates.iter().map(|center| find_connected_set(center, candidates, open)).find(|&set| {
             has_majorities(set, voters, outgoing)
                 && self.past_configurations.iter().all(|&(at, voters, outgoing)| {
                     has_lasted(at) || has_majorities(set, voters, outgoing)
@@ -386,7 +390,7 @@ fn describe_node(id: NodeId, status: &NodeStatus, since: Nanos) -> String {
 ///
 /// Finding the largest clique is NP-hard. Missing one is safe, because it only skips a liveness
 /// check.
-fn connected(
+fn find_connected_set(
     center: NodeId,
     candidates: NodeSet,
     open: impl Fn(NodeId, NodeId) -> bool,
@@ -504,7 +508,7 @@ impl RequestMonitor {
                 && !has_lasted(first)
                 && now <= last.saturating_add(MAX_REQUEST_GAP)
                 && has_lasted(*active_since);
-            is_active && has_lasted(answered.at)
+            is_active && has_lasted(answered.last_progress_at)
         };
         let access = Access::ALL.into_iter().find(|&access| is_unmet(access))?;
         let kind = match access {
@@ -519,7 +523,7 @@ impl RequestMonitor {
     fn message(&self, access: Access) -> String {
         let Requests { answered, last_failure, .. } = &self.kinds[access as usize];
         let name = if access == Access::Read { "read" } else { "write" };
-        let since = match answered.at {
+        let since = match answered.last_progress_at {
             0 => "since the start of the run".to_owned(),
             at => format!("since {}", time(at)),
         };
@@ -562,7 +566,7 @@ pub struct ProgressTracker {
     /// The last observed value, if the tracker follows a counter such as a commit index.
     value: u64,
     /// The time of the last progress, or 0 if there has been none.
-    pub at: Nanos,
+    pub last_progress_at: Nanos,
     /// The sequence number of the latest event at the time the stall was noticed, or `None` if
     /// there is no stall. Whatever caused the stall happened at or before that event.
     pub stalled_since: Option<u64>,
@@ -571,7 +575,7 @@ pub struct ProgressTracker {
 impl ProgressTracker {
     /// Records progress at the time `now`, which ends any stall.
     fn advance(&mut self, now: Nanos) {
-        *self = ProgressTracker { at: now, stalled_since: None, ..*self };
+        *self = ProgressTracker { last_progress_at: now, stalled_since: None, ..*self };
     }
 
     /// Records progress if `value` differs from the last observed value.
@@ -585,7 +589,9 @@ impl ProgressTracker {
     /// Sets `stalled_since` if there has been no progress for [`STALL_THRESHOLD`]. `events` is the
     /// number of events in the run so far.
     fn check(&mut self, now: Nanos, events: u64) {
-        if self.stalled_since.is_none() && now >= self.at.saturating_add(STALL_THRESHOLD) {
+        if self.stalled_since.is_none()
+            && now >= self.last_progress_at.saturating_add(STALL_THRESHOLD)
+        {
             self.stalled_since = events.checked_sub(1);
         }
     }
@@ -668,7 +674,7 @@ mod tests {
         }
         let voters = monitor.configuration().0;
         let status = |_| NodeStatus { voters, ..NodeStatus::default() };
-        monitor.due_quorum(END, status).is_some()
+        monitor.quorum_expected_to_progress(END, status).is_some()
     }
 
     /// Returns `true` if progress is required at [`END`] when clients send requests continuously

@@ -129,7 +129,7 @@ impl Replica {
     }
 
     /// Returns the node's status. The state digest is 0 if the node has never reported one.
-    pub(crate) fn view(&self) -> NodeStatus {
+    pub(crate) fn status(&self) -> NodeStatus {
         let Configuration { voters, outgoing, learners, .. } =
             self.configuration.unwrap_or_default();
         NodeStatus {
@@ -162,7 +162,7 @@ impl Replica {
     }
 
     /// If `term` is higher than the node's current term, advances to it and clears the vote.
-    fn enter(&mut self, term: u64) {
+    fn advance_term(&mut self, term: u64) {
         if term > self.term {
             (self.term, self.vote) = (term, 0);
         }
@@ -208,10 +208,10 @@ impl Replica {
             }
             RaftEvent::Role { role, term, leader } => {
                 (self.role, self.leader) = (role, leader);
-                self.enter(term);
+                self.advance_term(term);
             }
             RaftEvent::Vote { term, candidate } => {
-                self.enter(term);
+                self.advance_term(term);
                 self.vote = candidate;
             }
             RaftEvent::Commit { index } => {

@@ -25,7 +25,7 @@ pub(crate) struct ReceivedRequest {
     /// The highest index that any node had reported as committed.
     pub(crate) committed: HighWaterMark,
     /// The highest term in which any node had been leader.
-    pub(crate) led: HighWaterMark,
+    pub(crate) leader_term: HighWaterMark,
 }
 
 /// The requests that nodes have received for one client's current operation, including retries.
@@ -68,7 +68,13 @@ impl Requests {
             last.requests.clear();
         }
         if id.number == last.number && !last.requests.iter().any(|request| request.node == node) {
-            last.requests.push(ReceivedRequest { node, id, seq, committed: self.committed, led });
+            last.requests.push(ReceivedRequest {
+                node,
+                id,
+                seq,
+                committed: self.committed,
+                leader_term: led,
+            });
         }
     }
 

@@ -86,7 +86,7 @@ impl ViolationLog {
 
     /// Removes the violations that match `predicate`, so that their signatures can be reported
     /// again.
-    pub(crate) fn withdraw(&mut self, predicate: impl Fn(&Violation) -> bool) {
+    pub(crate) fn remove_matching(&mut self, predicate: impl Fn(&Violation) -> bool) {
         let seen = &mut self.seen;
         self.found.retain(|violation| {
             let matches = predicate(violation);

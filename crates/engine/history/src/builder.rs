@@ -59,7 +59,7 @@ impl HistoryBuilder {
 
     /// Returns the operations on `key`, in invocation order. Operations that are still in flight
     /// have an unknown outcome.
-    pub fn on_key<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Operation> {
+    pub fn operations_on_key<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Operation> {
         self.operations.iter().filter(move |operation| operation.op.key() == key)
     }
 
@@ -71,7 +71,7 @@ impl HistoryBuilder {
 
     /// Returns the number of operations currently held in memory.
     #[must_use]
-    pub fn retained(&self) -> usize {
+    pub fn retained_count(&self) -> usize {
         self.operations.len()
     }
 

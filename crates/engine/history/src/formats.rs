@@ -139,7 +139,7 @@ impl std::error::Error for HistoryFileError {}
 ///
 /// Returns an error if the format isn't supported. For common mistakes, such as a gzip file or a
 /// scenario, the message names the file type and suggests what to do.
-pub fn detect(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
+pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
     const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
     let bytes = strip_bom(bytes);
     if bytes.starts_with(&ZSTD) {
@@ -196,7 +196,7 @@ pub fn read(bytes: &[u8], hints: &FormatHints) -> Result<ImportedHistory, Histor
     let bytes = strip_bom(bytes);
     let format = match hints.format {
         Some(format) => format,
-        None => detect(bytes)?,
+        None => detect_format(bytes)?,
     };
     let found = match format {
         HistoryFormat::Trace => {

@@ -8,12 +8,12 @@ use crate::json::{FieldSink, JsonFields};
 use crate::operation::{OpId, Outcome};
 
 /// Writes an operation ID as the `op` field.
-pub fn write_id(line: &mut impl FieldSink, id: OpId) {
+pub fn write_op_id(line: &mut impl FieldSink, id: OpId) {
     line.name("op", id, [id.client, id.number]);
 }
 
 /// Reads an operation ID from the `op` field.
-pub fn parse_id(line: JsonFields<'_>) -> Result<OpId, String> {
+pub fn parse_op_id_field(line: JsonFields<'_>) -> Result<OpId, String> {
     line.parsed("op", "an operation ID like \"c2.5\"", parse_op_id)
 }
 

@@ -23,7 +23,7 @@ impl OpId {
     /// Extracts the operation ID from a request ID. From high to low bits, a request ID holds the
     /// client (24 bits), the operation number (28 bits) and the attempt (12 bits).
     #[must_use]
-    pub fn of(request: RequestId) -> OpId {
+    pub fn from_request_id(request: RequestId) -> OpId {
         OpId { client: request >> 40, number: request >> 12 & 0xfff_ffff }
     }
 }

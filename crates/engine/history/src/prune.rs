@@ -41,7 +41,7 @@ use std::collections::BTreeMap;
 
 use squall_system::{Key, ValueChange};
 
-use crate::linearizability::{Decision, SearchLimits, decide};
+use crate::linearizability::{Decision, SearchLimits, check_linearizable};
 use crate::{History, Operation, Outcome};
 
 /// The number of writes per key to try as the split point, starting with the newest.
@@ -68,7 +68,7 @@ pub(crate) fn prune(
     for of_key in keys.into_values() {
         let writes = of_key.iter().skip(1).rev();
         let writes = writes.filter(|write| write.returned_seq < horizon && overwrites(write));
-        match writes.take(TRIES_MAX).find_map(|write| cut(&of_key, write, limits)) {
+        match writes.take(TRIES_MAX).find_map(|write| split_at_write(&of_key, write, limits)) {
             Some([before, after]) => {
                 on_pruned(&before);
                 remaining.extend(after.operations);
@@ -89,7 +89,11 @@ fn overwrites(operation: &Operation) -> bool {
 
 /// Splits `operations` into the histories before and after `write`. Returns `None` unless all three
 /// conditions in the module documentation hold.
-fn cut(operations: &[&Operation], write: &Operation, limits: SearchLimits) -> Option<[History; 2]> {
+fn split_at_write(
+    operations: &[&Operation],
+    write: &Operation,
+    limits: SearchLimits,
+) -> Option<[History; 2]> {
     let others = operations.iter().copied().filter(|other| other.id != write.id).cloned();
     let (before, mut after): (Vec<_>, Vec<_>) = others.partition(|other| is_before(other, write));
     let last_call = before.iter().map(|other| other.invoked_seq).fold(write.invoked_seq, u64::max);
@@ -99,7 +103,7 @@ fn cut(operations: &[&Operation], write: &Operation, limits: SearchLimits) -> Op
     }
     after.insert(0, Operation { invoked_seq: FIRST.0, returned_seq: FIRST.1, ..write.clone() });
     let parts = [before, after].map(|operations| History { initial: None, operations });
-    parts.iter().all(|part| decide(part, limits) == Decision::Yes).then_some(parts)
+    parts.iter().all(|part| check_linearizable(part, limits) == Decision::Yes).then_some(parts)
 }
 
 /// Guesses whether `operation` took effect before `write`. A wrong guess can't hide a violation.

@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::INT_MAX;
 
-use crate::parse::quantity::write_duration;
+use crate::parse::quantity::format_duration;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{
@@ -118,7 +118,7 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
 
 /// Parses a signature pattern: `check/kind` or `check/*`.
 pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
-    let text = crate::aliases::name(&reader.text(node)?);
+    let text = crate::aliases::current_name(&reader.text(node)?);
     let word = |word: &str| {
         !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };
@@ -144,7 +144,7 @@ pub(crate) fn expect_document(expect: &Expect, recovery: RecoveryBounds) -> Json
         }
     };
     for (name, _, bound) in recovery.iter() {
-        document["recovery"][name] = write_duration(bound).into();
+        document["recovery"][name] = format_duration(bound).into();
     }
     document
 }

@@ -44,7 +44,7 @@ pub use links::{LinkOptions, LinkRange};
 pub use load::{LoadChange, PaceOverride};
 pub use members::{MemberChange, MemberChangeKind, MemberRange, VoterBounds};
 pub use process::{
-    CRASH_EFFECTS, CrashMode, CrashPoint, CrashPointRange, EffectClass, EffectStage,
+    CRASH_POINT_CANDIDATES, CrashMode, CrashPoint, CrashPointRange, EffectClass, EffectStage,
 };
 pub use setup::SetupChoices;
 pub(crate) use shape::endpoint_schemas;

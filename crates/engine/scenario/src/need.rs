@@ -15,7 +15,7 @@ impl Scenario {
     ///
     /// The analysis is conservative: `None` doesn't guarantee that the point is reachable.
     #[must_use]
-    pub fn unmet_requirement(&self, point: CoveragePoint) -> Option<Precondition> {
+    pub fn unmet_precondition(&self, point: CoveragePoint) -> Option<Precondition> {
         point.preconditions().iter().copied().find(|precondition| !self.may_satisfy(*precondition))
     }
 
@@ -24,7 +24,7 @@ impl Scenario {
     #[must_use]
     pub fn may_satisfy(&self, precondition: Precondition) -> bool {
         satisfies(self, precondition)
-            || self.variants().any(|variant| satisfies(&variant, precondition))
+            || self.draw_variants().any(|variant| satisfies(&variant, precondition))
     }
 }
 
@@ -162,7 +162,7 @@ mod tests {
         let unmet = |point: CoveragePoint, more: &str| {
             let text = format!("about = \"A test.\"\n{more}");
             let scenario = parse_scenario("t.toml", &text, &[]).expect("valid scenario");
-            scenario.unmet_requirement(point).map(|precondition| precondition.to_string())
+            scenario.unmet_precondition(point).map(|precondition| precondition.to_string())
         };
         let links = |own: &str| {
             format!("[[swarm]]\nlinks = {{ every = \"1s\", for = [\"1s\", \"2s\"], {own} }}")

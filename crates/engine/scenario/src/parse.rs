@@ -51,11 +51,11 @@ pub fn parse_scenario_bytes(
     bytes: &[u8],
     overrides: &[(String, String)],
 ) -> Result<Scenario, Diagnostics> {
-    parse_scenario(file_name, text_of(file_name, bytes)?, overrides)
+    parse_scenario(file_name, decode_text(file_name, bytes)?, overrides)
 }
 
 /// Checks the size and encoding of a file and returns its text.
-fn text_of<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Diagnostics> {
+fn decode_text<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Diagnostics> {
     if bytes.len() > SCENARIO_BYTES_MAX {
         return Err(too_large(file_name, bytes.len()));
     }

@@ -6,7 +6,7 @@ use squall_system::options::{MILLI, OptionKind, Ppm, SECOND};
 use squall_system::{Model, Nanos, NodeId, Op, OpKind, ReadMode, model, options};
 
 use crate::parse::codec::{Choice, Section as _, ValueCodec, section};
-use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::Reader;
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{int, one_kind, one_of, reference, table};
@@ -31,7 +31,7 @@ impl ModelRef {
     /// Creates a reference to the built-in or custom model called `name`.
     #[must_use]
     pub fn named(name: &str) -> Self {
-        ModelRef { name: name.to_owned(), model: squall_system::model::named(name) }
+        ModelRef { name: name.to_owned(), model: squall_system::model::find_built_in(name) }
     }
 
     /// Returns the model's name.
@@ -166,7 +166,7 @@ options! {
 impl Mix {
     /// Returns the weight of an operation type.
     #[must_use]
-    pub fn share(&self, kind: OpKind) -> u32 {
+    pub fn weight(&self, kind: OpKind) -> u32 {
         match kind {
             OpKind::Get => self.get,
             OpKind::Put => self.put,
@@ -207,8 +207,8 @@ impl ValueCodec<Pace> for PaceCodec {
 
     fn write(&self, pace: &Pace) -> Option<Json> {
         Some(match *pace {
-            Pace::Closed { think } => json!({ "closed": { "think": write_duration(think) } }),
-            Pace::Open { every } => json!({ "open": { "every": write_duration(every) } }),
+            Pace::Closed { think } => json!({ "closed": { "think": format_duration(think) } }),
+            Pace::Open { every } => json!({ "open": { "every": format_duration(every) } }),
         })
     }
 
@@ -239,7 +239,7 @@ impl ValueCodec<KeyDistribution> for DistributionCodec {
         Some(match *distribution {
             KeyDistribution::Uniform => json!("uniform"),
             KeyDistribution::Zipf => json!("zipf"),
-            KeyDistribution::Hot(share) => json!({ "hot": write_ppm(share) }),
+            KeyDistribution::Hot(share) => json!({ "hot": format_ppm(share) }),
         })
     }
 
@@ -263,7 +263,7 @@ impl ValueCodec<Option<LargeValues>> for LargeValuesCodec {
 
     fn write(&self, large: &Option<LargeValues>) -> Option<Json> {
         large.map(
-            |LargeValues { probability, bytes }| json!({ "chance": write_ppm(probability), "bytes": bytes }),
+            |LargeValues { probability, bytes }| json!({ "chance": format_ppm(probability), "bytes": bytes }),
         )
     }
 
@@ -289,7 +289,7 @@ impl ValueCodec<Option<ModelRef>> for ModelCodec {
 
     /// Accepts any string, because users can register their own models.
     fn schema(&self) -> Json {
-        json!({ "type": "string", "examples": model::all().map(Model::name).collect::<Vec<_>>() })
+        json!({ "type": "string", "examples": model::built_in_models().map(Model::name).collect::<Vec<_>>() })
     }
 }
 
@@ -334,7 +334,7 @@ pub struct ScriptedOp {
 }
 
 /// Returns the keys that this type of operation accepts.
-fn own_keys(kind: OpKind) -> &'static [&'static str] {
+fn accepted_keys(kind: OpKind) -> &'static [&'static str] {
     match (kind.takes_expected(), kind.takes_value()) {
         (true, _) => &["key", "expect", "value"],
         (false, true) => &["key", "value"],
@@ -351,7 +351,7 @@ pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp
     let to = reader.optional(entry, "to", Reader::node_id);
     let name = reader.exactly_one(entry, OP_KINDS)?;
     let kind = OpKind::named(name)?;
-    let table = reader.table(entry.get(name)?, "this operation", own_keys(kind));
+    let table = reader.table(entry.get(name)?, "this operation", accepted_keys(kind));
     let key = reader.required(table, "key", bytes);
     let value = match kind.takes_value() {
         true => reader.required(table, "value", bytes),
@@ -408,7 +408,7 @@ pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
     }
     let mut document = json!({
         "client": scripted.client,
-        "at": write_duration(scripted.at),
+        "at": format_duration(scripted.at),
         scripted.op.name(): fields,
     });
     if let Some(to) = scripted.to {
@@ -435,7 +435,7 @@ pub(crate) fn op_schema() -> Json {
         { "type": "string", "pattern": "^c[1-9][0-9]*$" },
     ]});
     let kinds = OpKind::ALL.map(|kind| {
-        let keys = own_keys(kind);
+        let keys = accepted_keys(kind);
         let needs: Vec<&str> = keys.iter().copied().filter(|key| *key != "expect").collect();
         (kind.name(), table(&needs, keys.iter().map(|key| (*key, reference("bytes")))))
     });

@@ -69,10 +69,10 @@ pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
 /// The position in a disk's random stream where the numbers used for latencies start. The numbers
 /// used for operation outcomes start at 0.
-const LATENCIES: u64 = 1 << 40;
+const LATENCY_STREAM_START: u64 = 1 << 40;
 
 /// The position in a disk's random stream where the numbers used for read errors start.
-const READS: u64 = 1 << 41;
+const READ_ERROR_STREAM_START: u64 = 1 << 41;
 
 /// A fault that has been set and not yet cleared.
 #[derive(Clone, Debug)]
@@ -148,8 +148,8 @@ impl Disk {
         options.rates().assert_valid();
         let outcomes = rng.stream(StreamKey::Disk(node));
         let [mut latencies, mut reads] = [outcomes.clone(), outcomes.clone()];
-        latencies.seek(LATENCIES);
-        reads.seek(READS);
+        latencies.seek(LATENCY_STREAM_START);
+        reads.seek(READ_ERROR_STREAM_START);
         Disk {
             options,
             used: 0,
@@ -177,13 +177,13 @@ impl Disk {
     /// # Panics
     ///
     /// Panics if `effect` is not a file operation.
-    pub fn latency<M>(&mut self, effect: &Effect<M>) -> Nanos {
+    pub fn sample_latency<M>(&mut self, effect: &Effect<M>) -> Nanos {
         assert!(effect.is_disk(), "{} is not a file operation", effect.name());
         let delay = if effect.is_sync() { &self.options.sync } else { &self.options.write };
         let word = self.latencies.next_u64();
-        let mut latency = delay.sample(word) + self.transfer(effect);
+        let mut latency = delay.sample(word) + self.transfer_time(effect);
         if !self.faults.is_empty() {
-            latency = self.slowed(effect, latency);
+            latency = self.apply_slowdown(effect, latency);
         }
         if !fault::fires(word, DiskFault::Stall, self.options.stall) {
             return latency;
@@ -195,7 +195,7 @@ impl Disk {
     /// Returns the time that a sync needs to write out the file's dirty bytes at the configured
     /// bandwidth.
     #[inline]
-    fn transfer<M>(&self, effect: &Effect<M>) -> Nanos {
+    fn transfer_time<M>(&self, effect: &Effect<M>) -> Nanos {
         match self.options.bandwidth {
             Some(bandwidth) if effect.is_sync() => {
                 let file = self.names.find(effect.path());
@@ -285,8 +285,8 @@ impl Disk {
     pub fn reseed(&mut self, node: NodeId, rng: &KeyedRng) {
         let outcomes = rng.stream(StreamKey::Disk(node));
         (self.latencies, self.reads) = (outcomes.clone(), outcomes.clone());
-        self.latencies.seek(LATENCIES);
-        self.reads.seek(READS);
+        self.latencies.seek(LATENCY_STREAM_START);
+        self.reads.seek(READ_ERROR_STREAM_START);
         self.outcomes = outcomes;
     }
 
@@ -358,7 +358,8 @@ impl Disk {
             return self.perform_called(called, crashes);
         }
         let randomness = OpRandomness::draw(&mut self.outcomes);
-        let outcome = self.decide(randomness, OperationKind::of(effect), effect.path(), crashes);
+        let outcome =
+            self.decide_outcome(randomness, OperationKind::of(effect), effect.path(), crashes);
         self.apply_to_lookahead(effect, randomness, outcome);
         self.execute(effect, randomness, outcome)
     }
@@ -402,7 +403,7 @@ impl Disk {
 
     /// Decides an operation's outcome from its random numbers and the active faults.
     #[inline]
-    fn decide(
+    fn decide_outcome(
         &self,
         randomness: OpRandomness,
         execute: OperationKind,
@@ -589,7 +590,7 @@ impl Disk {
         let slot = &mut self.inodes[id as usize];
         assert!(slot.is_none(), "inode {id} is already in use");
         *slot = Some(Inode::default());
-        self.names.create(path, id, randomness.of_name());
+        self.names.create(path, id, randomness.for_directory_entry());
         self.recent = Some((path.clone(), id));
         id
     }
@@ -731,7 +732,7 @@ impl Disk {
     /// Returns whether the disk has lost durable data in a way that the node may be unable to
     /// detect: through a lying sync, a misdirected write or a restored image.
     #[must_use]
-    pub fn has_lost_silently(&self) -> bool {
+    pub fn has_silent_data_loss(&self) -> bool {
         self.lost_silently
     }
 
@@ -756,7 +757,7 @@ impl Disk {
     }
 
     /// Applies the slowest active fault to an operation whose normal latency is `usual`.
-    fn slowed<M>(&mut self, effect: &Effect<M>, usual: Nanos) -> Nanos {
+    fn apply_slowdown<M>(&mut self, effect: &Effect<M>, usual: Nanos) -> Nanos {
         let path = effect.path();
         let time = |spec: &DiskFaultSpec| {
             let least = if effect.is_sync() { spec.min_sync_latency } else { 0 };
@@ -784,7 +785,7 @@ impl Disk {
                 DiskFault::SyncKeeps => {
                     rates.sync_keeps.max(rates.sync_drops) > 0 && fault.applies_to(&path)
                 }
-                _ => rates.of(kind) > 0 && fault.applies_to(&path),
+                _ => rates.rate_of(kind) > 0 && fault.applies_to(&path),
             }
         });
         let fault = owner.map_or(0, |fault| fault.number);
@@ -986,11 +987,11 @@ mod tests {
         write(&mut disk, "wal", b"old");
         let copy = disk.image();
         disk.restore(&copy);
-        assert!(!disk.has_lost_silently(), "restoring identical files loses nothing");
+        assert!(!disk.has_silent_data_loss(), "restoring identical files loses nothing");
         write(&mut disk, "wal", b", new");
         write(&mut disk, "snap/1", b"state");
         disk.restore(&copy);
-        assert!(disk.has_lost_silently());
+        assert!(disk.has_silent_data_loss());
         disk.power_loss();
         assert_eq!((disk.image(), disk.used_bytes()), (copy, 3));
     }
@@ -1004,8 +1005,8 @@ mod tests {
         let (path, data) = (FilePath::from("wal"), vec![7; 2_000]);
         disk.perform(&TestEffect::Append { path: path.clone(), data }).expect("no fault is active");
         let sync = TestEffect::Sync { path };
-        assert_eq!(disk.latency(&sync), 2_000_005);
+        assert_eq!(disk.sample_latency(&sync), 2_000_005);
         disk.perform(&sync).expect("no fault is active");
-        assert_eq!(disk.latency(&sync), 5, "no dirty bytes remain");
+        assert_eq!(disk.sample_latency(&sync), 5, "no dirty bytes remain");
     }
 }

@@ -33,13 +33,13 @@ pub fn isolate(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
 
 /// Cuts all outgoing links of `node`. The node can still receive messages.
 #[must_use]
-pub fn mute(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
+pub fn cut_outgoing(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
     pairs(all, all, |from, _| from == node)
 }
 
 /// Cuts all incoming links of `node`. The node can still send messages.
 #[must_use]
-pub fn deaf(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
+pub fn cut_incoming(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
     pairs(all, all, |_, to| to == node)
 }
 
@@ -154,8 +154,8 @@ mod tests {
     #[test]
     fn isolate_cuts_both_directions() {
         let all = NodeSet::first_n(3);
-        assert_eq!(mute(2, all), [(2, 1), (2, 3)]);
-        assert_eq!(deaf(2, all), [(1, 2), (3, 2)]);
+        assert_eq!(cut_outgoing(2, all), [(2, 1), (2, 3)]);
+        assert_eq!(cut_incoming(2, all), [(1, 2), (3, 2)]);
         assert_eq!(isolate(2, all), [(1, 2), (2, 1), (2, 3), (3, 2)]);
     }
 

@@ -174,7 +174,7 @@ impl Client {
                             self.pace_at.max(now)
                         }
                     };
-                    at.max(self.load_override.map_or(0, |load| load.earliest()))
+                    at.max(self.load_override.map_or(0, |load| load.earliest_start()))
                 }
             },
             Phase::FinalWrites if self.needs_final_write && self.write_failed.is_some() => {
@@ -221,8 +221,8 @@ impl Client {
                 None => {
                     let generated = self.generator.generate(workload, self.number + 1);
                     let forced = self.load_override.and_then(|load| load.to);
-                    let to = forced.or(generated.roams.map(|word| 1 + word % nodes));
-                    Some((generated.op, Some(generated.key), to))
+                    let to = forced.or(generated.random_node_pick.map(|word| 1 + word % nodes));
+                    Some((generated.op, Some(generated.key_index), to))
                 }
             },
             Phase::FinalWrites if !self.needs_final_write => None,
@@ -440,7 +440,7 @@ impl Client {
     }
 
     /// Returns a liveness failure if the client has not completed its final write.
-    pub(crate) fn missing_write(&self) -> Option<LivenessFailure> {
+    pub(crate) fn final_write_failure(&self) -> Option<LivenessFailure> {
         if !self.needs_final_write {
             return None;
         }
@@ -546,7 +546,7 @@ impl LoadOverride {
     }
 
     /// Returns the earliest time at which the next operation may start.
-    pub(crate) fn earliest(&self) -> Nanos {
+    pub(crate) fn earliest_start(&self) -> Nanos {
         if self.pace == PaceOverride::Paused { self.until } else { 0 }
     }
 }

@@ -18,7 +18,7 @@ use squall_system::{
 use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId, PanicInfo};
 
 use crate::panics::guard;
-use crate::world::{Arrival, RunRng, ScheduledEvent, World, learners, voters};
+use crate::world::{Arrival, RunRng, ScheduledEvent, World, initial_learners, initial_voters};
 use node::RECALL_INTERVAL;
 
 pub(crate) use node::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
@@ -133,7 +133,7 @@ impl<S: System> Cluster<S> {
             && world.phases.includes(id)
         {
             let cause = node.cause;
-            self[id].prepare_loop(world);
+            self[id].prepare_crash_loop(world);
             self.start(world, id, cause);
         }
     }
@@ -181,7 +181,7 @@ impl<S: System> Cluster<S> {
             Rc::new(RefCell::new(world.rng.for_source(RandomSource::Timers).stream(stream)));
         self[id].random = Some(Rc::clone(&random));
         let node = &self[id];
-        let (voters, learners) = (voters(world.plan), learners(world.plan));
+        let (voters, learners) = (initial_voters(world.plan), initial_learners(world.plan));
         let is_initial_member = voters.union(learners).contains(id);
         let boot = Boot {
             id,
@@ -210,7 +210,7 @@ impl<S: System> Cluster<S> {
         let spent = self.iter().filter(|node| node.allows_silent_loss).count() as u64;
         let budget = world.scenario().budget.silent_loss;
         let node = &mut self[id];
-        if !node.disk.borrow().has_lost_silently() {
+        if !node.disk.borrow().has_silent_data_loss() {
             return false;
         }
         node.allows_silent_loss |= spent < budget;

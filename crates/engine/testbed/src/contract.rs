@@ -105,38 +105,39 @@ impl<'a> EffectivePlan<'a> {
         let Scenario { net, links, disk, cluster, .. } = original;
         let Contract { link, capabilities, min_voters, .. } = self.contract;
         if net.loss > 0 && !link.loss {
-            self.replace("net.loss", LOSS).net.loss = 0;
+            self.replace_unsupported("net.loss", LOSS).net.loss = 0;
         }
         // The checksum turns corruption into message loss.
         if net.corrupt > 0 && net.checksum && !link.loss {
-            self.replace("net.corrupt", LOSS).net.corrupt = 0;
+            self.replace_unsupported("net.corrupt", LOSS).net.corrupt = 0;
         }
         // A bandwidth limit loses messages when the send buffer fills up.
         if net.bandwidth.is_some() && !link.loss {
-            self.replace("net.bandwidth", LOSS).net.bandwidth = None;
+            self.replace_unsupported("net.bandwidth", LOSS).net.bandwidth = None;
         }
         if net.duplicate > 0 && !link.duplicates {
-            self.replace("net.duplicate", DUPLICATES).net.duplicate = 0;
+            self.replace_unsupported("net.duplicate", DUPLICATES).net.duplicate = 0;
         }
         if !net.in_order && !link.reordering {
-            self.replace("net.in-order = false", ORDER).net.in_order = true;
+            self.replace_unsupported("net.in-order = false", ORDER).net.in_order = true;
         }
         if links.iter().any(|entry| tolerated_conditions(entry.quality, link).1.is_some()) {
-            for entry in &mut self.replace("net.link", LINK_CONDITIONS).links {
+            for entry in &mut self.replace_unsupported("net.link", LINK_CONDITIONS).links {
                 entry.quality = tolerated_conditions(entry.quality, link).0;
             }
         }
         let DiskOptions { write, sync, sector_bytes, survive, tear, .. } = *disk;
         let fault_free = DiskOptions::fault_free(write, sync, sector_bytes, survive, tear);
         if !self.allows_restarts() && *disk != fault_free {
-            self.replace("disk", VOLATILE).disk = fault_free;
+            self.replace_unsupported("disk", VOLATILE).disk = fault_free;
         }
         if cluster.nodes < min_voters {
-            self.replace("cluster.nodes", "it requires more voters").cluster.nodes = min_voters;
+            self.replace_unsupported("cluster.nodes", "it requires more voters").cluster.nodes =
+                min_voters;
         }
         if cluster.learners > 0 && !capabilities.learners {
             // Turning the learners into spares preserves all node ids.
-            let cluster = &mut self.replace("cluster.learners", LEARNERS).cluster;
+            let cluster = &mut self.replace_unsupported("cluster.learners", LEARNERS).cluster;
             cluster.spares += std::mem::take(&mut cluster.learners);
         }
     }
@@ -146,10 +147,10 @@ impl<'a> EffectivePlan<'a> {
         let capabilities = self.contract.capabilities;
         match (capabilities.calls, original.model.as_ref().map(ModelRef::name)) {
             (CallSupport::None, Some(_)) => {
-                self.replace("workload.model", OPERATION).workload.model = None
+                self.replace_unsupported("workload.model", OPERATION).workload.model = None
             }
             (CallSupport::Only(name), model) if model != Some(name) => {
-                self.replace("workload.model", OPERATION).workload.model =
+                self.replace_unsupported("workload.model", OPERATION).workload.model =
                     Some(ModelRef::named(name));
             }
             (CallSupport::None | CallSupport::All, None) if original.script.is_empty() => {
@@ -159,7 +160,7 @@ impl<'a> EffectivePlan<'a> {
         }
         let is_supported = |scripted: &ScriptedOp| capabilities.supports(scripted.op.kind());
         if !original.script.iter().all(is_supported) {
-            let scenario = self.replace("workload.script", OPERATION);
+            let scenario = self.replace_unsupported("workload.script", OPERATION);
             scenario.workload.script.retain(is_supported);
             if scenario.workload.script.is_empty() {
                 // An empty script would enable the random workload.
@@ -167,10 +168,11 @@ impl<'a> EffectivePlan<'a> {
             }
         }
         if original.sessions && !capabilities.sessions {
-            self.replace("workload.sessions", SESSIONS).workload.sessions = false;
+            self.replace_unsupported("workload.sessions", SESSIONS).workload.sessions = false;
         }
         if original.read == ReadMode::Lease && !capabilities.lease_reads {
-            self.replace("workload.read = lease", LEASES).workload.read = ReadMode::ReadIndex;
+            self.replace_unsupported("workload.read = lease", LEASES).workload.read =
+                ReadMode::ReadIndex;
         }
     }
 
@@ -187,7 +189,7 @@ impl<'a> EffectivePlan<'a> {
             }
         }
         if mix != original {
-            if OpKind::ALL.into_iter().all(|kind| mix.share(kind) == 0) {
+            if OpKind::ALL.into_iter().all(|kind| mix.weight(kind) == 0) {
                 mix.put = 1;
             }
             self.plan.to_mut().scenario.workload.mix = mix;
@@ -195,7 +197,7 @@ impl<'a> EffectivePlan<'a> {
     }
 
     /// Records a setting as unsupported, and returns the scenario so that the caller can replace it.
-    fn replace(&mut self, key: &'static str, reason: &'static str) -> &mut Scenario {
+    fn replace_unsupported(&mut self, key: &'static str, reason: &'static str) -> &mut Scenario {
         self.record_unsupported(key, reason);
         &mut self.plan.to_mut().scenario
     }
@@ -294,7 +296,7 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
             let takes_time = matches!(fault.kind, DiskFaultKind::Stall | DiskFaultKind::Slow);
             (is_volatile && !takes_time).then_some(VOLATILE)
         }
-        Fault::Links(fault) => return links(fault, contract.link),
+        Fault::Links(fault) => return links_fault_support(fault, contract.link),
         Fault::Transfer(_) => (!capabilities.transfer).then_some(TRANSFER),
         Fault::Reconfigure(Reconfigure { changes, transition }) => {
             let adds_learner =
@@ -302,7 +304,7 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
             let is_joint = changes.len() > 1 || *transition == Transition::Joint;
             missing_feature(capabilities, is_joint, adds_learner)
         }
-        Fault::Membership(Membership { change }) => return membership(*change, contract),
+        Fault::Membership(Membership { change }) => return membership_support(*change, contract),
         // Always allowed. For a system that requires lossless links, a cut link holds its messages
         // back.
         Fault::Partition(_) | Fault::Flap(_) | Fault::Clog(_) => None,
@@ -330,7 +332,7 @@ fn missing_feature(
 
 /// Determines whether the system supports a randomly generated membership change, based on the
 /// features that this kind of change may require.
-fn membership(change: MemberChange, contract: &Contract) -> FaultSupport {
+fn membership_support(change: MemberChange, contract: &Contract) -> FaultSupport {
     let capabilities = &contract.capabilities;
     let reason = match change.kind {
         MemberChangeKind::Transfer => (!capabilities.transfer).then_some(TRANSFER),
@@ -359,7 +361,7 @@ fn membership(change: MemberChange, contract: &Contract) -> FaultSupport {
 }
 
 /// Removes the unsupported conditions from a `links` fault.
-fn links(fault: &Links, link: LinkContract) -> FaultSupport {
+fn links_fault_support(fault: &Links, link: LinkContract) -> FaultSupport {
     match tolerated_conditions(fault.quality, link) {
         (_, None) => FaultSupport::Full,
         (allowed, Some(reason)) if allowed == LinkConditions::default() => {
@@ -407,14 +409,17 @@ mod tests {
         let bad =
             of(LinkConditions { loss: Some(1), duplicate: Some(2), ..LinkConditions::default() });
         let whole = LinkContract::DATAGRAMS;
-        assert_eq!(links(&bad, whole), FaultSupport::Full);
-        let once = links(&bad, LinkContract { duplicates: false, ..whole });
+        assert_eq!(links_fault_support(&bad, whole), FaultSupport::Full);
+        let once = links_fault_support(&bad, LinkContract { duplicates: false, ..whole });
         let allowed = of(LinkConditions { loss: Some(1), ..LinkConditions::default() });
         assert_eq!(once, FaultSupport::Partial(Fault::Links(allowed), DUPLICATES));
-        assert_eq!(links(&bad, LinkContract::STREAMS), FaultSupport::Skipped(LOSS));
+        assert_eq!(links_fault_support(&bad, LinkContract::STREAMS), FaultSupport::Skipped(LOSS));
         let late = of(LinkConditions { in_order: Some(true), ..LinkConditions::default() });
-        assert_eq!(links(&late, LinkContract::STREAMS), FaultSupport::Full);
+        assert_eq!(links_fault_support(&late, LinkContract::STREAMS), FaultSupport::Full);
         let mixed = of(LinkConditions { in_order: Some(false), ..LinkConditions::default() });
-        assert_eq!(links(&mixed, LinkContract::STREAMS), FaultSupport::Skipped(ORDER));
+        assert_eq!(
+            links_fault_support(&mixed, LinkContract::STREAMS),
+            FaultSupport::Skipped(ORDER)
+        );
     }
 }

@@ -105,7 +105,7 @@ impl CrashTestReport {
     /// Returns the number of crash points and pairs covered. Equivalent crash points are counted
     /// separately, although they share one simulation.
     #[must_use]
-    pub fn runs(&self) -> u64 {
+    pub fn points_covered(&self) -> u64 {
         self.points.values().sum::<u64>() + self.pairs
     }
 }
@@ -127,7 +127,11 @@ pub enum ScriptError {
 /// # Errors
 ///
 /// Returns an error if the original or the shortened run fails, or if there are no operations.
-pub fn script(plan: &Plan, operations: usize, run: &mut RunFn<'_>) -> Result<Plan, ScriptError> {
+pub fn shortened_plan(
+    plan: &Plan,
+    operations: usize,
+    run: &mut RunFn<'_>,
+) -> Result<Plan, ScriptError> {
     let mut short = Candidate::from_plan(plan);
     let mut signature = None;
     let mut script =
@@ -357,7 +361,7 @@ impl Search<'_, '_> {
             }
             _ => {}
         }
-        self.report.is_cancelled = !(self.on_progress)(self.report.runs());
+        self.report.is_cancelled = !(self.on_progress)(self.report.points_covered());
         let state = |effect| CrashState { effect, outcomes: report.crash_outcomes };
         site.map(|effect| CrashSite { before: state(effect), next: report.next_effect.map(state) })
     }

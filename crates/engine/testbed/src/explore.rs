@@ -52,7 +52,7 @@ impl FailureRate {
 
     /// Returns the 95% Wilson score interval of the failure probability, in percent.
     #[must_use]
-    pub fn interval(self) -> (u64, u64) {
+    pub fn confidence_interval(self) -> (u64, u64) {
         // The normal quantile 1.96 and its square, in fixed point with a scale of 10,000.
         const Z: u64 = 19_600;
         const Z2: u64 = 38_416;
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn wilson_intervals_match_reference_values() {
-        let interval = |failed, total| FailureRate { failed, total }.interval();
+        let interval = |failed, total| FailureRate { failed, total }.confidence_interval();
         assert_eq!(interval(0, 64), (0, 6));
         assert_eq!(interval(20, 64), (21, 43));
         assert_eq!(interval(32, 64), (38, 62));

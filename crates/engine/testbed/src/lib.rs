@@ -47,7 +47,7 @@ pub use nemesis::members::{ClusterMembers, steps as membership_steps};
 pub use nemesis::missed::MissedFault;
 pub use nemesis::network::resolve_shape;
 pub use nemesis::{describe_admin, resolve_target, unavailable};
-pub use plan::{PlannedOp, operations, plan};
+pub use plan::{PlannedOp, plan, planned_operations};
 pub use run::{RunDivergence, run_system, run_twice};
 pub use squall_checker::liveness::is_permanent_refusal;
 pub use workload::{GeneratedOp, WorkloadGenerator, final_reads, key_name};

@@ -98,7 +98,7 @@ pub struct PlannedOp {
 ///
 /// Panics if `client` is not between 1 and the scenario's number of clients.
 #[must_use]
-pub fn operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
+pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
     let (workload, clients) = (&plan.scenario.workload, plan.scenario.cluster.clients);
     assert!((1..=clients).contains(&client), "the client must be one of c1 to c{clients}");
     let id = |number| OpId { client, number };

@@ -112,7 +112,7 @@ impl<'a> Recorder<'a> {
         Recorder {
             events: EventLog { seq: 0, now: 0, hash: RunHash::new(), observer, abandoned: None },
             checker: Checker::new(members),
-            coverage: CoverageTracker::new(members).with_files(files),
+            coverage: CoverageTracker::new(members).with_file_prefixes(files),
             exercised: ExercisedChecks::default(),
             history: HistoryBuilder::default(),
             counters: Counters::default(),
@@ -200,7 +200,7 @@ impl<'a> Recorder<'a> {
         if !self.answers.is_multiple_of(1 + self.answers / EARLY_CHECK_INTERVAL) {
             return false;
         }
-        let operations: Vec<_> = self.history.on_key(operation.op.key()).collect();
+        let operations: Vec<_> = self.history.operations_on_key(operation.op.key()).collect();
         has_violation(&operations, check_max.min(EARLY_CHECK_BUDGET))
     }
 }

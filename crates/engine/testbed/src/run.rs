@@ -228,11 +228,11 @@ impl<'a, S: System> Simulator<'a, S> {
     }
 
     fn check_settled(&mut self) {
-        if self.heal_missing() {
+        if self.heal_nodes_needed_for_quorum() {
             // More nodes were healed, which restarted the deadline.
             return;
         }
-        match self.unsettled() {
+        match self.settle_failure() {
             None => {
                 self.world.phases.recovery = self.world.now() - self.world.phases.healed_at;
                 self.world.enter(Phase::FinalReads);
@@ -250,7 +250,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Checks whether the cluster has recovered from the fault phase: a leader has committed its
     /// whole log, the healed members have applied it, and no client is waiting. Returns the first
     /// unmet condition, if any.
-    fn unsettled(&self) -> Option<LivenessFailure> {
+    fn settle_failure(&self) -> Option<LivenessFailure> {
         let healed = self.world.phases.healed;
         let pending = self.clients.iter().find_map(Client::pending_op);
         let pending = pending.map(|id| {
@@ -272,8 +272,8 @@ impl<'a, S: System> Simulator<'a, S> {
         }
         if status.commit < status.last_index || !status.outgoing.is_empty() {
             let (commit, last) = (status.commit, status.last_index);
-            let ProgressTracker { at, stalled_since, .. } =
-                self.world.monitor().node(leader).commit;
+            let ProgressTracker { last_progress_at: at, stalled_since, .. } =
+                self.world.monitor().node_progress(leader).commit;
             let since = squall_trace::text::time(at);
             let message = if commit < last {
                 format!(
@@ -295,7 +295,7 @@ impl<'a, S: System> Simulator<'a, S> {
         for id in status.voters.union(status.learners).intersection(healed).iter() {
             let node = &self.cluster[id];
             if node.system().is_none() {
-                if node.at_risk {
+                if node.may_have_lost_data {
                     // A node that lost durable data is right to stay down.
                     continue;
                 }
@@ -307,8 +307,8 @@ impl<'a, S: System> Simulator<'a, S> {
             let follows = status.leader == 0 || other.leader == leader;
             if other.applied != status.applied || !follows {
                 let (applied, total) = (other.applied, status.applied);
-                let ProgressTracker { at, stalled_since, .. } =
-                    self.world.monitor().node(id).applied;
+                let ProgressTracker { last_progress_at: at, stalled_since, .. } =
+                    self.world.monitor().node_progress(id).applied;
                 let since = squall_trace::text::time(at);
                 let message = format!(
                     "n{id} has applied {applied} of {total} entries, with no progress since {since}"
@@ -352,14 +352,14 @@ impl<'a, S: System> Simulator<'a, S> {
     }
 
     fn check_final_writes(&mut self) {
-        let write = self.clients.iter().find_map(Client::missing_write);
-        if let Some(missing) = write.or_else(|| self.unsettled()) {
+        let write = self.clients.iter().find_map(Client::final_write_failure);
+        if let Some(missing) = write.or_else(|| self.settle_failure()) {
             if self.world.now() >= self.world.phases.deadline {
                 self.fail_unsettled(missing);
             }
             return;
         }
-        match self.unanswered() {
+        match self.oldest_unanswered_request() {
             None => self.begin_durability_check(),
             Some((accepted_at, failure))
                 if self.world.now() >= accepted_at + self.response_deadline() =>
@@ -380,7 +380,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Finds the oldest request that a healed node has not answered, and returns its delivery time
     /// and the corresponding liveness failure. Returns `None` if there is no such request, or if
     /// the system doesn't guarantee a response to every request.
-    fn unanswered(&self) -> Option<(Nanos, LivenessFailure)> {
+    fn oldest_unanswered_request(&self) -> Option<(Nanos, LivenessFailure)> {
         if !self.world.effective_plan.contract.capabilities.always_replies {
             return None;
         }
@@ -389,7 +389,7 @@ impl<'a, S: System> Simulator<'a, S> {
             healed.flat_map(|node| node.unanswered.iter().map(|request| (node.id, *request)));
         let (node, (request, accepted_at)) =
             pending.min_by_key(|(_, (_, accepted_at))| *accepted_at)?;
-        let id = OpId::of(request);
+        let id = OpId::from_request_id(request);
         let at = squall_trace::text::time(accepted_at);
         let message = format!(
             "n{node} accepted request {id} at {at} and is still running, but never responded"
@@ -409,7 +409,7 @@ impl<'a, S: System> Simulator<'a, S> {
             Heal::Quorum => {
                 let quorum = self.pick_quorum();
                 self.heal_nodes(quorum);
-                self.heal_missing();
+                self.heal_nodes_needed_for_quorum();
             }
         }
         // Let paused nodes process their mailboxes.
@@ -444,7 +444,7 @@ impl<'a, S: System> Simulator<'a, S> {
 
     /// Heals additional nodes if the configuration of any healed node requires them for a quorum,
     /// and restarts the phase's deadline in that case. Returns `true` if any nodes were healed.
-    fn heal_missing(&mut self) -> bool {
+    fn heal_nodes_needed_for_quorum(&mut self) -> bool {
         if self.world.scenario().limits.heal == Heal::All {
             return false;
         }
@@ -514,7 +514,7 @@ impl<'a, S: System> Simulator<'a, S> {
     fn can_run(&self, id: NodeId) -> bool {
         let node = &self.cluster[id];
         // A node with a damaged disk may refuse its next start.
-        node.lifecycle != NodeLifecycle::Halted && !node.at_risk
+        node.lifecycle != NodeLifecycle::Halted && !node.may_have_lost_data
     }
 
     /// Starts the final durability check, or ends the run if the check is not applicable.
@@ -571,18 +571,20 @@ impl<'a, S: System> Simulator<'a, S> {
         self.update_links();
         self.update_node_progress();
         let now = self.world.now();
-        let due = self.world.monitor().due_quorum(now, |id| self.cluster.status(id));
+        let due =
+            self.world.monitor().quorum_expected_to_progress(now, |id| self.cluster.status(id));
         if let Some((quorum, bound)) = due {
             self.world.counters_mut().demands += 1;
             let stall = self.world.monitor().find_stall(now, bound);
             if let Some(failure) = stall.or_else(|| self.injector().overdue_change(quorum, bound)) {
                 let running =
                     self.cluster.iter().filter_map(|node| Some((node.id, node.system()?.status())));
-                let failure = self.world.monitor().explain(failure, quorum, bound, running);
+                let failure =
+                    self.world.monitor().add_cluster_state(failure, quorum, bound, running);
                 return self.world.fail_liveness(failure);
             }
         }
-        if let Some(failure) = self.exceeded_limit() {
+        if let Some(failure) = self.memory_limit_failure() {
             return self.world.fail_liveness(failure);
         }
         self.world.schedule(now + LIVENESS_CHECK_INTERVAL, ScheduledEvent::LivenessCheck);
@@ -592,7 +594,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Reports each running node's commit and applied index to the liveness monitor.
     fn update_node_progress(&mut self) {
         let (now, events) = (self.world.now(), self.world.events());
-        self.world.monitor_mut().check_answers(now, events);
+        self.world.monitor_mut().check_responses(now, events);
         for node in self.cluster.iter() {
             if let Some(system) = node.system() {
                 self.world.monitor_mut().check_node(now, events, node.id, &system.status());
@@ -620,7 +622,7 @@ impl<'a, S: System> Simulator<'a, S> {
 
     /// Returns a failure if one of a node's internal tables exceeds its declared bound, which
     /// indicates a leak or missing backpressure.
-    fn exceeded_limit(&self) -> Option<LivenessFailure> {
+    fn memory_limit_failure(&self) -> Option<LivenessFailure> {
         self.cluster.iter().find_map(|node| {
             let tables = node.system()?.memory_usage();
             let max = |table: &MemoryUsage| match table.limit {
@@ -635,7 +637,7 @@ impl<'a, S: System> Simulator<'a, S> {
                 }
             };
             let message = format!("n{} holds {} {}, but {reason}", node.id, table.size, table.name);
-            let since = self.world.monitor().node(node.id).commit.stalled_since;
+            let since = self.world.monitor().node_progress(node.id).commit.stalled_since;
             Some(
                 LivenessFailure::new(Liveness::Backlog, message).since(since).with_nodes([node.id]),
             )

@@ -98,7 +98,7 @@ pub struct ShrinkResult {
     pub size: [RunSize; 2],
     /// Human-readable notes on how much the fault timings and the seed can change while still
     /// reproducing the failure.
-    pub ranges: Vec<String>,
+    pub timing_notes: Vec<String>,
     /// Other failures encountered while shrinking: each failure signature, with the first candidate
     /// that produced it.
     pub other_failures: Vec<(String, Candidate)>,
@@ -149,7 +149,7 @@ pub fn shrink(
         resample::other_seeds(&mut search);
         if search.is_stopped || search.size.weight() >= before.weight() {
             let before = search.size.weight();
-            jitter::remove(&mut search);
+            jitter::remove_with_jitter(&mut search);
             if search.size.weight() >= before {
                 break;
             }
@@ -241,7 +241,7 @@ pub struct ShrinkProgress<'a> {
     /// The number of runs performed so far.
     pub runs: u64,
     /// The number of runs so far that reproduced the failure being shrunk.
-    pub failing: u64,
+    pub failing_runs: u64,
     /// The size of the best candidate.
     pub size: RunSize,
     /// The smallest failing candidate so far.
@@ -249,7 +249,7 @@ pub struct ShrinkProgress<'a> {
     /// The failure signature of the best candidate.
     pub signature: &'a str,
     /// Whether the candidate that was just tried became the smallest failing one.
-    pub is_new: bool,
+    pub is_new_best: bool,
 }
 
 /// The measurements of a candidate that reproduced the failure.
@@ -265,7 +265,7 @@ struct Search<'a> {
     on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     signature: String,
     /// The original run's baseline loss and corruption rates, in parts per million.
-    first_losses: [u32; 2],
+    original_loss_rates: [u32; 2],
     /// The smallest failing candidate so far. The next three fields hold its size, step count and
     /// end time.
     best: Candidate,
@@ -298,7 +298,7 @@ impl<'a> Search<'a> {
             run,
             on_progress,
             signature: signature.to_owned(),
-            first_losses: [first.scenario.net.loss, first.scenario.net.corrupt],
+            original_loss_rates: [first.scenario.net.loss, first.scenario.net.corrupt],
             best: first.clone(),
             size: RunSize::default(),
             steps: u64::MAX,
@@ -392,11 +392,11 @@ impl<'a> Search<'a> {
         let progress = ShrinkProgress {
             pass: self.pass,
             runs: self.runs,
-            failing: self.failing,
+            failing_runs: self.failing,
             size: self.size,
             best: &self.best,
             signature: &self.signature,
-            is_new,
+            is_new_best: is_new,
         };
         self.is_stopped = self.is_stopped || !(self.on_progress)(&progress);
         is_new
@@ -412,8 +412,8 @@ impl<'a> Search<'a> {
     /// Returns `false` if the failure is a liveness violation on a network with more permanent loss
     /// or corruption than in the original run. Such a failure proves nothing, because enough
     /// message loss stalls even a correct system.
-    fn is_fair(&self, candidate: &Candidate, signature: &str) -> bool {
-        let (net, [loss, corrupt]) = (&candidate.scenario.net, self.first_losses);
+    fn is_legitimate_failure(&self, candidate: &Candidate, signature: &str) -> bool {
+        let (net, [loss, corrupt]) = (&candidate.scenario.net, self.original_loss_rates);
         !signature.starts_with("liveness/") || (net.loss <= loss && net.corrupt <= corrupt)
     }
 
@@ -439,7 +439,8 @@ impl<'a> Search<'a> {
         self.runs += 1;
         let report = (self.run)(&plan, &mut |_| {});
         self.total_steps += report.steps;
-        let signature = report.verdict.signature().filter(|found| self.is_fair(candidate, found));
+        let signature =
+            report.verdict.signature().filter(|found| self.is_legitimate_failure(candidate, found));
         if let Some(signature) = signature.clone().filter(|found| self.matches_signature(found)) {
             self.failing += 1;
             let size = RunSize::of(&plan.scenario, plan.faults.len(), &report);
@@ -457,7 +458,7 @@ impl<'a> Search<'a> {
             best: self.best,
             signature: self.signature,
             size: [before, self.size],
-            ranges,
+            timing_notes: ranges,
             other_failures: self.other_failures.into_iter().collect(),
             runs: self.runs,
             is_minimal,

@@ -46,10 +46,10 @@ pub struct GeneratedOp {
     /// The operation to send.
     pub op: Op,
     /// The index of the operation's key.
-    pub key: usize,
+    pub key_index: usize,
     /// If set, a random number that selects the first node to contact, instead of the node that
     /// responded last.
-    pub roams: Option<u64>,
+    pub random_node_pick: Option<u64>,
     /// The delay before the operation starts, in nanoseconds. It is measured from the previous
     /// operation's completion (closed-loop workload) or scheduled start (open-loop workload).
     pub pause: Nanos,
@@ -62,7 +62,7 @@ impl WorkloadGenerator {
         WorkloadGenerator {
             client,
             stream: rng.stream(StreamKey::Client(client)),
-            weights: weights(workload),
+            weights: cumulative_key_weights(workload),
             keys: (0..workload.keys).map(|key| key_name(key, workload.key_bytes)).collect(),
             seen: vec![None; workload.keys as usize],
             value_bytes: 0,
@@ -98,7 +98,12 @@ impl WorkloadGenerator {
         self.is_small = workload.small_values > 0 && self.stream.chance(workload.small_values);
         let key = self.draw_key();
         let op = self.draw_op(workload, key, number);
-        GeneratedOp { op, key, roams, pause: self.draw_pause(workload.pace) }
+        GeneratedOp {
+            op,
+            key_index: key,
+            random_node_pick: roams,
+            pause: self.draw_pause(workload.pace),
+        }
     }
 
     fn draw_key(&mut self) -> usize {
@@ -108,7 +113,7 @@ impl WorkloadGenerator {
     }
 
     fn draw_op(&mut self, workload: &Workload, key: usize, number: u64) -> Op {
-        let shares = OpKind::ALL.map(|kind| (kind, workload.mix.share(kind)));
+        let shares = OpKind::ALL.map(|kind| (kind, workload.mix.weight(kind)));
         let mut at = self.stream.below(shares.iter().map(|share| u64::from(share.1)).sum()) as u32;
         let name = self.keys[key].clone();
         if self.client <= workload.readers {
@@ -138,7 +143,7 @@ impl WorkloadGenerator {
     #[must_use]
     pub fn final_write(&mut self, workload: &Workload, number: u64) -> Option<Op> {
         let has = |kind: &OpKind| match &workload.script[..] {
-            [] => workload.mix.share(*kind) > 0,
+            [] => workload.mix.weight(*kind) > 0,
             script => script.iter().any(|scripted| scripted.op.kind() == *kind),
         };
         (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
@@ -271,7 +276,7 @@ fn final_write_key(workload: &Workload, client: ClientId) -> Key {
     Bytes::from(name)
 }
 
-fn weights(workload: &Workload) -> Vec<u64> {
+fn cumulative_key_weights(workload: &Workload) -> Vec<u64> {
     const SCALE: u64 = 1_000_000;
     let mut sum = 0;
     (0..workload.keys)

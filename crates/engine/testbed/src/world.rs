@@ -45,7 +45,7 @@ const PRUNE_AFTER: Nanos = 60_000_000_000;
 const PRUNE_INTERVAL: Nanos = 5_000_000_000;
 
 /// The message for a run that is inconclusive because it gave the checks nothing to verify.
-const VACUOUS: &str = "the run tested nothing: no write succeeded, and no node reported a vote or \
+const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded, and no node reported a vote or \
     a log entry; check that `workload.mix` includes writes";
 
 /// The shared environment of a simulation whose nodes exchange messages of type `M`.
@@ -76,7 +76,8 @@ impl<'a, M> World<'a, M> {
     ) -> Self {
         let (plan, contract) = (&*effective_plan.plan, &effective_plan.contract);
         let rng = KeyedRng::new(plan.seed);
-        let members = InitialMembers { voters: voters(plan), learners: learners(plan) };
+        let members =
+            InitialMembers { voters: initial_voters(plan), learners: initial_learners(plan) };
         let cluster = &plan.scenario.cluster;
         let monitor = LivenessMonitor::new(
             members.voters,
@@ -455,7 +456,7 @@ impl<'a, M> World<'a, M> {
         let mut counters = self.recorder.counters.clone();
         counters.outside = missed.iter().filter(|fault| fault.unsupported).count() as u64;
         counters.missed = missed.len() as u64 - counters.outside;
-        let coverage = self.recorder.coverage.reached();
+        let coverage = self.recorder.coverage.reached_points();
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
         let liveness_exercised = self.phases.healed_at > 0 || counters.demands > 0;
@@ -474,8 +475,9 @@ impl<'a, M> World<'a, M> {
             (_, Some(liveness)) => Verdict::Fail(vec![liveness]),
             (Verdict::Unknown(reason), None) => Verdict::Unknown(self.cut_off.unwrap_or(reason)),
             (Verdict::Pass, None) => {
-                let reason = self.cut_off.or_else(|| missed::inconclusive(&missed));
-                let reason = reason.or_else(|| exercised.is_vacuous().then(|| VACUOUS.to_owned()));
+                let reason = self.cut_off.or_else(|| missed::inconclusive_reason(&missed));
+                let reason = reason
+                    .or_else(|| exercised.is_vacuous().then(|| NOTHING_TESTED_MESSAGE.to_owned()));
                 reason.map_or(Verdict::Pass, Verdict::Unknown)
             }
         };
@@ -502,14 +504,14 @@ impl<'a, M> World<'a, M> {
 }
 
 /// Returns the initial voters.
-pub(crate) fn voters(plan: &Plan) -> NodeSet {
+pub(crate) fn initial_voters(plan: &Plan) -> NodeSet {
     NodeSet::first_n(plan.scenario.cluster.nodes)
 }
 
 /// Returns the initial learners.
-pub(crate) fn learners(plan: &Plan) -> NodeSet {
+pub(crate) fn initial_learners(plan: &Plan) -> NodeSet {
     let cluster = &plan.scenario.cluster;
-    NodeSet::first_n(cluster.nodes + cluster.learners).difference(voters(plan))
+    NodeSet::first_n(cluster.nodes + cluster.learners).difference(initial_voters(plan))
 }
 
 /// An entry in the simulation's event queue.
@@ -574,7 +576,7 @@ pub(crate) fn request_id(client: u64, number: u64, attempt: u32) -> RequestId {
 
 /// Unpacks a request id into its client id, operation number and attempt number.
 pub(crate) fn split_request_id(id: RequestId) -> (u64, u64, u32) {
-    let OpId { client, number } = OpId::of(id);
+    let OpId { client, number } = OpId::from_request_id(id);
     (client, number, (id & 0xfff) as u32)
 }
 

@@ -29,7 +29,7 @@ pub fn read_history(
     hints: &FormatHints,
 ) -> Result<ImportedHistory, HistoryFileError> {
     let plain = formats::strip_bom(bytes);
-    match hints.format.map_or_else(|| formats::detect(plain), Ok)? {
+    match hints.format.map_or_else(|| formats::detect_format(plain), Ok)? {
         HistoryFormat::Trace => history_from_trace(plain, hints)?.validate(hints),
         _ => formats::read(bytes, hints),
     }

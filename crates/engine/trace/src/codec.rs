@@ -689,11 +689,11 @@ impl Codec<OpId> for OpRef {
 
     #[inline]
     fn write(value: &OpId, _key: &str, line: &mut impl FieldSink) {
-        ops::write_id(line, *value);
+        ops::write_op_id(line, *value);
     }
 
     fn parse(_key: &str, line: JsonFields<'_>) -> Result<OpId, ParseError> {
-        Ok(ops::parse_id(line)?)
+        Ok(ops::parse_op_id_field(line)?)
     }
 
     fn add_subject(value: &OpId, about: &mut EventSubject) {
@@ -735,7 +735,7 @@ impl Codec<RequestId> for Request {
     #[inline]
     fn write(value: &RequestId, key: &str, line: &mut impl FieldSink) {
         line.number(key, *value);
-        line.name("op", OpId::of(*value), []);
+        line.name("op", OpId::from_request_id(*value), []);
     }
 
     fn parse(key: &str, line: JsonFields<'_>) -> Result<RequestId, ParseError> {
@@ -743,7 +743,7 @@ impl Codec<RequestId> for Request {
     }
 
     fn add_subject(value: &RequestId, about: &mut EventSubject) {
-        about.op = Some(OpId::of(*value));
+        about.op = Some(OpId::from_request_id(*value));
     }
 }
 
@@ -811,8 +811,11 @@ impl Codec<Box<AdminRequest>> for AdminFields {
         let admin = match line.text(key)? {
             "transfer" => AdminRequest::Transfer { to: line.node("to")? },
             "reconfigure" => {
-                let changes =
-                    line.parsed_list("changes", "a list of [action, node] pairs", change)?;
+                let changes = line.parsed_list(
+                    "changes",
+                    "a list of [action, node] pairs",
+                    parse_conf_change,
+                )?;
                 let transition =
                     line.parsed("transition", "`auto` or `joint`", |text| match text {
                         "auto" => Some(Transition::Auto),
@@ -847,7 +850,7 @@ fn action_index(change: ConfChange) -> usize {
     found.expect("every membership change is listed in `ACTIONS`")
 }
 
-fn change(value: &Value) -> Option<ConfChange> {
+fn parse_conf_change(value: &Value) -> Option<ConfChange> {
     let [action_name, node] = value.as_array()?.as_slice() else { return None };
     let (_, of) = ACTIONS.iter().find(|(name, _)| action_name == name)?;
     Some(of(parse_tagged(node.as_str()?, 'n')?))

@@ -80,7 +80,7 @@ impl FaultDetail {
 
     /// Adds a numeric parameter. If the value has a unit, `name` must end in it, as in `every_ns`.
     #[must_use]
-    pub fn with(mut self, name: impl Into<CowStr>, value: impl TryInto<i64>) -> Self {
+    pub fn with_number(mut self, name: impl Into<CowStr>, value: impl TryInto<i64>) -> Self {
         let value = value.try_into().unwrap_or(i64::MAX);
         self.settings.push((name.into(), FaultParameter::Number(value)));
         self
@@ -109,7 +109,7 @@ impl fmt::Display for FaultDetail {
             (true, true) if groups.is_empty() => links.join(" "),
             (true, true) => String::new(),
         };
-        let settings = self.settings.iter().map(|(name, value)| setting(name, value));
+        let settings = self.settings.iter().map(|(name, value)| format_parameter(name, value));
         let parts = [struck, groups.join("|")].into_iter().chain(settings);
         let parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();
         f.write_str(&parts.join(", "))
@@ -124,7 +124,7 @@ fn applies_to_node(setting: &str, node: NodeId) -> bool {
 
 /// Formats a parameter with its unit, for example as `every 50ms`, `n1 -20ppm` or
 /// `snapshot-every 60`.
-fn setting(name: &str, value: &FaultParameter) -> String {
+fn format_parameter(name: &str, value: &FaultParameter) -> String {
     match (name.rsplit_once('_'), value) {
         (Some((name, "ns")), FaultParameter::Number(nanos)) => {
             let sign = if *nanos < 0 { "-" } else { "" };

@@ -29,7 +29,7 @@ impl RunHash {
     /// Feeds the next event into the hash.
     #[inline(always)]
     pub fn update(&mut self, event: &Event) {
-        let mut words = WordHasher { digest: self.0.pair(event.seq, event.at), odd: None };
+        let mut words = WordHasher { digest: self.0.pair(event.seq, event.at), pending: None };
         // The kind and the cause share one word. They can't cancel out, because causes are small
         // and kind hashes differ in their upper 32 bits.
         words.add(KindTable::name(&event.kind).hash ^ event.cause);
@@ -57,7 +57,7 @@ pub fn format_hash(value: u64) -> String {
 struct WordHasher {
     digest: Digest,
     /// A 64-bit word that is waiting to be hashed together with the next one.
-    odd: Option<u64>,
+    pending: Option<u64>,
 }
 
 /// The value that is hashed in place of an omitted field. It spells "absent" in ASCII.
@@ -66,16 +66,16 @@ const ABSENT: u64 = 0x6162_7365_6e74;
 impl WordHasher {
     #[inline]
     fn add(&mut self, word: u64) {
-        match self.odd.take() {
+        match self.pending.take() {
             Some(first) => self.digest = self.digest.pair(first, word),
-            None => self.odd = Some(word),
+            None => self.pending = Some(word),
         }
     }
 
     /// Hashes the word that is still waiting for a second word to pair with, if there is one.
     #[inline]
     fn flush(&mut self) {
-        if let Some(last) = self.odd.take() {
+        if let Some(last) = self.pending.take() {
             self.digest = self.digest.u64(last);
         }
     }

@@ -161,7 +161,7 @@ impl TraceHeader {
             clients: cluster.list("clients")?.len() as u64,
             seed: line.number("seed")?,
             faults: plan.list("faults")?.to_vec(),
-            knobs: knobs(plan)?,
+            knobs: parse_knobs(plan)?,
             overrides: overrides.collect::<Result<_, _>>()?,
             build: BuildInfo {
                 squall: build.text("squall")?.into(),
@@ -176,7 +176,7 @@ impl TraceHeader {
     }
 }
 
-fn knobs(plan: JsonFields<'_>) -> Result<Vec<(String, u64)>, String> {
+fn parse_knobs(plan: JsonFields<'_>) -> Result<Vec<(String, u64)>, String> {
     let Some(value) = plan.get("knobs") else { return Ok(Vec::new()) };
     let fields = value.as_object().ok_or("field `plan.knobs` should be an object")?;
     let knob = |(name, value): (&String, &Value)| {

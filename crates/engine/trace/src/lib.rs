@@ -70,4 +70,4 @@ pub use read::{MAX_LINE_BYTES, Recording, TraceError, TraceLine, TraceReader, re
 pub use state::{NodeState, StateTable};
 pub use trace_schema::trace_schema;
 pub use verdict::Verdict;
-pub use write::{CHECKPOINT_INTERVAL, TraceWriter, compressed};
+pub use write::{CHECKPOINT_INTERVAL, TraceWriter, zstd_encoder};

@@ -110,7 +110,8 @@ impl Query {
                 Some(rest) if !rest.is_empty() => (false, rest),
                 _ => (true, word),
             };
-            let test = test(word).map_err(|message| QueryError { offset: start, message })?;
+            let test =
+                parse_predicate(word).map_err(|message| QueryError { offset: start, message })?;
             terms.push(Term { expected: wanted, test });
         }
         Ok(Query { text: text.to_owned(), terms })
@@ -148,21 +149,21 @@ fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
 
 /// Parses the value of a `k:` condition, which is an event kind such as `raft.role` or a family of
 /// kinds such as `raft`.
-fn kind(value: &str) -> Result<Predicate, String> {
+fn parse_kind(value: &str) -> Result<Predicate, String> {
     match KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
         true => Ok(Predicate::Kind(value.into())),
-        false => Err(unknown("event kind", value, &KIND_NAMES)),
+        false => Err(unknown_name_error("event kind", value, &KIND_NAMES)),
     }
 }
 
 /// Formats the error for an unknown name, with a suggestion if there is a similar one.
-fn unknown(what: &str, word: &str, known: &[&str]) -> String {
+fn unknown_name_error(what: &str, word: &str, known: &[&str]) -> String {
     let near = crate::closest_match(word, known);
     let near = near.map_or(String::new(), |near| format!(" (did you mean `{near}`?)"));
     format!("unknown {what} `{word}`{near}; expected one of: {}", known.join(", "))
 }
 
-fn test(word: &str) -> Result<Predicate, String> {
+fn parse_predicate(word: &str) -> Result<Predicate, String> {
     let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
     let Some((key, value)) = word.split_once(':').filter(|_| !word.starts_with('"')) else {
         let text = word.replace('"', "");
@@ -191,7 +192,7 @@ fn test(word: &str) -> Result<Predicate, String> {
         "fault" => parse_tagged(value, 'f')
             .map(Predicate::Fault)
             .ok_or(expected("a fault ID, as in `fault:f1`")),
-        "k" => kind(value),
+        "k" => parse_kind(value),
         "type" => message_type(value),
         "term" | "index" | "seq" => {
             let number = match key {
@@ -211,7 +212,7 @@ fn test(word: &str) -> Result<Predicate, String> {
                 range.ok_or(expected("a time with a unit, as in `t:1.2s..1.5s` or `t:>=20ms`"))?;
             Ok(Predicate::Number(Number::Time, range))
         }
-        _ => Err(unknown("key", key, &KEYS)
+        _ => Err(unknown_name_error("key", key, &KEYS)
             + ". To search for text that contains a colon, put it in quotes"),
     }
 }
@@ -223,7 +224,7 @@ const KEYS: [&str; 13] = [
 fn message_type(value: &str) -> Result<Predicate, String> {
     let found = MessageKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(value));
     let names = MessageKind::ALL.map(MessageKind::name);
-    found.map(Predicate::Type).ok_or_else(|| unknown("message type", value, &names))
+    found.map(Predicate::Type).ok_or_else(|| unknown_name_error("message type", value, &names))
 }
 
 impl Range {

@@ -86,7 +86,7 @@ impl<R: BufRead> TraceReader<R> {
             let cut = error.kind() == io::ErrorKind::UnexpectedEof;
             return Err(if cut { error_at(1, TRUNCATED_HEADER) } else { io_error(1, &error) });
         }
-        let (header, newer) = header(&line)?;
+        let (header, newer) = parse_header(&line)?;
         Ok(TraceReader {
             input,
             header,
@@ -332,7 +332,7 @@ fn json_error_message(error: &serde_json::Error) -> String {
 
 /// Parses the header line. Also returns whether the trace has a newer minor version than this
 /// build.
-fn header(bytes: &[u8]) -> Result<(TraceHeader, bool), TraceError> {
+fn parse_header(bytes: &[u8]) -> Result<(TraceHeader, bool), TraceError> {
     const NOT_A_TRACE: &str =
         "this file is not a trace: expected it to start with {\"squall\":\"trace\"";
     const GZIP: &str =
@@ -355,13 +355,13 @@ fn header(bytes: &[u8]) -> Result<(TraceHeader, bool), TraceError> {
         return Err(error_at(1, NOT_A_TRACE));
     }
     let line = JsonFields(&fields);
-    let newer = version(line).map_err(|message| error_at(1, message))?;
+    let newer = check_version(line).map_err(|message| error_at(1, message))?;
     Ok((TraceHeader::parse(line).map_err(|message| error_at(1, message))?, newer))
 }
 
 /// Checks that the major version is supported, and returns `true` if the minor version is newer
 /// than this build's.
-fn version(line: JsonFields<'_>) -> Result<bool, String> {
+fn check_version(line: JsonFields<'_>) -> Result<bool, String> {
     let found = line.text("v")?;
     let parts = |text: &str| {
         let (major, minor) = text.split_once('.')?;
@@ -414,7 +414,7 @@ mod tests {
     use crate::hash::RunHash;
     use crate::header::{BuildInfo, TraceHeader};
     use crate::line::arbitrary;
-    use crate::write::{TraceWriter, compressed};
+    use crate::write::{TraceWriter, zstd_encoder};
 
     fn header() -> TraceHeader {
         let fault =
@@ -468,7 +468,7 @@ mod tests {
         let mut writer =
             TraceWriter::new(Vec::new(), &header()).expect("writing to a Vec cannot fail");
         for event in events {
-            writer.event(event).expect("writing to a Vec cannot fail");
+            writer.write_event(event).expect("writing to a Vec cannot fail");
         }
         writer.finish(&footer(events)).expect("writing to a Vec cannot fail")
     }
@@ -521,9 +521,9 @@ mod tests {
     fn compressed_trace_is_detected() {
         let events = ticks(1500);
         let mut writer =
-            TraceWriter::new(compressed(Vec::new()).expect("zstd"), &header()).expect("memory");
+            TraceWriter::new(zstd_encoder(Vec::new()).expect("zstd"), &header()).expect("memory");
         for event in &events {
-            writer.event(event).expect("writing to a Vec cannot fail");
+            writer.write_event(event).expect("writing to a Vec cannot fail");
         }
         let bytes = writer.finish(&footer(&events)).expect("memory").finish().expect("memory");
         assert!(bytes.len() * 5 < written(&events).len());

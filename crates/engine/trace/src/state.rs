@@ -92,13 +92,15 @@ impl StateTable {
             }
             EventKind::Crash { node, fault, .. } => {
                 let by = if *fault == 0 { String::new() } else { format!(" (f{fault})") };
-                self.down(*node, format!("crashed{by}"));
+                self.mark_down(*node, format!("crashed{by}"));
             }
             EventKind::Halt { node, reason, .. } => {
-                self.down(*node, format!("halted: {}", reason.name()));
+                self.mark_down(*node, format!("halted: {}", reason.name()));
             }
-            EventKind::Panic { node, .. } => self.down(*node, "panicked".into()),
-            EventKind::Note { node, note } => self.nodes.entry(*node).or_default().note(note),
+            EventKind::Panic { node, .. } => self.mark_down(*node, "panicked".into()),
+            EventKind::Note { node, note } => {
+                self.nodes.entry(*node).or_default().apply_raft_event(note)
+            }
             EventKind::Disk { node, error, .. } => {
                 self.nodes.entry(*node).or_default().disk_error = *error;
             }
@@ -112,7 +114,7 @@ impl StateTable {
         }
     }
 
-    fn down(&mut self, node: NodeId, why: String) {
+    fn mark_down(&mut self, node: NodeId, why: String) {
         let state = self.nodes.entry(node).or_default();
         state.up = false;
         state.down = why;
@@ -139,7 +141,7 @@ impl StateTable {
     /// Returns the groups of nodes that the current network partition separates. If several
     /// partitions are active, the one with the highest fault ID is used. The result is empty if
     /// there is no partition, or if it cuts individual links instead.
-    fn groups(&self) -> &[NodeSet] {
+    fn partition_groups(&self) -> &[NodeSet] {
         let partition = self.faults.values().rev().find(|(name, _)| name == fault::PARTITION);
         partition.map_or(&[], |(_, detail)| &detail.groups)
     }
@@ -147,7 +149,7 @@ impl StateTable {
     /// Formats the table as text: the time `at`, then one row per node, then the active faults.
     #[must_use]
     pub fn render(&self, at: Nanos) -> String {
-        let groups = self.groups();
+        let groups = self.partition_groups();
         let mut rows = vec![
             ["node", "role", "term", "commit", "applied", "last entry", "disk", "restarts", "side"]
                 .map(String::from),
@@ -163,18 +165,18 @@ impl StateTable {
             .iter()
             .map(|(id, (name, detail))| text::active_fault(*id, name, detail) + "\n");
         let head = format!("at {}\n", text::exact_time(at));
-        head + &columns(&rows) + &faults.collect::<String>()
+        head + &format_columns(&rows) + &faults.collect::<String>()
     }
 }
 
 impl NodeState {
     /// Returns the index and term of the last log entry.
     #[must_use]
-    pub fn last(&self) -> (u64, u64) {
+    pub fn last_entry(&self) -> (u64, u64) {
         (self.last_index, self.terms.last().map_or(0, |(_, term)| *term))
     }
 
-    fn note(&mut self, note: &RaftEvent) {
+    fn apply_raft_event(&mut self, note: &RaftEvent) {
         self.recovering &= matches!(note, RaftEvent::Append { .. } | RaftEvent::Conf { .. });
         match *note {
             RaftEvent::Recovered {
@@ -262,7 +264,7 @@ impl NodeState {
             self.term.to_string(),
             self.commit.to_string(),
             self.applied.to_string(),
-            format!("{} (term {})", self.last().0, self.last().1),
+            format!("{} (term {})", self.last_entry().0, self.last_entry().1),
             disk,
             self.incarnation.to_string(),
             group,
@@ -271,7 +273,7 @@ impl NodeState {
 }
 
 /// Formats `rows` as left-aligned columns, without trailing whitespace.
-fn columns<const N: usize>(rows: &[[String; N]]) -> String {
+fn format_columns<const N: usize>(rows: &[[String; N]]) -> String {
     let mut widths = [0; N];
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
@@ -373,17 +375,17 @@ fault f1 (partition): {n1 n2}|{n3}
         let state = table(events.clone());
         let state = state.node(2).expect("the node has started");
         assert_eq!(
-            (state.last(), state.synced, state.snapshot_index, state.applied),
+            (state.last_entry(), state.synced, state.snapshot_index, state.applied),
             ((7, 3), 7, 5, 5)
         );
         events.extend([note(2, RaftEvent::Truncate { from: 6 })]);
         let state = table(events.clone());
         let state = state.node(2).expect("the node has started");
-        assert_eq!((state.last(), state.synced), ((5, 2), 5));
+        assert_eq!((state.last_entry(), state.synced), ((5, 2), 5));
         events.extend([append(2, 6, 4), note(2, RaftEvent::Compact { first_index: 7 })]);
         let state = table(events);
         let state = state.node(2).expect("the node has started");
-        assert_eq!((state.last(), state.synced), ((6, 4), 5));
+        assert_eq!((state.last_entry(), state.synced), ((6, 4), 5));
     }
 
     #[test]
@@ -394,7 +396,7 @@ fault f1 (partition): {n1 n2}|{n3}
         events.push(note(1, RaftEvent::SnapshotInstalled { index: 3, term: 2, digest: 1 }));
         let state = table(events);
         let state = state.node(1).expect("the node has started");
-        assert_eq!((state.last(), state.synced, state.snapshot_index), ((3, 2), 3, 3));
+        assert_eq!((state.last_entry(), state.synced, state.snapshot_index), ((3, 2), 3, 3));
         // An installed snapshot doesn't count as durable until the node reports it as persisted.
         let state = table(vec![
             EventKind::Start { node: 1, incarnation: 0 },
@@ -402,7 +404,7 @@ fault f1 (partition): {n1 n2}|{n3}
             note(1, RaftEvent::SnapshotInstalled { index: 3, term: 2, digest: 1 }),
         ]);
         let state = state.node(1).expect("the node has started");
-        assert_eq!((state.last(), state.synced), ((3, 2), 0));
+        assert_eq!((state.last_entry(), state.synced), ((3, 2), 0));
     }
 
     #[test]
@@ -413,7 +415,7 @@ fault f1 (partition): {n1 n2}|{n3}
             append(1, 2, 1),
             note(1, RaftEvent::Truncate { from: 1 }),
         ]);
-        assert_eq!(state.node(1).expect("the node has started").last(), (0, 0));
+        assert_eq!(state.node(1).expect("the node has started").last_entry(), (0, 0));
     }
 
     /// Loads a checkpoint, as a reader that starts in the middle of a trace would.

@@ -227,16 +227,26 @@ fn raft_event(event: &RaftEvent) -> String {
             format!("compacts its log before index {first_index}")
         }
         RaftEvent::Read { request, path, index } => {
-            format!("serves op {} at index {index} ({} read)", OpId::of(request), path.name())
+            format!(
+                "serves op {} at index {index} ({} read)",
+                OpId::from_request_id(request),
+                path.name()
+            )
         }
         RaftEvent::Proposed { request, forwarded } => {
-            format!("{} op {}", if forwarded { "forwards" } else { "proposes" }, OpId::of(request))
+            format!(
+                "{} op {}",
+                if forwarded { "forwards" } else { "proposes" },
+                OpId::from_request_id(request)
+            )
         }
         RaftEvent::Transfer { to } => format!("starts a leadership transfer to n{to}"),
         RaftEvent::TransferEnded { to, moved } => {
             format!("leadership transfer to n{to} {}", if moved { "succeeds" } else { "fails" })
         }
-        RaftEvent::LeaseRefused { request } => format!("has no lease for op {}", OpId::of(request)),
+        RaftEvent::LeaseRefused { request } => {
+            format!("has no lease for op {}", OpId::from_request_id(request))
+        }
     }
 }
 

@@ -29,7 +29,7 @@ pub struct TraceWriter<W: Write> {
     buffer: String,
     hash: RunHash,
     state: StateTable,
-    events: u64,
+    event_count: u64,
 }
 
 impl<W: Write> TraceWriter<W> {
@@ -44,7 +44,7 @@ impl<W: Write> TraceWriter<W> {
             buffer: String::with_capacity(BUFFER_BYTES + 4096),
             hash: RunHash::new(),
             state: StateTable::new(),
-            events: 0,
+            event_count: 0,
         };
         header.write(&mut writer.buffer);
         writer.buffer.push('\n');
@@ -57,14 +57,14 @@ impl<W: Write> TraceWriter<W> {
     /// # Errors
     ///
     /// Returns any I/O error from the underlying writer.
-    pub fn event(&mut self, event: &Event) -> io::Result<()> {
+    pub fn write_event(&mut self, event: &Event) -> io::Result<()> {
         self.hash.update(event);
         self.state.observe(event);
-        self.events += 1;
+        self.event_count += 1;
         write_line(event, &mut self.buffer);
         self.buffer.push('\n');
-        if self.events.is_multiple_of(CHECKPOINT_INTERVAL) {
-            let mark = Checkpoint::Mark { events: self.events, hash: self.hash.value() };
+        if self.event_count.is_multiple_of(CHECKPOINT_INTERVAL) {
+            let mark = Checkpoint::Mark { events: self.event_count, hash: self.hash.value() };
             for checkpoint in std::iter::once(mark).chain(self.state.checkpoints(event)) {
                 checkpoint.write_line(&mut self.buffer);
                 self.buffer.push('\n');
@@ -75,8 +75,8 @@ impl<W: Write> TraceWriter<W> {
 
     /// Returns the number of events written so far.
     #[must_use]
-    pub fn events(&self) -> u64 {
-        self.events
+    pub fn event_count(&self) -> u64 {
+        self.event_count
     }
 
     /// Returns the run hash of the events written so far.
@@ -106,7 +106,10 @@ impl<W: Write> TraceWriter<W> {
     ///
     /// Panics if the event count or hash in `footer` doesn't match the events that were written.
     pub fn finish(mut self, footer: &TraceFooter) -> io::Result<W> {
-        assert_eq!(footer.events, self.events, "the footer's event count does not match the trace");
+        assert_eq!(
+            footer.events, self.event_count,
+            "the footer's event count does not match the trace"
+        );
         assert_eq!(footer.hash, self.hash(), "the footer's hash does not match the trace");
         Checkpoint::End { footer: Box::new(footer.clone()) }.write_line(&mut self.buffer);
         self.buffer.push('\n');
@@ -123,7 +126,7 @@ impl<W: Write> TraceWriter<W> {
 /// # Errors
 ///
 /// Returns an error if the encoder cannot be initialized.
-pub fn compressed<W: Write>(out: W) -> io::Result<zstd::Encoder<'static, W>> {
+pub fn zstd_encoder<W: Write>(out: W) -> io::Result<zstd::Encoder<'static, W>> {
     let mut encoder = zstd::Encoder::new(out, 3)?;
     encoder.include_checksum(true)?;
     Ok(encoder)

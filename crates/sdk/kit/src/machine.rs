@@ -3,7 +3,7 @@
 use squall_system::{Digest, Key, ReadPath, Refusal, Reply, Response, Value};
 
 use crate::command::{Command, CommandAction};
-use crate::session::{Admission, Sessions};
+use crate::session::{DedupDecision, Sessions};
 use crate::state::StateRouter;
 use crate::state_machine::StateMachineFactory;
 use crate::stream::{StateReader, StateWriter};
@@ -47,12 +47,12 @@ impl ReplicatedState {
             return Reply::Ok { response, index, path: ReadPath::Log };
         };
         match self.sessions.admit(index, request) {
-            Admission::Fresh => {
+            DedupDecision::Fresh => {
                 let output = self.state.apply(op);
                 self.sessions.record_result(index, request, output.clone());
                 Reply::Ok { response: Response::Output(output), index, path: ReadPath::Log }
             }
-            Admission::Duplicate { index: first, answer } => {
+            DedupDecision::Duplicate { index: first, answer } => {
                 assert!(
                     first <= index,
                     "{request:?} is retried at index {index}, but first took effect at the \
@@ -61,7 +61,7 @@ impl ReplicatedState {
                 let index = first;
                 Reply::Ok { response: Response::Output(answer), index, path: ReadPath::Session }
             }
-            Admission::Refused(refusal) => Reply::Failed(refusal),
+            DedupDecision::Refused(refusal) => Reply::Failed(refusal),
         }
     }
 

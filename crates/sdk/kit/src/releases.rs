@@ -124,7 +124,7 @@ impl<O: System, N: System> System for MixedVersion<O, N> {
         ReleaseConfig {
             old: O::apply_overrides(&config.old, overrides),
             new: N::apply_overrides(&config.new, overrides),
-            is_new: overrides.release().map_or(config.is_new, |release| release > 1),
+            is_new: overrides.target_release().map_or(config.is_new, |release| release > 1),
         }
     }
 

@@ -214,13 +214,14 @@ impl Replica {
                 effects.emit(RaftEvent::Vote { term: now.term, candidate: now.vote });
             }
         }
-        let of_role = |raft_state: RaftState| (raft_state.role, raft_state.term, raft_state.leader);
+        let role_state =
+            |raft_state: RaftState| (raft_state.role, raft_state.term, raft_state.leader);
         let mut role = Some(RaftEvent::Role { role: now.role, term: now.term, leader: now.leader })
-            .filter(|_| of_role(now) != of_role(before));
+            .filter(|_| role_state(now) != role_state(before));
         // Report a step-down before truncating, because a leader must never truncate its log.
         // Report a new leader after appending the entries from earlier terms.
         if now.role != Role::Leader {
-            role.take().into_iter().for_each(|note| effects.emit(note));
+            role.take().into_iter().for_each(|event| effects.emit(event));
         }
         self.truncate(kept, effects);
         if !entries.is_empty() {
@@ -228,11 +229,11 @@ impl Replica {
         }
         for (index, entry) in (kept + 1..).zip(&entries) {
             if entry.term == now.term {
-                role.take().into_iter().for_each(|note| effects.emit(note));
+                role.take().into_iter().for_each(|event| effects.emit(event));
             }
             effects.emit(appended(index, entry));
         }
-        role.into_iter().for_each(|note| effects.emit(note));
+        role.into_iter().for_each(|event| effects.emit(event));
         self.log.extend(entries);
         if let Some(index) = self.unsaved_commit.take() {
             self.wal.write_commit(index, effects);
@@ -243,7 +244,7 @@ impl Replica {
             let last_index = self.last_index();
             effects.emit(RaftEvent::Persisted { term, vote, commit: 0, last_index });
         }
-        if of_role(now) != of_role(before) {
+        if role_state(now) != role_state(before) {
             self.resolve_admin_requests(now, effects);
             // Check both roles: a node can be elected, accept requests and step down between two
             // saves.

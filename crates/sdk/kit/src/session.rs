@@ -33,7 +33,7 @@ struct Session {
 }
 
 /// The session table's decision on whether to execute a request.
-pub enum Admission {
+pub enum DedupDecision {
     /// The request is new. Execute it, then pass the result to [`Sessions::record_result`].
     Fresh,
     /// The request is a retry of one that was already executed.
@@ -74,13 +74,13 @@ impl Sessions {
 
     /// Decides whether the request at log index `index` is new, is a retry, or must be refused.
     /// Unless the request is refused, this also marks its session as recently used.
-    pub fn admit(&mut self, index: u64, request: SessionSeq) -> Admission {
+    pub fn admit(&mut self, index: u64, request: SessionSeq) -> DedupDecision {
         let id = request.session;
         let Some(session) = self.table.get_mut(&id) else {
-            return Admission::Refused(Refusal::SessionExpired);
+            return DedupDecision::Refused(Refusal::SessionExpired);
         };
         if request.seq < session.seq || request.seq == 0 {
-            return Admission::Refused(Refusal::Superseded);
+            return DedupDecision::Refused(Refusal::Superseded);
         }
         let (old, used) = (session_digest(id, session), session.last_used);
         assert!(
@@ -91,12 +91,15 @@ impl Sessions {
         session.last_used = index;
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(id, session));
         if request.seq == session.seq {
-            return Admission::Duplicate { index: session.index, answer: session.output.clone() };
+            return DedupDecision::Duplicate {
+                index: session.index,
+                answer: session.output.clone(),
+            };
         }
-        Admission::Fresh
+        DedupDecision::Fresh
     }
 
-    /// Stores the result of an [`Admission::Fresh`] request that was executed at log index `index`.
+    /// Stores the result of an [`DedupDecision::Fresh`] request that was executed at log index `index`.
     ///
     /// # Panics
     ///
@@ -195,18 +198,18 @@ mod tests {
     fn retry_returns_cached_result_and_older_request_is_refused() {
         let mut sessions = Sessions::new(8);
         sessions.open(5);
-        assert!(matches!(sessions.admit(6, request(5, 1)), Admission::Fresh));
+        assert!(matches!(sessions.admit(6, request(5, 1)), DedupDecision::Fresh));
         sessions.record_result(6, request(5, 1), Output::Swapped(true));
-        let Admission::Duplicate { index: 6, answer } = sessions.admit(7, request(5, 1)) else {
+        let DedupDecision::Duplicate { index: 6, answer } = sessions.admit(7, request(5, 1)) else {
             panic!("expected the retry to be recognized as a duplicate");
         };
         assert_eq!(answer, Output::Swapped(true));
-        assert!(matches!(sessions.admit(8, request(5, 3)), Admission::Fresh));
+        assert!(matches!(sessions.admit(8, request(5, 3)), DedupDecision::Fresh));
         sessions.record_result(8, request(5, 3), Output::Done);
         let refused = sessions.admit(9, request(5, 1));
-        assert!(matches!(refused, Admission::Refused(Refusal::Superseded)));
+        assert!(matches!(refused, DedupDecision::Refused(Refusal::Superseded)));
         let refused = sessions.admit(9, request(4, 1));
-        assert!(matches!(refused, Admission::Refused(Refusal::SessionExpired)));
+        assert!(matches!(refused, DedupDecision::Refused(Refusal::SessionExpired)));
     }
 
     #[test]
@@ -217,8 +220,8 @@ mod tests {
         sessions.admit(3, request(1, 1));
         sessions.open(4);
         let refused = sessions.admit(5, request(2, 1));
-        assert!(matches!(refused, Admission::Refused(Refusal::SessionExpired)));
-        assert!(matches!(sessions.admit(6, request(1, 1)), Admission::Fresh));
+        assert!(matches!(refused, DedupDecision::Refused(Refusal::SessionExpired)));
+        assert!(matches!(sessions.admit(6, request(1, 1)), DedupDecision::Fresh));
     }
 
     #[test]

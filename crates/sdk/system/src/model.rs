@@ -77,14 +77,14 @@ const BUILT_IN: [&dyn Model; 5] =
 
 /// Returns the built-in models. Custom models are not included, because each system under test
 /// declares its own.
-pub fn all() -> impl Iterator<Item = &'static dyn Model> {
+pub fn built_in_models() -> impl Iterator<Item = &'static dyn Model> {
     BUILT_IN.into_iter()
 }
 
 /// Returns the built-in model with the given name.
 #[must_use]
-pub fn named(name: &str) -> Option<&'static dyn Model> {
-    all().find(|model| model.name() == name)
+pub fn find_built_in(name: &str) -> Option<&'static dyn Model> {
+    built_in_models().find(|model| model.name() == name)
 }
 
 impl fmt::Debug for dyn Model {
@@ -133,7 +133,7 @@ impl<'a> ModelCall<'a> {
     /// Parses a call to a built-in model. Returns `None` if there is no such model or call.
     #[must_use]
     pub fn parse(call: &'a [u8]) -> Option<ModelCall<'a>> {
-        all().find_map(|model| ModelCall::parse_for(model, call))
+        built_in_models().find_map(|model| ModelCall::parse_for(model, call))
     }
 
     /// Parses a call to `model`. Returns `None` if the text is not one of that model's calls.
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn generate_produces_every_call_and_only_valid_calls() {
-        for model in all() {
+        for model in built_in_models() {
             let mut random = Fixed(1);
             let mut generated = std::collections::BTreeSet::new();
             for number in 0..200 {

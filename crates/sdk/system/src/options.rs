@@ -233,7 +233,7 @@ impl OptionKind {
     /// Returns true if `value` has the type that this kind requires and is within its range. Only
     /// flags, integers and durations are supported; all other kinds return false.
     #[must_use]
-    pub const fn admits(self, value: OptionValue) -> bool {
+    pub const fn is_valid_value(self, value: OptionValue) -> bool {
         match (self, value) {
             (OptionKind::Flag, OptionValue::Flag(_)) => true,
             (OptionKind::Int(min, max), OptionValue::Int(number)) => min <= number && number <= max,

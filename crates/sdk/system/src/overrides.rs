@@ -25,7 +25,7 @@ impl ConfigOverrides {
     /// Returns the release of the system that the node should restart with, or `None` to keep its
     /// current release.
     #[must_use]
-    pub fn release(&self) -> Option<u64> {
+    pub fn target_release(&self) -> Option<u64> {
         match self.get(ConfigOverrides::RELEASE) {
             Some(OptionValue::Int(release)) => Some(release),
             _ => None,

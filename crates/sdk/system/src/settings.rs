@@ -115,7 +115,7 @@ impl NodeSettings {
 /// Overwrites each field of `options` for which `lookup` returns a valid value.
 pub(crate) fn assign<T: Options>(options: &mut T, lookup: impl Fn(&str) -> Option<OptionValue>) {
     for field in T::FIELDS {
-        match lookup(field.key).filter(|value| field.kind.admits(*value)) {
+        match lookup(field.key).filter(|value| field.kind.is_valid_value(*value)) {
             Some(OptionValue::Duration(nanos)) => (field.set)(options, OptionValue::Int(nanos)),
             Some(value) => (field.set)(options, value),
             None => {}
@@ -180,7 +180,7 @@ impl OptionSpec {
             OptionKind::Duration(_) => OptionValue::Duration(default),
             _ => panic!("a system-specific option must be a flag, an integer or a duration"),
         };
-        assert!(kind.admits(default), "the default of an option is out of range");
+        assert!(kind.is_valid_value(default), "the default of an option is out of range");
         OptionSpec { key, about, kind, default, per_node: false }
     }
 }
@@ -330,7 +330,7 @@ impl SettingsSupport {
     /// [`OptionValue::Duration`], not as a number of ticks. `tick` counts as honored if either of
     /// those two keys is honored.
     #[must_use]
-    pub fn of(&self, key: &str) -> Support<OptionValue> {
+    pub fn support_for(&self, key: &str) -> Support<OptionValue> {
         let timings = [self.election_timeout, self.heartbeat_interval];
         match key {
             "tick" if timings.contains(&Support::Honored) => Support::Honored,
@@ -349,8 +349,8 @@ impl SettingsSupport {
     #[must_use]
     pub fn can_change(&self, key: &str, value: OptionValue) -> bool {
         match self.option(key) {
-            Some(option) => option.per_node && option.kind.admits(value),
-            None => self.of(key) == Support::Honored,
+            Some(option) => option.per_node && option.kind.is_valid_value(value),
+            None => self.support_for(key) == Support::Honored,
         }
     }
 
@@ -363,10 +363,10 @@ impl SettingsSupport {
         let requested = comparable(&settings.portable);
         let defaults = comparable(&PortableSettings::default());
         let portable = requested.into_iter().zip(defaults).filter_map(|((key, value), default)| {
-            (self.of(key).effective(value).unwrap_or(default.1) != value).then_some(key)
+            (self.support_for(key).effective(value).unwrap_or(default.1) != value).then_some(key)
         });
         let options = settings.options.iter().filter_map(|(key, value)| {
-            self.option(key).is_none_or(|option| !option.kind.admits(value)).then_some(key)
+            self.option(key).is_none_or(|option| !option.kind.is_valid_value(value)).then_some(key)
         });
         let mut keys: Vec<_> = portable.chain(options).map(|key| format!("node.{key}")).collect();
         if matches!(self.read_mode, Support::Fixed(mode) if mode != settings.read_mode) {
@@ -380,7 +380,7 @@ impl SettingsSupport {
 }
 
 /// Returns the portable settings as key-value pairs, with tick counts converted to durations so
-/// that they can be compared with the results of [`SettingsSupport::of`].
+/// that they can be compared with the results of [`SettingsSupport::support_for`].
 fn comparable(settings: &PortableSettings) -> [(&'static str, OptionValue); 6] {
     [
         ("election-ticks", OptionValue::Duration(settings.election_timeout())),
@@ -414,8 +414,18 @@ mod tests {
     #[test]
     fn every_portable_setting_can_be_honored() {
         for field in PortableSettings::FIELDS {
-            assert_eq!(SettingsSupport::ALL.of(field.key), Support::Honored, "{}", field.key);
-            assert_eq!(SettingsSupport::UNKNOWN.of(field.key), Support::Unknown, "{}", field.key);
+            assert_eq!(
+                SettingsSupport::ALL.support_for(field.key),
+                Support::Honored,
+                "{}",
+                field.key
+            );
+            assert_eq!(
+                SettingsSupport::UNKNOWN.support_for(field.key),
+                Support::Unknown,
+                "{}",
+                field.key
+            );
         }
     }
 

@@ -10,7 +10,7 @@ use squall_system::{
 /// The settings supported by a minimal Raft library whose timers and snapshots are driven by the
 /// adapter. Such a library has no pre-vote or check-quorum, compacts its whole log, and serves
 /// reads through the log.
-pub(crate) const BASIC_RAFT: SettingsSupport = SettingsSupport {
+pub(crate) const BASIC_RAFT_SETTINGS: SettingsSupport = SettingsSupport {
     pre_vote: Support::Fixed(false),
     check_quorum: Support::Fixed(false),
     catch_up_entries: Support::Fixed(0),

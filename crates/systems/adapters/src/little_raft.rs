@@ -32,7 +32,7 @@ use squall_system::{
 };
 
 use crate::applied::AppliedState;
-use crate::config::{AdapterConfig, BASIC_RAFT, random_election_timeout};
+use crate::config::{AdapterConfig, BASIC_RAFT_SETTINGS, random_election_timeout};
 
 const TIMEOUT: Timer = Timer("timeout");
 
@@ -75,8 +75,8 @@ impl System for Node {
 
     fn contract(config: &Self::Config) -> Contract {
         let settings = match config.variant {
-            true => BASIC_RAFT,
-            false => SettingsSupport { snapshot_every: Support::Fixed(0), ..BASIC_RAFT },
+            true => BASIC_RAFT_SETTINGS,
+            false => SettingsSupport { snapshot_every: Support::Fixed(0), ..BASIC_RAFT_SETTINGS },
         };
         let link = LinkContract { loss: true, ..LinkContract::STREAMS };
         Contract {

@@ -25,7 +25,7 @@ use squall_system::{
 };
 
 use crate::applied::AppliedState;
-use crate::config::{AdapterConfig, BASIC_RAFT, is_snapshot_due};
+use crate::config::{AdapterConfig, BASIC_RAFT_SETTINGS, is_snapshot_due};
 use storage::{HAS_SNAPSHOTS, Proposal, SharedStorage};
 
 const TICK: Timer = Timer("tick");
@@ -70,7 +70,7 @@ impl System for Node {
             pre_vote: Support::Unknown,
             check_quorum: Support::Unknown,
             snapshot_every: if config.variant { Support::Honored } else { Support::Fixed(0) },
-            ..BASIC_RAFT
+            ..BASIC_RAFT_SETTINGS
         };
         let link = LinkContract { loss: true, ..LinkContract::STREAMS };
         // A follower forwards proposals without reporting whether they succeed.

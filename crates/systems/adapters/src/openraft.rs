@@ -95,7 +95,7 @@ impl AsyncSystem for Openraft {
         Contract { link, capabilities, settings, ..squall_kit::Replica::CONTRACT }
     }
 
-    fn configured(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
+    fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
         config.with(overrides)
     }
 
@@ -136,7 +136,7 @@ async fn run_node(adapter: AdapterConfig<Workarounds>, host: Host<Message>) -> R
     // dropped fsync.
     let raft =
         raft.map_err(|fatal| Halt { reason: HaltReason::Inconsistent, ..Halt::library(&fatal) })?;
-    if let StartMode::Bootstrap { voters, .. } = host.start() {
+    if let StartMode::Bootstrap { voters, .. } = host.start_mode() {
         let raft = raft.clone();
         // On a node that is already initialized, this call fails harmlessly. The library's
         // documentation suggests calling it instead of checking first.

@@ -29,7 +29,7 @@ use squall_system::{
     Refusal, Reply, Role, SettingsSupport, Support, System, Timer,
 };
 
-use crate::config::{AdapterConfig, BASIC_RAFT, random_election_timeout};
+use crate::config::{AdapterConfig, BASIC_RAFT_SETTINGS, random_election_timeout};
 
 const TICK: Timer = Timer("tick");
 
@@ -56,7 +56,7 @@ impl System for Node {
         let settings = SettingsSupport {
             snapshot_every: Support::Fixed(0),
             catch_up_entries: Support::Unknown,
-            ..BASIC_RAFT
+            ..BASIC_RAFT_SETTINGS
         };
         Contract { link: LinkContract::STREAMS, settings, ..Replica::CONTRACT }
     }

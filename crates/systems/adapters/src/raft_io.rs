@@ -20,7 +20,7 @@ use squall_system::{
     ReadMode, Refusal, Reply, Request, RequestId, Role, SettingsSupport, Support, System, Timer,
 };
 
-use crate::config::{AdapterConfig, BASIC_RAFT};
+use crate::config::{AdapterConfig, BASIC_RAFT_SETTINGS};
 
 const TICK: Timer = Timer("tick");
 
@@ -36,7 +36,8 @@ impl System for Node {
 
     fn contract(config: &AdapterConfig) -> Contract {
         let read_mode = config.read_index_or_log();
-        let settings = SettingsSupport { pre_vote: Support::Fixed(true), read_mode, ..BASIC_RAFT };
+        let settings =
+            SettingsSupport { pre_vote: Support::Fixed(true), read_mode, ..BASIC_RAFT_SETTINGS };
         let capabilities = Capabilities {
             membership: true,
             learners: true,

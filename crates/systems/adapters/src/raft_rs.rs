@@ -133,7 +133,7 @@ impl System for Node {
             unpersisted: unpersisted,
         };
         node.report_snapshot_membership(effects);
-        node.learn_commit(effects);
+        node.report_commit_index(effects);
         Ok(node)
     }
 
@@ -339,21 +339,21 @@ impl Node {
         let NodeStatus { role, term, .. } = self.replica.status();
         if (role, term) == (Role::Leader, self.raft.raft.term) {
             // Only send early if this node was already reported as the leader of this term.
-            self.learn_commit(effects);
+            self.report_commit_index(effects);
             self.send(std::mem::take(&mut messages), effects);
         }
         for read in ready.take_read_states() {
             let request = read.request_ctx.try_into().expect("the read context is a request ID");
             self.replica.confirm_read(read.index, u64::from_le_bytes(request), effects);
         }
-        let is_late = self.mode.has(Workaround::LateChanges);
+        let is_late = self.mode.has(Workaround::ApplyChangesAfterAdvance);
         let mut committed = ready.take_committed_entries();
         self.apply(&committed, effects);
         if !is_late {
             self.apply_conf_changes(&std::mem::take(&mut committed), effects);
         }
         self.save(&ready, effects);
-        self.learn_commit(effects);
+        self.report_commit_index(effects);
         self.send(messages, effects);
         if self.mode == DriverMode::Async {
             if self.unpersisted.is_empty() {
@@ -370,7 +370,7 @@ impl Node {
         if let Some(commit) = light.commit_index() {
             self.save_commit(commit, effects);
         }
-        self.learn_commit(effects);
+        self.report_commit_index(effects);
         self.send(light.take_messages(), effects);
         self.apply_conf_changes(&committed, effects);
         let committed = light.take_committed_entries();
@@ -413,8 +413,8 @@ impl Node {
         }
         let before = |entry: &Entry| entry.index - 1;
         let kept = ready.entries().first().map_or(self.replica.last_index(), before);
-        let has_empty = self.mode.has(Workaround::EmptyChanges);
-        let stored = |entry| stored::stored(entry, has_empty);
+        let has_empty = self.mode.has(Workaround::ApplyEmptyChanges);
+        let stored = |entry| stored::to_wal_entry(entry, has_empty);
         let entries = ready.entries().iter().map(stored).collect();
         storage.wl().append(ready.entries()).expect("the entries are contiguous with the log");
         if let Some(state) = ready.hs() {
@@ -441,14 +441,14 @@ impl Node {
 
     /// Reports the library's commit index, which can be well ahead of the committed entries that
     /// the library has returned so far.
-    fn learn_commit(&mut self, effects: &Effects<Message>) {
+    fn report_commit_index(&mut self, effects: &Effects<Message>) {
         self.replica.advance_commit(self.raft.raft.raft_log.committed, effects);
     }
 
     /// Applies the membership changes among `committed`. In raft-rs, a change takes effect when it
     /// is applied.
     fn apply_conf_changes(&mut self, committed: &[Entry], effects: &Effects<Message>) {
-        let has_empty = self.mode.has(Workaround::EmptyChanges);
+        let has_empty = self.mode.has(Workaround::ApplyEmptyChanges);
         for entry in committed {
             let is_change = entry.get_entry_type() != EntryType::EntryNormal;
             if is_change && (has_empty || !entry.data.is_empty()) {
@@ -488,7 +488,7 @@ impl Node {
                 let (context, data) =
                     (stored::context(&self.conf_state()), self.replica.snapshot_data());
                 let snapshot = squall_kit::Snapshot { index, term, context, data };
-                message.set_snapshot(stored::proto(&snapshot));
+                message.set_snapshot(stored::snapshot_to_proto(&snapshot));
             }
             let report = is_snapshot.then_some(0);
             effects.push(Effect::Send { to: message.to, message, report });

@@ -24,7 +24,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
             options.semantics = Semantics {
                 acknowledge: AckMode::Committed,
                 apply: ApplyMode::NextTick,
-                read: ReadWait::Nothing,
+                read: ReadWait::NoWait,
                 ..options.semantics
             };
         }),
@@ -38,7 +38,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["read-freshness", "linearizable"],
         scenario: "follower-reads",
         max_seeds: 30,
-        injection: InjectionPoint::Options(|options| options.semantics.read = ReadWait::Nothing),
+        injection: InjectionPoint::Options(|options| options.semantics.read = ReadWait::NoWait),
     },
     InjectedBug {
         id: "empty-entry-skipped",

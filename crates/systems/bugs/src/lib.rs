@@ -105,7 +105,7 @@ pub fn all() -> impl Iterator<Item = &'static InjectedBug<InjectionPoint>> {
 
 /// Looks up an injectable bug by its ID.
 #[must_use]
-pub fn named(id: &str) -> Option<&'static InjectedBug<InjectionPoint>> {
+pub fn find_by_id(id: &str) -> Option<&'static InjectedBug<InjectionPoint>> {
     all().find(|bug| bug.id == id)
 }
 
@@ -125,13 +125,13 @@ pub fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
             observer,
         );
     };
-    let bug = named(id).unwrap_or_else(|| panic!("unknown injected bug `{id}`"));
-    run_with(bug.injection, plan, observer)
+    let bug = find_by_id(id).unwrap_or_else(|| panic!("unknown injected bug `{id}`"));
+    run_with_injection(bug.injection, plan, observer)
 }
 
 /// Runs a plan (a scenario resolved for one seed) on the reference node, injecting a custom bug
 /// that need not be in the catalog.
-pub fn run_with(
+pub fn run_with_injection(
     injection: InjectionPoint,
     plan: &Plan,
     observer: &mut dyn FnMut(&Event),

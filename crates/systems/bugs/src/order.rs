@@ -127,7 +127,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["liveness"],
         scenario: "steady",
         max_seeds: 5,
-        injection: InjectionPoint::Filter(|| Box::<AwaitsRequest>::default()),
+        injection: InjectionPoint::Filter(|| Box::<FlushesOnlyOnRequest>::default()),
     },
 ];
 
@@ -242,11 +242,11 @@ fn reply_before_disk(node: &RaftNode, effects: &mut Vec<Effect>) {
 
 /// A filter that lets the node process its Raft output only after it has received a client request.
 #[derive(Default)]
-struct AwaitsRequest {
+struct FlushesOnlyOnRequest {
     has_request: bool,
 }
 
-impl Filter for AwaitsRequest {
+impl Filter for FlushesOnlyOnRequest {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
         self.has_request |= matches!(input, Input::Request { .. });
         node.handle(now, input, effects);

@@ -86,7 +86,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["liveness/backlog"],
         scenario: "steady",
         max_seeds: 5,
-        injection: InjectionPoint::Filter(|| Box::<KeepsRequests>::default()),
+        injection: InjectionPoint::Filter(|| Box::<LeaksRequestIds>::default()),
     },
 ];
 
@@ -137,9 +137,9 @@ impl Filter for IgnoresOutgoingVoters {
 
 /// A filter that leaks memory by retaining every request ID forever.
 #[derive(Default)]
-struct KeepsRequests(Vec<RequestId>);
+struct LeaksRequestIds(Vec<RequestId>);
 
-impl Filter for KeepsRequests {
+impl Filter for LeaksRequestIds {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
         if let Input::Request { id, .. } = &input {
             self.0.push(*id);

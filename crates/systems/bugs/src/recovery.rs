@@ -52,7 +52,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         scenario: "snapshots",
         max_seeds: 5,
         injection: InjectionPoint::Options(|options| {
-            options.semantics.snapshot_index = SnapshotIndex::Before
+            options.semantics.snapshot_index = SnapshotIndex::AppliedMinusOne
         }),
     },
     InjectedBug {
@@ -147,7 +147,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         ],
         scenario: "disk-storm",
         max_seeds: 100,
-        injection: InjectionPoint::Startup(trust_tail),
+        injection: InjectionPoint::Startup(skip_tail_rewrite),
     },
     InjectedBug {
         id: "blank-disk-accepted",
@@ -221,7 +221,7 @@ fn corruption_location(halt: &Halt) -> Option<(FilePath, u64)> {
 
 /// Starts the node, but skips the recovery step that rewrites the possibly unsynced tail of the
 /// log.
-fn trust_tail(config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
+fn skip_tail_rewrite(config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
     let node = RaftNode::boot(config, boot, effects)?;
     effects.rewrite(0, |mut list| {
         list.retain(|effect| !matches!(effect, Effect::Write { .. }));

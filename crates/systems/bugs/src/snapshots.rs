@@ -60,7 +60,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["durability", "log-persistence", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 200,
-        injection: InjectionPoint::Filter(|| Box::new(RemovesOlder)),
+        injection: InjectionPoint::Filter(|| Box::new(RemovesOlderSnapshots)),
     },
     InjectedBug {
         id: "snapshot-keeps-tail",
@@ -178,9 +178,9 @@ impl Filter for KeepsTail {
 }
 
 /// Deletes older snapshot files as soon as a snapshot message arrives.
-struct RemovesOlder;
+struct RemovesOlderSnapshots;
 
-impl Filter for RemovesOlder {
+impl Filter for RemovesOlderSnapshots {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
         if let Input::Message { message, .. } = &input
             && message.get_msg_type() == MessageType::MsgSnapshot

@@ -27,15 +27,15 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["liveness"],
         scenario: "snapshot-storm",
         max_seeds: 100,
-        injection: InjectionPoint::Filter(|| Box::new(NoReports)),
+        injection: InjectionPoint::Filter(|| Box::new(DropsDeliveryReports)),
     },
 ];
 
 /// A filter that never tells the leader whether a snapshot was delivered, and disables the snapshot
 /// timeout.
-struct NoReports;
+struct DropsDeliveryReports;
 
-impl Filter for NoReports {
+impl Filter for DropsDeliveryReports {
     fn boot(&mut self, config: &Config, boot: Boot, effects: &Effects) -> Result<RaftNode, Halt> {
         RaftNode::boot(&Config { snapshot_patience: 0, ..*config }, boot, effects)
     }

@@ -107,8 +107,11 @@ fn identity_filter_preserves_the_trace() {
         for seed in 0..5 {
             let plan = squall_testbed::plan(&scenario, seed);
             let bare = squall_bugs::run(&plan, &mut |_| {});
-            let wrapped =
-                squall_bugs::run_with(InjectionPoint::Scenario(|_| {}), &plan, &mut |_| {});
+            let wrapped = squall_bugs::run_with_injection(
+                InjectionPoint::Scenario(|_| {}),
+                &plan,
+                &mut |_| {},
+            );
             assert_eq!((bare.hash, bare.events), (wrapped.hash, wrapped.events), "{name} {seed}");
         }
     }

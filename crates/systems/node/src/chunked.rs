@@ -25,7 +25,7 @@ use crate::store::{LogPosition, TempSnapshot};
 ///
 /// The node doesn't use the files of such a submission until it completes, so a host may execute
 /// later file effects first. Background submissions must still run in order relative to each other.
-pub const BACKGROUND: u64 = 1 << 63;
+pub const BACKGROUND_TOKEN_BIT: u64 = 1 << 63;
 
 /// The maximum number of unacknowledged chunks.
 const WINDOW_CHUNKS: usize = 4;

@@ -6,7 +6,7 @@ use raft::eraftpb::{
 };
 use squall_system::{ConfChange, NodeId, NodeSet, RaftEvent, Refusal, Transition};
 
-use crate::store::sorted;
+use crate::store::sort_members;
 use squall_kit::ClusterConfig;
 use squall_kit::codec::{Reader, put_u64};
 use squall_kit::command::ProposalId;
@@ -27,7 +27,7 @@ pub(crate) struct Conf {
 impl Conf {
     /// Creates the configuration introduced by the entry at `index`.
     pub(crate) fn new(index: u64, state: ConfState) -> Self {
-        let state = sorted(state);
+        let state = sort_members(state);
         let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
         let [voters, outgoing] = [set(&state.voters), set(&state.voters_outgoing)];
         let learners = set(&state.learners);

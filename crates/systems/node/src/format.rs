@@ -12,25 +12,25 @@ use bytes::Bytes;
 use squall_kit::command::Command;
 
 /// The prefix of format 1. Format 2 data never starts with it, because it is not a valid varint.
-const MARK: [u8; 10] = [0xff; 10];
+const FORMAT_1_PREFIX: [u8; 10] = [0xff; 10];
 
 /// Converts `data` from format 2 to `format`.
 pub(crate) fn write(format: u64, data: Vec<u8>) -> Vec<u8> {
     assert!(detect(&data) == 2, "format 2 data starts with the format 1 marker");
     match format {
-        1 => [&MARK[..], &crc32fast::hash(&data).to_le_bytes(), &data].concat(),
+        1 => [&FORMAT_1_PREFIX[..], &crc32fast::hash(&data).to_le_bytes(), &data].concat(),
         _ => data,
     }
 }
 
 /// Returns the format of `data`.
 pub(crate) fn detect(data: &[u8]) -> u64 {
-    if data.starts_with(&MARK) { 1 } else { 2 }
+    if data.starts_with(&FORMAT_1_PREFIX) { 1 } else { 2 }
 }
 
 /// Converts `data` from either format to format 2. Returns `None` if the checksum is wrong.
 pub(crate) fn read(data: &Bytes) -> Option<Bytes> {
-    let Some(rest) = data.strip_prefix(&MARK) else { return Some(data.clone()) };
+    let Some(rest) = data.strip_prefix(&FORMAT_1_PREFIX) else { return Some(data.clone()) };
     let (sum, rest) = rest.split_first_chunk()?;
     (crc32fast::hash(rest) == u32::from_le_bytes(*sum)).then(|| data.slice_ref(rest))
 }
@@ -51,7 +51,7 @@ mod tests {
         assert_eq!((detect(&old), detect(&new)), (1, 2));
         assert_eq!((read(&old), read(&new)), (Some(new.clone()), Some(new.clone())));
         assert!(old != new && new == data);
-        for end in MARK.len()..old.len() {
+        for end in FORMAT_1_PREFIX.len()..old.len() {
             assert_eq!(read(&old.slice(..end)), None, "{end} bytes");
         }
     }

@@ -41,7 +41,7 @@ mod raft_node;
 mod reads;
 mod replicated;
 
-pub use chunked::BACKGROUND;
+pub use chunked::BACKGROUND_TOKEN_BIT;
 pub use config::Config;
 pub use raft_node::RaftNode;
 pub use replicated::Replicated;

@@ -22,7 +22,7 @@ use squall_system::{
     RestartContract, Role, StartMode, System, Timer, Transition, Value,
 };
 
-use crate::chunked::{BACKGROUND, ChunkedSnapshots};
+use crate::chunked::{BACKGROUND_TOKEN_BIT, ChunkedSnapshots};
 use crate::conf::{ChangeContext, Conf, conf_change};
 use crate::config::Config;
 use crate::lease::Lease;
@@ -160,12 +160,12 @@ impl System for RaftNode {
             Input::Completed { failure: Some(failure), .. } => {
                 self.on_disk_failure(&failure, effects)
             }
-            Input::Completed { token, .. } if token & BACKGROUND != 0 => {
+            Input::Completed { token, .. } if token & BACKGROUND_TOKEN_BIT != 0 => {
                 self.on_background_completed(token, effects);
             }
             Input::Completed { token, .. } => self.on_persisted(token, effects),
             Input::Stop => {
-                self.refuse_all(effects);
+                self.abort_pending_requests(effects);
                 self.halt(HaltReason::Stopped, "asked to stop".into(), effects);
             }
             Input::Timer(TICK) => self.tick(now, effects),
@@ -370,7 +370,11 @@ impl RaftNode {
     fn request(&mut self, now: Nanos, id: RequestId, request: Request, effects: &Effects) {
         let result = match request {
             Request::Op { op: Op::Get { key }, read, .. } if read != ReadMode::Log => {
-                let pending = PendingRead { request: id, key, deadline: self.after_timeouts(4) };
+                let pending = PendingRead {
+                    request: id,
+                    key,
+                    deadline: self.tick_after_election_timeouts(4),
+                };
                 self.read(now, pending, read, effects);
                 Ok(())
             }
@@ -422,7 +426,7 @@ impl RaftNode {
             Err(_) => return Err(Refusal::Dropped),
         }
         effects.emit(RaftEvent::Proposed { request, forwarded: !is_leader });
-        if self.acknowledges_now(&command.action) {
+        if self.acks_on_propose(&command.action) {
             effects.reply(request, ok(Response::Output(Output::Done), 0));
         } else {
             let index = if is_leader { self.raw.raft.raft_log.last_index() } else { 0 };
@@ -438,7 +442,7 @@ impl RaftNode {
 
     /// Returns whether this action is acknowledged as soon as it is proposed, which only happens
     /// with the unsafe [`AckMode::Proposed`].
-    fn acknowledges_now(&self, action: &CommandAction) -> bool {
+    fn acks_on_propose(&self, action: &CommandAction) -> bool {
         self.config.semantics.acknowledge == AckMode::Proposed && action.is_blind_write()
     }
 
@@ -462,12 +466,12 @@ impl RaftNode {
     }
 
     /// Returns the tick that is `count` election timeouts from now.
-    fn after_timeouts(&self, count: u64) -> u64 {
+    fn tick_after_election_timeouts(&self, count: u64) -> u64 {
         self.ticks + count * u64::from(self.config.election_ticks)
     }
 
     fn proposal_deadline(&self) -> u64 {
-        self.after_timeouts(20)
+        self.tick_after_election_timeouts(20)
     }
 
     fn read(&mut self, now: Nanos, read: PendingRead, mode: ReadMode, effects: &Effects) {
@@ -504,7 +508,7 @@ impl RaftNode {
     /// Requests one read index for all newly arrived reads, if the Raft library can serve the
     /// request now.
     fn begin_reads(&mut self, now: Nanos) {
-        if self.reads.has_new() && self.can_confirm_reads() {
+        if self.reads.has_unbatched_reads() && self.can_confirm_reads() {
             let retry = self.ticks + u64::from(self.config.read_retry_ticks);
             let context = self.reads.begin(retry, now, self.raw.raft.term, self.is_leader());
             self.raw.read_index(context);
@@ -583,7 +587,7 @@ impl RaftNode {
         raft.has_pending_conf()
             || self.conf.is_joint()
             || self.joint_request.is_some()
-            || self.is_forcing()
+            || self.is_membership_forced()
     }
 
     fn change_context(&self, id: ProposalId) -> ChangeContext {
@@ -613,7 +617,7 @@ impl RaftNode {
             return Ok(());
         }
         let term = self.raw.raft.term;
-        let deadline = self.after_timeouts(2);
+        let deadline = self.tick_after_election_timeouts(2);
         self.transfer = Some(Transfer { request, to, term, deadline });
         self.lease.disable_for_term(term);
         effects.emit(RaftEvent::Transfer { to });
@@ -624,7 +628,7 @@ impl RaftNode {
     /// Picks the best target for a leadership transfer: the voter among `candidates` whose log is
     /// most up to date. Returns `None` if there is none or if this node is not the leader.
     #[must_use]
-    pub fn successor(&self, candidates: NodeSet) -> Option<NodeId> {
+    pub fn best_transfer_target(&self, candidates: NodeSet) -> Option<NodeId> {
         let others = self.conf.voters.intersection(candidates).iter().filter(|&id| id != self.id);
         let matched = |id: &NodeId| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
         others.max_by_key(matched).filter(|_| self.is_leader())
@@ -659,10 +663,10 @@ impl RaftNode {
         {
             return;
         }
-        self.refuse_all(effects);
+        self.abort_pending_requests(effects);
         if self.is_leader() || self.ticks == 0 {
-            let step_down_at = self.after_timeouts(1);
-            let halt_at = self.after_timeouts(20);
+            let step_down_at = self.tick_after_election_timeouts(1);
+            let halt_at = self.tick_after_election_timeouts(20);
             self.lifecycle = Lifecycle::Leaving { step_down_at, halt_at };
         } else {
             let detail = format!("removed by entry {}", self.conf.index);
@@ -703,7 +707,7 @@ impl RaftNode {
                 "the log ends at index {last}, but this node acknowledged index {commit} to \
                      n{leader}: the disk has lost entries"
             );
-            self.refuse_all(effects);
+            self.abort_pending_requests(effects);
             self.halt(HaltReason::Inconsistent, detail, effects);
         }
         is_lost
@@ -716,7 +720,7 @@ impl RaftNode {
     }
 
     /// Fails or abandons every pending request, because the node is shutting down.
-    fn refuse_all(&mut self, effects: &Effects) {
+    fn abort_pending_requests(&mut self, effects: &Effects) {
         let unknown = |request| effects.reply(request, Reply::Unknown("the node is shutting down"));
         self.proposals.take_all(unknown);
         self.joint_request.take().into_iter().for_each(unknown);
@@ -726,7 +730,7 @@ impl RaftNode {
             effects.emit(RaftEvent::TransferEnded { to: transfer.to, moved: false });
             effects.reply(transfer.request, Reply::Failed(Refusal::TransferFailed));
         }
-        assert!(!self.reads.has_new(), "a read is still pending after shutdown");
+        assert!(!self.reads.has_unbatched_reads(), "a read is still pending after shutdown");
     }
 }
 
@@ -747,8 +751,9 @@ pub(crate) fn boot(
         return Err(Halt { reason: HaltReason::Corrupt, detail });
     }
     assert!((1..=NodeSet::MAX).contains(&boot.id), "node ID {} is out of range", boot.id);
-    assert!(recovered.is_new || !recovered.is_blank, "recovered state without a WAL");
-    if let (true, StartMode::Bootstrap { voters, learners }) = (recovered.is_new, boot.start) {
+    assert!(recovered.has_no_state || !recovered.is_blank, "recovered state without a WAL");
+    if let (true, StartMode::Bootstrap { voters, learners }) = (recovered.has_no_state, boot.start)
+    {
         let members = voters.union(learners);
         assert!(
             members.contains(boot.id),

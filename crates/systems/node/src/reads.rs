@@ -60,7 +60,7 @@ struct ConfirmedReads {
 /// A node's pending reads.
 pub(crate) struct PendingReads {
     prefix: [u8; PREFIX_BYTES],
-    last_number: u64,
+    last_attempt_number: u64,
     fresh: Vec<PendingRead>,
     rounds: VecDeque<Round>,
     confirmed: VecDeque<ConfirmedReads>,
@@ -73,7 +73,7 @@ impl PendingReads {
         prefix[8..].copy_from_slice(&nonce.to_le_bytes());
         PendingReads {
             prefix,
-            last_number: 0,
+            last_attempt_number: 0,
             fresh: Vec::new(),
             rounds: VecDeque::new(),
             confirmed: VecDeque::new(),
@@ -92,7 +92,7 @@ impl PendingReads {
     }
 
     /// Returns whether there are reads for which no read index has been requested yet.
-    pub(crate) fn has_new(&self) -> bool {
+    pub(crate) fn has_unbatched_reads(&self) -> bool {
         !self.fresh.is_empty()
     }
 
@@ -104,8 +104,8 @@ impl PendingReads {
     }
 
     /// Returns the sequence number of the latest read index request.
-    pub(crate) fn last_number(&self) -> u64 {
-        self.last_number
+    pub(crate) fn last_attempt_number(&self) -> u64 {
+        self.last_attempt_number
     }
 
     /// Groups all queued reads into one batch, and returns the context for its read index request.
@@ -191,15 +191,15 @@ impl PendingReads {
     }
 
     fn attempt(&mut self, at: Nanos, term: u64, is_leader: bool) -> ReadAttempt {
-        self.last_number += 1;
-        ReadAttempt { number: self.last_number, at, term, as_leader: is_leader }
+        self.last_attempt_number += 1;
+        ReadAttempt { number: self.last_attempt_number, at, term, as_leader: is_leader }
     }
 
     fn context(&self, number: u64) -> Vec<u8> {
         let mut context = Vec::with_capacity(24);
         context.extend_from_slice(&self.prefix);
         context.extend_from_slice(&number.to_le_bytes());
-        assert!(number <= self.last_number, "attempt {number} has not begun");
+        assert!(number <= self.last_attempt_number, "attempt {number} has not begun");
         context
     }
 }

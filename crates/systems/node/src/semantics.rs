@@ -74,7 +74,7 @@ pub enum ReadWait {
     #[default]
     Applied,
     /// The read is served immediately, possibly from stale state.
-    Nothing,
+    NoWait,
 }
 
 /// The events that revoke a leader lease before it expires.
@@ -97,7 +97,7 @@ pub enum SnapshotIndex {
     Committed,
     /// The applied index minus one, imitating an index that is stored separately and lags behind
     /// the state.
-    Before,
+    AppliedMinusOne,
 }
 
 /// How the commit index is persisted. Raft allows it to be volatile (*Raft figure 2*).
@@ -142,7 +142,7 @@ impl ReadWait {
     pub(crate) fn until(self, index: u64) -> u64 {
         match self {
             ReadWait::Applied => index,
-            ReadWait::Nothing => 0,
+            ReadWait::NoWait => 0,
         }
     }
 }
@@ -154,7 +154,7 @@ impl SnapshotIndex {
         match self {
             SnapshotIndex::Applied => applied,
             SnapshotIndex::Committed => committed,
-            SnapshotIndex::Before => applied.saturating_sub(1),
+            SnapshotIndex::AppliedMinusOne => applied.saturating_sub(1),
         }
     }
 }
@@ -194,6 +194,6 @@ mod tests {
     fn snapshot_index_depends_on_mode() {
         assert_eq!(SnapshotIndex::Applied.select(5, 9), 5);
         assert_eq!(SnapshotIndex::Committed.select(5, 9), 9);
-        assert_eq!(SnapshotIndex::Before.select(5, 9), 4);
+        assert_eq!(SnapshotIndex::AppliedMinusOne.select(5, 9), 4);
     }
 }

@@ -45,7 +45,7 @@ impl Service {
     /// Returns a message that lists the valid calls.
     pub(crate) fn check_call(&self, call: &[u8]) -> Result<(), String> {
         let CallSupport::Only(name) = self.calls else { return Ok(()) };
-        let Some(model) = squall_system::model::named(name) else { return Ok(()) };
+        let Some(model) = squall_system::model::find_built_in(name) else { return Ok(()) };
         if squall_system::model::ModelCall::parse(call).is_some_and(|call| call.model == model) {
             return Ok(());
         }

@@ -19,20 +19,20 @@ pub struct RunDiff<'a> {
     /// The number of initial events that are identical in both runs.
     pub common_prefix_len: usize,
     /// The first event of each run after the common prefix, or `None` if that run has ended.
-    pub first: [Option<&'a Event>; 2],
+    pub first_difference: [Option<&'a Event>; 2],
     /// The operations, elections and violations that differ between the runs, in time order. Each
     /// item has a label and a description of the outcome in each run, which is `None` for a run in
     /// which it doesn't occur.
     pub outcomes: Vec<(String, [Option<String>; 2])>,
     /// The event kinds whose counts differ, with the count in each run.
-    pub totals: Vec<(String, [u64; 2])>,
+    pub event_counts: Vec<(String, [u64; 2])>,
 }
 
 impl RunDiff<'_> {
     /// Returns `true` if the two runs have identical events.
     #[must_use]
     pub fn is_identical(&self) -> bool {
-        self.first == [None, None]
+        self.first_difference == [None, None]
     }
 }
 
@@ -56,9 +56,9 @@ pub fn diff<'a>(a: &'a [Event], b: &'a [Event]) -> RunDiff<'a> {
     then.sort_by_key(|(at, ..)| *at);
     RunDiff {
         common_prefix_len: same,
-        first: [a.get(same), b.get(same)],
+        first_difference: [a.get(same), b.get(same)],
         outcomes: then.into_iter().map(|(_, name, ends)| (name, ends)).collect(),
-        totals: totals(a, b),
+        event_counts: totals(a, b),
     }
 }
 
@@ -135,7 +135,7 @@ pub fn render(found: &RunDiff<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -> S
         Some(event) => text::event_line(event),
         None => "the run has ended".to_owned(),
     };
-    let [first, second] = found.first.map(line);
+    let [first, second] = found.first_difference.map(line);
     let _ = writeln!(out, "   first  A  {first}\n          B  {second}");
     let width =
         found.outcomes.iter().take(lines_max).map(|(name, _)| name.len()).max().unwrap_or(0);
@@ -148,7 +148,7 @@ pub fn render(found: &RunDiff<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -> S
     if let Some(more) = found.outcomes.len().checked_sub(lines_max).filter(|more| *more > 0) {
         let _ = writeln!(out, "          and {more} more");
     }
-    let totals = found.totals.iter().map(|(kind, [a, b])| format!("{kind} {a} / {b}"));
+    let totals = found.event_counts.iter().map(|(kind, [a, b])| format!("{kind} {a} / {b}"));
     for (index, chunk) in totals.collect::<Vec<_>>().chunks(3).enumerate() {
         let label = if index == 0 { "totals" } else { "" };
         let _ = writeln!(out, "{label:>8}  {}", chunk.join("   "));
@@ -182,7 +182,7 @@ mod tests {
         let (a, b) = (run(None, 1), run(None, 1));
         let found = diff(&a, &b);
         assert!(
-            found.is_identical() && found.outcomes.is_empty() && found.totals.is_empty(),
+            found.is_identical() && found.outcomes.is_empty() && found.event_counts.is_empty(),
             "{found:?}"
         );
         assert_eq!(
@@ -196,7 +196,10 @@ mod tests {
         let (a, b) = (run(Some("7"), 1), run(None, 3));
         let found = diff(&a, &b);
         assert_eq!(found.common_prefix_len, 1);
-        assert_eq!(found.first.map(|event| event.map(|event| event.seq)), [Some(1), Some(1)]);
+        assert_eq!(
+            found.first_difference.map(|event| event.map(|event| event.seq)),
+            [Some(1), Some(1)]
+        );
         let names: Vec<&str> = found.outcomes.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["n1 in term 2", "n3 in term 2", "c1.1"]);
         assert_eq!(found.outcomes[0].1[1], None, "{found:?}");
@@ -206,6 +209,6 @@ mod tests {
             "{text}"
         );
         let cut = diff(&a, &a[..2]);
-        assert_eq!(cut.first[1], None);
+        assert_eq!(cut.first_difference[1], None);
     }
 }

@@ -35,24 +35,24 @@ const MAX_TERMS: usize = 8;
 /// data for run `b` nested under the key `other`.
 pub(crate) fn comparison(a: &ReportInput, b: &ReportInput, compared: Comparison) -> String {
     let moment = failure_time(a);
-    let mut about_both = about(a, moment);
+    let mut about_both = report_metadata(a, moment);
     about_both["verdict"] = compared.verdict.into();
     about_both["signature"] = compared.signature.into();
     about_both["sentence"] = compared.sentence.into();
     about_both["others"] = json!([]);
     about_both["compared"] = compared.about;
-    let (first, second) = (run(a, moment, about_both), document(b));
+    let (first, second) = (run_fields(a, moment, about_both), document(b));
     format!("{{{first},\n\"other\":{second}}}")
 }
 
 /// Returns the JSON data to embed in the HTML report for a single run.
 pub(crate) fn document(input: &ReportInput) -> String {
     let moment = failure_time(input);
-    format!("{{{}}}", run(input, moment, about(input, moment)))
+    format!("{{{}}}", run_fields(input, moment, report_metadata(input, moment)))
 }
 
 /// Returns the JSON fields that describe one run, without the enclosing braces.
-fn run(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
+fn run_fields(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
     let last = input.events.partition_point(|event| event.at <= moment).saturating_sub(1);
     let elided = elide(&input.events, last, MAX_EVENTS, &input.commands.inspect);
     let mut lines = String::new();
@@ -81,7 +81,7 @@ fn event_text(event: &Event) -> String {
 }
 
 /// Returns the metadata for the report's header and side panel.
-fn about(input: &ReportInput, moment: Nanos) -> Value {
+fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
     let header = input.header.as_ref();
     let first = input.violations.first();
     let violation = first.map(|found| {
@@ -120,11 +120,13 @@ fn about(input: &ReportInput, moment: Nanos) -> Value {
 /// Returns the explanation of the first violation, or null if there is none.
 fn explanation(input: &ReportInput) -> Value {
     let found = why(&input.events, &ExplainTarget::Violation(None)).ok();
-    found
-        .map_or(Value::Null, |why| json!({"sentence": why.sentence, "reasons": tree(&why.reasons)}))
+    found.map_or(
+        Value::Null,
+        |why| json!({"sentence": why.sentence, "reasons": reasons_to_json(&why.reasons)}),
+    )
 }
 
-fn tree(reasons: &[Reason]) -> Value {
+fn reasons_to_json(reasons: &[Reason]) -> Value {
     let reason = |reason: &Reason| {
         json!({
             "seq": reason.seq,
@@ -132,7 +134,7 @@ fn tree(reasons: &[Reason]) -> Value {
             "who": reason.actor,
             "what": reason.description,
             "folded": reason.omitted,
-            "because": tree(&reason.because),
+            "because": reasons_to_json(&reason.because),
         })
     };
     reasons.iter().map(reason).collect()
@@ -171,17 +173,17 @@ pub(crate) struct Comparison {
 }
 
 impl Comparison {
-    pub(crate) fn of(a: &ReportInput, b: &ReportInput) -> Comparison {
+    pub(crate) fn new(a: &ReportInput, b: &ReportInput) -> Comparison {
         let found = diff(&a.events, &b.events);
         let end = |input: &ReportInput| match input.violations.first() {
             Some(violation) => violation.signature(),
             None => input.verdict.clone(),
         };
-        let first = |position: usize| match found.first[position] {
+        let first = |position: usize| match found.first_difference[position] {
             Some(event) => format!("{} {}", text::actor(&event.kind), text::describe(&event.kind)),
             None => "the run has ended".to_owned(),
         };
-        let at = found.first.iter().flatten().map(|event| event.at).min();
+        let at = found.first_difference.iter().flatten().map(|event| event.at).min();
         let sentence = match at {
             None => "The two runs have identical events.".to_owned(),
             Some(at) => format!(
@@ -226,8 +228,8 @@ pub(crate) fn counterexample(events: &[Event], violation: &Violation) -> Value {
     json!({
         "part": proof.operations.iter().map(OpId::to_string).collect::<Vec<_>>(),
         "next": proof.failing_op.to_string(),
-        "explained": proof.explained,
-        "answers": proof.responses,
+        "explained": proof.explained_response_count,
+        "answers": proof.response_count,
         "order": order.collect::<Vec<_>>(),
     })
 }
@@ -292,7 +294,7 @@ fn fields(state: &NodeState) -> Fields {
         "leader": state.leader,
         "commit": state.commit,
         "applied": state.applied,
-        "last": state.last(),
+        "last": state.last_entry(),
         "terms": state.terms[state.terms.len().saturating_sub(MAX_TERMS)..],
         "synced": state.synced,
         "snapshot": state.snapshot_index,

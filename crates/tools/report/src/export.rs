@@ -26,7 +26,7 @@ pub(crate) fn is_tick(event: &Event) -> bool {
 
 /// Returns the participant at which an event occurs: a node, a client, or `nemesis` for
 /// cluster-wide events.
-fn host(kind: &EventKind) -> String {
+fn participant(kind: &EventKind) -> String {
     let about = kind.subject();
     match (kind, about.message, about.node, about.op) {
         (EventKind::Violation { .. }, ..) => "nemesis".to_owned(),

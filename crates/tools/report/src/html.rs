@@ -64,14 +64,14 @@ pub fn write_report(input: &ReportInput, out: &mut dyn Write) -> io::Result<()> 
 ///
 /// Returns any I/O error from `out`.
 pub fn write_comparison(a: &ReportInput, b: &ReportInput, out: &mut dyn Write) -> io::Result<()> {
-    let compared = Comparison::of(a, b);
+    let compared = Comparison::new(a, b);
     let title = format!("{} and {}: {}", a.name, b.name, compared.sentence);
     write(&title, &comparison(a, b, compared), out)
 }
 
 /// Fills in the template and writes it to `out`.
 fn write(title: &str, document: &str, out: &mut dyn Write) -> io::Result<()> {
-    let data = pack(document);
+    let data = compress_and_encode(document);
     // The content security policy allows only scripts with this nonce. It is a hash of the run's
     // data, which keeps the output deterministic and means that no value in the run can contain it.
     let nonce = format_hash(Digest::new().bytes(data.as_bytes()).finish());
@@ -99,7 +99,7 @@ fn escape_html(text: &str) -> String {
 }
 
 /// Compresses `text` with gzip and encodes it as base64. The output is deterministic.
-pub(crate) fn pack(text: &str) -> String {
+pub(crate) fn compress_and_encode(text: &str) -> String {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(text.as_bytes()).expect("writing to a Vec cannot fail");
     BASE64_STANDARD.encode(encoder.finish().expect("writing to a Vec cannot fail"))

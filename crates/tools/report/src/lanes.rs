@@ -46,13 +46,13 @@ pub fn lanes(events: &[Event], query: Option<&Query>, rows_max: usize) -> String
         let is_evidence = core.contains(&event.seq);
         let wanted = query.map_or(is_significant(&event.kind), |query| query.matches(event));
         if wanted || is_evidence && query.is_none() {
-            rows.push(drawn.row(event, is_evidence));
+            rows.push(drawn.render_row(event, is_evidence));
             until = if event.seq <= last { rows.len() } else { until };
         }
     }
     let end = rows.len().min(until + rows_max / 6);
     let begin = end.saturating_sub(rows_max);
-    let mut out = drawn.head();
+    let mut out = drawn.render_header();
     if begin > 0 {
         out += &format!("{begin} earlier rows are not shown\n");
     }
@@ -145,7 +145,7 @@ impl Lanes {
         LANE_WIDTHS[usize::from(self.states.len() > MAX_WIDE_LANES)]
     }
 
-    fn head(&self) -> String {
+    fn render_header(&self) -> String {
         let width = self.width();
         let names = self.states.keys().map(|node| format!("{:^width$}", format!("n{node}")));
         format!("{:>9} {}\n", "", names.collect::<String>()).trim_end().to_owned() + "\n"
@@ -157,7 +157,7 @@ impl Lanes {
         Some(lane * self.width() + (self.width() - 1) / 2)
     }
 
-    fn row(&self, event: &Event, is_evidence: bool) -> String {
+    fn render_row(&self, event: &Event, is_evidence: bool) -> String {
         let width = self.width();
         let lanes: String = self.states.values().map(|state| format!("{state:^width$}")).collect();
         let mut lanes: Vec<char> = lanes.chars().collect();

@@ -120,7 +120,7 @@ impl Simulation {
         let directory = std::path::absolute(directory)?;
         fs::create_dir_all(&directory)?;
         let path = directory.join(format!("{TRACE_FILE}.zst"));
-        let mut encoder = squall_trace::compressed(File::create(&path)?)?;
+        let mut encoder = squall_trace::zstd_encoder(File::create(&path)?)?;
         report.write_trace(&mut encoder)?;
         encoder.finish()?;
 

@@ -72,7 +72,7 @@ const BUILD: &str = concat!(
 /// Panics if it is called twice, if `systems` is empty, or if two systems have the same name.
 #[must_use]
 pub fn main(systems: impl Into<Vec<Sut>>) -> ExitCode {
-    program::set(systems.into());
+    program::register_systems(systems.into());
     match settings::parse() {
         Ok(args) => dispatch::dispatch(args),
         Err(code) => code,

@@ -27,7 +27,7 @@ pub(crate) fn run_and_explain(
     let Verdict::Fail(violations) = &report.verdict else { return (report, Vec::new()) };
     let violation = &violations[0];
     let lines = if report.events <= BUFFERED_EVENTS_MAX {
-        cause(&events, violation).unwrap_or_else(|| proof(&events, violation))
+        cause_lines(&events, violation).unwrap_or_else(|| evidence_lines(&events, violation))
     } else {
         events.clear();
         run(&mut |event| {
@@ -35,13 +35,13 @@ pub(crate) fn run_and_explain(
                 events.push(event.clone());
             }
         });
-        proof(&events, violation)
+        evidence_lines(&events, violation)
     };
     (report, lines)
 }
 
 /// Renders the cause of a violation, followed by the events that demonstrate it, newest first.
-fn cause(events: &[Event], violation: &Violation) -> Option<Vec<String>> {
+fn cause_lines(events: &[Event], violation: &Violation) -> Option<Vec<String>> {
     let why = why::why(events, &ExplainTarget::Violation(Some(violation.signature()))).ok()?;
     let reasons = &why.reasons[..why.reasons.len().min(EVENTS_SHOWN)];
     let width = reasons.iter().map(|reason| reason.actor.len()).max().unwrap_or(0);
@@ -53,7 +53,7 @@ fn cause(events: &[Event], violation: &Violation) -> Option<Vec<String>> {
 }
 
 /// Formats the last few events that a violation cites as evidence, one per line.
-fn proof(events: &[Event], violation: &Violation) -> Vec<String> {
+fn evidence_lines(events: &[Event], violation: &Violation) -> Vec<String> {
     let cited = &violation.core[violation.core.len().saturating_sub(EVENTS_SHOWN)..];
     let events = events.iter().filter(|event| cited.contains(&event.seq));
     events.map(text::event_line).collect()

@@ -31,9 +31,9 @@ impl ScenarioFile {
         if let Some(path) = path_of(name) {
             return ScenarioFile::open(&path);
         }
-        if let Some(text) = stock::named(name) {
+        if let Some(text) = stock::source_text(name) {
             return Ok(ScenarioFile {
-                file: stock::file(name),
+                file: stock::display_file_name(name),
                 bytes: text.into(),
                 is_stock: true,
             });
@@ -41,7 +41,7 @@ impl ScenarioFile {
         if Path::new(name).is_dir() {
             return Err(Error::ScenarioIsDirectory { name: name.to_owned() });
         }
-        let mut stems: Vec<String> = local().iter().map(|path| stem(path)).collect();
+        let mut stems: Vec<String> = local_scenario_files().iter().map(|path| stem(path)).collect();
         stems.extend(stock::ALL.iter().map(|(stem, _)| (*stem).to_owned()));
         let stems: Vec<&str> = stems.iter().map(String::as_str).collect();
         let hint = match squall_trace::closest_match(name, &stems) {
@@ -53,7 +53,7 @@ impl ScenarioFile {
 }
 
 /// Returns the file name and contents of the scenario that a case is based on.
-pub(crate) fn base_of_case(name: &str) -> Result<(String, Vec<u8>), String> {
+pub(crate) fn read_base_scenario(name: &str) -> Result<(String, Vec<u8>), String> {
     let ScenarioFile { file, bytes, .. } = ScenarioFile::find(name).map_err(|e| e.to_string())?;
     if squall_scenario::is_case(&file, &bytes) {
         return Err(format!("expected a scenario, but {file} is a case"));
@@ -82,16 +82,16 @@ pub(crate) fn path_of(name: &str) -> Option<PathBuf> {
     if path.is_file() {
         return Some(path.to_owned());
     }
-    local().into_iter().find(|path| stem(path) == name)
+    local_scenario_files().into_iter().find(|path| stem(path) == name)
 }
 
 /// Lists the scenario files in [`DIRECTORIES`].
-pub(crate) fn local() -> Vec<PathBuf> {
-    DIRECTORIES.iter().flat_map(|directory| files(Path::new(directory))).collect()
+pub(crate) fn local_scenario_files() -> Vec<PathBuf> {
+    DIRECTORIES.iter().flat_map(|directory| scenario_files_in(Path::new(directory))).collect()
 }
 
 /// Lists the scenario files in a directory, sorted by name.
-pub(crate) fn files(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn scenario_files_in(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let mut files: Vec<PathBuf> = entries
         .map(|entry| entry.path())

@@ -60,7 +60,7 @@ pub(crate) fn write_trace<W: Write>(
     let report = run(&mut |event| {
         squall_trace::count_event(&mut counts, event);
         if written.is_ok() {
-            written = writer.event(event);
+            written = writer.write_event(event);
         }
     });
     written?;

@@ -80,8 +80,13 @@ impl ScenarioSource {
             }
         };
         let parsed = if squall_scenario::is_case(&file, &bytes) {
-            squall_scenario::parse_case_bytes(&file, &bytes, overrides, &mut lookup::base_of_case)
-                .map(|case| case.scenario)
+            squall_scenario::parse_case_bytes(
+                &file,
+                &bytes,
+                overrides,
+                &mut lookup::read_base_scenario,
+            )
+            .map(|case| case.scenario)
         } else {
             squall_scenario::parse_scenario_bytes(&file, &bytes, overrides)
         };
@@ -90,8 +95,8 @@ impl ScenarioSource {
         let contract = sut.contract(&scenario);
         squall_scenario::check_settings(&file, &bytes, overrides, &scenario, &contract)
             .map_err(Error::invalid_scenario)?;
-        if !sut.meets_built_in_expectations() && stock::holds(&bytes) {
-            stock::demand_less(&mut scenario);
+        if !sut.meets_built_in_expectations() && stock::is_built_in_source(&bytes) {
+            stock::relax_expectations(&mut scenario);
         }
         Ok(scenario)
     }

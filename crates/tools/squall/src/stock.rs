@@ -11,18 +11,18 @@ use squall_scenario::{Expect, RecoveryBounds, Scenario};
 pub(crate) const ALL: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/stock.rs"));
 
 /// Returns the TOML source of a built-in scenario.
-pub(crate) fn named(stem: &str) -> Option<&'static str> {
+pub(crate) fn source_text(stem: &str) -> Option<&'static str> {
     ALL.iter().find(|(known, _)| *known == stem).map(|(_, text)| *text)
 }
 
 /// Returns whether `bytes` is an unmodified copy of a built-in scenario.
-pub(crate) fn holds(bytes: &[u8]) -> bool {
+pub(crate) fn is_built_in_source(bytes: &[u8]) -> bool {
     ALL.iter().any(|(_, text)| text.as_bytes() == bytes)
 }
 
 /// Drops the requirements that only apply to the reference node: coverage points and recovery
 /// bounds. If the scenario expects a failure, any signature is accepted and none is required.
-pub(crate) fn demand_less(scenario: &mut Scenario) {
+pub(crate) fn relax_expectations(scenario: &mut Scenario) {
     scenario.required_coverage.clear();
     scenario.recovery = RecoveryBounds::default();
     if let Expect::Fail { signatures, within } = &mut scenario.expect {
@@ -32,7 +32,7 @@ pub(crate) fn demand_less(scenario: &mut Scenario) {
 }
 
 /// Returns the file name to use for a built-in scenario in error messages.
-pub(crate) fn file(stem: &str) -> String {
+pub(crate) fn display_file_name(stem: &str) -> String {
     format!("built-in/{stem}.toml")
 }
 
@@ -53,7 +53,7 @@ mod tests {
                 .into_owned();
             let Some(stem) = name.strip_suffix(".toml") else { continue };
             let text = std::fs::read_to_string(&path).expect("cannot read the scenario");
-            assert_eq!(named(stem), Some(text.as_str()), "{name}");
+            assert_eq!(source_text(stem), Some(text.as_str()), "{name}");
             seen += 1;
         }
         assert_eq!(ALL.len(), seen);

@@ -166,7 +166,7 @@ impl Sut {
 
     /// Returns the models available to this system: the built-in ones, then its own.
     pub fn models(&self) -> impl Iterator<Item = &'static dyn Model> {
-        model::all().chain(self.models.iter().copied())
+        model::built_in_models().chain(self.models.iter().copied())
     }
 
     /// Returns the bugs that can be injected into this system.

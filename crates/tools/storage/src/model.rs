@@ -112,14 +112,14 @@ impl StorageModel {
         earlier: &[StorageContents],
     ) -> Result<(), String> {
         let all = || earlier.iter().chain([&self.current]);
-        one_of("log", &found.log, all().map(|contents| &contents.log))?;
-        one_of("vote", found.vote, all().map(|contents| contents.vote))?;
+        ensure_one_of("log", &found.log, all().map(|contents| &contents.log))?;
+        ensure_one_of("vote", found.vote, all().map(|contents| contents.vote))?;
         let commits = all().map(|contents| contents.commit.unwrap_or(0));
-        found.commit.map_or(Ok(()), |commit| one_of("commit index", commit, commits))
+        found.commit.map_or(Ok(()), |commit| ensure_one_of("commit index", commit, commits))
     }
 }
 
-fn one_of<T: Debug + PartialEq>(
+fn ensure_one_of<T: Debug + PartialEq>(
     name: &str,
     found: T,
     allowed: impl Iterator<Item = T>,

@@ -139,7 +139,7 @@ impl<S: WritableStorage> StorageDriver for OpenStorage<S> {
             return Err(format!("the commit index {commit} is outside {base}..={last}").into());
         }
         if last >= first {
-            read_entries(&self.0, &log, rng)?;
+            check_entry_reads(&self.0, &log, rng)?;
         }
         Ok(StorageContents { log, vote: (term, vote), commit: Some(commit) })
     }
@@ -162,7 +162,11 @@ fn generate_save(model: &mut StorageModel, rng: &mut RngStream) -> Call {
 
 /// Checks the results of `Storage::entries` for the whole log, a random range, a size-limited range
 /// and a compacted index.
-fn read_entries(storage: &impl Storage, log: &ModelLog, rng: &mut RngStream) -> Result<(), Error> {
+fn check_entry_reads(
+    storage: &impl Storage,
+    log: &ModelLog,
+    rng: &mut RngStream,
+) -> Result<(), Error> {
     let read = |low, high, max| storage.entries(low, high, max, GetEntriesContext::empty(false));
     let (first, end) = (log.base + 1, log.last() + 1);
     let low = first + rng.below(end - first);

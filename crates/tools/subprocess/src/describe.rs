@@ -71,7 +71,7 @@ fn parse(response: &Value) -> Result<SystemDescription, String> {
             )
         })? = true;
     }
-    contract.settings = crate::settings::read(response)?;
+    contract.settings = crate::settings::parse_declaration(response)?;
     Ok(SystemDescription { name: text("name")?, version: text("version")?, contract })
 }
 

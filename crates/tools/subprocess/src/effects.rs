@@ -54,8 +54,8 @@ fn convert_effect(json_effect: JsonEffect) -> Result<Effect<SubprocessMessage>, 
         JsonEffect::Sync { path } => Effect::Sync { path: path.into() },
         JsonEffect::Rename { from, to } => Effect::Rename { from: from.into(), to: to.into() },
         JsonEffect::Remove { path } => Effect::Remove { path: path.into() },
-        JsonEffect::SyncDir(of) => {
-            Effect::SyncDir { dir: of["dir"].as_str().unwrap_or_default().into() }
+        JsonEffect::SyncDir(args) => {
+            Effect::SyncDir { dir: args["dir"].as_str().unwrap_or_default().into() }
         }
         JsonEffect::Submit { token, effects } => {
             let submitted = effects.into_iter().flatten().map(convert_effect);
@@ -115,8 +115,8 @@ pub(crate) fn message(sent: SendArgs) -> SubprocessMessage {
 }
 
 /// Serializes a summary with the field names of [`SendArgs`].
-pub(crate) fn summary_to_json(of: &MessageSummary) -> Value {
-    let MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit } = of;
+pub(crate) fn summary_to_json(args: &MessageSummary) -> Value {
+    let MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit } = args;
     json!({
         "kind": kind.name(), "reject": reject, "entries": entries, "bytes": bytes, "term": term,
         "index": index, "log_term": log_term, "commit": commit,
@@ -125,19 +125,19 @@ pub(crate) fn summary_to_json(of: &MessageSummary) -> Value {
 
 /// Converts the arguments of a `reply` effect to a [`Reply`]. The kind of reply depends on which of
 /// the fields `value`, `done`, `swapped`, `changed`, `refused` and `unknown` is set.
-fn reply(of: ReplyArgs) -> Result<Reply, String> {
-    let index = of.index.unwrap_or_default();
-    let output = if let Some(value) = of.value {
+fn reply(args: ReplyArgs) -> Result<Reply, String> {
+    let index = args.index.unwrap_or_default();
+    let output = if let Some(value) = args.value {
         Output::Value(value.map(Into::into))
-    } else if of.done == Some(true) {
+    } else if args.done == Some(true) {
         Output::Done
-    } else if let Some(swapped) = of.swapped {
+    } else if let Some(swapped) = args.swapped {
         Output::Swapped(swapped)
-    } else if of.changed == Some(true) {
+    } else if args.changed == Some(true) {
         return Ok(Reply::Ok { response: Response::Changed, index, path: ReadPath::Log });
-    } else if let Some(why) = of.refused.as_deref() {
+    } else if let Some(why) = args.refused.as_deref() {
         return Ok(Reply::Failed(match why {
-            "not-leader" => Refusal::NotLeader { hint: of.leader.unwrap_or_default() },
+            "not-leader" => Refusal::NotLeader { hint: args.leader.unwrap_or_default() },
             "dropped" => Refusal::Dropped,
             "overloaded" => Refusal::Overloaded,
             "stopping" => Refusal::Stopping,
@@ -151,13 +151,13 @@ fn reply(of: ReplyArgs) -> Result<Reply, String> {
                 return Err(format!("`refused` is \"{why}\", expected {expected}"));
             }
         }));
-    } else if of.unknown == Some(true) {
+    } else if args.unknown == Some(true) {
         return Ok(Reply::Unknown("reported as unknown by the process"));
     } else {
         return Err("`reply` needs `value`, `done`, `swapped`, `changed`, `refused` or `unknown`"
             .to_owned());
     };
-    let path = of.path.map_or(ReadPath::Log, |path| path.0);
+    let path = args.path.map_or(ReadPath::Log, |path| path.0);
     Ok(Reply::Ok { response: Response::Output(output), index, path })
 }
 

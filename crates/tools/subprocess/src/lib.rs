@@ -114,7 +114,11 @@ impl System for SubprocessNode {
             "seed": random.next_u64().to_string(),
             "files": inputs::files(effects)?,
         }});
-        settings::write(&config.settings, &config.contract.settings, &mut line["boot"]);
+        settings::add_to_boot_request(
+            &config.settings,
+            &config.contract.settings,
+            &mut line["boot"],
+        );
         let child = Child::start(config, boot.id);
         let view = NodeStatus { voters, learners, first_index: 1, ..NodeStatus::default() };
         let mut process = SubprocessNode { id: boot.id, child, inputs: Vec::new(), view };

@@ -63,7 +63,7 @@ enum DeclaredType {
 ///
 /// The option declarations are leaked so that the contract can be `Copy`. This is harmless, because
 /// each program is described only once.
-pub(crate) fn read(response: &Json) -> Result<SettingsSupport, String> {
+pub(crate) fn parse_declaration(response: &Json) -> Result<SettingsSupport, String> {
     let mut declaration = Declaration::deserialize(response)
         .map_err(|error| format!("declares invalid settings: {error}"))?;
     let fixed = declaration.fixed.iter().flat_map(|fixed| fixed.keys());
@@ -116,7 +116,7 @@ impl DeclaredOption {
                 (OptionKind::Duration(min), default.as_u64().map(OptionValue::Duration))
             }
         };
-        let Some(default) = value.filter(|value| kind.admits(*value)) else {
+        let Some(default) = value.filter(|value| kind.is_valid_value(*value)) else {
             return Err(format!("declares the invalid default {default} for the option `{key}`"));
         };
         Ok(OptionSpec { key: key.leak(), about: about.leak(), kind, default, per_node })
@@ -124,14 +124,19 @@ impl DeclaredOption {
 }
 
 /// Adds the settings to the body of a `boot` request.
-pub(crate) fn write(settings: &NodeSettings, support: &SettingsSupport, boot: &mut Json) {
+pub(crate) fn add_to_boot_request(
+    settings: &NodeSettings,
+    support: &SettingsSupport,
+    boot: &mut Json,
+) {
     for field in PortableSettings::FIELDS {
         boot[field.key.replace('-', "_")] = to_json((field.get)(&settings.portable));
     }
     boot["read_mode"] = settings.read_mode.name().into();
     boot["options"] = json!({});
     for option in support.options {
-        let value = settings.options.get(option.key).filter(|value| option.kind.admits(*value));
+        let value =
+            settings.options.get(option.key).filter(|value| option.kind.is_valid_value(*value));
         boot["options"][option.key] = to_json(value.unwrap_or(option.default));
     }
 }
@@ -156,7 +161,7 @@ mod tests {
 
     #[test]
     fn boot_request_has_portable_settings_and_declared_options() {
-        let support = read(&json!({
+        let support = parse_declaration(&json!({
             "honors": ["snapshot_every"],
             "fixed": { "pre_vote": false },
             "options": [option("batch-size", 4), option("window", 2)],
@@ -169,7 +174,7 @@ mod tests {
         assert_eq!(support.unsupported(&settings), ["node.pre-vote", "node.other"]);
 
         let mut boot = json!({});
-        write(&settings, &support, &mut boot);
+        add_to_boot_request(&settings, &support, &mut boot);
         assert_eq!([&boot["snapshot_every"], &boot["election_ticks"]], [3, 15]);
         assert_eq!(boot["options"], json!({ "batch-size": 4, "window": 7 }));
     }
@@ -184,7 +189,7 @@ mod tests {
             (json!({ "options": [option("window", 10)] }), "invalid default 10"),
             (json!({ "options": [option("tick", 1)] }), "is a portable setting"),
         ] {
-            let error = read(&response).unwrap_err();
+            let error = parse_declaration(&response).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -192,7 +192,7 @@ fn missed_failure(name: &str, run: u64, expected: u64, expect: &Expect) -> Optio
 /// Returns the coverage points that the scenario can't reach, each with the missing prerequisite.
 fn unreachable_coverage(scenario: &Scenario) -> BTreeMap<String, String> {
     let needs = CoveragePoint::ALL.iter().filter_map(|point| {
-        Some((point.name().to_owned(), scenario.unmet_requirement(*point)?.to_string()))
+        Some((point.name().to_owned(), scenario.unmet_precondition(*point)?.to_string()))
     });
     needs.collect()
 }

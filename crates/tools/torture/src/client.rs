@@ -112,7 +112,7 @@ impl<'a> Client<'a> {
                 Pace::Open { .. } => due + pause,
             };
             if self.sleep_until(due) {
-                self.run_operation(drawn.op, Some(drawn.key), workload.op_timeout);
+                self.run_operation(drawn.op, Some(drawn.key_index), workload.op_timeout);
             }
         }
     }

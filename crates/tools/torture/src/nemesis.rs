@@ -326,7 +326,8 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
         if !self.within_budget(NodeSet::EMPTY, &links) {
             return None;
         }
-        let detail = every.into_iter().fold(detail, |detail, every| detail.with("every_ns", every));
+        let detail =
+            every.into_iter().fold(detail, |detail, every| detail.with_number("every_ns", every));
         self.fault_started(id, name, detail);
         Some(links)
     }

@@ -69,10 +69,10 @@ pub(crate) struct AdminAnswers {
     /// The pending operations. There are few enough for a linear search.
     open: Vec<PendingAdminOp>,
     /// The highest term in which each node was leader.
-    led: PerNode<u64>,
+    last_leader_term: PerNode<u64>,
     /// For each node that is transferring its leadership, the term in which the transfer started
     /// and the sequence number of its start event.
-    begun: PerNode<Option<(u64, u64)>>,
+    transfers_in_progress: PerNode<Option<(u64, u64)>>,
     /// Whether any node has ever reported a configuration.
     reports_configuration: bool,
     reports_leader: bool,
@@ -81,7 +81,7 @@ pub(crate) struct AdminAnswers {
 impl AdminAnswers {
     /// Discards the record of any leadership transfer that the restarting node had in progress.
     pub(crate) fn start(&mut self, node: NodeId) {
-        self.begun[node] = None;
+        self.transfers_in_progress[node] = None;
     }
 
     /// Records the invocation of an admin operation. `configuration` is the latest committed one.
@@ -126,11 +126,11 @@ impl AdminAnswers {
                 report_change_not_applied(&open, joint, seq, findings);
             }
             Goal::Transfer { to, term, led: false } if self.reports_leader => {
-                let best = self.led[to];
+                let best = self.last_leader_term[to];
                 if term.is_none_or(|term| best <= term) {
                     let message = format!(
                         "a leadership transfer to n{to} was reported as successful, but {}",
-                        led(to, best)
+                        describe_last_leadership(to, best)
                     );
                     let evidence = [(to, open.seq), (0, seq)];
                     findings.report_for_op(id, Kind::NotMoved, &evidence, message);
@@ -156,7 +156,7 @@ impl AdminAnswers {
             RaftEvent::Role { role: Role::Leader, term, .. } => self.on_elected(event.node, term),
             RaftEvent::Transfer { to } => self.on_transfer_started(event, to, replica.term),
             RaftEvent::TransferEnded { to, moved } => {
-                let begun = self.begun[event.node].take();
+                let begun = self.transfers_in_progress[event.node].take();
                 if let (true, Some(begun)) = (moved, begun) {
                     self.check_transfer_completed(event, to, begun, findings);
                 }
@@ -179,7 +179,7 @@ impl AdminAnswers {
 
     fn on_elected(&mut self, node: NodeId, term: u64) {
         self.reports_leader = true;
-        let best = &mut self.led[node];
+        let best = &mut self.last_leader_term[node];
         *best = term.max(*best);
         for open in &mut self.open {
             if let Goal::Transfer { to, led, .. } = &mut open.goal {
@@ -189,7 +189,7 @@ impl AdminAnswers {
     }
 
     fn on_transfer_started(&mut self, event: NodeEvent<'_>, target: NodeId, now: u64) {
-        self.begun[event.node] = Some((now, event.seq));
+        self.transfers_in_progress[event.node] = Some((now, event.seq));
         for open in &mut self.open {
             if let Goal::Transfer { to, term, .. } = &mut open.goal
                 && *to == target
@@ -208,13 +208,13 @@ impl AdminAnswers {
         (term, seq): (u64, u64),
         findings: &mut ViolationLog,
     ) {
-        let best = self.led[to];
+        let best = self.last_leader_term[to];
         if self.reports_leader && best <= term {
             let message = format!(
                 "n{} reported that its leadership transfer to n{to} in term {term} succeeded, \
                  but {}",
                 event.node,
-                led(to, best)
+                describe_last_leadership(to, best)
             );
             findings.report(
                 Kind::NotMoved,
@@ -247,7 +247,7 @@ fn report_change_not_applied(
 }
 
 /// Describes the last term in which `node` was leader, for a violation message.
-fn led(node: NodeId, term: u64) -> String {
+fn describe_last_leadership(node: NodeId, term: u64) -> String {
     if term == 0 {
         format!("n{node} was never leader")
     } else {

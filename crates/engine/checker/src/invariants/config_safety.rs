@@ -79,10 +79,14 @@ impl ConfigSafety {
                 self.votes.entry((term, candidate)).or_default().push((event.node, event.seq));
             }
             RaftEvent::Role { role: Role::Leader, term, .. } => {
-                self.elected(event, term, replica, findings);
+                self.check_election(event, term, replica, findings);
             }
             RaftEvent::Conf { index, voters, outgoing, learners } => {
-                self.entered(event, Configuration { index, voters, outgoing, learners }, findings);
+                self.check_configuration(
+                    event,
+                    Configuration { index, voters, outgoing, learners },
+                    findings,
+                );
             }
             _ => {}
         }
@@ -90,7 +94,12 @@ impl ConfigSafety {
 
     /// Checks a committed configuration. If another one was already reported at the same index, the
     /// two must be equal. Otherwise, it must be a safe successor of the previous configuration.
-    fn entered(&mut self, event: NodeEvent<'_>, new: Configuration, findings: &mut ViolationLog) {
+    fn check_configuration(
+        &mut self,
+        event: NodeEvent<'_>,
+        new: Configuration,
+        findings: &mut ViolationLog,
+    ) {
         let new_event = (event.node, event.seq);
         if let Some((old, first)) = self.known.get_mut(&new.index) {
             if *old == new {
@@ -127,7 +136,7 @@ impl ConfigSafety {
     }
 
     /// Checks that a new leader received votes from a quorum.
-    fn elected(
+    fn check_election(
         &self,
         event: NodeEvent<'_>,
         term: u64,

@@ -79,7 +79,7 @@ impl Durability {
     ///
     /// The checker no longer knows which of the pruned log indexes belong to acknowledged writes,
     /// so it requires every one of them to be durable.
-    pub(crate) fn holds_pruned(
+    pub(crate) fn pruned_writes_are_durable(
         &self,
         configuration: &Configuration,
         committed: &Committed,
@@ -121,7 +121,7 @@ impl Durability {
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
             if committed.entries.is_pruned(index) {
-                continue; // Checked by `holds_pruned` instead.
+                continue; // Checked by `pruned_writes_are_durable` instead.
             }
             let found = if self.committed_too_late(operation.returned_seq, index, committed, states)
             {

@@ -41,7 +41,7 @@ pub(crate) struct ElectionSafety {
 impl ElectionSafety {
     /// Returns the highest term that has had a leader, and the event in which that leader was
     /// elected.
-    pub(crate) fn highest(&self) -> HighWaterMark {
+    pub(crate) fn highest_leader_term(&self) -> HighWaterMark {
         let highest = self.leaders.last_key_value();
         highest.map_or(HighWaterMark::default(), |(&value, &(node, seq))| HighWaterMark {
             value,

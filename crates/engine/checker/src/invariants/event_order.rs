@@ -49,7 +49,7 @@ pub const RAFT_EVENT_ORDER: &[(&str, &str)] = &[
 const ANY_OTHER: &str = "";
 
 /// Returns the pair in [`RAFT_EVENT_ORDER`] that is violated if `late` is reported after `early`.
-fn reversed(late: &RaftEvent, early: &RaftEvent) -> Option<(&'static str, &'static str)> {
+fn violated_rule(late: &RaftEvent, early: &RaftEvent) -> Option<(&'static str, &'static str)> {
     use RaftEvent::{
         Append, Apply, Commit, Compact, Persisted, SnapshotInstalled, SnapshotTaken, Truncate,
     };
@@ -168,12 +168,13 @@ impl EventOrder {
             return;
         }
         if self.disordered.contains(node) {
-            return findings
-                .withdraw(|found| found.check != Kind::CHECK.name && found.core.contains(&seq));
+            return findings.remove_matching(|found| {
+                found.check != Kind::CHECK.name && found.core.contains(&seq)
+            });
         }
         match (note, self.led[node]) {
             (RaftEvent::Truncate { .. }, Some((led_at, led))) if led_at == at => {
-                findings.withdraw(|found| found.core.contains(&seq));
+                findings.remove_matching(|found| found.core.contains(&seq));
                 self.report(event, led, ("Truncate", "Role"), findings);
             }
             _ => self.suspect = Some(Suspect { at, node, seq, note: *note }),
@@ -186,10 +187,10 @@ impl EventOrder {
         if event.at != suspect.at {
             self.suspect = None;
         } else if event.node == suspect.node
-            && let Some(pair) = reversed(event.note, &suspect.note)
+            && let Some(pair) = violated_rule(event.note, &suspect.note)
         {
             self.suspect = None;
-            findings.withdraw(|found| found.core.contains(&suspect.seq));
+            findings.remove_matching(|found| found.core.contains(&suspect.seq));
             self.report(event, suspect.seq, pair, findings);
         }
     }
@@ -233,7 +234,7 @@ mod tests {
         let samples = crate::exercised::samples();
         let mut found: Vec<(&str, &str)> = Vec::new();
         for late in &samples {
-            found.extend(samples.iter().filter_map(|early| reversed(late, early)));
+            found.extend(samples.iter().filter_map(|early| violated_rule(late, early)));
         }
         found.sort_unstable();
         found.dedup();

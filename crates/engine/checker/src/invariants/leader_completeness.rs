@@ -83,13 +83,13 @@ impl LeaderCompleteness {
             return; // The entry is covered by the snapshot.
         }
         if held != Some(entry.term) {
-            missing((term, event.node), &election, entry, held, findings);
+            report_missing_entry((term, event.node), &election, entry, held, findings);
         }
     }
 
     /// Checks that all leaders of terms after `term` had `entry` when they were elected. `logs` is
     /// used to reconstruct their logs at that time.
-    pub(crate) fn committed(
+    pub(crate) fn check_commit(
         &self,
         term: u64,
         entry: CommittedEntry,
@@ -105,7 +105,7 @@ impl LeaderCompleteness {
             let held = logs.term_in_log((last_index, last_term), entry.index);
             let lacks = entry.index > last_index || held.is_some_and(|held| held != entry.term);
             if lacks {
-                missing((later, node), election, entry, held, findings);
+                report_missing_entry((later, node), election, entry, held, findings);
             }
         }
     }
@@ -113,7 +113,7 @@ impl LeaderCompleteness {
 
 /// Reports that a leader lacks the committed `entry`. If the leader has a different entry at that
 /// index, `held` is that entry's term.
-fn missing(
+fn report_missing_entry(
     (term, leader): (u64, NodeId),
     election: &Election,
     entry: CommittedEntry,

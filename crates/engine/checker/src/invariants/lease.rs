@@ -27,7 +27,7 @@ pub(crate) fn observe(
     findings: &mut ViolationLog,
 ) {
     let RaftEvent::Read { path: ReadPath::Lease, .. } = *event.note else { return };
-    let led = request.led;
+    let led = request.leader_term;
     if led.value > replica.term {
         findings.report_for_op(
             request.id,

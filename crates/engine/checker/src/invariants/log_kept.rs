@@ -49,7 +49,7 @@ impl LogKept {
 
     /// Checks that a restarted node recovered every entry that it had persisted. `event` is the
     /// first event after recovery, and has not been applied to `replica` yet.
-    pub(crate) fn recovered(
+    pub(crate) fn check_recovered_log(
         &self,
         event: NodeEvent<'_>,
         replica: &Replica,

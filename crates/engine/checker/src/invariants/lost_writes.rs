@@ -30,14 +30,15 @@ pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
         }
     }
     // Report the loss that was visible first, so that the verdict doesn't depend on key names.
-    let losses = keys.values().filter_map(|operations| lost(operations));
+    let losses = keys.values().filter_map(|operations| find_lost_write(operations));
     if let Some(violation) = losses.min_by_key(|violation| violation.core.last().copied()) {
         findings.add(violation);
     }
 }
 
-fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
-    let write = operations.iter().filter(|o| sets(o)).max_by_key(|o| o.invoked_seq)?;
+fn find_lost_write(operations: &KeyOperations<'_>) -> Option<Violation> {
+    let write =
+        operations.iter().filter(|o| is_acknowledged_overwrite(o)).max_by_key(|o| o.invoked_seq)?;
     let (read, value) = operations
         .iter()
         .filter_map(|o| Some((o, read_value(o)?)))
@@ -56,7 +57,7 @@ fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
         }
         Some(value) => {
             let writers: Vec<_> = others.filter(|o| may_produce(&o.op, value)).collect();
-            let made_here = written(&write.op) == Some(value);
+            let made_here = written_value(&write.op) == Some(value);
             let one = writers.len() == 1 && is_earlier(writers[0]) && !made_here;
             let held = || format!("the older value \"{}\"", display_bytes(value));
             one.then(|| (held(), Some(*writers[0])))
@@ -74,10 +75,10 @@ fn lost(operations: &KeyOperations<'_>) -> Option<Violation> {
 }
 
 /// Returns `true` if the operation is known to have overwritten the key with a value.
-fn sets(operation: &Operation) -> bool {
+fn is_acknowledged_overwrite(operation: &Operation) -> bool {
     let is_done = matches!(&operation.outcome,
         Outcome::Ok { output, .. } if *output != Output::Swapped(false));
-    is_done && written(&operation.op).is_some()
+    is_done && written_value(&operation.op).is_some()
 }
 
 fn read_value(operation: &Operation) -> Option<Option<&Value>> {
@@ -87,7 +88,7 @@ fn read_value(operation: &Operation) -> Option<Option<&Value>> {
     }
 }
 
-fn written(op: &Op) -> Option<&Value> {
+fn written_value(op: &Op) -> Option<&Value> {
     match op.change() {
         ValueChange::Set(value) => value,
         _ => None,
@@ -99,7 +100,7 @@ fn written(op: &Op) -> Option<&Value> {
 fn may_produce(op: &Op, value: &Value) -> bool {
     match op.change() {
         ValueChange::Append(end) => value.ends_with(end),
-        _ => written(op) == Some(value),
+        _ => written_value(op) == Some(value),
     }
 }
 

@@ -17,7 +17,7 @@ invariant! {
 }
 
 /// Reports a panic, which is always a violation.
-pub(crate) fn panicked(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut ViolationLog) {
+pub(crate) fn report_panic(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut ViolationLog) {
     let message = format!("n{node} panicked{}: {}", panic.location_suffix(), panic.message);
     let found = Violation::new(Kind::Panic, message).with_location(&panic.place);
     findings.add(found.with_events(&[(node, seq)]));
@@ -38,7 +38,7 @@ impl HaltCheck {
 
     /// Reports a halt, unless the node was stopped, was removed from the cluster, hit a disk error,
     /// or detected corruption that a fault caused.
-    pub(crate) fn halted(
+    pub(crate) fn check_halt(
         &self,
         seq: u64,
         node: NodeId,

@@ -32,7 +32,7 @@ impl EdnValue {
     }
 
     /// Formats the value for an error message, truncated to 60 characters.
-    pub(super) fn short(&self) -> String {
+    pub(super) fn to_short_string(&self) -> String {
         let text = self.to_string();
         match text.char_indices().nth(60) {
             Some((cut, _)) => format!("{}...", &text[..cut]),
@@ -86,7 +86,7 @@ pub(super) fn forms(text: &str) -> Result<Vec<(u64, EdnValue)>, HistoryFileError
         if !matches!(form, EdnValue::Map(_)) {
             return Err(HistoryFileError::new(
                 line,
-                format!("expected a map, found {}", form.short()),
+                format!("expected a map, found {}", form.to_short_string()),
             ));
         }
         forms.push((line, form));

@@ -88,7 +88,7 @@ pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result
             (Outcome::Unknown(_), _) => "op.info",
         };
         object.text("k", kind);
-        crate::line::write_id(&mut object, operation.id);
+        crate::line::write_op_id(&mut object, operation.id);
         match (&operation.outcome, event.returns) {
             (_, false) => crate::line::write_op(&mut object, &operation.op),
             (outcome, true) => crate::line::write_outcome(&mut object, outcome),

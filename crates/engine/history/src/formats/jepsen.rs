@@ -58,10 +58,10 @@ pub(super) fn history(
         Some(_) => None,
         None => objects::guess(forms),
     };
-    named(forms, object)?;
+    reject_unsupported(forms, object)?;
     let mut translator = Translator {
         nil_is_absence,
-        keys: keys::decide(forms, hints.keyed)?,
+        keys: keys::infer_key_layout(forms, hints.keyed)?,
         model: hints.model,
         object,
         kinds: BTreeSet::new(),
@@ -91,7 +91,7 @@ pub(super) fn history(
 
 /// Returns a specific error if the maps are a Jepsen results file or belong to an unsupported
 /// workload.
-fn named(
+fn reject_unsupported(
     forms: &[(u64, EdnValue)],
     object: Option<&dyn squall_system::Model>,
 ) -> Result<(), HistoryFileError> {
@@ -121,7 +121,7 @@ fn number(form: &EdnValue, name: &str) -> Result<u64, String> {
         EdnValue::Word(word) => {
             word.parse().map_err(|_| format!("`{name}` is not a number: {word}"))
         }
-        other => Err(format!("`{name}` is not a number: {}", other.short())),
+        other => Err(format!("`{name}` is not a number: {}", other.to_short_string())),
     }
 }
 
@@ -217,9 +217,10 @@ impl Translator {
                 let key = self::value(&items[0]).ok_or("the key in `:value` is nil")?;
                 Ok((key, &items[1]))
             }
-            (Keys::Pair, _, _) => {
-                Err(format!("`:value` should be a [key value] pair, found {}", value.short()))
-            }
+            (Keys::Pair, _, _) => Err(format!(
+                "`:value` should be a [key value] pair, found {}",
+                value.to_short_string()
+            )),
         }
     }
 
@@ -236,7 +237,7 @@ impl Translator {
                 let [from, to] = items else {
                     return Err(format!(
                         "the value of `:{f}` should be [from to], found {}",
-                        inner.short()
+                        inner.to_short_string()
                     ));
                 };
                 let to = value(to)
@@ -294,7 +295,7 @@ impl Translator {
         if open.is_some_and(|open| !matches_invocation(open, inner)) {
             return Err(format!(
                 "the completion's value differs from the invocation: {}",
-                inner.short()
+                inner.to_short_string()
             ));
         }
         Ok(match (open.map(Op::output_kind), value(inner)) {

@@ -117,7 +117,7 @@ fn forms<'a>(
             LineKind::Other => may_continue = true,
             LineKind::Continued if may_continue => {}
             LineKind::Continued => {
-                let short = EdnValue::Word(line.trim().to_owned()).short();
+                let short = EdnValue::Word(line.trim().to_owned()).to_short_string();
                 return Err(HistoryFileError::new(number, expected(&short)));
             }
         }
@@ -148,7 +148,7 @@ fn operation(fields: &str) -> Result<(EdnValue, bool), String> {
     let may_follow =
         is_unsuccessful || is_nemesis || rest.trim().is_empty() || rest.starts_with('\t');
     if !may_follow {
-        let rest = EdnValue::Word(rest.trim().to_owned()).short();
+        let rest = EdnValue::Word(rest.trim().to_owned()).to_short_string();
         return Err(format!("expected the end of the line after the value, found `{rest}`"));
     }
     let fields = [("process", process), ("type", kind), ("f", f), ("value", value)];

@@ -39,7 +39,7 @@ enum KeyEvidence {
 
 /// Determines where the history stores its keys. If `known` is set, it specifies whether operations
 /// have keys; otherwise, this is inferred from the values.
-pub(super) fn decide(
+pub(super) fn infer_key_layout(
     forms: &[(u64, EdnValue)],
     known: Option<bool>,
 ) -> Result<Keys, HistoryFileError> {
@@ -75,7 +75,7 @@ pub(super) fn decide(
 }
 
 fn contradiction(one: (u64, &EdnValue), pair: (u64, &EdnValue)) -> HistoryFileError {
-    let value = |form: &EdnValue| form.get("value").unwrap_or(&EdnValue::Nil).short();
+    let value = |form: &EdnValue| form.get("value").unwrap_or(&EdnValue::Nil).to_short_string();
     let message = format!(
         "`:value` {} has no key, but the value on line {} has one: {}; pass --keyed or \
              --plain to specify whether values are [key value] pairs",
@@ -130,7 +130,7 @@ mod tests {
             let (kind, f, value) = (word(), word(), word());
             format!("{{:process 1 :type :{kind} :f :{f} :value {value}}}\n")
         });
-        decide(&forms(&maps.collect::<String>()).expect("EDN"), None)
+        infer_key_layout(&forms(&maps.collect::<String>()).expect("EDN"), None)
     }
 
     #[test]

@@ -19,7 +19,7 @@ use super::{
     FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, unsupported,
 };
 use crate::json::JsonFields;
-use crate::line::{parse_id, parse_op};
+use crate::line::{parse_op, parse_op_id_field};
 use crate::{History, HistoryBuilder, Outcome, UNTIMED};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
@@ -42,7 +42,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
         }
         state.take(JsonFields(&fields)).map_err(error_at)?;
     }
-    if state.builder.retained() == 0 {
+    if state.builder.retained_count() == 0 {
         return Err(HistoryFileError::new(0, "the history contains no operations"));
     }
     let initial = hints.initial.clone().map(Bytes::from).or(initial);
@@ -92,7 +92,7 @@ impl LineParser {
             None => seq | UNTIMED,
         };
         self.timed |= line.get("t").is_some();
-        let id = parse_id(line)?;
+        let id = parse_op_id_field(line)?;
         let outcome = match (name, self.builder.open_request(id)) {
             ("attempt" | "request", _) => return Ok(()),
             ("invoke", Some(_)) => return Err(format!("operation {id} is already open")),

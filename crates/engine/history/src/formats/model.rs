@@ -29,7 +29,7 @@ impl HistoryModel {
             HistoryModel::Kv,
             HistoryModel::Mutex,
         ];
-        store.into_iter().chain(squall_system::model::all().map(HistoryModel::Object))
+        store.into_iter().chain(squall_system::model::built_in_models().map(HistoryModel::Object))
     }
 
     /// Returns the model's name, as used on the command line.

@@ -22,7 +22,7 @@ pub(super) fn guess(forms: &[(u64, EdnValue)]) -> Option<&'static dyn Model> {
     let names = || forms.iter().filter_map(|(_, form)| name(form));
     let has = |wanted: &str| names().any(|name| name == wanted);
     if has("enqueue") || has("dequeue") {
-        return model::named("queue");
+        return model::find_built_in("queue");
     }
     if !has("add") {
         return None;
@@ -32,7 +32,7 @@ pub(super) fn guess(forms: &[(u64, EdnValue)]) -> Option<&'static dyn Model> {
     };
     let mut answers = forms.iter().map(|(_, form)| form).filter(is_response);
     let reads_numbers = answers.any(|form| matches!(form.get("value"), Some(EdnValue::Word(_))));
-    model::named(if reads_numbers { "counter" } else { "set" })
+    model::find_built_in(if reads_numbers { "counter" } else { "set" })
 }
 
 fn name(form: &EdnValue) -> Option<&str> {
@@ -157,7 +157,7 @@ fn steps(value: &EdnValue, part: Part) -> Result<String, String> {
     let wrong = || {
         format!(
             "the value of `:txn` should look like [[:r x nil] [:w y 2]], found {}",
-            value.short()
+            value.to_short_string()
         )
     };
     let EdnValue::List(steps) = value else { return Err(wrong()) };

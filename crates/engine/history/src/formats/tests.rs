@@ -1,6 +1,6 @@
 //! Tests for format detection, and for the errors that describe unsupported input.
 
-use super::{FormatHints, HistoryFormat, HistoryModel, detect, read};
+use super::{FormatHints, HistoryFormat, HistoryModel, detect_format, read};
 use crate::linearizability::{Decision, SearchLimits};
 
 #[track_caller]
@@ -108,7 +108,7 @@ fn byte_order_mark_is_ignored() {
     let txt = "0\t:invoke\t:write\t1\n";
     for text in [maps, lines, txt] {
         let marked = format!("\u{feff}{text}");
-        assert_eq!(detect(marked.as_bytes()), detect(text.as_bytes()));
+        assert_eq!(detect_format(marked.as_bytes()), detect_format(text.as_bytes()));
         let found = read(marked.as_bytes(), &FormatHints::default()).expect(text);
         assert_eq!(Ok(found), read(text.as_bytes(), &FormatHints::default()));
     }
@@ -161,7 +161,8 @@ fn check_edn(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'
     let hints = FormatHints { model, ..FormatHints::default() };
     let found =
         read(lines.collect::<String>().as_bytes(), &hints).expect("the history should parse");
-    let decision = crate::linearizability::decide(&found.history, SearchLimits::new(100_000));
+    let decision =
+        crate::linearizability::check_linearizable(&found.history, SearchLimits::new(100_000));
     (found.model.name(), decision == Decision::Yes)
 }
 

@@ -22,8 +22,8 @@ use super::claim::{AnomalyKind, Claim};
 use super::describe::Vocabulary;
 use super::effects::{
     Content, WriteBound, appended, can_be_built, can_replace, confirms, contains, expected_by,
-    failed, fewest_uses, made, observed, overused_suffixes, precedes, rules_out, seen_by,
-    swapped_from, write_bound,
+    failed, fewest_uses, observed, overused_suffixes, precedes, rules_out, seen_by, swapped_from,
+    write_bound, written_value,
 };
 use super::subhistory::Subhistory;
 use crate::formats::lock::{is_acquire, is_release};
@@ -60,7 +60,7 @@ pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, vocabulary: Vocabu
 /// key.
 pub(super) fn claim(part: &Subhistory<'_>, all: &[&Operation]) -> Claim {
     let last = part.last();
-    let found = match (Vocabulary::of(part.initial, all), observed(last)) {
+    let found = match (Vocabulary::for_key(part.initial, all), observed(last)) {
         (_, None) => spurious_mismatch(last, part, all),
         (Vocabulary::Lock, _) => lock_claim(last, &part.operations, all),
         (Vocabulary::Store, Some(seen)) => store_claim(last, seen, part, all),
@@ -117,7 +117,7 @@ fn both_swapped(
     part: &Subhistory<'_>,
     bound: &WriteBound<'_>,
 ) -> Option<Claim> {
-    let swaps = |o: &Operation| swapped_from(o) == Some(seen) && made(o) != Some(seen);
+    let swaps = |o: &Operation| swapped_from(o) == Some(seen) && written_value(o) != Some(seen);
     let is_late = |o: &Operation| bound.is_once || o.invoked_seq > bound.until;
     if !swaps(last) || !is_late(last) {
         return None;
@@ -147,9 +147,13 @@ fn replaced(
         let found = operations.iter().filter(contradicts).filter(wanted);
         found.max_by_key(|o| o.returned_seq).copied().cloned()
     };
-    if let Some(witness) =
-        came_back(last, seen, latest(&part.operations, &observes), all, &contradicts)
-    {
+    if let Some(witness) = find_reappearance_witness(
+        last,
+        seen,
+        latest(&part.operations, &observes),
+        all,
+        &contradicts,
+    ) {
         return claim(&witness, AnomalyKind::ValueReappeared);
     }
     let same_client = all.iter().filter(|o| o.id.client == last.id.client && precedes(o, last));
@@ -191,12 +195,13 @@ fn replaced_in_part(
     if bound.observer.is_some() && !is_once {
         return None;
     }
-    let took = |o: &Operation| is_once && swapped_from(o) == Some(seen) && made(o) != Some(seen);
+    let took =
+        |o: &Operation| is_once && swapped_from(o) == Some(seen) && written_value(o) != Some(seen);
     let contradicts = |o: &&&Operation| {
         precedes(o, last) && (took(o) || o.invoked_seq > bound.until && rules_out(o, seen))
     };
     let by = *part.operations.iter().filter(contradicts).max_by_key(|o| o.returned_seq)?;
-    let is_update = !by.op.is_read() && rules_out(by, seen) && made(by).is_some();
+    let is_update = !by.op.is_read() && rules_out(by, seen) && written_value(by).is_some();
     let is_own = by.id.client == last.id.client && by.op.is_read() && last.op.is_read();
     let kind = match (is_update && is_lost(by, seen, all), is_own) {
         (true, _) => AnomalyKind::LostUpdate,
@@ -235,7 +240,7 @@ fn conflicting_reads(
 ///
 /// `witness`, which comes from the subhistory, is preferred. Other operations are considered only
 /// if at least one later observation confirms the value.
-fn came_back(
+fn find_reappearance_witness(
     last: &Operation,
     seen: Content<'_>,
     witness: Option<Operation>,
@@ -257,7 +262,7 @@ fn came_back(
     if !is_confirmed {
         return None;
     }
-    let writers = all.iter().filter(|o| !failed(o) && made(o) == Some(seen));
+    let writers = all.iter().filter(|o| !failed(o) && written_value(o) == Some(seen));
     let written_at = writers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
     let was_written = |witness: &Operation| written_at < witness.invoked_seq;
     let others = all.iter().filter(contradicts);
@@ -272,7 +277,7 @@ fn came_back(
 /// No operation may have observed it. Unless it is an append, at least two observations must also
 /// follow it, and either the first two or the last one must have returned the old value `seen`.
 fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
-    if all.iter().any(|o| observed(o).is_some_and(|value| shows(newer, value))) {
+    if all.iter().any(|o| observed(o).is_some_and(|value| is_evidence_of_write(newer, value))) {
         return false;
     }
     if matches!(newer.op.change(), ValueChange::Append(_)) {
@@ -292,10 +297,10 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
 }
 
 /// Returns whether the observed value `seen` is evidence that `write` took effect.
-fn shows(write: &Operation, seen: Content<'_>) -> bool {
+fn is_evidence_of_write(write: &Operation, seen: Content<'_>) -> bool {
     match (write.op.change(), seen) {
         (ValueChange::Append(end), seen) => seen.is_some_and(|bytes| contains(bytes, end)),
-        _ => match (made(write).flatten(), seen) {
+        _ => match (written_value(write).flatten(), seen) {
             (Some(prefix), Some(bytes)) => bytes.starts_with(prefix),
             (prefix, seen) => prefix == seen,
         },
@@ -325,7 +330,7 @@ fn never_written<'a>(
             |one: &'a Operation| can_be_built(bytes, initial, happened.clone().chain([one]));
         let related = |o: &&Operation| match o.op.change() {
             ValueChange::Append(end) => !end.is_empty() && contains(bytes, end),
-            _ => made(o).flatten().is_some_and(|prefix| bytes.starts_with(prefix)),
+            _ => written_value(o).flatten().is_some_and(|prefix| bytes.starts_with(prefix)),
         };
         let suspects = with_failed.clone().filter(|o| failed(o)).filter(related);
         let mut suspects = suspects.take(SUSPECTS_MAX);
@@ -346,7 +351,7 @@ fn never_written<'a>(
 fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> Option<Claim> {
     initial?;
     let mut deletes: Vec<&Operation> = all.to_vec();
-    deletes.retain(|o| made(o) == Some(None));
+    deletes.retain(|o| written_value(o) == Some(None));
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq;
     if deletes.iter().any(|o| !failed(o) && o.invoked_seq < last.returned_seq) {
         return None;

@@ -64,9 +64,9 @@ pub struct Counterexample {
     pub key: Vec<u8>,
     /// The number of responses on the key that precede the failing one. The history up to that
     /// point is linearizable.
-    pub explained: usize,
+    pub explained_response_count: usize,
     /// The total number of responses on the key.
-    pub responses: usize,
+    pub response_count: usize,
     /// The first operation whose response no linearization can explain.
     pub failing_op: OpId,
     /// An order of the counterexample's operations that explains every response except the failing
@@ -75,20 +75,23 @@ pub struct Counterexample {
 }
 
 /// Builds the counterexample from a minimized subhistory. `all` holds every operation on the key.
-pub(super) fn of(part: &Subhistory<'_>, all: &[&Operation]) -> Counterexample {
+pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Counterexample {
     let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
     let answers = all.iter().filter(is_response);
     let last = part.last();
     let claim = anomaly::claim(part, all);
-    let vocabulary = Vocabulary::of(part.initial, all);
+    let vocabulary = Vocabulary::for_key(part.initial, all);
     Counterexample {
         violation: anomaly::violation(part, &claim, vocabulary),
         operations: part.operations.iter().filter(|o| !failed(o)).map(|o| o.id).collect(),
         claim,
         vocabulary,
         key: last.op.key().to_vec(),
-        explained: answers.clone().filter(|o| o.returned_seq < last.returned_seq).count(),
-        responses: answers.count(),
+        explained_response_count: answers
+            .clone()
+            .filter(|o| o.returned_seq < last.returned_seq)
+            .count(),
+        response_count: answers.count(),
         failing_op: last.id,
         order: order(part),
     }
@@ -165,7 +168,7 @@ impl OrderSearch<'_> {
 }
 
 /// Builds the counterexample for an object from the end of its longest partial linearization.
-pub(super) fn of_object(
+pub(super) fn from_object_order(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     longest: &LongestOrder,
@@ -198,8 +201,11 @@ pub(super) fn of_object(
         vocabulary,
         operations: part.iter().map(|operation| operation.id).collect(),
         key: next.op.key().to_vec(),
-        explained: answers.clone().filter(|o| o.returned_seq < next.returned_seq).count(),
-        responses: answers.count(),
+        explained_response_count: answers
+            .clone()
+            .filter(|o| o.returned_seq < next.returned_seq)
+            .count(),
+        response_count: answers.count(),
         failing_op: next.id,
         order: shown
             .iter()

@@ -43,7 +43,7 @@ use visited::Visited;
 
 /// The fixed cost of visiting a search state, in units of the search budget. Each operation
 /// examined costs one more unit.
-const CONFIGURATION_COST: u64 = 16;
+const SEARCH_STATE_COST: u64 = 16;
 
 /// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 20;
@@ -257,7 +257,7 @@ impl<'a> DepthFirstSearch<'a> {
             return Some(SearchResult::Yes);
         }
         self.state = self.canonical(self.state);
-        self.cost += CONFIGURATION_COST;
+        self.cost += SEARCH_STATE_COST;
         if self.is_new() {
             let choices = self.choices.len();
             self.push_choices();

@@ -20,7 +20,7 @@ impl Vocabulary {
     /// Chooses the vocabulary for a key. The key is a lock if it is initially free and all its
     /// operations are acquires or releases.
     #[must_use]
-    pub fn of(initial: Option<&[u8]>, operations: &[&Operation]) -> Vocabulary {
+    pub fn for_key(initial: Option<&[u8]>, operations: &[&Operation]) -> Vocabulary {
         let is_lock = |o: &&Operation| lock::is_acquire(&o.op) || lock::is_release(&o.op);
         if initial == Some(lock::FREE) && operations.iter().all(is_lock) {
             Vocabulary::Lock

@@ -26,7 +26,7 @@ pub(super) fn swapped_from(operation: &Operation) -> Option<Content<'_>> {
 
 /// Returns the value that a put, delete or compare-and-swap leaves if it takes effect. Returns
 /// `None` for reads, appends, and a compare-and-swap that returned false.
-pub(super) fn made(operation: &Operation) -> Option<Content<'_>> {
+pub(super) fn written_value(operation: &Operation) -> Option<Content<'_>> {
     match (operation.op.change(), &operation.outcome) {
         (_, Outcome::Ok { output: Output::Swapped(false), .. }) => None,
         (ValueChange::Set(value), _) => Some(value.map(|value| &value[..])),
@@ -50,7 +50,7 @@ pub(super) fn can_produce(operation: &Operation, value: Content<'_>) -> bool {
         _ if failed(operation) => false,
         ValueChange::Append(end) if end.is_empty() => value == Some(b""),
         ValueChange::Append(end) => value.is_some_and(|value| value.ends_with(end)),
-        _ => made(operation) == Some(value) && expected_by(&operation.op) != Some(value),
+        _ => written_value(operation) == Some(value) && expected_by(&operation.op) != Some(value),
     }
 }
 
@@ -61,14 +61,14 @@ pub(super) fn rules_out(operation: &Operation, value: Content<'_>) -> bool {
         ValueChange::Keep => seen_by(operation).is_some_and(|seen| seen != value),
         _ if *output == Output::Swapped(false) => expected_by(&operation.op) == Some(value),
         ValueChange::Append(end) => value.is_none_or(|value| !value.ends_with(end)),
-        ValueChange::Set(_) => made(operation).is_some_and(|made| made != value),
+        ValueChange::Set(_) => written_value(operation).is_some_and(|made| made != value),
     }
 }
 
 /// Returns whether the operation proves that the key held `value` just after it took effect.
 pub(super) fn confirms(operation: &Operation, value: Content<'_>) -> bool {
     let Outcome::Ok { .. } = &operation.outcome else { return false };
-    seen_by(operation) == Some(value) || made(operation) == Some(value)
+    seen_by(operation) == Some(value) || written_value(operation) == Some(value)
 }
 
 /// Returns whether the operation can change the key from `value` to another value.
@@ -77,7 +77,7 @@ pub(super) fn can_replace(operation: &Operation, value: Content<'_>) -> bool {
         _ if failed(operation) => false,
         _ if expected_by(&operation.op).is_some_and(|expected| expected != value) => false,
         ValueChange::Append(end) => !end.is_empty() || value.is_none(),
-        _ => made(operation).is_some_and(|made| made != value),
+        _ => written_value(operation).is_some_and(|made| made != value),
     }
 }
 
@@ -136,13 +136,13 @@ pub(super) fn fewest_uses<'a>(
     counted: Option<&[u8]>,
 ) -> Option<usize> {
     let mut fewest: Vec<Option<usize>> = vec![None; bytes.len() + 1];
-    let prefixes = operations.clone().filter_map(made).chain([initial]).flatten();
+    let prefixes = operations.clone().filter_map(written_value).chain([initial]).flatten();
     for prefix in prefixes {
         if bytes.starts_with(prefix) {
             fewest[prefix.len()] = Some(0);
         }
     }
-    let is_absent = initial.is_none() || operations.clone().any(|o| made(o) == Some(None));
+    let is_absent = initial.is_none() || operations.clone().any(|o| written_value(o) == Some(None));
     let appended = appended(operations);
     if is_absent && !appended.is_empty() && (!bytes.is_empty() || appended.contains_key(&0)) {
         fewest[0] = Some(0);

@@ -67,7 +67,7 @@ mod configuration;
 
 use super::limits::{Bounds, Progress, SearchResult};
 use super::model::{Action, KeyModel, State, Step, UNOBSERVED};
-use configuration::{Configuration, Frontier, SLOTS_MAX, Slots};
+use configuration::{Frontier, SLOTS_MAX, SearchState, Slots};
 
 /// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 14;
@@ -116,7 +116,7 @@ pub(super) struct FrontierSearch<'a> {
 impl<'a> FrontierSearch<'a> {
     pub(super) fn new(model: &'a KeyModel) -> Self {
         let mut frontier = Frontier::default();
-        let start = Configuration { state: model.initial, done: 0, either: 0, pool_used: 0 };
+        let start = SearchState { state: model.initial, done: 0, either: 0, pool_used: 0 };
         frontier.add(start, 0, false);
         FrontierSearch {
             model,
@@ -144,7 +144,7 @@ impl<'a> FrontierSearch<'a> {
     }
 
     /// Returns the number of invocations and returns processed so far.
-    pub(super) fn done(&self) -> usize {
+    pub(super) fn processed_count(&self) -> usize {
         self.next
     }
 
@@ -217,7 +217,7 @@ impl<'a> FrontierSearch<'a> {
     /// Linearizes `open` if doing so leaves the key's value unchanged. A read or failed comparison
     /// is marked as done. Any other operation is marked as "either" (done or not done), because it
     /// may be more useful later.
-    fn settle(&self, configuration: &mut Configuration, open: OpenOperation) {
+    fn settle(&self, configuration: &mut SearchState, open: OpenOperation) {
         if (configuration.done | configuration.either) & open.bit() != 0 {
             return;
         }
@@ -327,7 +327,7 @@ impl<'a> FrontierSearch<'a> {
             if configuration.done & bit != 0 {
                 self.keep(next, configuration, bit);
             } else if configuration.either & bit != 0 {
-                let hidden = Configuration { either: configuration.either & !bit, ..configuration };
+                let hidden = SearchState { either: configuration.either & !bit, ..configuration };
                 if !self.hides_needed_state(&hidden, returning) {
                     self.keep(next, hidden, bit);
                 }
@@ -347,7 +347,7 @@ impl<'a> FrontierSearch<'a> {
         self.hidden &= !slots;
     }
 
-    fn keep(&self, next: &mut Frontier, mut configuration: Configuration, bit: Slots) {
+    fn keep(&self, next: &mut Frontier, mut configuration: SearchState, bit: Slots) {
         configuration.done &= !bit;
         configuration.either &= !bit;
         next.add(configuration, self.pure & !bit, self.no_mismatch_left);
@@ -480,7 +480,7 @@ impl FrontierSearch<'_> {
     /// [`Self::held_until`].
     fn is_worth_trying(
         &self,
-        from: &Configuration,
+        from: &SearchState,
         open: OpenOperation,
         returning: OpenOperation,
         state: State,
@@ -542,13 +542,8 @@ impl FrontierSearch<'_> {
 
     /// Returns the search state after linearizing `open`, or `None` if `open` would overwrite a
     /// value that another operation still needs and nothing can restore.
-    fn after(
-        &self,
-        from: &Configuration,
-        open: OpenOperation,
-        state: State,
-    ) -> Option<Configuration> {
-        let mut to = Configuration { state, ..*from };
+    fn after(&self, from: &SearchState, open: OpenOperation, state: State) -> Option<SearchState> {
+        let mut to = SearchState { state, ..*from };
         if open.slot == u32::MAX {
             to.pool_used += 1;
         } else {
@@ -564,7 +559,7 @@ impl FrontierSearch<'_> {
     }
 
     /// Calls [`Self::settle`] for every open operation that is neither done nor "either".
-    fn settle_all(&self, configuration: &mut Configuration) {
+    fn settle_all(&self, configuration: &mut SearchState) {
         for slot in SlotIter(self.taken & !(configuration.done | configuration.either)) {
             self.settle(configuration, self.slots[slot as usize]);
         }
@@ -593,7 +588,7 @@ impl FrontierSearch<'_> {
 
     /// Returns whether treating the write `returning` as overwritten would lose a state that is
     /// still needed.
-    fn hides_needed_state(&self, configuration: &Configuration, returning: OpenOperation) -> bool {
+    fn hides_needed_state(&self, configuration: &SearchState, returning: OpenOperation) -> bool {
         let Action::Write(to) = returning.action else { return false };
         let mut without = *configuration;
         without.done |= returning.bit();
@@ -602,7 +597,7 @@ impl FrontierSearch<'_> {
 
     /// Returns whether some operation still has to observe `state`, although no remaining operation
     /// can produce it.
-    fn is_needed_but_unreachable(&self, state: State, configuration: &Configuration) -> bool {
+    fn is_needed_but_unreachable(&self, state: State, configuration: &SearchState) -> bool {
         if state == UNOBSERVED {
             return false;
         }
@@ -634,14 +629,14 @@ impl FrontierSearch<'_> {
     /// result.
     fn simplify(&mut self) {
         self.no_mismatch_left = self.model.last_mismatch.is_none_or(|until| until < self.now);
-        let is_stale = |c: &Configuration| self.canonical(c.state) != c.state;
+        let is_stale = |c: &SearchState| self.canonical(c.state) != c.state;
         let is_stale = self.frontier.list().iter().any(is_stale);
         let mut dead: Slots = 0;
         if self.has_new_optional || is_stale {
             self.break_symmetry();
         }
         if self.has_new_optional {
-            dead = self.dead();
+            dead = self.impossible_swaps();
         }
         let (droppable, pooled) = self.droppable();
         let freed = dead | droppable | pooled;
@@ -655,7 +650,7 @@ impl FrontierSearch<'_> {
         let old = std::mem::take(&mut self.frontier);
         let mut new = Frontier::default();
         for configuration in old.list() {
-            let mut to = Configuration {
+            let mut to = SearchState {
                 state: self.canonical(configuration.state),
                 done: configuration.done & !freed,
                 either: configuration.either & !freed,
@@ -691,7 +686,7 @@ impl FrontierSearch<'_> {
 
     /// Returns the slots of optional swaps that can never succeed, because no search state holds
     /// their expected value and no operation can produce it.
-    fn dead(&self) -> Slots {
+    fn impossible_swaps(&self) -> Slots {
         let is_dead = |open: &&OpenOperation| {
             let Action::Swap(from, _) = open.action else { return false };
             let made_by = &self.model.made_by[from as usize];
@@ -754,7 +749,7 @@ impl FrontierSearch<'_> {
         if steps[step as usize].deadline != u32::MAX || self.is_obsolete(action) {
             return false;
         }
-        if self.spare(action) < SPARE_MIN {
+        if self.min_unused_count(action) < SPARE_MIN {
             return false;
         }
         match self.deferred.iter_mut().find(|deferred| deferred.action == action) {
@@ -772,7 +767,8 @@ impl FrontierSearch<'_> {
             if self.is_obsolete(action) {
                 self.retire(pos);
             }
-            while !self.deferred[pos].steps.is_empty() && self.spare(action) < SPARE_MIN {
+            while !self.deferred[pos].steps.is_empty() && self.min_unused_count(action) < SPARE_MIN
+            {
                 let step = self.deferred[pos].steps.pop().expect("the list is not empty");
                 if !self.open(step) {
                     return false;
@@ -826,9 +822,9 @@ impl FrontierSearch<'_> {
 
     /// Returns the minimum, over all search states, of the number of unused optional operations
     /// with this action.
-    fn spare(&self, action: Action) -> u32 {
+    fn min_unused_count(&self, action: Action) -> u32 {
         let slots = self.slots_of(action);
-        let left = |configuration: &Configuration| (slots & !configuration.done).count_ones();
+        let left = |configuration: &SearchState| (slots & !configuration.done).count_ones();
         self.frontier.list().iter().map(left).min().unwrap_or(0)
     }
 

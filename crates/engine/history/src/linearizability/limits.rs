@@ -40,7 +40,7 @@ pub const DEFAULT_MEMORY_LIMIT: u64 = 1 << 30;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SearchLimits {
     /// The maximum number of search states to explore, summed over all keys.
-    pub configurations_max: u64,
+    pub search_states_max: u64,
     /// The maximum memory that the searches may use at once, in bytes.
     pub bytes_max: u64,
     /// The algorithms to use.
@@ -53,12 +53,12 @@ pub struct SearchLimits {
 }
 
 impl SearchLimits {
-    /// Creates limits that allow `configurations_max` search states and [`DEFAULT_MEMORY_LIMIT`]
+    /// Creates limits that allow `search_states_max` search states and [`DEFAULT_MEMORY_LIMIT`]
     /// bytes. All algorithms are enabled, and the log-order shortcut is disabled.
     #[must_use]
-    pub fn new(configurations_max: u64) -> SearchLimits {
+    pub fn new(search_states_max: u64) -> SearchLimits {
         SearchLimits {
-            configurations_max,
+            search_states_max,
             bytes_max: DEFAULT_MEMORY_LIMIT,
             method: SearchMethod::All,
             use_log_order: false,

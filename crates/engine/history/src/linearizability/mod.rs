@@ -91,13 +91,13 @@ pub enum Decision {
     Unknown(String),
 }
 
-/// Checks whether `history` is linearizable, exploring at most `configurations_max` search states.
+/// Checks whether `history` is linearizable, exploring at most `search_states_max` search states.
 ///
 /// A violation on one key is reported even if other keys remain undecided. If several keys have
 /// violations, the earliest one is reported.
 #[must_use]
-pub fn linearizable(history: &History, configurations_max: u64) -> Linearizable {
-    let limits = SearchLimits::new(configurations_max);
+pub fn linearizable(history: &History, search_states_max: u64) -> Linearizable {
+    let limits = SearchLimits::new(search_states_max);
     match explain(history, limits, &mut |_, _| true) {
         ExplainedVerdict::Yes => Linearizable::Yes,
         ExplainedVerdict::No(proof) => Linearizable::No(proof.violation),
@@ -120,8 +120,11 @@ pub fn explain(
     let (failed_keys, unknown) = check_keys(history, limits, false, progress);
     let initial = history.initial.as_deref();
     let shown = failed_keys.iter().map(|FailedKey { operations, longest }| match longest {
-        Some(longest) => counterexample::of_object(initial, operations, longest),
-        None => counterexample::of(&shrink::counterexample(initial, operations), operations),
+        Some(longest) => counterexample::from_object_order(initial, operations, longest),
+        None => counterexample::from_subhistory(
+            &shrink::counterexample(initial, operations),
+            operations,
+        ),
     });
     let first = shown.min_by_key(|proof| proof.violation.core.last().copied());
     match (first, unknown) {
@@ -136,7 +139,7 @@ pub fn explain(
 /// This is faster than [`explain`] on histories with violations, because it stops at the first key
 /// that has one.
 #[must_use]
-pub fn decide(history: &History, limits: SearchLimits) -> Decision {
+pub fn check_linearizable(history: &History, limits: SearchLimits) -> Decision {
     let (failed_keys, unknown) = check_keys(history, limits, true, &mut |_, _| true);
     match (failed_keys.first().and_then(|failed_keys| failed_keys.operations.first()), unknown) {
         (Some(operation), _) => Decision::No(operation.op.key().to_vec()),
@@ -148,15 +151,15 @@ pub fn decide(history: &History, limits: SearchLimits) -> Decision {
 /// Returns whether the operations on a single, initially absent key are provably not linearizable.
 ///
 /// `operations` must be in invocation order. Returns `false` if the check needs more than
-/// `configurations_max` search states.
+/// `search_states_max` search states.
 #[must_use]
-pub fn has_violation(operations: &[&Operation], configurations_max: u64) -> bool {
+pub fn has_violation(operations: &[&Operation], search_states_max: u64) -> bool {
     if objects::is_object(operations) {
-        let mut budget = Budget { configurations: configurations_max, bytes: DEFAULT_MEMORY_LIMIT };
+        let mut budget = Budget { configurations: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
         let (result, _) = objects::search(None, operations, &mut budget, &mut |_, _| true);
         return result == SearchResult::No;
     }
-    solver::has_violation(None, operations, u64::MAX, configurations_max)
+    solver::has_violation(None, operations, u64::MAX, search_states_max)
 }
 
 /// A key whose operations are not linearizable.
@@ -191,7 +194,7 @@ fn check_keys<'a>(
         return (Vec::new(), None);
     }
     let initial = history.initial.as_deref();
-    let mut budget = Budget { configurations: limits.configurations_max, bytes: limits.bytes_max };
+    let mut budget = Budget { configurations: limits.search_states_max, bytes: limits.bytes_max };
     let mut failed_keys = Vec::new();
     let mut unknown = None;
     for (number, operations) in by_key(history, decisions.as_deref()) {
@@ -226,7 +229,7 @@ fn check_keys<'a>(
                 }
             }
             SearchResult::OutOfBudget => {
-                let spent = limits.configurations_max;
+                let spent = limits.search_states_max;
                 unknown =
                     Some(format!("key {}: undecided after exploring {spent} search states", key()));
             }

@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_system::{Output, ValueChange};
 
 use super::claim::Claim;
-use super::effects::{contains, expected_by, made};
+use super::effects::{contains, expected_by, written_value};
 use super::subhistory::{self, Subhistory};
 use super::{anomaly, zones};
 use crate::{Operation, Outcome};
@@ -348,7 +348,7 @@ impl<'a> Overwrites<'a> {
             .iter()
             .filter(|o| matches!(o.outcome, Outcome::Ok { .. }) && o.returned_seq <= horizon)
             .filter(|o| o.op.expected().is_none())
-            .filter_map(|o| Some((o.returned_seq, o.invoked_seq + 1, made(o)?)))
+            .filter_map(|o| Some((o.returned_seq, o.invoked_seq + 1, written_value(o)?)))
             .collect();
         writes.sort_unstable();
         let mut overwrites = Overwrites { returns: Vec::new(), latest: Vec::new() };

@@ -81,14 +81,14 @@ fn take_turn(
 ) -> Result<bool, SearchResult> {
     let mut processed = [0; 2];
     for processed in &mut processed {
-        let before = search.done();
+        let before = search.processed_count();
         let bounds = Bounds { cost: (turn / 2).min(budget.configurations), bytes: budget.bytes };
         let result = search.run(bounds, progress);
         budget.spend(search.cost());
         if let Some(result) = result {
             return Err(result);
         }
-        *processed = search.done() - before;
+        *processed = search.processed_count() - before;
     }
     Ok(processed[1] * 2 >= processed[0])
 }
@@ -109,12 +109,12 @@ pub(super) fn decide_model(
 }
 
 /// Returns whether the operations on one key, cut off at `horizon`, can be proved non-linearizable
-/// within `configurations_max` search states.
+/// within `search_states_max` search states.
 pub(super) fn has_violation(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     horizon: u64,
-    configurations_max: u64,
+    search_states_max: u64,
 ) -> bool {
     match zones::of_key(initial, operations, horizon) {
         KeyDecision::Yes => false,
@@ -122,7 +122,7 @@ pub(super) fn has_violation(
         KeyDecision::Undecided => {
             let model = KeyModel::new(initial, operations, horizon);
             let mut budget =
-                Budget { configurations: configurations_max, bytes: DEFAULT_MEMORY_LIMIT };
+                Budget { configurations: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
             decide_model(&model, &mut budget, SearchMethod::All, &mut |_, _| true)
                 == SearchResult::No
         }

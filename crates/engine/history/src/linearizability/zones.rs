@@ -72,7 +72,7 @@ pub(super) enum KeyDecision {
 
 /// A group in the zone test: a write and the operations that observed its value.
 #[derive(Clone, Copy, Debug)]
-struct ValueCluster {
+struct ValueGroup {
     /// The write's invocation time, or [`NEVER`] if the value has no writer.
     call: u64,
     /// The write's return time, or [`NEVER`] if it is optional.
@@ -89,7 +89,7 @@ struct ValueCluster {
     /// The index of the chain of swaps that the group belongs to, or [`NONE`] if there is none.
     block: u32,
     seen: bool,
-    /// Whether the value has further writers, which are listed in [`ValueClusters::extra_writes`].
+    /// Whether the value has further writers, which are listed in [`ValueGroups::extra_writes`].
     shared: bool,
 }
 
@@ -111,16 +111,16 @@ struct ExtraWrite {
 
 /// The groups of one or more keys.
 #[derive(Debug, Default)]
-pub(super) struct ValueClusters {
-    list: Vec<ValueCluster>,
+pub(super) struct ValueGroups {
+    list: Vec<ValueGroup>,
     extra_writes: Vec<ExtraWrite>,
     mismatches: Vec<FailedCas>,
     undecided: Vec<bool>,
 }
 
-impl ValueClusters {
-    fn with_capacity(operations: usize) -> ValueClusters {
-        ValueClusters { list: Vec::with_capacity(operations), ..ValueClusters::default() }
+impl ValueGroups {
+    fn with_capacity(operations: usize) -> ValueGroups {
+        ValueGroups { list: Vec::with_capacity(operations), ..ValueGroups::default() }
     }
 
     /// Allocates the per-key state for `key`, if necessary.
@@ -134,7 +134,7 @@ impl ValueClusters {
     #[inline]
     fn cluster(&mut self, cluster: u32, key: u32) {
         while self.list.len() <= cluster as usize {
-            let empty = ValueCluster {
+            let empty = ValueGroup {
                 call: NEVER,
                 returned: NEVER,
                 first_return: NEVER,
@@ -388,7 +388,7 @@ pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
         u32::MAX => NEVER,
         pos => u64::from(pos) + 1,
     };
-    let mut clusters = ValueClusters::default();
+    let mut clusters = ValueGroups::default();
     clusters.key(0);
     clusters.cluster(model.relevant_until.len().max(1) as u32 - 1, 0);
     if model.initial != UNOBSERVED {
@@ -445,7 +445,7 @@ fn reject(decisions: &mut [KeyDecision], key: u32, one: u32, other: u32) {
 }
 
 impl Zones {
-    fn add(&mut self, first_return: u64, last_call: u64, cluster: u32, clusters: &ValueClusters) {
+    fn add(&mut self, first_return: u64, last_call: u64, cluster: u32, clusters: &ValueGroups) {
         let key = clusters.list[cluster as usize].key;
         if first_return < last_call {
             self.forward.push(Zone { left: first_return, right: last_call, cluster, key });
@@ -488,7 +488,7 @@ impl Zones {
 /// the keys' first appearance. Returns `None` if the history contains calls on objects.
 pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
     let operations = history.operations.iter();
-    let mut builder = ClusterBuilder::new(operations.len(), u64::MAX);
+    let mut builder = GroupBuilder::new(operations.len(), u64::MAX);
     let mut last: Option<(&[u8], u32)> = None;
     for operation in operations {
         if matches!(operation.op, Op::Call { .. }) {
@@ -517,7 +517,7 @@ pub(super) fn of_key(
     operations: &[&Operation],
     horizon: u64,
 ) -> KeyDecision {
-    ClusterBuilder::of_key(operations, horizon).decide(initial).pop().unwrap_or(KeyDecision::Yes)
+    GroupBuilder::of_key(operations, horizon).decide(initial).pop().unwrap_or(KeyDecision::Yes)
 }
 
 /// Returns the operations of the conflicting blocks, if the zone test finds a violation.
@@ -526,9 +526,9 @@ pub(super) fn conflict<'a>(
     operations: &[&'a Operation],
     horizon: u64,
 ) -> Option<Vec<&'a Operation>> {
-    let mut builder = ClusterBuilder::of_key(operations, horizon);
+    let mut builder = GroupBuilder::of_key(operations, horizon);
     builder.set_initial(initial);
-    let ClusterBuilder { values, mut clusters, .. } = builder;
+    let GroupBuilder { values, mut clusters, .. } = builder;
     let mut decisions = clusters.decide();
     let KeyDecision::No(one, other) = decisions.pop()? else { return None };
     let block = |cluster: u32| clusters.list[cluster as usize].block;
@@ -551,22 +551,22 @@ pub(super) fn conflict<'a>(
 }
 
 /// Builds groups directly from operations.
-struct ClusterBuilder<'a> {
+struct GroupBuilder<'a> {
     keys: Interner<'a>,
     values: Interner<'a>,
-    clusters: ValueClusters,
+    clusters: ValueGroups,
     /// The group of the most recent put or delete on each key. Most reads return that value, which
     /// saves a hash lookup.
     latest: Vec<u32>,
     horizon: u64,
 }
 
-impl<'a> ClusterBuilder<'a> {
+impl<'a> GroupBuilder<'a> {
     fn new(operations: usize, horizon: u64) -> Self {
-        ClusterBuilder {
+        GroupBuilder {
             keys: Interner::default(),
             values: Interner::with_capacity(operations),
-            clusters: ValueClusters::with_capacity(operations),
+            clusters: ValueGroups::with_capacity(operations),
             latest: Vec::new(),
             horizon,
         }
@@ -574,7 +574,7 @@ impl<'a> ClusterBuilder<'a> {
 
     /// Builds the groups of a single key, which gets number 0.
     fn of_key(operations: &[&'a Operation], horizon: u64) -> Self {
-        let mut builder = ClusterBuilder::new(operations.len(), horizon);
+        let mut builder = GroupBuilder::new(operations.len(), horizon);
         let key = builder.keys.add(KEYS, Some(b""));
         operations.iter().for_each(|operation| builder.take(key, operation));
         builder

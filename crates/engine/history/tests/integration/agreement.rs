@@ -5,7 +5,7 @@ use crate::reference::{brute_force, corrupt_responses, wing_gong_lowe};
 use crate::scale;
 use crate::synthetic::{Mix, Shape, SplitMix64, generate};
 use bytes::Bytes;
-use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, decide};
+use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, check_linearizable};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
@@ -13,7 +13,7 @@ use squall_system::{Op, Output, ReadPath};
 const BRUTE_MAX: usize = 7;
 
 fn verdict(history: &History, method: SearchMethod) -> Option<bool> {
-    match decide(history, SearchLimits { method, ..SearchLimits::new(10_000_000) }) {
+    match check_linearizable(history, SearchLimits { method, ..SearchLimits::new(10_000_000) }) {
         Decision::Yes => Some(true),
         Decision::No(_) => Some(false),
         Decision::Unknown(_) => None,

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map, Value};
 use squall_history::formats::{self, FormatHints, HistoryFormat, HistoryModel};
 use squall_history::json::JsonFields;
-use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, decide};
+use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, check_linearizable};
 
 #[test]
 #[ignore = "needs a directory of third-party histories in SQUALL_HISTORIES"]
@@ -62,7 +62,7 @@ fn check(dir: &Path, entry: JsonFields<'_>) -> Result<(), Box<dyn Error>> {
     }
     for method in [SearchMethod::All, SearchMethod::Searches] {
         let limits = SearchLimits { method, ..SearchLimits::new(50_000_000) };
-        match (decide(&imported.history, limits), expected) {
+        match (check_linearizable(&imported.history, limits), expected) {
             (Decision::Yes, true) | (Decision::No(_), false) => {}
             (verdict, _) => {
                 return Err(format!("expected {expected}, but {method:?} says {verdict:?}").into());

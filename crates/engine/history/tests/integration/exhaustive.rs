@@ -10,7 +10,7 @@
 use crate::reference::wing_gong_lowe;
 use crate::scale;
 use crate::synthetic::SplitMix64;
-use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, decide};
+use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, check_linearizable};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
@@ -196,7 +196,7 @@ impl Enumerator {
         let expected = wing_gong_lowe(&history);
         for method in [SearchMethod::All, SearchMethod::Searches, SearchMethod::Zones] {
             let limits = SearchLimits { method, ..SearchLimits::new(1_000_000) };
-            let answer = match decide(&history, limits) {
+            let answer = match check_linearizable(&history, limits) {
                 Decision::Yes => expected,
                 Decision::No(_) => !expected,
                 Decision::Unknown(_) => method == SearchMethod::Zones,

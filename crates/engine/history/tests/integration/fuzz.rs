@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::panic::catch_unwind;
 
 use squall_history::formats::{self, FormatHints};
-use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, decide};
+use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, check_linearizable};
 use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output};
 
@@ -32,8 +32,9 @@ fn parse_and_check(bytes: &[u8]) -> bool {
             return false;
         }
     };
-    let verdicts = [SearchMethod::All, SearchMethod::Searches]
-        .map(|method| decide(&history, SearchLimits { method, ..SearchLimits::new(2_000_000) }));
+    let verdicts = [SearchMethod::All, SearchMethod::Searches].map(|method| {
+        check_linearizable(&history, SearchLimits { method, ..SearchLimits::new(2_000_000) })
+    });
     let disagree =
         matches!(verdicts, [Decision::Yes, Decision::No(_)] | [Decision::No(_), Decision::Yes]);
     assert!(!disagree, "the methods disagree: {verdicts:?}");

@@ -4,7 +4,7 @@ use crate::scale;
 use crate::synthetic::{Mix, Shape, SplitMix64, generate};
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{
-    Decision, ExplainedVerdict, SearchLimits, SearchMethod, decide, explain,
+    Decision, ExplainedVerdict, SearchLimits, SearchMethod, check_linearizable, explain,
 };
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
@@ -16,8 +16,8 @@ fn shape(operations: u64, unknown: u64, mix: Mix, values: u64, seed: u64) -> Sha
     Shape { operations, clients: 10, keys: 1, values, unknown, mix, seed }
 }
 
-fn by(method: SearchMethod, configurations_max: u64, history: &History) -> Decision {
-    decide(history, SearchLimits { method, ..SearchLimits::new(configurations_max) })
+fn by(method: SearchMethod, search_states_max: u64, history: &History) -> Decision {
+    check_linearizable(history, SearchLimits { method, ..SearchLimits::new(search_states_max) })
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn exhausted_limits_give_unknown_with_reason() {
     };
     assert!(why.contains("undecided after exploring 10000 search states"), "{why}");
     let limits = SearchLimits { bytes_max: 1_000, ..SearchLimits::new(u64::MAX) };
-    let Decision::Unknown(why) = decide(&history, limits) else {
+    let Decision::Unknown(why) = check_linearizable(&history, limits) else {
         panic!("expected an unknown result")
     };
     assert!(why.contains("of memory"), "{why}");

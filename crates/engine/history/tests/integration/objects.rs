@@ -5,7 +5,9 @@ use crate::scale;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_history::formats::{self, FormatHints};
-use squall_history::linearizability::{Decision, ExplainedVerdict, SearchLimits, decide, explain};
+use squall_history::linearizability::{
+    Decision, ExplainedVerdict, SearchLimits, check_linearizable, explain,
+};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{ModelCall, Op, Output, Random, ReadPath, model};
 
@@ -179,14 +181,14 @@ fn drawn(model: &'static dyn squall_system::Model, draw: &mut SplitMix64) -> His
 
 #[test]
 fn every_model_agrees_with_the_definition() {
-    for model in model::all() {
+    for model in model::built_in_models() {
         let mut draw = SplitMix64(7);
         let mut count = [0; 2];
         for _ in 0..400 * scale() {
             let history = drawn(model, &mut draw);
             let right =
                 has_order(&State::of(model.name()), &history.operations.iter().collect::<Vec<_>>());
-            let found = decide(&history, SearchLimits::new(1_000_000));
+            let found = check_linearizable(&history, SearchLimits::new(1_000_000));
             let is_yes = found == Decision::Yes;
             assert!(is_yes || matches!(found, Decision::No(_)), "{found:?}");
             assert_eq!(is_yes, right, "{model:?}: {history:#?}");
@@ -201,7 +203,7 @@ fn every_model_agrees_with_the_definition() {
 
 #[test]
 fn calls_round_trip_through_edn() {
-    for model in model::all() {
+    for model in model::built_in_models() {
         let mut draw = SplitMix64(11);
         for _ in 0..300 {
             let history = drawn(model, &mut draw);
@@ -257,6 +259,9 @@ fn counterexample_shows_object_state() {
         "op c1.3 (dequeue on q) returned \"2\" at 3.001s, which no order of the calls \
          explains; after the longest valid order, the object holds \"1 2\""
     );
-    assert_eq!((proof.explained, proof.responses, proof.failing_op.number), (2, 4, 3));
+    assert_eq!(
+        (proof.explained_response_count, proof.response_count, proof.failing_op.number),
+        (2, 4, 3)
+    );
     assert_eq!(proof.order.last().and_then(|last| last.value.clone()), Some(b"1 2".to_vec()));
 }

@@ -2,12 +2,12 @@
 
 use crate::scale;
 use crate::synthetic::{Mix, Shape, SplitMix64, generate};
-use squall_history::linearizability::{Decision, SearchLimits, decide};
+use squall_history::linearizability::{Decision, SearchLimits, check_linearizable};
 use squall_history::{History, HistoryBuilder, Outcome};
 use squall_system::Output;
 
 fn passes(history: &History) -> bool {
-    decide(history, SearchLimits::new(1_000_000)) == Decision::Yes
+    check_linearizable(history, SearchLimits::new(1_000_000)) == Decision::Yes
 }
 
 /// Replays `whole`, pruning after every `every` events. Returns the remaining history and the peak
@@ -22,14 +22,14 @@ fn pruned(whole: &History, every: u64, recent: usize) -> (History, usize) {
             true => builder.invoke(operation.id, &operation.op, seq, at),
             false => builder.end(operation.id, &operation.outcome, seq, at),
         }
-        most = most.max(builder.retained());
+        most = most.max(builder.retained_count());
         if seq % every == 0 {
             builder.prune(recent, SearchLimits::new(1_000_000), &mut |part| {
                 dropped += part.operations.len()
             });
         }
     }
-    assert_eq!(dropped + builder.retained(), whole.operations.len());
+    assert_eq!(dropped + builder.retained_count(), whole.operations.len());
     (builder.finish(), most)
 }
 

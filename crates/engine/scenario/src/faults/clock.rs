@@ -7,7 +7,7 @@ use squall_system::options::Ppm;
 
 use super::field::{FaultField, PerNodeRange};
 use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{one_or_more, one_or_range, property, reference};
@@ -39,7 +39,7 @@ impl PerNodeRange for Rate {
     }
 
     fn write(parts: Ppm) -> String {
-        write_ppm(parts)
+        format_ppm(parts)
     }
 }
 
@@ -58,14 +58,14 @@ impl PerNodeRange for Distance {
     fn read(reader: &mut Reader, node: &Node) -> Option<(Nanos, Nanos)> {
         let range = reader.range(node, Reader::duration)?;
         if range.1 > JUMP_MAX {
-            let message = format!("clock jump of {} is too large", write_duration(range.1));
+            let message = format!("clock jump of {} is too large", format_duration(range.1));
             return reader.reject("S018", message, node.span, "expected at most \"60m\"");
         }
         Some(range)
     }
 
     fn write(nanos: Nanos) -> String {
-        write_duration(nanos)
+        format_duration(nanos)
     }
 }
 

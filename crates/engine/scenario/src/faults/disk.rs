@@ -7,7 +7,7 @@ use squall_system::{Nanos, NodeId};
 
 use super::field::FaultField;
 use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::schema::build::{flag, int, one_or_more, property, reference};
 
@@ -236,34 +236,36 @@ impl FaultField for DiskFaultOptions {
 
 /// Serializes the parameters that apply to at least one of `faults`.
 fn write_options(faults: &[DiskFaultOptions], table: &mut Json) {
-    let of = |key| faults.iter().find(|fault| applies_to(key, fault.kind));
+    let fault_using = |key| faults.iter().find(|fault| applies_to(key, fault.kind));
     // The default probability differs between kinds, so writing a default explicitly would change
     // the meaning of a mixed list.
     let default = faults.iter().all(|fault| fault.chance == fault.kind.default_chance());
-    if let (Some(fault), false) = (of("chance"), default) {
-        table["chance"] = write_ppm(fault.chance).into();
+    if let (Some(fault), false) = (fault_using("chance"), default) {
+        table["chance"] = format_ppm(fault.chance).into();
     }
-    if let Some(fault) = of("room") {
+    if let Some(fault) = fault_using("room") {
         table["room"] = fault.room.into();
     }
-    if let Some(fault) = of("count") {
+    if let Some(fault) = fault_using("count") {
         table["count"] = fault.count.into();
     }
-    if let Some(fault) = of("unnoticed") {
+    if let Some(fault) = fault_using("unnoticed") {
         table["unnoticed"] = fault.unnoticed.into();
     }
-    if let Some(fault) = of("times").filter(|fault| fault.times > 1) {
+    if let Some(fault) = fault_using("times").filter(|fault| fault.times > 1) {
         table["times"] = fault.times.into();
     }
-    for (key, time) in [("sync", of("sync").map(|f| f.sync)), ("age", of("age").map(|f| f.age))] {
+    for (key, time) in
+        [("sync", fault_using("sync").map(|f| f.sync)), ("age", fault_using("age").map(|f| f.age))]
+    {
         if let Some(time) = time.filter(|time| *time > 0) {
-            table[key] = write_duration(time).into();
+            table[key] = format_duration(time).into();
         }
     }
-    if let Some(from) = of("from").and_then(|fault| fault.from) {
+    if let Some(from) = fault_using("from").and_then(|fault| fault.from) {
         table["from"] = format!("n{from}").into();
     }
-    if let Some(files) = of("files").and_then(|fault| fault.files.as_ref()) {
+    if let Some(files) = fault_using("files").and_then(|fault| fault.files.as_ref()) {
         table["files"] = files.text().into();
     }
 }

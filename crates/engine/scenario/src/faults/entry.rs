@@ -12,7 +12,7 @@ use squall_system::Nanos;
 use squall_system::options::{MILLI, Ppm};
 
 use super::{FAULTS, Fault, FaultKind, FaultRange, When};
-use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{
@@ -152,8 +152,8 @@ fn kind_table<'a>(
 #[must_use]
 pub fn fault_document(fault: &ScriptedFault) -> Json {
     let mut fields = fault.fault.write();
-    fields["at"] = write_duration(fault.at).into();
-    fields["for"] = write_duration(fault.duration).into();
+    fields["at"] = format_duration(fault.at).into();
+    fields["for"] = format_duration(fault.duration).into();
     if let Some(when) = &fault.when {
         fields["when"] = when.document();
     }
@@ -167,9 +167,9 @@ pub fn fault_document(fault: &ScriptedFault) -> Json {
 /// Serializes a `[[swarm]]` entry.
 pub(crate) fn swarm_document(swarm: &Swarm) -> Json {
     let durations =
-        |range: (Nanos, Nanos)| json!([write_duration(range.0), write_duration(range.1)]);
+        |range: (Nanos, Nanos)| json!([format_duration(range.0), format_duration(range.1)]);
     let mut fields = swarm.fault.write();
-    fields["on"] = write_ppm(swarm.probability).into();
+    fields["on"] = format_ppm(swarm.probability).into();
     fields["every"] = durations(swarm.every);
     fields["for"] = durations(swarm.duration);
     if !swarm.when.is_empty() {

@@ -6,11 +6,13 @@ use squall_sim::{LinkConditions, NetworkOptions, RngStream};
 use squall_system::options::{Delay, MILLI, OptionKind, OptionValue, Options as _, Ppm};
 use squall_system::{MessageKind, Nanos};
 
-use super::shape::{ENDPOINT_KEYS, Shapes, endpoint_key, endpoint_schemas, read_endpoints};
+use super::shape::{
+    ENDPOINT_KEYS, Shapes, endpoint_schemas, exclusive_selector_key, read_endpoints,
+};
 use super::{LinkShape, Target};
 use crate::faults::field::{FaultField, KnobValues};
 use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{delay, write_delay, write_duration, write_ppm};
+use crate::parse::quantity::{delay, format_duration, format_ppm, write_delay};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{one_or_more, one_or_range, property, reference, table};
@@ -146,8 +148,8 @@ impl FaultField for LinkConditions {
         }
         for (key, chance) in links.chances() {
             match chance {
-                Some((min, max)) if min == max => table[key] = write_ppm(min).into(),
-                Some((min, max)) => table[key] = json!([write_ppm(min), write_ppm(max)]),
+                Some((min, max)) if min == max => table[key] = format_ppm(min).into(),
+                Some((min, max)) => table[key] = json!([format_ppm(min), format_ppm(max)]),
                 None => {}
             }
         }
@@ -226,11 +228,11 @@ impl FaultField for Period {
     }
 
     fn write_range(period: &(Nanos, Nanos), table: &mut Json) {
-        table["period"] = json!([write_duration(period.0), write_duration(period.1)]);
+        table["period"] = json!([format_duration(period.0), format_duration(period.1)]);
     }
 
     fn write(period: &Nanos, table: &mut Json) {
-        table["period"] = write_duration(*period).into();
+        table["period"] = format_duration(*period).into();
     }
 
     fn knob_ranges(period: &(Nanos, Nanos)) -> Vec<(&'static str, (u64, u64))> {
@@ -362,7 +364,7 @@ impl LinkOptions {
         let table = reader.table(node, "[[net.link]]", &known);
         let kinds = Vec::<MessageKind>::read(reader, table);
         let conditions = LinkConditions::read(reader, table);
-        let key = endpoint_key(reader, table, &[])?;
+        let key = exclusive_selector_key(reader, table, &[])?;
         let shape = read_endpoints(reader, table, key)?;
         if let LinkShape::FromTo(from, to) = &shape
             && from.iter().chain(to).any(|end| !matches!(end, Target::Node(_) | Target::All))

@@ -11,7 +11,7 @@ use squall_system::{ConfChange, NodeId, Transition};
 
 use crate::faults::field::{FaultField, never_drawn};
 use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{write_ppm, write_seed};
+use crate::parse::quantity::{format_ppm, write_seed};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, flag, one_or_more, property, reference, seed};
@@ -165,7 +165,7 @@ impl FaultField for MemberChange {
 
     fn write_range(swarm: &MemberRange, table: &mut Json) {
         table["kind"] = swarm.kinds.iter().map(|kind| kind.name()).collect();
-        table["joint"] = write_ppm(swarm.joint).into();
+        table["joint"] = format_ppm(swarm.joint).into();
         table["voters"] = json!([swarm.voters.min, swarm.voters.max]);
     }
 

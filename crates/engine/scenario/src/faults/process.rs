@@ -7,18 +7,18 @@ use squall_system::options::MILLI;
 
 use super::field::{FaultField, PerNodeRange};
 use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{write_duration, write_ppm};
+use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, int, one_or_more, reference};
 
-/// A randomly timed crash hits one of the node's next `CRASH_EFFECTS` effects (writes, syncs, sends
+/// A randomly timed crash hits one of the node's next `CRASH_POINT_CANDIDATES` effects (writes, syncs, sends
 /// and so on).
-pub const CRASH_EFFECTS: u64 = 40;
+pub const CRASH_POINT_CANDIDATES: u64 = 40;
 
-/// The equivalent of [`CRASH_EFFECTS`] for a crash that targets only one class of effect, such as
+/// The equivalent of [`CRASH_POINT_CANDIDATES`] for a crash that targets only one class of effect, such as
 /// syncs.
-const CRASH_EFFECTS_PER_CLASS: u64 = 10;
+const CRASH_POINT_CANDIDATES_PER_CLASS: u64 = 10;
 
 /// The largest allowed value of a crash's `outcome` key, which selects the unsynced data that
 /// survives a power failure.
@@ -217,7 +217,7 @@ impl FaultField for CrashPoint {
     }
 
     fn write_range(range: &CrashPointRange, table: &mut Json) {
-        table["at-effect"] = write_ppm(range.chance).into();
+        table["at-effect"] = format_ppm(range.chance).into();
         if !range.classes.is_empty() {
             table["of"] = range.classes.iter().map(|class| class.name()).collect();
         }
@@ -241,7 +241,11 @@ impl FaultField for CrashPoint {
         if !stream.chance(*chance) {
             return CrashPoint::Now;
         }
-        let among = if classes.is_empty() { CRASH_EFFECTS } else { CRASH_EFFECTS_PER_CLASS };
+        let among = if classes.is_empty() {
+            CRASH_POINT_CANDIDATES
+        } else {
+            CRASH_POINT_CANDIDATES_PER_CLASS
+        };
         let n = 1 + stream.below(among) as u32;
         let stage = *stream.pick(&EffectStage::ALL);
         let class = if classes.is_empty() { EffectClass::Any } else { *stream.pick(classes) };
@@ -266,6 +270,6 @@ impl PerNodeRange for UpTime {
     }
 
     fn write(nanos: Nanos) -> String {
-        write_duration(nanos)
+        format_duration(nanos)
     }
 }

@@ -61,9 +61,9 @@ impl SetupChoices {
 
     /// Reports an error if some combination of the candidate values is invalid.
     pub(crate) fn check(&self, reader: &mut Reader, scenario: &Scenario, span: Span) {
-        let of = |key: &'static str| self.0.iter().filter(move |(known, _)| known == key);
+        let choices_for = |key: &'static str| self.0.iter().filter(move |(known, _)| known == key);
         let ticks = |key, default: u32| {
-            let values = of(key).flat_map(|(_, values)| values).map(|value| match value {
+            let values = choices_for(key).flat_map(|(_, values)| values).map(|value| match value {
                 OptionValue::Int(ticks) => *ticks,
                 _ => u64::from(default),
             });
@@ -75,7 +75,9 @@ impl SetupChoices {
         if let (Some(election), Some(heartbeat)) = (elections, heartbeats) {
             check_ticks(reader, election, heartbeat, span);
         }
-        if scenario.workload.read == ReadMode::Lease && of("election-ticks").next().is_some() {
+        if scenario.workload.read == ReadMode::Lease
+            && choices_for("election-ticks").next().is_some()
+        {
             let message = "lease reads require the same `election-ticks` on all nodes";
             reader.error("S018", message, span, "this restart changes it on some nodes");
         }

@@ -7,7 +7,7 @@ use squall_sim::RngStream;
 use squall_system::{NodeId, NodeSet};
 
 use crate::faults::field::FaultField;
-use crate::parse::reader::{Reader, Table, parse_node, suggestion};
+use crate::parse::reader::{Reader, Table, parse_node_name, suggestion};
 use crate::parse::source::{Node, Span, Value};
 use crate::schema::build::{described, one_or_more, reference};
 
@@ -95,7 +95,7 @@ impl LinkShape {
     pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
         if matches!(node.value, Value::Table(_)) {
             let table = reader.table(node, "this shape", &ENDPOINT_KEYS);
-            let key = endpoint_key(reader, table, &[])?;
+            let key = exclusive_selector_key(reader, table, &[])?;
             return read_endpoints(reader, table, key);
         }
         let text = reader.text(node)?;
@@ -133,7 +133,7 @@ impl LinkShape {
     /// Parses the links that a fault affects, from its `shape`, `groups`, `pairs`, or `from` and
     /// `to` keys.
     pub(super) fn read(reader: &mut Reader, table: Table<'_>) -> Option<LinkShape> {
-        match endpoint_key(reader, table, &["shape"])? {
+        match exclusive_selector_key(reader, table, &["shape"])? {
             "shape" => reader.optional(table, "shape", LinkShape::read_one),
             key => read_endpoints(reader, table, key),
         }
@@ -231,7 +231,7 @@ pub(crate) fn endpoint_schemas() -> [(&'static str, Json); 4] {
 
 /// Returns the key that the table uses to select links: `groups`, `pairs`, `from` or `to`, or a key
 /// in `others`. Reports an error if the table has none of them, or has conflicting ones.
-pub(super) fn endpoint_key(
+pub(super) fn exclusive_selector_key(
     reader: &mut Reader,
     table: Table<'_>,
     others: &[&'static str],
@@ -365,7 +365,7 @@ impl fmt::Display for Target {
 impl Target {
     /// Parses a target from `text`, reporting errors at `span`.
     pub(super) fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<Target> {
-        if let Some(id) = parse_node(text) {
+        if let Some(id) = parse_node_name(text) {
             return reader.known_node(id, span).map(Target::Node);
         }
         let roles = [Target::Leader, Target::Follower, Target::Any, Target::All];

@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_trace::{CoveragePoint, Query};
 
-use crate::parse::quantity::write_duration;
+use crate::parse::quantity::format_duration;
 use crate::parse::reader::Reader;
 use crate::parse::sections::coverage_point;
 use crate::parse::source::{Node, Value};
@@ -44,8 +44,8 @@ impl When {
     /// Without a cooldown, repetition `k` waits for `k * nth` matches. With a cooldown, the count
     /// restarts each time the fault fires.
     #[must_use]
-    pub fn for_repetition(&self, time: u32) -> When {
-        let times = if self.cooldown > 0 { 1 } else { time };
+    pub fn for_repetition(&self, repetition: u32) -> When {
+        let times = if self.cooldown > 0 { 1 } else { repetition };
         When { nth: self.nth.saturating_mul(times), times: 1, ..self.clone() }
     }
 
@@ -76,10 +76,10 @@ impl When {
             Trigger::Coverage(point) => json!({ "coverage": point.name() }),
         };
         table["nth"] = self.nth.into();
-        table["after"] = write_duration(self.after).into();
+        table["after"] = format_duration(self.after).into();
         table["times"] = self.times.into();
         if self.cooldown > 0 {
-            table["every"] = write_duration(self.cooldown).into();
+            table["every"] = format_duration(self.cooldown).into();
         }
         table
     }

@@ -4,7 +4,7 @@ use super::draw::draws;
 use super::reader::Reader;
 use super::sections::{TOP_KEYS, scenario};
 use super::source::{Field, Node, Span, Value};
-use super::{finish, parse_scenario_bytes, parse_tree, set, text_of};
+use super::{decode_text, finish, parse_scenario_bytes, parse_tree, set};
 use crate::case::{CASE_VERSION, Case, CaseExpect, CaseOrigin, scenario_expect};
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
@@ -16,7 +16,7 @@ pub(crate) const CASE_KEYS: &[&str] =
 
 /// A callback that loads a case's base scenario by name. It returns the file name and contents, or
 /// an error message.
-pub type FindScenario<'a> = &'a mut dyn FnMut(&str) -> Result<(String, Vec<u8>), String>;
+pub type ScenarioLoader<'a> = &'a mut dyn FnMut(&str) -> Result<(String, Vec<u8>), String>;
 
 /// Returns `true` if a file looks like a case: its name ends in `.case.toml` or `.case.json`, or
 /// its first 4 KiB contain a `squall-case` key.
@@ -41,9 +41,9 @@ pub fn parse_case_bytes(
     file_name: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
-    find: FindScenario<'_>,
+    find: ScenarioLoader<'_>,
 ) -> Result<Case, Diagnostics> {
-    parse_case(file_name, text_of(file_name, bytes)?, overrides, find)
+    parse_case(file_name, decode_text(file_name, bytes)?, overrides, find)
 }
 
 /// Parses a case from TOML or JSON text.
@@ -58,7 +58,7 @@ pub fn parse_case(
     file_name: &str,
     text: &str,
     overrides: &[(String, String)],
-    find: FindScenario<'_>,
+    find: ScenarioLoader<'_>,
 ) -> Result<Case, Diagnostics> {
     let root = parse_tree(file_name, text, 0)?;
     let mut reader = Reader::new();
@@ -76,7 +76,7 @@ fn case(
     reader: &mut Reader,
     root: &Node,
     overrides: &[(String, String)],
-    find: FindScenario<'_>,
+    find: ScenarioLoader<'_>,
     stem: &str,
 ) -> Option<Case> {
     let known = [CASE_KEYS, TOP_KEYS].concat();
@@ -144,7 +144,7 @@ fn base(
     name: &str,
     span: Span,
     source: usize,
-    find: FindScenario<'_>,
+    find: ScenarioLoader<'_>,
 ) -> Option<Node> {
     let read = find(name).and_then(|(file, bytes)| {
         let first = |diagnostics: Diagnostics| {

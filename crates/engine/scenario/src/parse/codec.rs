@@ -12,7 +12,7 @@ use squall_system::options::{
     INT_MAX, OptionField, OptionKind, OptionType, OptionValue as Plain, Options, Ppm,
 };
 
-use super::quantity::{write_duration, write_ppm};
+use super::quantity::{format_duration, format_ppm};
 use super::reader::{Reader, Table};
 use super::source::Node;
 use crate::parse::quantity::{delay, write_delay};
@@ -44,9 +44,9 @@ impl<T: OptionType> ValueCodec<T> for OptionKind {
 
     fn write(&self, value: &T) -> Option<Json> {
         match (self, value.into_value()) {
-            (OptionKind::Probability, parts) => Some(write_ppm(Ppm::from_value(parts)).into()),
+            (OptionKind::Probability, parts) => Some(format_ppm(Ppm::from_value(parts)).into()),
             (OptionKind::Duration(_), Plain::Int(nanos)) | (_, Plain::Duration(nanos)) => {
-                Some(write_duration(nanos).into())
+                Some(format_duration(nanos).into())
             }
             (_, Plain::Int(number)) => Some(number.into()),
             (_, Plain::Flag(flag)) => Some(flag.into()),
@@ -128,7 +128,7 @@ pub(crate) trait Entry<S> {
     /// Parses the value and stores it in the corresponding field of `into`.
     fn read(&self, reader: &mut Reader, node: &Node, into: &mut S);
     /// Serializes the field. Returns `None` if the key should be omitted.
-    fn write(&self, of: &S) -> Option<Json>;
+    fn write(&self, section: &S) -> Option<Json>;
     fn schema(&self) -> Json;
 }
 
@@ -143,8 +143,8 @@ impl<S: Default, T: PartialEq, F: ValueCodec<T>> Entry<S> for OptionField<S, T, 
         }
     }
 
-    fn write(&self, of: &S) -> Option<Json> {
-        let value = (self.get)(of);
+    fn write(&self, section: &S) -> Option<Json> {
+        let value = (self.get)(section);
         let is_omitted = self.omit_if_default && value == (self.get)(&S::default());
         if is_omitted { None } else { self.kind.write(&value) }
     }

@@ -19,7 +19,7 @@ pub(crate) const DRAW_SECTIONS: &[&str] =
     &["cluster", "node", "workload", "net", "disk", "budget", "limits"];
 
 /// The keys of a `[[draw]]` entry, each with its list of values.
-type Lines<'a> = Vec<(&'a Field, &'a [Node])>;
+type ValueLists<'a> = Vec<(&'a Field, &'a [Node])>;
 
 /// Parses the `[[draw]]` tables of an otherwise valid scenario. A table is dropped if a `--set`
 /// flag overrides one of its keys.
@@ -31,12 +31,12 @@ pub(super) fn draws(
 ) -> Vec<Draw> {
     let top = reader.table(root, "the scenario", TOP_KEYS);
     entries(reader, top, "draw", |reader, entry, _| {
-        let lines = lines(reader, entry)?;
+        let lines = value_lists(reader, entry)?;
         let keys = lines.iter().map(|(key, _)| key.name.clone()).collect();
         let choices: Vec<_> =
             (0..lines[0].1.len()).map(|nth| choice(reader, &lines, nth)).collect();
         let draw = Draw { keys, choices: choices.into_iter().collect::<Option<_>>()? };
-        if flags.iter().any(|(key, _)| draw.overlaps(&crate::aliases::key("", key))) {
+        if flags.iter().any(|(key, _)| draw.overlaps(&crate::aliases::current_key("", key))) {
             return None;
         }
         validate_choices(reader, root, stem, &lines);
@@ -46,11 +46,11 @@ pub(super) fn draws(
 
 /// Checks that a `[[draw]]` table has valid keys and value lists of equal length, and returns the
 /// lists sorted by key.
-fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
+fn value_lists<'a>(reader: &mut Reader, entry: &'a Node) -> Option<ValueLists<'a>> {
     let Value::Table(fields) = &entry.value else {
         return reader.wrong_type(entry, "a table");
     };
-    let mut lines = Lines::new();
+    let mut lines = ValueLists::new();
     for field in fields {
         let section = field.name.split_once('.').map(|(section, _)| section);
         if !section.is_some_and(|section| DRAW_SECTIONS.contains(&section))
@@ -95,7 +95,7 @@ fn lines<'a>(reader: &mut Reader, entry: &'a Node) -> Option<Lines<'a>> {
     Some(lines)
 }
 
-fn choice(reader: &mut Reader, lines: &Lines<'_>, nth: usize) -> Option<Vec<Json>> {
+fn choice(reader: &mut Reader, lines: &ValueLists<'_>, nth: usize) -> Option<Vec<Json>> {
     let expected = "a string, number, boolean, list or table";
     let nodes = lines.iter().map(|(_, values)| &values[nth]);
     nodes.map(|node| json(&node.value).or_else(|| reader.wrong_type(node, expected))).collect()
@@ -103,7 +103,7 @@ fn choice(reader: &mut Reader, lines: &Lines<'_>, nth: usize) -> Option<Vec<Json
 
 /// Checks that each alternative in a `[[draw]]` table yields a valid scenario. For each one that
 /// doesn't, reports the first error at the location of that alternative.
-fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &Lines<'_>) {
+fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueLists<'_>) {
     for nth in 0..lines[0].1.len() {
         let mut tree = root.clone();
         let mut trial = Reader::new();
@@ -138,7 +138,7 @@ fn json(value: &Value) -> Option<Json> {
 impl Scenario {
     /// Returns one scenario for each alternative of each `[[draw]]` table, with only that
     /// alternative applied.
-    pub fn variants(&self) -> impl Iterator<Item = Scenario> {
+    pub fn draw_variants(&self) -> impl Iterator<Item = Scenario> {
         self.draws.iter().flat_map(|draw| {
             (0..draw.choices.len()).map(|choice| {
                 let alone = Scenario { draws: vec![draw.clone()], ..self.clone() };

@@ -5,7 +5,7 @@
 
 use squall_system::NodeSet;
 
-use super::quantity::write_duration;
+use super::quantity::format_duration;
 use super::reader::{Reader, Table};
 use super::source::{Node, Span, Value};
 use crate::faults::{
@@ -51,7 +51,7 @@ type FaultError = (&'static str, String, &'static str);
 /// contains.
 fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<FaultError> {
     if fault.at >= context.fault_phase {
-        let (at, fault_phase) = (write_duration(fault.at), write_duration(context.fault_phase));
+        let (at, fault_phase) = (format_duration(fault.at), format_duration(context.fault_phase));
         let message =
             format!("this fault starts at {at}, but the fault phase ends at {fault_phase}");
         return Some(("at", message, "expected a time before `limits.duration`"));
@@ -113,7 +113,7 @@ fn check_target_down(
         other.when.is_none() && keeps_node_down(&other.fault, node) && is_on
     };
     let other = faults.iter().find(keeps_down)?;
-    let (from, to) = (write_duration(other.at), write_duration(other.at + other.duration));
+    let (from, to) = (format_duration(other.at), format_duration(other.at + other.duration));
     let message = format!(
         "n{node} is down at this time: fault {} keeps it down from {from} to {to}",
         other.id

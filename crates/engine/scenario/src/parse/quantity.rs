@@ -39,7 +39,7 @@ pub fn parse_duration(text: &str) -> Option<Nanos> {
 
 /// Formats a duration in the largest unit that represents it exactly, such as `1500ms`.
 #[must_use]
-pub fn write_duration(nanos: Nanos) -> String {
+pub fn format_duration(nanos: Nanos) -> String {
     if nanos == 0 {
         return "0s".to_owned();
     }
@@ -69,7 +69,7 @@ pub fn parse_ppm(text: &str) -> Option<Ppm> {
 
 /// Formats a probability in parts per million, such as `20000ppm`.
 #[must_use]
-pub fn write_ppm(parts: Ppm) -> String {
+pub fn format_ppm(parts: Ppm) -> String {
     format!("{parts}ppm")
 }
 
@@ -127,7 +127,7 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
         keys.iter().map(|key| reader.required(table, key, Reader::duration)).collect();
     let values: Vec<Nanos> = values.into_iter().collect::<Option<_>>()?;
     if !values.is_sorted() {
-        let written: Vec<String> = values.iter().map(|nanos| write_duration(*nanos)).collect();
+        let written: Vec<String> = values.iter().map(|nanos| format_duration(*nanos)).collect();
         let message = format!(
             "the values of this delay distribution are not in ascending order: {}",
             written.join(" > ")
@@ -146,15 +146,15 @@ pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
 /// Serializes a delay distribution in scenario syntax.
 pub(crate) fn write_delay(delay: Delay) -> Json {
     match delay {
-        Delay::Fixed(value) => json!({ "dist": "fixed", "value": write_duration(value) }),
+        Delay::Fixed(value) => json!({ "dist": "fixed", "value": format_duration(value) }),
         Delay::Uniform { min, max } => {
-            json!({ "dist": "uniform", "min": write_duration(min), "max": write_duration(max) })
+            json!({ "dist": "uniform", "min": format_duration(min), "max": format_duration(max) })
         }
         Delay::LongTail { min, median, max } => json!({
             "dist": "long-tail",
-            "min": write_duration(min),
-            "median": write_duration(median),
-            "max": write_duration(max),
+            "min": format_duration(min),
+            "median": format_duration(median),
+            "max": format_duration(max),
         }),
     }
 }
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn durations_are_written_with_the_largest_whole_unit() {
         for text in ["1500ms", "2m", "0s", "1ns", "61s"] {
-            assert_eq!(write_duration(parse_duration(text).unwrap()), text);
+            assert_eq!(format_duration(parse_duration(text).unwrap()), text);
         }
     }
 

@@ -11,7 +11,7 @@ use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::closest_match;
 
 use crate::diagnostic::Diagnostic;
-use crate::parse::quantity::{PPM_ONE, parse_duration, parse_ppm, write_duration};
+use crate::parse::quantity::{PPM_ONE, format_duration, parse_duration, parse_ppm};
 use crate::parse::source::{Field, Node, Span, Value};
 
 /// The parser state: the diagnostics so far, and the cluster size for validating node and client
@@ -275,12 +275,12 @@ impl Reader {
     pub(crate) fn duration_at_least(&mut self, node: &Node, min: Nanos) -> Option<Nanos> {
         let nanos = self.duration(node)?;
         if nanos < min {
-            let message = format!("duration {} is too short", write_duration(nanos));
+            let message = format!("duration {} is too short", format_duration(nanos));
             return self.reject(
                 "S018",
                 message,
                 node.span,
-                format!("expected at least {}", write_duration(min)),
+                format!("expected at least {}", format_duration(min)),
             );
         }
         Some(nanos)
@@ -375,7 +375,7 @@ impl Reader {
     /// Parses a node name such as `n2`, and checks that the node exists.
     pub(crate) fn node_id(&mut self, node: &Node) -> Option<NodeId> {
         let text = self.text(node)?;
-        let Some(id) = parse_node(&text) else {
+        let Some(id) = parse_node_name(&text) else {
             let message = format!("invalid node name `{text}`");
             let diagnostic = self.error("S021", message, node.span, "expected \"n1\", \"n2\", ...");
             if ["leader", "follower", "any", "all"].contains(&&*text) {
@@ -427,7 +427,7 @@ pub(crate) fn quoted(names: &[&str]) -> String {
 }
 
 /// Parses a node name such as `n2` into its ID, without checking that the node exists.
-pub(crate) fn parse_node(text: &str) -> Option<NodeId> {
+pub(crate) fn parse_node_name(text: &str) -> Option<NodeId> {
     let digits = text.strip_prefix('n')?;
     let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     digits.parse().ok().filter(|_| plain && !digits.starts_with('0') || digits == "0")
@@ -439,9 +439,9 @@ mod tests {
 
     #[test]
     fn only_canonical_node_names_parse() {
-        assert_eq!(parse_node("n12"), Some(12));
+        assert_eq!(parse_node_name("n12"), Some(12));
         for text in ["n", "n+1", "n01", "1", "N1", "n1 "] {
-            assert_eq!(parse_node(text), None, "{text}");
+            assert_eq!(parse_node_name(text), None, "{text}");
         }
     }
 }

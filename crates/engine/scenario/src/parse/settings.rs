@@ -9,10 +9,10 @@ use squall_system::options::{INT_MAX, OptionKind, OptionValue as Plain};
 use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, ReadMode, Support};
 
 use super::codec::{Section as _, ValueCodec};
-use super::quantity::{parse_duration, write_duration};
+use super::quantity::{format_duration, parse_duration};
 use super::reader::{Reader, Table, quoted, suggestion};
 use super::source::{Field, Node, Span, Value};
-use super::{finish, parse_tree, set, text_of};
+use super::{decode_text, finish, parse_tree, set};
 use crate::diagnostic::Diagnostics;
 use crate::scenario::Scenario;
 
@@ -91,7 +91,7 @@ pub fn check_settings(
     scenario: &Scenario,
     contract: &Contract,
 ) -> Result<(), Diagnostics> {
-    let text = text_of(file_name, bytes)?;
+    let text = decode_text(file_name, bytes)?;
     let mut root = parse_tree(file_name, text, 0)?;
     // The parser has already reported flags that cannot be applied.
     set::apply_all(&mut Reader::new(), &mut root, overrides);
@@ -130,7 +130,7 @@ impl SettingsCheck<'_> {
         let mut known = PortableSettings::keys();
         if known.contains(&key) {
             let path = format!("node.{key}");
-            match support.of(key) {
+            match support.support_for(key) {
                 Support::Honored => {}
                 Support::Fixed(_) if !self.unsupported.contains(&path) => {}
                 Support::Fixed(fixed) => self.reject_flag(&path, value, Some(describe(fixed))),
@@ -142,7 +142,7 @@ impl SettingsCheck<'_> {
         let help = match suggestion("key", key, &known) {
             Some(help) => help,
             None if is_from_flag(value) => {
-                known.retain(|key| support.of(key) == Support::Honored);
+                known.retain(|key| support.support_for(key) == Support::Honored);
                 match known.is_empty() {
                     true => "the system under test supports no node settings".to_owned(),
                     false => format!("the system under test supports {}", quoted(&known)),
@@ -216,7 +216,7 @@ pub(crate) fn cannot_change(reader: &mut Reader, field: &Field) {
 
 fn describe(value: Plain) -> String {
     match value {
-        Plain::Duration(nanos) => write_duration(nanos),
+        Plain::Duration(nanos) => format_duration(nanos),
         other => write_option(other).unwrap_or_default().to_string(),
     }
 }

@@ -36,7 +36,7 @@ fn built_in_scenarios_round_trip() {
             scenario.description
         );
         for point in &scenario.required_coverage {
-            let unmet = scenario.unmet_requirement(*point).map(|need| need.to_string());
+            let unmet = scenario.unmet_precondition(*point).map(|need| need.to_string());
             assert_eq!(unmet, None, "{name} requires {}", point.name());
         }
         let document = scenario.to_document().to_string();

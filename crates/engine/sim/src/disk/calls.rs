@@ -63,7 +63,8 @@ impl Disk {
         lookahead.faults.clone_from(&self.faults);
         (lookahead.rates, lookahead.limit) = (self.rates, self.limit);
         lookahead.injected.clear();
-        let outcome = lookahead.decide(randomness, OperationKind::of(effect), effect.path(), false);
+        let outcome =
+            lookahead.decide_outcome(randomness, OperationKind::of(effect), effect.path(), false);
         let result = lookahead.execute(effect, randomness, outcome).map(|_| ());
         let injected = lookahead.take_injected();
         self.calls.lookahead = Some(lookahead);

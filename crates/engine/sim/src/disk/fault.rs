@@ -111,7 +111,7 @@ impl OperationKind {
 impl DiskFaultRates {
     /// Returns the rate of a kind of fault, or 0 if that kind isn't controlled by a rate.
     #[must_use]
-    pub fn of(&self, kind: DiskFault) -> u32 {
+    pub fn rate_of(&self, kind: DiskFault) -> u32 {
         match kind {
             DiskFault::IoError => self.io_error,
             DiskFault::SyncDrops => self.sync_drops,
@@ -125,7 +125,7 @@ impl DiskFaultRates {
     /// Asserts that no rate exceeds 100% (1,000,000 ppm).
     pub(super) fn assert_valid(&self) {
         for kind in DiskFault::ALL {
-            let rate = self.of(kind);
+            let rate = self.rate_of(kind);
             assert!(rate <= MILLION, "the {} rate of {rate} ppm exceeds one million", kind.name());
         }
     }
@@ -145,7 +145,7 @@ impl DiskFaultRates {
     /// Decides an operation's outcome from the random number `word`. If several faults fire, the
     /// first one checked wins.
     pub(super) fn outcome(&self, word: u64, execute: OperationKind) -> OpOutcome {
-        let fires = |kind| fires(word, kind, self.of(kind));
+        let fires = |kind| fires(word, kind, self.rate_of(kind));
         let is_sync = matches!(execute, OperationKind::Sync | OperationKind::SyncDir);
         if fires(DiskFault::IoError) {
             return OpOutcome::Fails(mix(word));

@@ -131,7 +131,7 @@ impl OpRandomness {
 
     /// Derives separate random numbers for the directory entry that a write creates, so that the
     /// file's name and content survive a power failure independently.
-    pub(super) fn of_name(self) -> Self {
+    pub(super) fn for_directory_entry(self) -> Self {
         OpRandomness { survive: mix(self.survive), sectors: mix(self.sectors), ..self }
     }
 

@@ -103,7 +103,7 @@ impl Layers {
 
     fn overlay(&self, applies_to: impl Fn(&Layer) -> bool) -> NetworkOptions {
         let layers = self.layers.iter().filter(|layer| applies_to(layer));
-        layers.fold(self.base, |below, layer| layer.conditions.on(below))
+        layers.fold(self.base, |below, layer| layer.conditions.apply_to(below))
     }
 }
 

@@ -60,7 +60,7 @@ pub struct LinkConditions {
 
 impl LinkConditions {
     /// Returns the options in `below`, with each field that this override sets replaced.
-    pub(super) fn on(&self, below: NetworkOptions) -> NetworkOptions {
+    pub(super) fn apply_to(&self, below: NetworkOptions) -> NetworkOptions {
         NetworkOptions {
             delay: self.delay.unwrap_or(below.delay),
             loss: self.loss.unwrap_or(below.loss),

@@ -80,10 +80,10 @@ impl goldenscript::Runner for Script {
         for InjectedDiskFault { kind: what, fault, path, bytes } in self.disk.take_injected() {
             writeln!(text, "! {} f{fault} {path} {bytes} bytes", what.name())?;
         }
-        if self.disk.has_lost_silently() && !self.has_lost {
+        if self.disk.has_silent_data_loss() && !self.has_lost {
             text.push_str("! data was lost silently\n");
         }
-        self.has_lost = self.disk.has_lost_silently();
+        self.has_lost = self.disk.has_silent_data_loss();
         Ok(text)
     }
 }

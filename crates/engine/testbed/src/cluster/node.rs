@@ -32,7 +32,7 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use squall_history::OpId;
-use squall_scenario::{CRASH_EFFECTS, CrashMode, EffectClass, EffectStage, RandomSource};
+use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage, RandomSource};
 use squall_sim::{Disk, RngStream, SharedDisk, StreamKey};
 use squall_system::options::SECOND;
 use squall_system::{
@@ -151,7 +151,7 @@ pub(crate) struct SimNode<S: System> {
     pub(crate) stall: (Nanos, FaultId),
     /// Whether a fault may have destroyed durable data on this node. Such nodes count toward
     /// `budget.data-loss`.
-    pub(crate) at_risk: bool,
+    pub(crate) may_have_lost_data: bool,
     /// Whether the node may rejoin after losing durable data without noticing. Such nodes count
     /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
@@ -214,7 +214,7 @@ impl<S: System> SimNode<S> {
             disk,
             has_prior_state: false,
             stall: (0, 0),
-            at_risk: false,
+            may_have_lost_data: false,
             allows_silent_loss: false,
             mailbox: VecDeque::new(),
             unanswered: Vec::new(),
@@ -329,7 +329,7 @@ impl<S: System> SimNode<S> {
             ScheduledNodeEvent::EffectDone => self.effect_done(world),
             ScheduledNodeEvent::Submitted => self.submitted_done(world),
             ScheduledNodeEvent::Notice { input, cause } => self.handle_input(world, *input, cause),
-            ScheduledNodeEvent::CrashAgain => self.crash_again(world),
+            ScheduledNodeEvent::CrashAgain => self.crash_loop_expired(world),
             ScheduledNodeEvent::StopOverdue => self.stop_overdue(world),
         }
     }
@@ -419,7 +419,7 @@ impl<S: System> SimNode<S> {
                 Input::Request { id: request, .. } => {
                     world.record(
                         *cause,
-                        EventKind::Request { node: self.id, id: OpId::of(*request) },
+                        EventKind::Request { node: self.id, id: OpId::from_request_id(*request) },
                     );
                     let taken = (*request, world.now());
                     self.unanswered.push(taken);
@@ -468,7 +468,7 @@ impl<S: System> SimNode<S> {
                 self.await_submissions();
                 return false;
             }
-            if self.crash.is_some() && self.crashes_at_own(world, &effect) {
+            if self.crash.is_some() && self.crashes_at_queued_effect(world, &effect) {
                 return false;
             }
             if self.perform_one(world, effect).is_break() {
@@ -615,7 +615,7 @@ impl<S: System> SimNode<S> {
         pending_latency: Nanos,
     ) -> (Nanos, bool) {
         let now = world.now();
-        let latency = self.disk.borrow_mut().latency(effect);
+        let latency = self.disk.borrow_mut().sample_latency(effect);
         let (until, fault) = self.stall;
         let stalled = until.saturating_sub(now + pending_latency);
         if stalled > 0 {
@@ -832,7 +832,7 @@ impl<S: System> SimNode<S> {
     /// Counts an effect from the node's main effect queue toward a pending crash, and returns
     /// `true` if the node crashed. If the effect is a message and the crash is set to occur after
     /// it, the message is sent first.
-    fn crashes_at_own(
+    fn crashes_at_queued_effect(
         &mut self,
         world: &mut World<'_, S::Message>,
         effect: &Effect<S::Message>,
@@ -1143,7 +1143,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Ends the crash loop and disarms its pending crash, if the loop belongs to `fault`.
-    pub(crate) fn end_loop(&mut self, fault: FaultId) {
+    pub(crate) fn end_crash_loop(&mut self, fault: FaultId) {
         if self.crash_loop.take_if(|state| state.fault == fault).is_some() {
             self.crash.take_if(|armed| armed.fault == fault);
         }
@@ -1151,7 +1151,7 @@ impl<S: System> SimNode<S> {
 
     /// Sets up the next crash of a node in a crash loop, just before the node restarts. The node
     /// will crash at one of its first effects or after a random uptime, whichever comes first.
-    pub(super) fn prepare_loop(&mut self, world: &mut World<'_, S::Message>) {
+    pub(super) fn prepare_crash_loop(&mut self, world: &mut World<'_, S::Message>) {
         let now = world.now();
         let Some(mut state) = self.crash_loop.filter(|state| now < state.until) else {
             return;
@@ -1161,7 +1161,7 @@ impl<S: System> SimNode<S> {
         let mut stream = iteration_stream(world, fault, self.id, iteration);
         let next = now + stream.between(up.0, up.1);
         let downtime = stream.between(up.0, up.1);
-        let remaining = 1 + stream.below(CRASH_EFFECTS) as u32;
+        let remaining = 1 + stream.below(CRASH_POINT_CANDIDATES) as u32;
         // A graceful stop is only triggered by the uptime, never by an effect.
         let remaining = if how == CrashMode::Stop { u32::MAX } else { remaining };
         let stage = *stream.pick(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
@@ -1188,7 +1188,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Takes down a node in a crash loop whose uptime has expired.
-    fn crash_again(&mut self, world: &mut World<'_, S::Message>) {
+    fn crash_loop_expired(&mut self, world: &mut World<'_, S::Message>) {
         let (Some(state), Some(armed)) = (self.crash_loop, self.crash) else { return };
         if armed.fault == state.fault {
             self.take_down(world, state.how, state.fault, armed.downtime, Event::NO_CAUSE);
@@ -1236,7 +1236,7 @@ impl<S: System> SimNode<S> {
     /// Returns `true` if the node is running on a healthy disk and is not paused, stopping or about
     /// to crash.
     pub(crate) fn is_available(&self, now: Nanos) -> bool {
-        let is_sound = !self.at_risk && self.stall.0 <= now && !self.disk().is_faulty();
+        let is_sound = !self.may_have_lost_data && self.stall.0 <= now && !self.disk().is_faulty();
         let is_awake = self.paused_by == 0 && !self.is_stopping();
         self.is_up() && is_sound && is_awake && self.crash.is_none() && self.crash_loop.is_none()
     }

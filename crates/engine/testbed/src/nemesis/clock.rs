@@ -18,7 +18,7 @@ impl<S: System> Inject<S> for Drift {
             let amount = stream.between(self.rate.0.into(), self.rate.1.into());
             let rate = signed(amount, *stream.pick(&self.directions));
             injector.cluster[id].clock.drift(now, rate, injection.number);
-            detail = detail.with(format!("n{id}_ppm"), rate);
+            detail = detail.with_number(format!("n{id}_ppm"), rate);
             detail.nodes.insert(id);
         }
         injector.fault_started(injection.number, "drift", detail);
@@ -47,7 +47,7 @@ impl<S: System> Inject<S> for Jump {
             let amount = stream.between(self.by.0, self.by.1);
             let by = signed(amount, *stream.pick(&self.directions));
             injector.cluster[id].clock.jump(now, by);
-            detail = detail.with(format!("n{id}_ns"), by);
+            detail = detail.with_number(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }
         injector.fault_started(injection.number, "jump", detail);

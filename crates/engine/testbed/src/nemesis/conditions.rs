@@ -65,12 +65,12 @@ impl Conditions {
     /// Cheaply rules out the vast majority of events, which cannot affect any condition.
     #[inline]
     fn may_match(&self, event: &Event, coverage: &CoverageTracker) -> bool {
-        self.hits != Some(coverage.total()) || self.prefilter.may_match(&event.kind)
+        self.hits != Some(coverage.total_hits()) || self.prefilter.may_match(&event.kind)
     }
 
     fn count(&mut self, event: &Event, coverage: &CoverageTracker) {
         let Conditions { waiting, triggered, causes, hits, .. } = self;
-        *hits = Some(coverage.total());
+        *hits = Some(coverage.total_hits());
         // The conditions that this event has triggered and whose later repetitions must observe a
         // cooldown.
         let mut spaced: Vec<When> = Vec::new();

@@ -50,11 +50,11 @@ impl<S: System> Inject<S> for Disk {
         }
         let mut detail = FaultDetail::for_nodes(fault.kind.name(), victims);
         if fault.kind == DiskFaultKind::Slow && fault.times > 1 {
-            detail = detail.with("times", fault.times);
+            detail = detail.with_number("times", fault.times);
         }
         for (name, time) in [("sync_ns", fault.sync), ("age_ns", fault.age)] {
             if time > 0 {
-                detail = detail.with(name, time);
+                detail = detail.with_number(name, time);
             }
         }
         if let Some(from) = fault.from {
@@ -156,7 +156,7 @@ impl<S: System> Injector<'_, '_, S> {
         if victims.is_empty() && !matches!(target, Target::Node(_)) {
             // The budget is exhausted, so redirect the fault to a node that has already been
             // charged.
-            let up = self.cluster.ids(|node| node.is_up() && node.at_risk);
+            let up = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data);
             victims = pick_one(up, stream).into_iter().collect();
         }
         victims
@@ -165,7 +165,7 @@ impl<S: System> Injector<'_, '_, S> {
     /// Returns `true` if `budget.data-loss` allows this node to lose durable data. If so, the node
     /// counts toward that limit from now on.
     fn may_lose_data(&mut self, id: NodeId) -> bool {
-        let spent = self.cluster.iter().filter(|node| node.at_risk).count() as u64;
+        let spent = self.cluster.iter().filter(|node| node.may_have_lost_data).count() as u64;
         let scenario = &self.world.scenario();
         let budget = scenario.budget.data_loss;
         let allows_majority_loss =
@@ -173,14 +173,14 @@ impl<S: System> Injector<'_, '_, S> {
         let is_tolerated = allows_majority_loss || self.is_dispensable(id);
         let node = &mut self.cluster[id];
         if spent < budget && is_tolerated {
-            node.at_risk = true;
+            node.may_have_lost_data = true;
         }
-        node.at_risk
+        node.may_have_lost_data
     }
 
     /// Returns the nodes other than `id` that cannot have lost durable data.
     pub(super) fn intact_nodes_except(&self, id: NodeId) -> NodeSet {
-        self.cluster.ids(|node| !node.at_risk && node.id != id)
+        self.cluster.ids(|node| !node.may_have_lost_data && node.id != id)
     }
 
     /// Returns `true` if node `id` can lose its data and still leave a majority of undamaged

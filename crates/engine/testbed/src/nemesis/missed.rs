@@ -180,7 +180,7 @@ pub(crate) fn is_deferred(fault: &Fault) -> bool {
 
 /// Returns a message explaining that the run is inconclusive because a required fault had no
 /// effect, or `None` if there is no such fault.
-pub(crate) fn inconclusive(missed: &[MissedFault]) -> Option<String> {
+pub(crate) fn inconclusive_reason(missed: &[MissedFault]) -> Option<String> {
     let mut needed = missed.iter().filter(|fault| !fault.optional && !fault.unsupported);
     let first = needed.next()?.message();
     Some(match needed.count() {

@@ -139,7 +139,8 @@ impl<S: System> Injector<'_, '_, S> {
             return Err(MissReason::Budget);
         }
         self.nemesis.cuts.blocked.push((injection.number, pairs.clone()));
-        let detail = every.into_iter().fold(detail, |detail, every| detail.with("every_ns", every));
+        let detail =
+            every.into_iter().fold(detail, |detail, every| detail.with_number("every_ns", every));
         self.fault_started(injection.number, name, detail);
         Ok(pairs)
     }
@@ -197,11 +198,11 @@ pub fn resolve_shape(
         }
         LinkShape::Mute(target) => {
             let node = victim(*target, stream);
-            (partition::mute(node, all), affects("mute", &[node]))
+            (partition::cut_outgoing(node, all), affects("mute", &[node]))
         }
         LinkShape::Deaf(target) => {
             let node = victim(*target, stream);
-            (partition::deaf(node, all), affects("deaf", &[node]))
+            (partition::cut_incoming(node, all), affects("deaf", &[node]))
         }
         LinkShape::Pair => {
             let (a, b) = (order[0], order[order.len() - 1]);

@@ -26,8 +26,8 @@ impl<S: System> Inject<S> for Crash {
             CrashPoint::Now => detail,
             CrashPoint::Effect { n, class, stage, outcome } => {
                 let effect = if class == EffectClass::Any { "effect" } else { class.name() };
-                let detail = detail.with(effect, n).with_text("crash", stage.name());
-                outcome.map_or(detail.clone(), |outcome| detail.with("outcome", outcome))
+                let detail = detail.with_number(effect, n).with_text("crash", stage.name());
+                outcome.map_or(detail.clone(), |outcome| detail.with_number("outcome", outcome))
             }
         };
         let cause = injector.fault_started(fault, "crash", detail);
@@ -97,7 +97,7 @@ impl<S: System> Inject<S> for CrashLoop {
     }
 
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
-        injector.cluster.iter_mut().for_each(|node| node.end_loop(number));
+        injector.cluster.iter_mut().for_each(|node| node.end_crash_loop(number));
     }
 }
 
@@ -138,7 +138,7 @@ fn with_setup(detail: FaultDetail, setup: &ConfigOverrides) -> FaultDetail {
             detail.with_text(name.clone(), NodeSet::from_bits(*bits).to_string())
         }
         OptionValue::Int(number) | OptionValue::Duration(number) => {
-            detail.with(name.clone(), *number)
+            detail.with_number(name.clone(), *number)
         }
         OptionValue::Flag(flag) => detail.with_text(name.clone(), flag.to_string()),
         _ => detail,
@@ -166,7 +166,7 @@ impl<S: System> Inject<S> for Load {
         };
         let mut detail = FaultDetail::for_nodes(how, orders.to.into_iter().collect::<NodeSet>());
         if let PaceOverride::Custom(pace) = orders.pace {
-            detail = detail.with("every_ns", pace.mean_interval());
+            detail = detail.with_number("every_ns", pace.mean_interval());
         }
         if !orders.clients.is_empty() {
             let names: Vec<String> = orders.clients.iter().map(|id| format!("c{id}")).collect();

@@ -26,7 +26,7 @@ const MAX_JITTER: Nanos = 60 * MILLI;
 /// Repeatedly tries to remove one random fault or operation while jittering the timing of the rest.
 /// Stops when the run is small enough or too many consecutive attempts have failed to reproduce the
 /// failure.
-pub(super) fn remove(search: &mut Search<'_>) {
+pub(super) fn remove_with_jitter(search: &mut Search<'_>) {
     search.pass = "chance";
     let mut failed_attempts = 0;
     for number in search.total_steps.. {

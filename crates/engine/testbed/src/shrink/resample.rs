@@ -13,7 +13,7 @@ use super::{Candidate, Search};
 use crate::shrink::cluster::without_node;
 
 /// Shorter runs are sampled only while the best run has more events than this.
-const SMALL_ENOUGH: u64 = 1_500;
+const SHORT_RUNS_MIN_EVENTS: u64 = 1_500;
 
 /// The simulation step budget of one sampling pass, which takes a few seconds.
 const STEP_BUDGET: u64 = 5_000_000;
@@ -25,10 +25,10 @@ const SEEDS: u64 = 24;
 
 /// Other seeds of the original scenario are tried only while the best run has more events than
 /// this.
-const SHORT_ENOUGH: u64 = 1_500;
+const OTHER_SCHEDULES_MIN_EVENTS: u64 = 1_500;
 
 /// The number of events below which another seed is unlikely to fail sooner.
-const VERY_SHORT: u64 = 300;
+const OTHER_SEEDS_MIN_EVENTS: u64 = 300;
 
 /// Samples short runs until the best run is small or the step budget is exhausted.
 pub(super) fn short_runs(search: &mut Search<'_>) {
@@ -38,7 +38,7 @@ pub(super) fn short_runs(search: &mut Search<'_>) {
     // Start at the step count, so that a second call samples different runs.
     for number in search.total_steps.. {
         let is_spent = search.total_steps > steps_max || search.is_stopped;
-        if search.size.events <= SMALL_ENOUGH || is_spent {
+        if search.size.events <= SHORT_RUNS_MIN_EVENTS || is_spent {
             return;
         }
         let mut rng = KeyedRng::new(long.seed).stream(StreamKey::Other(number));
@@ -111,7 +111,7 @@ fn random_faults(faults: &[ScriptedFault], rng: &mut RngStream) -> Vec<ScriptedF
 pub(super) fn other_schedules(search: &mut Search<'_>, plan: &Plan) {
     search.pass = "other seeds";
     for number in 1..=SEEDS {
-        if search.size.events <= SHORT_ENOUGH || plan.scenario.swarm.is_empty() {
+        if search.size.events <= OTHER_SCHEDULES_MIN_EVENTS || plan.scenario.swarm.is_empty() {
             return;
         }
         let other = crate::plan(&plan.scenario, plan.seed.wrapping_add(number));
@@ -124,7 +124,7 @@ pub(super) fn other_seeds(search: &mut Search<'_>) {
     search.pass = "seeds";
     let first = search.best.seed;
     for number in 1..=SEEDS / 2 {
-        if search.size.events <= VERY_SHORT {
+        if search.size.events <= OTHER_SEEDS_MIN_EVENTS {
             return;
         }
         let seed = first.wrapping_add(number);

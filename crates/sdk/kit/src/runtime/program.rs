@@ -34,7 +34,10 @@ pub trait AsyncSystem: 'static {
     /// Returns the node's configuration with the overrides in `setup` applied, for use after a
     /// restart. See [`System::apply_overrides`].
     #[must_use]
-    fn configured(config: &Self::Config, setup: &squall_system::ConfigOverrides) -> Self::Config {
+    fn apply_overrides(
+        config: &Self::Config,
+        setup: &squall_system::ConfigOverrides,
+    ) -> Self::Config {
         let _ = setup;
         config.clone()
     }
@@ -86,7 +89,7 @@ impl<M: 'static> Host<M> {
     /// Returns whether the node should bootstrap a new cluster or join an existing one if its disk
     /// is empty.
     #[must_use]
-    pub fn start(&self) -> StartMode {
+    pub fn start_mode(&self) -> StartMode {
         self.0.start
     }
 
@@ -129,7 +132,7 @@ impl<M: 'static> Host<M> {
     }
 
     /// Sets the function that [`System::entry`] uses to look up log entries.
-    pub fn show_entries(&self, entry: impl Fn(u64) -> Option<EntryFingerprint> + 'static) {
+    pub fn set_entry_lookup(&self, entry: impl Fn(u64) -> Option<EntryFingerprint> + 'static) {
         *self.0.entry.borrow_mut() = Box::new(entry);
     }
 
@@ -216,7 +219,7 @@ impl<P: AsyncSystem> System for AsyncNode<P> {
     type Message = P::Message;
 
     fn apply_overrides(config: &P::Config, setup: &squall_system::ConfigOverrides) -> P::Config {
-        P::configured(config, setup)
+        P::apply_overrides(config, setup)
     }
 
     fn contract(config: &P::Config) -> Contract {

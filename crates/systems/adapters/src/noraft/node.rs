@@ -15,7 +15,7 @@ use squall_system::{
 
 use super::library::{self, Action, ClusterConfig, LogPosition, Message, NodeId};
 use super::stored::{self, ids};
-use crate::config::{AdapterConfig, BASIC_RAFT, is_snapshot_due, random_election_timeout};
+use crate::config::{AdapterConfig, BASIC_RAFT_SETTINGS, is_snapshot_due, random_election_timeout};
 
 const TIMEOUT: Timer = Timer("timeout");
 
@@ -45,7 +45,7 @@ impl System for Node {
         let capabilities =
             Capabilities { membership: true, joint: true, learners: true, ..Replica::CAPABILITIES };
         let link = LinkContract { duplicates: false, ..LinkContract::DATAGRAMS };
-        Contract { link, capabilities, settings: BASIC_RAFT, ..Replica::CONTRACT }
+        Contract { link, capabilities, settings: BASIC_RAFT_SETTINGS, ..Replica::CONTRACT }
     }
 
     fn apply_overrides(config: &AdapterConfig, overrides: &ConfigOverrides) -> AdapterConfig {
@@ -228,7 +228,7 @@ impl Node {
         if self.raft.role().is_leader() {
             // Report the commit first, because it may be what caused the leader to append a new
             // entry.
-            self.replica.commit(self.committed_before(commit), effects);
+            self.replica.commit(self.commit_index_before_append(commit), effects);
         }
         self.replica.save(self.raft_state(), kept, entries, effects);
         self.enter(effects);
@@ -252,7 +252,7 @@ impl Node {
     /// This can be lower than `commit` if the leader has just left a joint configuration and is now
     /// the only voter. It has then committed the later entries on its own, and their commit must be
     /// reported after the membership change.
-    fn committed_before(&self, commit: u64) -> u64 {
+    fn commit_index_before_append(&self, commit: u64) -> u64 {
         let NodeStatus { term, last_index, outgoing, .. } = self.status();
         if commit <= last_index || outgoing.is_empty() {
             return commit.min(last_index);

@@ -42,13 +42,13 @@ pub(super) fn entries(entries: &LogEntries, commands: &[Bytes]) -> Vec<WalEntry>
 }
 
 pub(super) fn members(config: &ClusterConfig) -> squall_kit::ClusterConfig {
-    let [old, new, learners] = sets(config);
+    let [old, new, learners] = node_sets(config);
     let (voters, outgoing) = if new.is_empty() { (old, new) } else { (new, old) };
     squall_kit::ClusterConfig { voters, outgoing, learners }
 }
 
 pub(super) fn bytes(config: &ClusterConfig) -> Bytes {
-    sets(config).into_iter().flat_map(|set| set.bits().to_le_bytes()).collect()
+    node_sets(config).into_iter().flat_map(|set| set.bits().to_le_bytes()).collect()
 }
 
 /// Decodes a configuration. Empty input gives an empty configuration.
@@ -62,6 +62,6 @@ pub(super) fn ids(nodes: NodeSet) -> BTreeSet<NodeId> {
     nodes.iter().map(NodeId::new).collect()
 }
 
-fn sets(ClusterConfig { voters, new_voters, non_voters }: &ClusterConfig) -> [NodeSet; 3] {
+fn node_sets(ClusterConfig { voters, new_voters, non_voters }: &ClusterConfig) -> [NodeSet; 3] {
     [voters, new_voters, non_voters].map(|ids| ids.iter().map(|id| id.get()).collect())
 }

@@ -69,7 +69,7 @@ impl Handler {
         let host = &self.store.host;
         let id = ProposalId { origin: host.id(), nonce: host.incarnation(), counter: self.id };
         let written = self.raft.client_write(Command { id, session, action }.encode().into()).await;
-        Ok(written.map_err(|error| self.refusal(&error))?.data)
+        Ok(written.map_err(|error| self.reply_for_error(&error))?.data)
     }
 
     /// Serves a read with ReadIndex, so that no log entry is needed.
@@ -113,10 +113,10 @@ impl Handler {
 
     async fn change(&self, change: ChangeMembers<NodeId, ()>, retain: bool) -> Result<(), Reply> {
         let changed = self.raft.change_membership(change, retain).await;
-        changed.map(drop).map_err(|error| self.refusal(&error))
+        changed.map(drop).map_err(|error| self.reply_for_error(&error))
     }
 
-    fn refusal(&self, error: &RaftError<NodeId, ClientWriteError<NodeId, ()>>) -> Reply {
+    fn reply_for_error(&self, error: &RaftError<NodeId, ClientWriteError<NodeId, ()>>) -> Reply {
         use ClientWriteError::{ChangeMembershipError as Change, ForwardToLeader};
         match error.api_error() {
             Some(ForwardToLeader(_)) if self.store.workarounds >= Workarounds::All => {

@@ -113,7 +113,7 @@ impl Store {
         let store = Store { host: host.clone(), workarounds, progress, change, state };
         store.report_recovery();
         let shared = Rc::clone(&store.state);
-        host.show_entries(move |index| shared.borrow().entry(index));
+        host.set_entry_lookup(move |index| shared.borrow().entry(index));
         store.publish_status();
         Ok(store)
     }

@@ -12,12 +12,12 @@ pub(crate) enum Workaround {
     PreVoteCheckQuorum,
     /// Apply membership changes after calling `advance`, instead of before as the documentation
     /// shows.
-    LateChanges,
+    ApplyChangesAfterAdvance,
     /// Step down after losing voter status, and shut down after being removed.
     StepDownWhenRemoved,
     /// Apply configuration entries that have no data, because such an entry ends a joint
     /// configuration. The documentation's example skips all empty entries.
-    EmptyChanges,
+    ApplyEmptyChanges,
     /// Call `report_snapshot` and `report_unreachable`, which no example does.
     ReportDelivery,
     /// Reject a membership change while another is pending. The library would accept the second
@@ -35,9 +35,9 @@ impl Workaround {
     /// Every workaround, with the name used in `raft-0.7-no-NAME`.
     pub(crate) const ALL: [(Workaround, &str); 8] = [
         (Workaround::PreVoteCheckQuorum, "quorum"),
-        (Workaround::LateChanges, "late-changes"),
+        (Workaround::ApplyChangesAfterAdvance, "late-changes"),
         (Workaround::StepDownWhenRemoved, "leave"),
-        (Workaround::EmptyChanges, "empty-changes"),
+        (Workaround::ApplyEmptyChanges, "empty-changes"),
         (Workaround::ReportDelivery, "reports"),
         (Workaround::OneChangeAtATime, "one-change"),
         (Workaround::RejectEarlyReads, "read-term"),

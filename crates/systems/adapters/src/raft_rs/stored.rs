@@ -11,7 +11,7 @@ use squall_system::EntryKind;
 pub(super) fn storage(snapshot: &squall_kit::Snapshot, durable: &DurableState) -> MemStorage {
     let storage = MemStorage::new();
     if snapshot.index > 0 {
-        storage.wl().apply_snapshot(proto(snapshot)).expect("the storage is empty");
+        storage.wl().apply_snapshot(snapshot_to_proto(snapshot)).expect("the storage is empty");
     }
     let entry = |(index, entry): (u64, &WalEntry)| {
         let (term, data) = (entry.term, entry.data.to_vec().into());
@@ -30,7 +30,7 @@ pub(super) fn storage(snapshot: &squall_kit::Snapshot, durable: &DurableState) -
 }
 
 /// Converts a snapshot to the library's protobuf form.
-pub(super) fn proto(snapshot: &squall_kit::Snapshot) -> Snapshot {
+pub(super) fn snapshot_to_proto(snapshot: &squall_kit::Snapshot) -> Snapshot {
     let mut proto = Snapshot { data: snapshot.data.to_vec().into(), ..Snapshot::default() };
     let state = ConfState::parse_from_bytes(&snapshot.context)
         .expect("the configuration was encoded by this adapter");
@@ -60,7 +60,7 @@ pub(super) fn members(state: &ConfState) -> ClusterConfig {
 
 /// Converts an entry to its on-disk form. A configuration entry without data is treated as a no-op
 /// unless `has_empty` is set.
-pub(super) fn stored(entry: &eraftpb::Entry, has_empty: bool) -> WalEntry {
+pub(super) fn to_wal_entry(entry: &eraftpb::Entry, has_empty: bool) -> WalEntry {
     let kind = match entry.get_entry_type() {
         EntryType::EntryNormal if !entry.data.is_empty() => EntryKind::Command,
         EntryType::EntryNormal => EntryKind::Empty,

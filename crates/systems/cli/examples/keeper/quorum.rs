@@ -123,7 +123,7 @@ impl AbdReplica {
         for (key, held) in log.into_iter().filter_map(|entry| record(Reader::new(entry.data))) {
             keep_newest(store.entry(key).or_default(), held);
         }
-        let members = match host.start() {
+        let members = match host.start_mode() {
             StartMode::Bootstrap { voters, .. } => voters.iter().collect(),
             StartMode::Join => Vec::new(),
         };

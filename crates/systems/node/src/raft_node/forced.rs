@@ -24,14 +24,14 @@ impl RaftNode {
     /// Returns whether a forced membership (for disaster recovery) is in effect, which is the case
     /// until the membership in the log matches it.
     #[must_use]
-    pub fn is_forcing(&self) -> bool {
+    pub fn is_membership_forced(&self) -> bool {
         !self.config.forced_members.is_empty()
     }
 
     /// Makes the Raft library use the forced membership, and ends the override once the membership
     /// in the log matches it.
     pub(super) fn force_members(&mut self) {
-        if !self.is_forcing() {
+        if !self.is_membership_forced() {
             return;
         }
         self.override_quorum(self.config.forced_members);
@@ -73,7 +73,7 @@ impl RaftNode {
     /// closer to the forced membership.
     pub(super) fn log_forced_members(&mut self) {
         self.force_members();
-        if !self.is_forcing() || !self.is_leader() || self.raw.raft.has_pending_conf() {
+        if !self.is_membership_forced() || !self.is_leader() || self.raw.raft.has_pending_conf() {
             return;
         }
         let Some(change) = self.next_forced_change() else { return };

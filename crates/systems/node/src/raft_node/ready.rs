@@ -43,7 +43,7 @@ impl RaftNode {
         while self.lifecycle != Lifecycle::Halted {
             self.begin_reads(now);
             self.observe(effects);
-            self.offer_snapshot();
+            self.send_requested_snapshot();
             if !self.raw.raft.msgs.is_empty() && self.has_only_messages() {
                 self.send_without_ready(effects);
             } else if self.raw.has_ready() {
@@ -231,7 +231,7 @@ impl RaftNode {
             let cleanup_from =
                 store.install(ready.snapshot(), temp_file, entries, hard_state.as_ref());
             if is_large {
-                effects.submit_since(cleanup_from, self.next_submission());
+                effects.submit_since(cleanup_from, self.next_background_token());
             }
         }
         if must_sync {
@@ -293,7 +293,7 @@ impl RaftNode {
     fn is_demoted_leader(&self) -> bool {
         self.is_leader()
             && self.lifecycle == Lifecycle::Member
-            && !self.is_forcing()
+            && !self.is_membership_forced()
             && !self.conf.is_voter(self.id)
             && self.conf.contains(self.id)
     }
@@ -488,7 +488,7 @@ impl RaftNode {
             }
         }
         let change = decode_change(entry);
-        let state = change.and_then(|change| match self.is_forcing() {
+        let state = change.and_then(|change| match self.is_membership_forced() {
             true => self.logged_members_after(context, &change),
             false => self.raw.apply_conf_change(&change).ok(),
         });
@@ -515,7 +515,7 @@ impl RaftNode {
     pub(super) fn enter_conf(&mut self, conf: Conf, effects: &Effects) {
         self.conf = conf;
         self.was_member |= self.conf.contains(self.id);
-        self.lease.revoke(self.reads.last_number());
+        self.lease.revoke(self.reads.last_attempt_number());
         if matches!(self.lifecycle, Lifecycle::Leaving { .. }) && self.conf.contains(self.id) {
             self.lifecycle = Lifecycle::Member;
         }

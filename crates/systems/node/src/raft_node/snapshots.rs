@@ -21,8 +21,8 @@ use squall_system::{HaltReason, NodeId, NodeSet, RaftEvent};
 
 use super::RaftNode;
 use crate::chunked::{
-    BACKGROUND, ChunkAck, ChunkHeader, ReceivedSnapshot, SnapshotReceiver, SnapshotSender,
-    SnapshotWriter,
+    BACKGROUND_TOKEN_BIT, ChunkAck, ChunkHeader, ReceivedSnapshot, SnapshotReceiver,
+    SnapshotSender, SnapshotWriter,
 };
 use crate::conf::Conf;
 use crate::config::Config;
@@ -31,7 +31,7 @@ use crate::store::{Effects, LogPosition, SnapshotFile, TempSnapshot};
 
 /// The approximate number of log bytes to drop in each step of the incremental compaction that
 /// follows a large snapshot.
-const COMPACTED_BYTES: u64 = 4 << 20;
+const COMPACTION_STEP_BYTES: u64 = 4 << 20;
 
 /// An error indicating that the node has halted.
 pub(super) struct Halted;
@@ -90,13 +90,13 @@ impl RaftNode {
     /// If the Raft library has asked for a snapshot, builds one from the current state and sends it
     /// to the lagging followers right away. The snapshot is not cached, because log compaction
     /// would soon make it useless.
-    pub(super) fn offer_snapshot(&mut self) {
+    pub(super) fn send_requested_snapshot(&mut self) {
         if !self.raw.mut_store().take_snapshot_request() || !self.is_leader() {
             return;
         }
         assert!(!self.conf.is_empty(), "n{} is the leader but has an empty configuration", self.id);
         let mut snapshot = Snapshot::default();
-        if self.is_large() {
+        if self.uses_chunked_snapshots() {
             self.chunked.offered = Some(self.machine.writer(self.conf.index));
         } else {
             snapshot.data = self.state();
@@ -106,7 +106,7 @@ impl RaftNode {
         let metadata = snapshot.mut_metadata();
         (metadata.index, metadata.term) = (self.applied, term);
         metadata.set_conf_state(self.conf.state.clone());
-        self.raw.mut_store().set_outgoing(Some(snapshot));
+        self.raw.mut_store().set_outgoing_snapshot(Some(snapshot));
         let first_index = self.raw.raft.raft_log.first_index();
         let lagging = self.raw.raft.prs().iter().filter(|(id, progress)| {
             **id != self.id && progress.next_idx < first_index && !progress.is_paused()
@@ -116,7 +116,7 @@ impl RaftNode {
         for id in lagging {
             self.raw.raft.send_append(id);
         }
-        self.raw.mut_store().set_outgoing(None);
+        self.raw.mut_store().set_outgoing_snapshot(None);
         let _ = self.raw.mut_store().take_snapshot_request();
     }
 
@@ -131,7 +131,7 @@ impl RaftNode {
         let index = mode.select(self.applied, self.raw.raft.raft_log.committed);
         let term = self.raw.raft.raft_log.term(index).expect("the applied entry is in the log");
         let conf_state = self.conf.state.clone();
-        if self.is_large() {
+        if self.uses_chunked_snapshots() {
             let temp_file = TempSnapshot::new(LogPosition { index, term }, &conf_state, "tmp");
             return self.start_snapshot_write(temp_file, effects);
         }
@@ -147,7 +147,7 @@ impl RaftNode {
     }
 
     /// Returns whether snapshots of the current state are written and sent in chunks.
-    fn is_large(&self) -> bool {
+    fn uses_chunked_snapshots(&self) -> bool {
         self.config.format > 1 && self.machine.bytes() > self.config.snapshot_chunk_bytes
     }
 
@@ -156,8 +156,8 @@ impl RaftNode {
         let Config { catch_up_entries, catch_up_bytes, .. } = self.config;
         let by_entries = index.saturating_sub(catch_up_entries.max(1)) + 1;
         let by_bytes = self.raw.store().suffix_start(index, catch_up_bytes).min(index);
-        let first_index = self.needed_by_followers(by_entries.max(by_bytes));
-        if self.is_large() {
+        let first_index = self.first_index_to_retain(by_entries.max(by_bytes));
+        if self.uses_chunked_snapshots() {
             self.chunked.compact_to = first_index;
             return;
         }
@@ -180,10 +180,11 @@ impl RaftNode {
         if self.chunked.compact_to <= store.first_index() {
             return;
         }
-        let first_index = store.index_after_prefix(COMPACTED_BYTES).min(self.chunked.compact_to);
+        let first_index =
+            store.index_after_prefix(COMPACTION_STEP_BYTES).min(self.chunked.compact_to);
         let from = effects.len();
         store.compact(first_index);
-        effects.submit_since(from, self.next_submission());
+        effects.submit_since(from, self.next_background_token());
         effects.emit(RaftEvent::Compact { first_index });
     }
 
@@ -193,7 +194,7 @@ impl RaftNode {
     ///
     /// Without this, a follower that has just received a large snapshot could immediately need
     /// another.
-    fn needed_by_followers(&self, first_index: u64) -> u64 {
+    fn first_index_to_retain(&self, first_index: u64) -> u64 {
         let bytes = self.config.catch_up_bytes;
         if bytes == u64::MAX || !self.is_leader() {
             return first_index;
@@ -226,14 +227,14 @@ impl RaftNode {
     pub(super) fn snapshot_deadline(&self) -> u64 {
         match u64::from(self.config.snapshot_patience) {
             0 => u64::MAX,
-            timeouts => self.after_timeouts(timeouts),
+            timeouts => self.tick_after_election_timeouts(timeouts),
         }
     }
 
     /// Returns a new token to identify a background disk write.
-    pub(super) fn next_submission(&mut self) -> u64 {
+    pub(super) fn next_background_token(&mut self) -> u64 {
         self.chunked.last_submission += 1;
-        BACKGROUND | self.chunked.last_submission
+        BACKGROUND_TOKEN_BIT | self.chunked.last_submission
     }
 
     /// Starts writing a snapshot of the current state in chunks.
@@ -248,7 +249,7 @@ impl RaftNode {
 
     fn write_next_chunk(&mut self, mut writer: SnapshotWriter, effects: &Effects) {
         assert!(!writer.is_sealed, "writing to a snapshot that is already sealed");
-        writer.token = self.next_submission();
+        writer.token = self.next_background_token();
         writer.is_sealed = writer.state.is_finished();
         let files = if writer.is_sealed {
             writer.file.seal()
@@ -263,7 +264,7 @@ impl RaftNode {
     /// snapshot or by acknowledging a received chunk.
     pub(super) fn on_background_completed(&mut self, token: u64, effects: &Effects) {
         assert!(
-            token & !BACKGROUND <= self.chunked.last_submission,
+            token & !BACKGROUND_TOKEN_BIT <= self.chunked.last_submission,
             "token {token:x} was never submitted"
         );
         let Some(writer) = self.chunked.writer.take_if(|writer| writer.token == token) else {
@@ -276,14 +277,14 @@ impl RaftNode {
         let (index, term) = (temp_file.position().index, temp_file.position().term);
         if index <= self.raw.store().snapshot_index() {
             // A newer snapshot from the leader was installed in the meantime.
-            return effects.submit(self.next_submission(), temp_file.discard());
+            return effects.submit(self.next_background_token(), temp_file.discard());
         }
         assert!(
             index <= self.raw.raft.raft_log.committed,
             "snapshot index {index} is not committed"
         );
         let cleanup_from = self.raw.mut_store().publish_snapshot(&temp_file);
-        effects.submit_since(cleanup_from, self.next_submission());
+        effects.submit_since(cleanup_from, self.next_background_token());
         effects.emit(RaftEvent::SnapshotTaken { index, term, digest });
         self.compact(index, effects);
     }
@@ -448,7 +449,7 @@ impl RaftNode {
             let new = SnapshotReceiver::new(message.take_snapshot(), self.machine.reader());
             self.chunked.receiver = Some(new);
         }
-        let token = self.next_submission();
+        let token = self.next_background_token();
         let receiver =
             self.chunked.receiver.as_mut().expect("the receiver exists or was just created");
         match receiver.accept(header, data.into(), token) {
@@ -493,14 +494,14 @@ impl RaftNode {
         self.observe(effects);
         if self.raw.raft.raft_log.unstable_snapshot().is_none() {
             let received = self.chunked.received.take().expect("it was stored above");
-            effects.submit(self.next_submission(), received.file.discard());
+            effects.submit(self.next_background_token(), received.file.discard());
         }
     }
 
     /// Discards the incoming snapshot, if there is one.
     fn discard_incoming_snapshot(&mut self, effects: &Effects) {
         if let Some(receiver) = self.chunked.receiver.take() {
-            effects.submit(self.next_submission(), receiver.discard());
+            effects.submit(self.next_background_token(), receiver.discard());
         }
     }
 

@@ -123,7 +123,7 @@ pub(super) fn put_conf_state(out: &mut Vec<u8>, conf_state: &ConfState) {
 }
 
 /// Sorts a configuration's member lists, which the library produces in hash map order.
-pub(crate) fn sorted(mut conf_state: ConfState) -> ConfState {
+pub(crate) fn sort_members(mut conf_state: ConfState) -> ConfState {
     conf_state.voters.sort_unstable();
     conf_state.learners.sort_unstable();
     conf_state.voters_outgoing.sort_unstable();
@@ -229,7 +229,7 @@ mod tests {
         };
         let entries =
             vec![entry(5, EntryType::EntryNormal), entry(6, EntryType::EntryConfChangeV2)];
-        let conf = sorted(ConfState {
+        let conf = sort_members(ConfState {
             voters: vec![3, 1, 2],
             learners: vec![9, 4],
             auto_leave: true,

@@ -41,7 +41,7 @@ use crate::semantics::CommitPersistence;
 use log::MemLog;
 use wal::{HeaderContent, SegmentedWal};
 
-pub(crate) use item::sorted;
+pub(crate) use item::sort_members;
 pub(crate) use log::{LogPosition, entry_bytes};
 pub use snapshot::SnapshotFile;
 pub(crate) use snapshot::TempSnapshot;
@@ -61,7 +61,7 @@ pub struct Recovery {
     /// The size in bytes of the torn tail that was removed from the WAL.
     pub truncated_bytes: u64,
     /// Whether the store has no entries, hard state, configuration or snapshot.
-    pub is_new: bool,
+    pub has_no_state: bool,
     /// Whether there was no WAL at all, either because this is the first start or because the data
     /// was lost.
     pub is_blank: bool,
@@ -167,7 +167,7 @@ impl Store {
 
     /// Records the cluster membership that results from applying a membership change.
     pub fn set_applied_conf(&mut self, conf_state: ConfState) {
-        self.conf_state = sorted(conf_state);
+        self.conf_state = sort_members(conf_state);
     }
 
     /// Sets the snapshot that the library may send to lagging followers.
@@ -175,7 +175,7 @@ impl Store {
     /// # Panics
     ///
     /// Panics if the snapshot's index and term don't match the log.
-    pub fn set_outgoing(&mut self, snapshot: Option<Snapshot>) {
+    pub fn set_outgoing_snapshot(&mut self, snapshot: Option<Snapshot>) {
         if let Some(metadata) = snapshot.as_ref().map(Snapshot::get_metadata) {
             let (index, term) = (metadata.index, Some(metadata.term));
             let own = self.log.term(index);
@@ -210,7 +210,7 @@ impl Store {
             "cannot bootstrap a store that has entries"
         );
         assert!(!conf_state.voters.is_empty(), "the initial configuration has no voters");
-        let conf_state = sorted(conf_state);
+        let conf_state = sort_members(conf_state);
         let mut record = frame::begin(64);
         item::put_bootstrap(&mut record, &conf_state);
         self.append(record, true);
@@ -348,7 +348,7 @@ impl Store {
             "snapshot {} is not newer than the current one",
             position.index
         );
-        let conf_state = sorted(metadata.get_conf_state().clone());
+        let conf_state = sort_members(metadata.get_conf_state().clone());
         if self.config.semantics.hard_state_first && hard_state.is_some() {
             self.save(Vec::new(), hard_state, true);
         }

@@ -137,7 +137,12 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
     store.assert_invariants();
     Ok((
         store,
-        Recovery { snapshot: chosen, truncated_bytes: replay.truncated_bytes, is_new, is_blank },
+        Recovery {
+            snapshot: chosen,
+            truncated_bytes: replay.truncated_bytes,
+            has_no_state: is_new,
+            is_blank,
+        },
     ))
 }
 

@@ -23,7 +23,7 @@ use squall_kit::codec::Reader;
 use squall_system::{Effect, FileEffect, FilePath};
 
 use super::{Effects, item};
-use crate::store::item::{put_conf_state, sorted};
+use crate::store::item::{put_conf_state, sort_members};
 use crate::store::log::LogPosition;
 use crate::store::numbered_path;
 
@@ -107,7 +107,7 @@ fn header(position: LogPosition, conf_state: &ConfState) -> Vec<u8> {
     out.extend_from_slice(&position.index.to_le_bytes());
     out.extend_from_slice(&position.term.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
-    put_conf_state(&mut out, &sorted(conf_state.clone()));
+    put_conf_state(&mut out, &sort_members(conf_state.clone()));
     let conf_bytes =
         u32::try_from(out.len() - HEADER_BYTES).expect("the configuration is smaller than 4 GiB");
     out[24..28].copy_from_slice(&conf_bytes.to_le_bytes());

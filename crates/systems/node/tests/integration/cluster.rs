@@ -130,7 +130,7 @@ impl Runner {
                     config.semantics.acknowledge = AckMode::Committed;
                 }
                 "apply_with_tick" if arg.parse()? => config.semantics.apply = ApplyMode::NextTick,
-                "read_at_once" if arg.parse()? => config.semantics.read = ReadWait::Nothing,
+                "read_at_once" if arg.parse()? => config.semantics.read = ReadWait::NoWait,
                 "raftexample" => config.semantics = Config::raftexample().semantics,
                 _ => return Err(format!("unknown option {name}").into()),
             }

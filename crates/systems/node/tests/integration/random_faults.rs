@@ -84,7 +84,7 @@ fn run_seed(seed: u64) -> u64 {
     // Without pre-vote and check-quorum, a node that is unaware of its removal can disrupt the
     // cluster forever (thesis §4.2.3).
     if config.pre_vote && config.check_quorum {
-        converged(&cluster, seed);
+        assert_converged(&cluster, seed);
     }
     installed
 }
@@ -173,7 +173,7 @@ fn check(cluster: &TestCluster, states: &mut BTreeMap<u64, u64>, seed: u64) {
 
 /// Asserts that there is a leader and that the running voters have caught up, provided that a
 /// quorum is running.
-fn converged(cluster: &TestCluster, seed: u64) {
+fn assert_converged(cluster: &TestCluster, seed: u64) {
     let views = || cluster.ids().into_iter().filter_map(|id| Some((id, cluster.view(id)?)));
     let Some((_, latest)) = views().max_by_key(|(_, view)| view.applied) else { return };
     let up: NodeSet = views().map(|(id, _)| id).collect();

@@ -12,7 +12,7 @@ fn save(back: u64, terms: &[u64], bytes: usize, commit: u64) -> Call {
 }
 
 /// Builds a fully synced store with the given segment size.
-fn settled(segment_bytes: u64) -> Run {
+fn synced_store(segment_bytes: u64) -> Run {
     let mut run = Run::new(Config { segment_bytes, ..Config::default() });
     let calls = [
         Call::Bootstrap,
@@ -63,7 +63,7 @@ fn files(disk: &Disk, dir: &str) -> Vec<(String, usize)> {
 #[test]
 fn wal_bit_flips_never_lose_data_silently() {
     for segment_bytes in [1, 150, 1 << 20] {
-        let run = settled(segment_bytes);
+        let run = synced_store(segment_bytes);
         let disk = run.disk.0.borrow().clone();
         assert!(starts(&run, &disk), "the undamaged store must open");
         let (mut refused, mut started) = (0, 0);
@@ -84,7 +84,7 @@ fn wal_bit_flips_never_lose_data_silently() {
 
 #[test]
 fn missing_segment_is_detected() {
-    let run = settled(1);
+    let run = synced_store(1);
     let disk = run.disk.0.borrow().clone();
     let segments = files(&disk, "wal/");
     assert!(segments.len() > 3);
@@ -98,7 +98,7 @@ fn missing_segment_is_detected() {
 
 #[test]
 fn truncated_older_segment_is_detected() {
-    let run = settled(1);
+    let run = synced_store(1);
     let disk = run.disk.0.borrow().clone();
     let mut segments = files(&disk, "wal/");
     let last = segments.pop().expect("there is a segment");
@@ -118,7 +118,7 @@ fn truncated_older_segment_is_detected() {
 
 #[test]
 fn snapshots_without_wal_are_rejected() {
-    let run = settled(1 << 20);
+    let run = synced_store(1 << 20);
     let mut disk = run.disk.0.borrow().clone();
     for (path, _) in files(&disk, "wal/") {
         disk.lose(&path);

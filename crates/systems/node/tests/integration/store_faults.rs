@@ -78,7 +78,7 @@ impl FaultyStore {
         }
         // From here on, a node would treat everything it recovered as durable.
         self.durable = found;
-        if recovered.is_new {
+        if recovered.has_no_state {
             store.bootstrap(conf_state(&[1, 2, 3]));
         }
         let term = found.1 + 1;

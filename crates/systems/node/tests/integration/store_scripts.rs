@@ -98,7 +98,7 @@ impl Runner {
         let (store, recovered) = Store::open(&options, &effects)
             .map_err(|halt| format!("{}: {}", halt.reason.name(), halt.detail))?;
         let mut out = String::new();
-        if recovered.is_new {
+        if recovered.has_no_state {
             writeln!(out, "new")?;
         }
         if let Some(snapshot) = recovered.snapshot {

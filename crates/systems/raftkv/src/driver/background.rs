@@ -1,5 +1,5 @@
 //! A thread for slow file operations that must not block the driver: writing snapshots and deleting
-//! obsolete files (see [`squall_node::BACKGROUND`]).
+//! obsolete files (see [`squall_node::BACKGROUND_TOKEN_BIT`]).
 //!
 //! The log shares the disk, and clients wait for its fsyncs. While the log is being written, this
 //! thread therefore sleeps for as long as it has worked. A follower that is receiving a snapshot

@@ -27,7 +27,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use squall_node::store::Effects;
-use squall_node::{BACKGROUND, RaftNode};
+use squall_node::{BACKGROUND_TOKEN_BIT, RaftNode};
 use squall_system::{
     AdminRequest, Boot, DiskError, DiskFailure, Effect, FileEffect, Halt, HaltReason, Input, Nanos,
     NodeId, NodeSet, Op, Output, RaftEvent, ReadMode, Refusal, Reply, Request, RequestId, Response,
@@ -338,7 +338,7 @@ impl Driver {
     /// their completion is delivered with the next batch. After a failure, nothing more is executed
     /// until the node has been told.
     fn submit(&mut self, token: u64, effects: Vec<FileEffect>) {
-        if token & BACKGROUND != 0 {
+        if token & BACKGROUND_TOKEN_BIT != 0 {
             return self.background.submit(token, effects);
         }
         let mut remaining = effects.iter();
@@ -497,7 +497,7 @@ impl Driver {
         let forced = self.shared.settings.config.forced_members;
         let view = self.node.status();
         let has_caught_up = view.role == Role::Leader && view.applied == view.last_index;
-        if forced.is_empty() || self.node.is_forcing() || !has_caught_up {
+        if forced.is_empty() || self.node.is_membership_forced() || !has_caught_up {
             return;
         }
         let others: Vec<_> = self.shared.book(|book| {
@@ -564,7 +564,7 @@ impl Driver {
     /// to wait for an election timeout (*Raft thesis §3.10*).
     fn resign(&mut self, reply_to: oneshot::Sender<Reply>) {
         let connected = self.members().iter().filter(|&id| self.shared.is_up(id)).collect();
-        if let Some(to) = self.node.successor(connected) {
+        if let Some(to) = self.node.best_transfer_target(connected) {
             slog::info!(self.shared.log, "transferring leadership to node {to}");
             self.handle_event(DriverEvent::Request {
                 request: Request::Admin(AdminRequest::Transfer { to }),

@@ -161,7 +161,7 @@ fn volatile_node_is_not_readded() {
     assert_eq!((report.verdict, breach), (Verdict::Pass, None));
 }
 
-fn membership() -> Scenario {
+fn membership_support() -> Scenario {
     let mut all = built_in().into_iter();
     all.find(|scenario| scenario.name == "membership").expect("the `membership` scenario exists")
 }
@@ -169,7 +169,7 @@ fn membership() -> Scenario {
 #[test]
 fn skipped_faults_are_reported() {
     let fixed = CONTRACTS[3].1;
-    let (report, _) = run(&membership(), fixed, fixed, true, 1);
+    let (report, _) = run(&membership_support(), fixed, fixed, true, 1);
     assert_eq!(report.verdict, Verdict::Pass);
     assert_eq!((report.counters.outside, report.counters.missed), (7, 0));
     assert!(report.missed.iter().all(|fault| fault.unsupported && !fault.optional));
@@ -179,7 +179,7 @@ fn skipped_faults_are_reported() {
     let left_out = report.unsupported.iter().map(|(left, times)| (left.item.as_ref(), *times));
     assert_eq!(left_out.collect::<Vec<_>>(), [("reconfigure", 6), ("transfer", 1)]);
     // Nothing is skipped under the full contract.
-    let (report, _) = run(&membership(), FULL, FULL, true, 1);
+    let (report, _) = run(&membership_support(), FULL, FULL, true, 1);
     assert!(report.unsupported.is_empty() && report.counters.outside == 0);
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use squall_scenario::Plan;
 use squall_testbed::crash_test::{
-    CrashTestOptions, CrashTestReport, ScriptError, crash_test, script,
+    CrashTestOptions, CrashTestReport, ScriptError, crash_test, shortened_plan,
 };
 
 /// Builds a short plan from the `crash-points` scenario with the given overrides.
@@ -19,7 +19,7 @@ fn short(operations: usize, overrides: &[(&str, &str)]) -> Result<Plan, ScriptEr
         overrides.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let scenario = squall_scenario::parse_scenario("crash-points.toml", &text, &overrides)
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    script(&squall_testbed::plan(&scenario, 1), operations, &mut squall_bugs::run)
+    shortened_plan(&squall_testbed::plan(&scenario, 1), operations, &mut squall_bugs::run)
 }
 
 fn covered(plan: &Plan, options: CrashTestOptions) -> CrashTestReport {
@@ -35,7 +35,7 @@ fn correct_node_passes_every_crash_point() {
     let found = covered(&plan, CrashTestOptions { pairs: 500, ..EXTENT });
     assert!(found.failures.is_empty(), "{:?}", found.failures.keys());
     assert_eq!(found.inconclusive, (0, String::new()));
-    assert!(found.runs() >= 5_000 && found.pairs == 500, "{found:?}");
+    assert!(found.points_covered() >= 5_000 && found.pairs == 500, "{found:?}");
     let kinds: Vec<_> = found.points.keys().copied().collect();
     let expected = ["append", "remove", "rename", "reply", "send", "set-timer", "sync", "sync-dir"];
     assert_eq!(kinds, expected);
@@ -63,8 +63,11 @@ fn shards_cover_all_crash_points() {
     let whole = covered(&plan, EXTENT);
     let parts =
         [1, 2, 3].map(|part| covered(&plan, CrashTestOptions { shard: (part, 3), ..EXTENT }));
-    assert!(whole.runs() > 100);
-    assert_eq!(parts.iter().map(CrashTestReport::runs).sum::<u64>(), whole.runs());
+    assert!(whole.points_covered() > 100);
+    assert_eq!(
+        parts.iter().map(CrashTestReport::points_covered).sum::<u64>(),
+        whole.points_covered()
+    );
     let effects = |node| parts.iter().map(|part| part.effects[&node]).max();
     assert!(whole.effects.iter().all(|(node, all)| effects(*node) == Some(*all)));
 }

@@ -21,7 +21,7 @@ fn report(text: &str, bug: Option<InjectionPoint>) -> squall_testbed::RunReport 
     let plan = squall_testbed::plan(&scenario, 1);
     match bug {
         None => squall_bugs::run(&plan, &mut |_| {}),
-        Some(bug) => squall_bugs::run_with(bug, &plan, &mut |_| {}),
+        Some(bug) => squall_bugs::run_with_injection(bug, &plan, &mut |_| {}),
     }
 }
 

@@ -54,11 +54,12 @@ fn run(scenario: &Scenario, seed: u64) -> RunReport {
 /// Runs a plan with a modified node, and returns the verdict and the operations of one phase.
 fn operations_in(phase: Phase, bug: InjectionPoint, plan: &Plan) -> (Verdict, Vec<Op>) {
     let (mut current, mut operations) = (Phase::Faults, Vec::new());
-    let report = squall_bugs::run_with(bug, plan, &mut |event: &Event| match &event.kind {
-        EventKind::Phase { name } => current = *name,
-        EventKind::Invoke { op, .. } if current == phase => operations.push((**op).clone()),
-        _ => {}
-    });
+    let report =
+        squall_bugs::run_with_injection(bug, plan, &mut |event: &Event| match &event.kind {
+            EventKind::Phase { name } => current = *name,
+            EventKind::Invoke { op, .. } if current == phase => operations.push((**op).clone()),
+            _ => {}
+        });
     (report.verdict, operations)
 }
 

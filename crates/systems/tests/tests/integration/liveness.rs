@@ -99,7 +99,7 @@ fn run(
     let plan = squall_testbed::plan(scenario, seed);
     match bug {
         None => squall_bugs::run(&plan, observer),
-        Some(bug) => squall_bugs::run_with(bug, &plan, observer),
+        Some(bug) => squall_bugs::run_with_injection(bug, &plan, observer),
     }
     .verdict
 }
@@ -373,7 +373,7 @@ fn detects_unbounded_backlog() {
                 [workload]\nkeys = 12\nvalue-bytes = 500\nmix = { put = 1 }\n[limits]\nduration = \"2s\"";
     let sound = scenario(text);
     assert_eq!(verdict(NOTHING, &sound, 1), Verdict::Pass);
-    let bug = squall_bugs::named("unbounded-uncommitted").expect("the bug exists");
+    let bug = squall_bugs::find_by_id("unbounded-uncommitted").expect("the bug exists");
     let (signature, message) = found(verdict(Some(bug.injection), &sound, 1));
     assert_eq!(signature, "liveness/backlog");
     assert!(message.contains(", but its declared limit is 2048"), "{message}");

@@ -51,13 +51,14 @@ fn run(filter: fn() -> Box<dyn Filter>) -> (RunReport, Verdict) {
     let mut checker =
         Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
     let (mut history, mut hash, mut events) = (HistoryBuilder::new(), RunHash::new(), 0);
-    let report = squall_bugs::run_with(InjectionPoint::Filter(filter), &plan(), &mut |event| {
-        assert_eq!(event.seq, events);
-        events += 1;
-        hash.update(event);
-        checker.observe(event);
-        squall_trace::client_history::observe(&mut history, event);
-    });
+    let report =
+        squall_bugs::run_with_injection(InjectionPoint::Filter(filter), &plan(), &mut |event| {
+            assert_eq!(event.seq, events);
+            events += 1;
+            hash.update(event);
+            checker.observe(event);
+            squall_trace::client_history::observe(&mut history, event);
+        });
     assert_eq!((report.hash, report.events), (hash.value(), events));
     let history = history.finish();
     assert!(report.history.as_ref().is_none_or(|kept| *kept == history));
@@ -96,7 +97,11 @@ fn pruning_bounds_checker_memory() {
         if event.seq % 10_000 == 0 && event.at < 150 * SECOND {
             checker.prune(&mut history, SearchLimits::new(5_000_000), 1500);
         }
-        assert!(checker.retained() < 3000 && history.retained() < 4000, "at {}", event.at);
+        assert!(
+            checker.retained_index_count() < 3000 && history.retained_count() < 4000,
+            "at {}",
+            event.at
+        );
     });
     assert!(report.counters.ok > 12_000, "{}", report.counters.ok);
     assert_eq!(checker.finish(&history.finish(), SearchLimits::new(5_000_000)), Verdict::Pass);
@@ -135,7 +140,7 @@ fn diverging_rerun_is_inconclusive() {
     let bug = InjectionPoint::Filter(|| {
         Box::new(Late(|all| all.iter_mut().filter(|_| IS_FIRST.get()).for_each(wrong_read), 0))
     });
-    let report = squall_bugs::run_with(bug, &plan(), &mut |event| {
+    let report = squall_bugs::run_with_injection(bug, &plan(), &mut |event| {
         if matches!(event.kind, EventKind::DiskContents { .. }) {
             IS_FIRST.set(false);
         }

@@ -8,7 +8,7 @@ use squall_history::OpId;
 use squall_system::{RaftEvent, Role};
 use squall_trace::{Event, EventKind, text};
 
-use super::{host, is_routine};
+use super::{is_routine, participant};
 
 /// The maximum number of arrows and notes. Larger diagrams are unreadable.
 const LINES_MAX: usize = 40;
@@ -57,7 +57,7 @@ fn line(event: &Event) -> Option<(Vec<String>, String)> {
         EventKind::Drop { kind, why, .. } => format!("{} dropped: {}", kind.name(), why.name()),
         other => text::describe(other),
     };
-    let what = plain(&format!("{} {what}", text::time(event.at)));
+    let what = escape_label(&format!("{} {what}", text::time(event.at)));
     let node = |id| format!("n{id}");
     let client = |id: &OpId| format!("c{}", id.client);
     let arrow = |from: String, head: &str, to: String| {
@@ -76,7 +76,7 @@ fn line(event: &Event) -> Option<(Vec<String>, String)> {
         | EventKind::Panic { .. }
         | EventKind::DiskFault { .. }
         | EventKind::Return { .. } => {
-            let host = host(&event.kind);
+            let host = participant(&event.kind);
             let line = format!("Note over {host}: {what}");
             Some((vec![host], line))
         }
@@ -88,7 +88,7 @@ fn line(event: &Event) -> Option<(Vec<String>, String)> {
 }
 
 /// Replaces characters that are special in Mermaid, and truncates long labels.
-fn plain(text: &str) -> String {
+fn escape_label(text: &str) -> String {
     let sign = |c: char| match c {
         ';' => ',',
         '#' | '\n' | '\r' => ' ',

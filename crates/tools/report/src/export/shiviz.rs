@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use squall_trace::{Event, text};
 
-use super::{host, is_routine};
+use super::{is_routine, participant};
 
 /// A vector clock: the number of known events from each host.
 type Clock = BTreeMap<String, u64>;
@@ -25,7 +25,7 @@ pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
     let mut known: Vec<Rc<Clock>> = Vec::with_capacity(events.len());
     let first = events.first().map_or(0, |event| event.seq);
     for event in events {
-        let host = host(&event.kind);
+        let host = participant(&event.kind);
         let mut clock = Rc::clone(hosts.entry(host.clone()).or_default());
         let cause = event.cause.checked_sub(first).and_then(|at| known.get(at as usize));
         if let Some(cause) = cause.filter(|cause| !Rc::ptr_eq(cause, &clock)) {

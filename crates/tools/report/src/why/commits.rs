@@ -31,7 +31,7 @@ pub(crate) fn explain_commit(trace: &TraceIndex<'_>, violation: &Violation) -> O
     if trace.state(node, commit.seq).role != Role::Leader {
         return follower_committed_early(trace, commit, node, index);
     }
-    if let Some(mut why) = members::stale(trace, node, commit.seq) {
+    if let Some(mut why) = members::explain_stale_configuration(trace, node, commit.seq) {
         why.reasons.insert(0, Reason::of(commit));
         return Some(why);
     }
@@ -47,7 +47,8 @@ fn committed_without_acks(
     index: u64,
 ) -> Explanation {
     let start = trace.start_seq(node, commit.seq);
-    let known: Vec<_> = trace.notes(node, start..commit.seq).filter_map(index::members).collect();
+    let known: Vec<_> =
+        trace.raft_events(node, start..commit.seq).filter_map(index::members).collect();
     let description =
         |members: &index::Members<'_>| format!("{} (index {})", members.voters, members.index);
     let sentence = format!(
@@ -91,7 +92,7 @@ fn acknowledged_early(
     let mut reasons = vec![Reason::of(commit)];
     for ack in early {
         let synced = trace.state(ack.from, ack.sent.seq).synced;
-        let later = trace.notes(ack.from, ack.sent.seq..u64::MAX).find(
+        let later = trace.raft_events(ack.from, ack.sent.seq..u64::MAX).find(
             |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if *last_index >= index),
         );
         let later = match later {
@@ -102,7 +103,7 @@ fn acknowledged_early(
         };
         let description = format!("acknowledges entry {index}, but has only synced up to {synced}");
         let appended = trace
-            .notes(ack.from, 0..ack.sent.seq)
+            .raft_events(ack.from, 0..ack.sent.seq)
             .rev()
             .find(|(_, note)| matches!(note, RaftEvent::Append { index: of, .. } if *of == index));
         let sent = Reason::described(ack.sent, description)
@@ -132,7 +133,7 @@ fn follower_committed_early(
          highest commit index that any leader had sent it was {highest}."
     );
     let appended = trace
-        .notes(node, 0..commit.seq)
+        .raft_events(node, 0..commit.seq)
         .rev()
         .find(|(_, note)| matches!(note, RaftEvent::Append { index: of, .. } if *of == index));
     let reasons = [

@@ -23,7 +23,11 @@ pub(crate) struct Unsynced<'a> {
 }
 
 /// Returns the writes that were still unsynced at `seq`, oldest first.
-pub(crate) fn unsynced<'a>(trace: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<Unsynced<'a>> {
+pub(crate) fn unsynced_writes<'a>(
+    trace: &TraceIndex<'a>,
+    node: NodeId,
+    seq: u64,
+) -> Vec<Unsynced<'a>> {
     let mut files: BTreeMap<&'a str, Vec<Unsynced<'a>>> = BTreeMap::new();
     let mut renamed_in = "";
     for event in trace.at_node(node, 0..seq) {
@@ -85,12 +89,12 @@ pub(crate) fn unsynced_but_reported<'a>(
     node: NodeId,
     seq: u64,
 ) -> Option<Unsynced<'a>> {
-    unsynced(trace, node, seq).into_iter().find(|write| write.trusted_by.is_some())
+    unsynced_writes(trace, node, seq).into_iter().find(|write| write.trusted_by.is_some())
 }
 
 /// A failed disk operation, and how the node reacted to it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Failed<'a> {
+pub(crate) struct FailedDiskOp<'a> {
     pub(crate) event: &'a Event,
     pub(crate) path: &'a str,
     /// The node's first action after the failure, or `None` if it halted or crashed instead.
@@ -101,7 +105,11 @@ pub(crate) struct Failed<'a> {
 }
 
 /// Returns the last disk error before `seq` that the node ignored.
-pub(crate) fn ignored<'a>(trace: &TraceIndex<'a>, node: NodeId, seq: u64) -> Option<Failed<'a>> {
+pub(crate) fn last_ignored_error<'a>(
+    trace: &TraceIndex<'a>,
+    node: NodeId,
+    seq: u64,
+) -> Option<FailedDiskOp<'a>> {
     let failures = trace.at_node(node, 0..seq).rev().filter_map(|event| match &event.kind {
         EventKind::Disk { act, path, error: Some(_), .. } => Some((event, *act, &**path)),
         _ => None,
@@ -124,7 +132,7 @@ pub(crate) fn ignored<'a>(trace: &TraceIndex<'a>, node: NodeId, seq: u64) -> Opt
             });
             let trusted_by =
                 of_file.filter(|(_, next)| act == EffectKind::Sync && *next == EffectKind::Sync);
-            Failed {
+            FailedDiskOp {
                 event,
                 path,
                 next_action: next.filter(|event| !ends(event)),

@@ -7,25 +7,26 @@ use squall_trace::{Event, EventKind};
 use super::index::{TraceIndex, nodes};
 use super::loss;
 use super::reason::{Explanation, Reason};
-use super::recovery::{refused, write_path_bug};
+use super::recovery::{explain_failed_recovery, write_path_bug};
 use super::states;
 
 /// Explains why a node halted or refused to start.
-pub(crate) fn halted(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_halt(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let halt = trace.event(*violation.core.first()?)?;
     let EventKind::Halt { node, detail, .. } = &halt.kind else {
         return None;
     };
-    let mut why = refused(trace, *node, halt, detail);
+    let mut why = explain_failed_recovery(trace, *node, halt, detail);
     why.reasons.insert(0, Reason::of(halt));
     Some(why)
 }
 
 /// Explains a panic by looking for a corrupted message or lost log entries before it.
-pub(crate) fn panicked(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_panic(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
     let panic = trace.event(*violation.core.first()?)?;
     let node = panic.kind.subject().node?;
-    let why = states::accepted_damage(trace, panic.seq).or_else(|| log_shrank(trace, node, panic));
+    let why = states::explain_accepted_corruption(trace, panic.seq)
+        .or_else(|| log_shrank(trace, node, panic));
     let mut why = why.unwrap_or_else(|| {
         let last = trace.event(panic.cause).map(Reason::of);
         Explanation::new(
@@ -40,7 +41,7 @@ pub(crate) fn panicked(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
 /// Explains a panic in a node that restarted with a shorter log than it had previously persisted or
 /// acknowledged.
 fn log_shrank(trace: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Explanation> {
-    let start = trace.start(node, panic.seq)?;
+    let start = trace.start_event(node, panic.seq)?;
     let now = trace.last_index(node, panic.seq);
     let mut before = trace.at_node(node, 0..start.seq).rev();
     let (held, had) = before.find_map(|event| match &event.kind {
@@ -58,7 +59,7 @@ fn log_shrank(trace: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Exp
         }
         _ => None,
     })?;
-    let mut why = loss::forgotten(trace, node, held, start.seq)?;
+    let mut why = loss::explain_lost_state(trace, node, held, start.seq)?;
     let more = format!(" Its log had reached index {had}, but now ends at index {now}.");
     why.sentence.push_str(&more);
     why.reasons.push(Reason::of(held));
@@ -66,7 +67,10 @@ fn log_shrank(trace: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Exp
 }
 
 /// Explains a durability violation in which some disks could not be recovered.
-pub(crate) fn unreadable(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_unreadable_disks(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let disks = violation.core.iter().filter_map(|seq| trace.event(*seq));
     let refusals: Vec<(&Event, NodeId, &str)> = disks
         .filter_map(|event| match &event.kind {
@@ -82,7 +86,7 @@ pub(crate) fn unreadable(trace: &TraceIndex<'_>, violation: &Violation) -> Optio
         .find_map(|(event, node, detail)| write_path_bug(trace, *node, event, detail));
     let mut why = match (self_inflicted, refusals.first()) {
         (Some(why), _) => why,
-        (None, Some((event, node, detail))) => refused(trace, *node, event, detail),
+        (None, Some((event, node, detail))) => explain_failed_recovery(trace, *node, event, detail),
         (None, None) => return None,
     };
     let all = nodes(refusals.iter().map(|(_, node, _)| *node));

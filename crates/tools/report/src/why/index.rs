@@ -94,7 +94,7 @@ impl<'a> TraceIndex<'a> {
     }
 
     /// Returns the Raft events of `node` whose sequence numbers are in `seqs`.
-    pub(crate) fn notes(
+    pub(crate) fn raft_events(
         &self,
         node: NodeId,
         seqs: Range<u64>,
@@ -106,7 +106,7 @@ impl<'a> TraceIndex<'a> {
     }
 
     /// Returns the node's last start event at or before `seq`.
-    pub(crate) fn start(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
+    pub(crate) fn start_event(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
         let mut before = self.at_node(node, 0..seq.saturating_add(1)).rev();
         before.find(|event| matches!(event.kind, EventKind::Start { .. }))
     }
@@ -114,7 +114,7 @@ impl<'a> TraceIndex<'a> {
     /// Returns the sequence number of the node's last start event at or before `seq`, or 0 if there
     /// is none.
     pub(crate) fn start_seq(&self, node: NodeId, seq: u64) -> u64 {
-        self.start(node, seq).map_or(0, |event| event.seq)
+        self.start_event(node, seq).map_or(0, |event| event.seq)
     }
 
     /// Creates a [`Reason`] for `event`, with the event that directly caused it as its child.
@@ -137,8 +137,8 @@ impl<'a> TraceIndex<'a> {
 
     /// Returns the crash, halt or panic that stopped the node after its last successful recovery
     /// before `seq`. If there is none, returns the event whose sequence number is `seq`.
-    pub(crate) fn end(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
-        let mut notes = self.notes(node, 0..seq).rev();
+    pub(crate) fn stop_event(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
+        let mut notes = self.raft_events(node, 0..seq).rev();
         let began = notes.find(|(_, note)| matches!(note, RaftEvent::Recovered { .. }));
         let mut life = self.at_node(node, began.map_or(0, |(event, _)| event.seq)..seq);
         let end = life.find(|event| event.kind.stops_node());
@@ -158,7 +158,7 @@ impl<'a> TraceIndex<'a> {
     /// Returns the node's last log index just after the event `seq`.
     pub(crate) fn last_index(&self, node: NodeId, seq: u64) -> u64 {
         let from = self.start_seq(node, seq);
-        let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
+        let mut notes = self.raft_events(node, from..seq.saturating_add(1)).rev();
         let last = notes.find_map(|(_, note)| match *note {
             RaftEvent::Append { index, .. } | RaftEvent::SnapshotInstalled { index, .. } => {
                 Some(index)
@@ -176,7 +176,7 @@ impl<'a> TraceIndex<'a> {
     /// it.
     pub(crate) fn last_entry(&self, node: NodeId, seq: u64) -> Option<(u64, u64, &'a Event)> {
         let last = self.last_index(node, seq);
-        let mut notes = self.notes(node, 0..seq).rev();
+        let mut notes = self.raft_events(node, 0..seq).rev();
         notes.find_map(|(event, note)| match *note {
             RaftEvent::Append { index, term, .. } if index == last => Some((term, index, event)),
             _ => None,
@@ -184,9 +184,9 @@ impl<'a> TraceIndex<'a> {
     }
 
     /// Describes the node's role at `seq`, as in `leader in term 4`.
-    pub(crate) fn role(&self, node: NodeId, seq: u64) -> String {
+    pub(crate) fn describe_role(&self, node: NodeId, seq: u64) -> String {
         let from = self.start_seq(node, seq);
-        let mut notes = self.notes(node, from..seq.saturating_add(1)).rev();
+        let mut notes = self.raft_events(node, from..seq.saturating_add(1)).rev();
         notes
             .find_map(|(_, note)| match note {
                 RaftEvent::Role { role, term, .. } => {
@@ -201,7 +201,7 @@ impl<'a> TraceIndex<'a> {
     /// incarnation.
     pub(crate) fn members(&self, node: NodeId, seq: u64) -> Option<Members<'a>> {
         let from = self.start_seq(node, seq);
-        self.notes(node, from..seq.saturating_add(1)).rev().find_map(members)
+        self.raft_events(node, from..seq.saturating_add(1)).rev().find_map(members)
     }
 
     /// Returns the send event and the summary of a message.
@@ -214,7 +214,7 @@ impl<'a> TraceIndex<'a> {
     }
 
     /// Returns the first event that delivers or drops a message.
-    pub(crate) fn fate(&self, message: MessageId) -> Option<&'a Event> {
+    pub(crate) fn delivery_or_drop(&self, message: MessageId) -> Option<&'a Event> {
         let sent = self.sent.get(&message)?;
         self.events.get(sent + 1..)?.iter().find(|event| match &event.kind {
             EventKind::Receive { message: other, .. } | EventKind::Drop { message: other, .. } => {
@@ -242,7 +242,7 @@ impl<'a> TraceIndex<'a> {
 
     /// Returns the most recent election before `seq`, as the new leader, its term, and the event in
     /// which it became leader.
-    pub(crate) fn leader(&self, seq: u64) -> Option<(NodeId, u64, &'a Event)> {
+    pub(crate) fn last_election(&self, seq: u64) -> Option<(NodeId, u64, &'a Event)> {
         self.range(0..seq).iter().rev().find_map(|event| match event.kind {
             EventKind::Note { node, note: RaftEvent::Role { role: Role::Leader, term, .. } } => {
                 Some((node, term, event))

@@ -10,7 +10,7 @@ use squall_trace::{Event, EventKind, NodeState};
 use super::index;
 use super::index::{Members, TraceIndex, nodes};
 use super::reason::{Explanation, Reason};
-use super::recovery::refused;
+use super::recovery::explain_failed_recovery;
 
 /// How far before a liveness violation to look for messages, in nanoseconds. This is longer than
 /// any election takes.
@@ -28,13 +28,13 @@ pub(crate) fn explain_stall(
         "no-answer" => scene.unanswered(violation, &involved),
         "backlog" => scene.backlog(*involved.first()?),
         _ => scene
-            .blocked()
-            .or_else(|| scene.silent())
-            .or_else(|| involved.iter().find_map(|node| scene.down(*node)))
+            .explain_blocked_sender()
+            .or_else(|| scene.explain_silent_candidates())
+            .or_else(|| involved.iter().find_map(|node| scene.explain_halted_node(*node)))
             .or_else(|| scene.leader_left_early())
-            .or_else(|| scene.joint())
+            .or_else(|| scene.explain_stuck_joint_config())
             .or_else(|| scene.leader_gets_no_responses())
-            .or_else(|| scene.behind(&involved)),
+            .or_else(|| scene.explain_lagging_node(&involved)),
     }
 }
 
@@ -50,7 +50,7 @@ fn involved(violation: &Violation) -> Vec<NodeId> {
 
 impl ClusterState<'_, '_> {
     /// Detects a node that sends messages only when a client request arrives.
-    fn blocked(&self) -> Option<Explanation> {
+    fn explain_blocked_sender(&self) -> Option<Explanation> {
         let running = self.states.iter().filter(|(_, state)| state.up);
         let mut blocked = running.filter(|(node, _)| {
             let own = self.own_messages(*node).take(12);
@@ -63,7 +63,7 @@ impl ClusterState<'_, '_> {
             causes.len() >= 4 && causes.iter().all(|by_client| *by_client)
         });
         let (node, _) = *blocked.next()?;
-        let role = self.trace.role(node, self.seq);
+        let role = self.trace.describe_role(node, self.seq);
         let sent = self.own_messages(node).next()?;
         let decided = self.trace.at_node(node, 0..self.seq).rev().find(|event| {
             matches!(
@@ -84,7 +84,7 @@ impl ClusterState<'_, '_> {
     }
 
     /// Detects a leaderless cluster whose candidates never request votes.
-    fn silent(&self) -> Option<Explanation> {
+    fn explain_silent_candidates(&self) -> Option<Explanation> {
         let running = || self.states.iter().filter(|(_, state)| state.up).map(|(node, _)| *node);
         let is_sending =
             |node| self.own_messages(node).next().is_some_and(|sent| sent.seq >= self.from);
@@ -113,14 +113,14 @@ impl ClusterState<'_, '_> {
     }
 
     /// Explains why `node` is down, if it has halted.
-    fn down(&self, node: NodeId) -> Option<Explanation> {
+    fn explain_halted_node(&self, node: NodeId) -> Option<Explanation> {
         let state = self.state(node).filter(|state| !state.up)?;
-        let halt = self.trace.end(node, self.seq)?;
+        let halt = self.trace.stop_event(node, self.seq)?;
         let EventKind::Halt { reason, detail, .. } = &halt.kind else {
             return None;
         };
         if *reason != HaltReason::Removed {
-            let mut why = refused(self.trace, node, halt, detail);
+            let mut why = explain_failed_recovery(self.trace, node, halt, detail);
             why.reasons.insert(0, Reason::of(halt));
             return Some(why);
         }
@@ -150,7 +150,7 @@ impl ClusterState<'_, '_> {
         let state = self.state(node)?;
         let waiting =
             self.last_index(node).checked_sub(state.commit).filter(|waiting| *waiting > 0)?;
-        let notes = || self.trace.notes(node, 0..self.seq).rev();
+        let notes = || self.trace.raft_events(node, 0..self.seq).rev();
         let commit = notes().find(|(_, note)| matches!(note, RaftEvent::Commit { .. }));
         let last = notes().find(|(_, note)| matches!(note, RaftEvent::Append { .. }))?;
         let sentence = format!(
@@ -186,7 +186,7 @@ impl ClusterState<'_, '_> {
                 }
                 _ => None,
             });
-        let role = self.trace.role(node, taken.seq);
+        let role = self.trace.describe_role(node, taken.seq);
         let who = format!("n{node}");
         let mut reasons = vec![Reason::absent(
             &*who,
@@ -194,7 +194,7 @@ impl ClusterState<'_, '_> {
         )];
         let sentence = match read_index_request {
             Some((event, message)) => {
-                let fate = self.trace.fate(message);
+                let fate = self.trace.delivery_or_drop(message);
                 reasons.extend(fate.map(Reason::of));
                 reasons.push(Reason::of(event));
                 format!(
@@ -218,7 +218,7 @@ impl ClusterState<'_, '_> {
 
     /// Explains a follower that doesn't catch up, either because the leader has stopped sending it
     /// entries or because the follower doesn't accept them.
-    pub(super) fn behind(&self, involved: &[NodeId]) -> Option<Explanation> {
+    pub(super) fn explain_lagging_node(&self, involved: &[NodeId]) -> Option<Explanation> {
         let (leader, _) = self.leader()?;
         let newest = self.last_index(leader);
         let lags = |node: &NodeId| {
@@ -233,17 +233,17 @@ impl ClusterState<'_, '_> {
                 || summary.kind == MessageKind::Append && summary.entries > 0
         })?;
         if event.seq >= self.from {
-            return self.refuses(leader, node);
+            return self.explain_rejected_snapshots(leader, node);
         }
         let EventKind::Send { message, .. } = &event.kind else {
             return None;
         };
-        let fate = self.trace.fate(*message);
+        let fate = self.trace.delivery_or_drop(*message);
         let answer = self.sent(node, leader).filter(|(answer, summary)| {
             answer.seq > event.seq && summary.kind == MessageKind::AppendResponse
         });
         let answer = answer.last().and_then(|(answer, _)| {
-            Some((answer, self.trace.fate(answer.kind.subject().message?)?))
+            Some((answer, self.trace.delivery_or_drop(answer.kind.subject().message?)?))
         });
         let what = summary.kind.name();
         let lost = |event: &Event| matches!(event.kind, EventKind::Drop { .. });
@@ -271,13 +271,13 @@ impl ClusterState<'_, '_> {
     }
 
     /// Explains a node that keeps receiving snapshots but never installs one.
-    fn refuses(&self, leader: NodeId, node: NodeId) -> Option<Explanation> {
+    fn explain_rejected_snapshots(&self, leader: NodeId, node: NodeId) -> Option<Explanation> {
         let snapshots = self.trace.received(node, MessageKind::Snapshot, self.from..self.seq);
         let snapshots: Vec<_> = snapshots.collect();
         let last = snapshots.last()?;
         let taken = self
             .trace
-            .notes(leader, 0..self.seq)
+            .raft_events(leader, 0..self.seq)
             .rev()
             .find(|(_, note)| matches!(note, RaftEvent::SnapshotTaken { .. }));
         let members = taken.and_then(|(event, _)| self.trace.members(leader, event.seq));
@@ -315,10 +315,10 @@ impl ClusterState<'_, '_> {
                 matches!(event.kind, EventKind::Halt { reason: HaltReason::Removed, .. })
             })
         };
-        let last = self.trace.leader(self.seq)?;
+        let last = self.trace.last_election(self.seq)?;
         let (node, _, _) = last;
         let halt = gone(node)?;
-        let left = self.trace.notes(node, 0..halt.seq).rev().find_map(index::members)?;
+        let left = self.trace.raft_events(node, 0..halt.seq).rev().find_map(index::members)?;
         let voters = left.voters;
         let (voter, state) = voters
             .iter()
@@ -374,7 +374,7 @@ impl ClusterState<'_, '_> {
     }
 
     /// Detects a joint configuration that the cluster never leaves.
-    pub(super) fn joint(&self) -> Option<Explanation> {
+    pub(super) fn explain_stuck_joint_config(&self) -> Option<Explanation> {
         let (leader, state) = self.leader()?;
         let members = self.trace.members(leader, self.seq)?;
         let since = self.trace.event(self.from)?;
@@ -383,7 +383,7 @@ impl ClusterState<'_, '_> {
         }
         let ends: Vec<&Event> = self
             .trace
-            .notes(leader, members.event.seq..self.seq)
+            .raft_events(leader, members.event.seq..self.seq)
             .filter(|(_, note)| {
                 matches!(note, RaftEvent::Append { kind: EntryKind::Conf, index, .. }
                     if *index <= state.commit)
@@ -430,7 +430,7 @@ impl ClusterState<'_, '_> {
             );
             let raised = self
                 .trace
-                .notes(first, 0..self.seq)
+                .raft_events(first, 0..self.seq)
                 .rev()
                 .find(|(_, note)| matches!(note, RaftEvent::Role { .. }));
             let ignored = self.sent(leader, first).next();
@@ -492,7 +492,7 @@ impl<'a, 'b> ClusterState<'a, 'b> {
         let window = found.at.saturating_sub(WINDOW);
         let before = trace.range(0..found.seq);
         let first = before.get(before.partition_point(|event| event.at < window));
-        let nodes = trace.nodes().filter(|node| trace.start(*node, found.seq).is_some());
+        let nodes = trace.nodes().filter(|node| trace.start_event(*node, found.seq).is_some());
         let states = nodes.map(|node| (node, trace.state(node, found.seq))).collect();
         ClusterState { trace, seq: found.seq, from: first.map_or(0, |event| event.seq), states }
     }

@@ -7,35 +7,35 @@
 use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent};
 use squall_trace::{CrashKind, Event, EventKind};
 
-use super::disk::{self, Failed, Unsynced};
+use super::disk::{self, FailedDiskOp, Unsynced};
 use super::index::{TraceIndex, fault};
 use super::reason::{Explanation, Reason};
 
 /// Explains why a node restarted, at the event `start`, without the state that it had persisted or
 /// announced in the event `promise`.
-pub(crate) fn forgotten(
+pub(crate) fn explain_lost_state(
     trace: &TraceIndex<'_>,
     node: NodeId,
     promise: &Event,
     start: u64,
 ) -> Option<Explanation> {
     wiped(trace, node, promise.seq, start)
-        .or_else(|| ignored(trace, node, start))
+        .or_else(|| explain_ignored_error(trace, node, start))
         .or_else(|| never_synced(trace, node, promise.seq, start))
         .or_else(|| sent_before_sync(trace, node, promise, start))
-        .or_else(|| cut(trace, node, start))
+        .or_else(|| explain_discarded_data(trace, node, start))
 }
 
 /// Creates a [`Reason`] for the crash or halt that preceded the node's restart at the event
 /// `start`, including the fault that caused it.
 pub(crate) fn end(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Reason> {
-    trace.end(node, start).map(|event| trace.reason_with_fault(event))
+    trace.stop_event(node, start).map(|event| trace.reason_with_fault(event))
 }
 
 /// Describes how the node went down before its restart at the event `start`, as in
 /// `Fault f20 cut its power`.
 pub(crate) fn ended_by(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> String {
-    let Some(event) = trace.end(node, start) else {
+    let Some(event) = trace.stop_event(node, start) else {
         return "It stopped".into();
     };
     match (&event.kind, fault(event)) {
@@ -69,8 +69,13 @@ pub(crate) fn wiped(
 }
 
 /// Detects a failed write or sync that the node treated as successful.
-pub(crate) fn ignored(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
-    let Failed { event, path, next_action, trusted_by } = disk::ignored(trace, node, start)?;
+pub(crate) fn explain_ignored_error(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    start: u64,
+) -> Option<Explanation> {
+    let FailedDiskOp { event, path, next_action, trusted_by } =
+        disk::last_ignored_error(trace, node, start)?;
     let EventKind::Disk { act, error: Some(error), .. } = &event.kind else {
         return None;
     };
@@ -122,7 +127,7 @@ pub(crate) fn never_synced(
     let Unsynced { path, write, trusted_by } = found;
     let note = trusted_by?;
     let synced = last_sync(trace, node, path, cut.seq);
-    let what = decided(trace, node, write.seq, note);
+    let what = describe_persisted_state(trace, node, write.seq, note);
     let ever = if synced.is_some() { "" } else { " (it had never synced that file)" };
     let by = match (&cut.kind, fault(cut)) {
         (EventKind::DiskContents { .. }, _) => "the power failed at the end of the run".to_owned(),
@@ -144,18 +149,23 @@ pub(crate) fn never_synced(
 }
 
 /// Describes the vote, entries or snapshot that the event `note` newly reported as durable.
-fn decided(trace: &TraceIndex<'_>, node: NodeId, write: u64, note: &Event) -> String {
+fn describe_persisted_state(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    write: u64,
+    note: &Event,
+) -> String {
     if let EventKind::Note { note: RaftEvent::SnapshotTaken { index, .. }, .. } = note.kind {
         return format!("its snapshot at index {index}");
     }
-    let before = trace.notes(node, 0..write).rev().find(|(_, note)| {
+    let before = trace.raft_events(node, 0..write).rev().find(|(_, note)| {
         matches!(note, RaftEvent::Persisted { .. } | RaftEvent::Recovered { .. })
     });
     let from = before.map_or(0, |(event, _)| event.seq);
     let (mut vote, mut entries) = (None, None::<(u64, u64)>);
     // Ignore the appends that a node reports during recovery, because they come from its disk.
     let mut reads = false;
-    for (_, note) in trace.notes(node, from..note.seq) {
+    for (_, note) in trace.raft_events(node, from..note.seq) {
         reads = match note {
             RaftEvent::Recovered { .. } => true,
             RaftEvent::Append { .. } | RaftEvent::Conf { .. } => reads,
@@ -207,8 +217,8 @@ fn sent_before_sync(
     let is_start = |event: &&Event| matches!(event.kind, EventKind::Start { .. });
     let next =
         trace.at_node(node, promise.seq..start).find(is_start).map_or(start, |next| next.seq);
-    let end = trace.end(node, next)?;
-    let (decided, _) = trace.notes(node, 0..promise.seq).rev().find(|(_, note)| {
+    let end = trace.stop_event(node, next)?;
+    let (decided, _) = trace.raft_events(node, 0..promise.seq).rev().find(|(_, note)| {
         matches!(
             note,
             RaftEvent::Vote { .. } | RaftEvent::Append { .. } | RaftEvent::SnapshotInstalled { .. }
@@ -238,11 +248,15 @@ fn sent_before_sync(
 }
 
 /// Detects a node that recovered from a corrupted disk by discarding durable data.
-pub(crate) fn cut(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
+pub(crate) fn explain_discarded_data(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    start: u64,
+) -> Option<Explanation> {
     let after = start..start.saturating_add(1_000);
-    let life = trace.start(node, start).map_or(start, |event| event.seq);
+    let life = trace.start_event(node, start).map_or(start, |event| event.seq);
     let from = life.min(after.start);
-    let mut notes = trace.notes(node, from..after.end);
+    let mut notes = trace.raft_events(node, from..after.end);
     let tail = notes.find(|(_, note)| matches!(note, RaftEvent::TornTail { .. }));
     let (preceding_disk_fault, what) = disk::corruption(trace, node, after.end)?;
     let by =

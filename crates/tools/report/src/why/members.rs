@@ -10,11 +10,17 @@ use super::reason::{Explanation, Reason};
 
 /// Detects a node that restarted with an older configuration than it had before, and so computes
 /// quorums from the wrong voters.
-pub(crate) fn stale(trace: &TraceIndex<'_>, node: NodeId, seq: u64) -> Option<Explanation> {
+pub(crate) fn explain_stale_configuration(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    seq: u64,
+) -> Option<Explanation> {
     let now = trace.members(node, seq)?;
-    let start = trace.start(node, seq)?;
-    let known =
-        trace.notes(node, 0..start.seq).filter_map(members).max_by_key(|known| known.index)?;
+    let start = trace.start_event(node, seq)?;
+    let known = trace
+        .raft_events(node, 0..start.seq)
+        .filter_map(members)
+        .max_by_key(|known| known.index)?;
     if known.index <= now.index || known.voters == now.voters {
         return None;
     }
@@ -37,13 +43,19 @@ pub(crate) fn stale(trace: &TraceIndex<'_>, node: NodeId, seq: u64) -> Option<Ex
 }
 
 /// Explains a node that went back to an earlier configuration.
-pub(crate) fn went_back(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_configuration_rollback(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let last = trace.event(*violation.core.last()?)?;
-    stale(trace, last.kind.subject().node?, last.seq)
+    explain_stale_configuration(trace, last.kind.subject().node?, last.seq)
 }
 
 /// Explains two nodes having different configurations at the same index.
-pub(crate) fn diverged(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_config_mismatch(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let last = trace.event(*violation.core.last()?)?;
     let node = last.kind.subject().node?;
     let now = trace.members(node, last.seq)?;
@@ -52,7 +64,7 @@ pub(crate) fn diverged(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
         other.filter(|event| matches!(event.kind, EventKind::Note { .. })).map(Reason::of);
     let mut reasons = vec![Reason::of(last)];
     let installed =
-        trace.notes(node, 0..last.seq).rev().take(3).find_map(|(event, note)| match note {
+        trace.raft_events(node, 0..last.seq).rev().take(3).find_map(|(event, note)| match note {
             RaftEvent::SnapshotInstalled { .. } => Some(event),
             _ => None,
         });
@@ -69,7 +81,7 @@ pub(crate) fn diverged(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
         return Some(Explanation::new(sentence, reasons));
     }
     reasons.extend(reported);
-    let start = trace.start(node, last.seq)?;
+    let start = trace.start_event(node, last.seq)?;
     let is_new = trace.at_node(node, 0..start.seq).next().is_none();
     let how = match (is_new, now.index) {
         (true, 0) => format!(
@@ -90,7 +102,7 @@ pub(crate) fn diverged(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
 
 /// Returns the configuration that the node had before `now`.
 fn before<'a>(trace: &TraceIndex<'a>, node: NodeId, now: Members<'a>) -> Option<Members<'a>> {
-    trace.notes(node, 0..now.event.seq).rev().find_map(members)
+    trace.raft_events(node, 0..now.event.seq).rev().find_map(members)
 }
 
 /// Explains a membership change that was proposed while another was uncommitted.
@@ -118,7 +130,10 @@ pub(crate) fn two_at_once(trace: &TraceIndex<'_>, violation: &Violation) -> Opti
 }
 
 /// Explains a membership change that was reported as successful but never took effect.
-pub(crate) fn answered(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_premature_success(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let done = trace.event(*violation.core.last()?)?;
     let id = done.kind.subject().op?;
     let events = trace.range(0..done.seq.saturating_add(1));
@@ -131,7 +146,7 @@ pub(crate) fn answered(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
             _ => None,
         });
     let (taken, node) = answering?;
-    let conf = trace.notes(node, taken.seq..done.seq).find(|(_, note)| {
+    let conf = trace.raft_events(node, taken.seq..done.seq).find(|(_, note)| {
         matches!(note, RaftEvent::Append { kind: squall_system::EntryKind::Conf, .. })
     });
     let mut reasons = vec![Reason::of(done)];
@@ -141,7 +156,7 @@ pub(crate) fn answered(trace: &TraceIndex<'_>, violation: &Violation) -> Option<
     let (entry, RaftEvent::Append { index, .. }) = conf? else {
         return None;
     };
-    let synced = trace.notes(node, entry.seq..done.seq).any(
+    let synced = trace.raft_events(node, entry.seq..done.seq).any(
         |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if last_index >= index),
     );
     reasons.extend(end.map(|event| trace.reason_with_fault(event)));

@@ -47,7 +47,7 @@ pub fn why(events: &[Event], target: &ExplainTarget) -> Result<Explanation, Stri
         ExplainTarget::Violation(signature) => {
             let (event, violation) = violation(events, signature.as_deref())?;
             let found = apply_rule(&trace, event, violation);
-            let found = found.unwrap_or_else(|| walk::core(&trace, violation));
+            let found = found.unwrap_or_else(|| walk::list_evidence(&trace, violation));
             (squall_trace::text::describe(&event.kind), Some(found))
         }
         ExplainTarget::Event(seq) => {
@@ -101,33 +101,36 @@ type Rule = fn(&TraceIndex<'_>, &Event, &Violation) -> Option<Explanation>;
 /// to. The first matching rule is used.
 const RULES: &[(&str, Rule)] = &[
     ("commit-quorum", |trace, _, found| commits::explain_commit(trace, found)),
-    ("vote-persistence", |trace, _, found| votes::forgotten(trace, found)),
-    ("term-monotonic", |trace, _, found| votes::forgotten(trace, found)),
-    ("log-persistence", |trace, _, found| votes::forgotten(trace, found)),
-    ("commit-monotonic", |trace, _, found| votes::forgotten(trace, found)),
+    ("vote-persistence", |trace, _, found| votes::explain_forgotten_state(trace, found)),
+    ("term-monotonic", |trace, _, found| votes::explain_forgotten_state(trace, found)),
+    ("log-persistence", |trace, _, found| votes::explain_forgotten_state(trace, found)),
+    ("commit-monotonic", |trace, _, found| votes::explain_forgotten_state(trace, found)),
     ("election-safety", |trace, _, found| votes::two_leaders(trace, found)),
-    ("leader-completeness", |trace, _, found| votes::incomplete(trace, found)),
+    ("leader-completeness", |trace, _, found| votes::explain_incomplete_leader(trace, found)),
     ("config-safety/two-at-once", |trace, _, found| members::two_at_once(trace, found)),
-    ("config-safety/diverged", |trace, _, found| members::diverged(trace, found)),
-    ("config-safety/out-of-order", |trace, _, found| members::went_back(trace, found)),
+    ("config-safety/diverged", |trace, _, found| members::explain_config_mismatch(trace, found)),
+    ("config-safety/out-of-order", |trace, _, found| {
+        members::explain_configuration_rollback(trace, found)
+    }),
     ("config-safety/elected-without-quorum", |trace, _, found| {
         votes::elected_without_quorum(trace, found)
     }),
-    ("admin-responses", |trace, _, found| members::answered(trace, found)),
+    ("admin-responses", |trace, _, found| members::explain_premature_success(trace, found)),
     ("log-matching", different_states),
     ("state-machine-safety", different_states),
     ("snapshot-prefix", different_states),
     ("convergence", different_states),
-    ("sut/panic", |trace, _, found| failures::panicked(trace, found)),
-    ("sut", |trace, _, found| failures::halted(trace, found)),
+    ("sut/panic", |trace, _, found| failures::explain_panic(trace, found)),
+    ("sut", |trace, _, found| failures::explain_halt(trace, found)),
     ("durability", |trace, _, found| {
-        failures::unreadable(trace, found).or_else(|| operations::contradict(trace, found))
+        failures::explain_unreadable_disks(trace, found)
+            .or_else(|| operations::explain_contradiction(trace, found))
     }),
-    ("read-freshness", |trace, _, found| operations::stale(trace, found)),
-    ("read-quorum", |trace, _, found| reads::unconfirmed(trace, found)),
-    ("lease", |trace, _, found| operations::stale(trace, found)),
-    ("linearizable", |trace, _, found| operations::contradict(trace, found)),
-    ("exactly-once", |trace, _, found| operations::contradict(trace, found)),
+    ("read-freshness", |trace, _, found| operations::explain_stale_read(trace, found)),
+    ("read-quorum", |trace, _, found| reads::explain_unconfirmed_read(trace, found)),
+    ("lease", |trace, _, found| operations::explain_stale_read(trace, found)),
+    ("linearizable", |trace, _, found| operations::explain_contradiction(trace, found)),
+    ("exactly-once", |trace, _, found| operations::explain_contradiction(trace, found)),
     ("liveness", liveness::explain_stall),
 ];
 
@@ -146,5 +149,5 @@ fn apply_rule(trace: &TraceIndex<'_>, event: &Event, found: &Violation) -> Optio
 }
 
 fn different_states(trace: &TraceIndex<'_>, _: &Event, found: &Violation) -> Option<Explanation> {
-    states::diverged(trace, found.core.last().copied().unwrap_or(u64::MAX))
+    states::explain_state_mismatch(trace, found.core.last().copied().unwrap_or(u64::MAX))
 }

@@ -14,16 +14,22 @@ use super::retries;
 use super::states;
 
 /// Explains a violation of the read freshness or lease check.
-pub(crate) fn stale(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_stale_read(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let read = violation.core.iter().rev().filter_map(|seq| trace.event(*seq));
     let read = read.into_iter().find_map(|event| Read::of(trace, event))?;
     reads::explain_unsafe(trace, &read)
 }
 
 /// Explains a set of operations whose results contradict each other.
-pub(crate) fn contradict(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_contradiction(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let until = violation.core.last().copied().unwrap_or(u64::MAX);
-    if let Some(why) = states::accepted_damage(trace, until) {
+    if let Some(why) = states::explain_accepted_corruption(trace, until) {
         return Some(why);
     }
     let involved = |op: &&OpId| is_named(&violation.message, **op);
@@ -31,13 +37,14 @@ pub(crate) fn contradict(trace: &TraceIndex<'_>, violation: &Violation) -> Optio
     let ops = || first.iter().chain(&others).map(|op| **op);
     let returns: Vec<(OpId, &Event)> =
         ops().filter_map(|op| Some((op, returned(trace, op)?))).collect();
-    let early = || returns.iter().find_map(|(op, event)| early(trace, *op, event));
+    let early = || returns.iter().find_map(|(op, event)| explain_early_ack(trace, *op, event));
     let unsafe_read = || returns.iter().find_map(|(op, event)| unsafe_read(trace, *op, event));
-    let twice = || retries::twice(trace, &violation.ops);
+    let twice = || retries::explain_duplicate_effect(trace, &violation.ops);
     if violation.check.starts_with("exactly-once") || violation.kind.starts_with("duplicate") {
         return early().or_else(twice).or_else(unsafe_read);
     }
-    let found = unsafe_read().or_else(early).or_else(|| states::diverged(trace, u64::MAX));
+    let found =
+        unsafe_read().or_else(early).or_else(|| states::explain_state_mismatch(trace, u64::MAX));
     found.or_else(twice)
 }
 
@@ -45,7 +52,7 @@ pub(crate) fn contradict(trace: &TraceIndex<'_>, violation: &Violation) -> Optio
 /// was acknowledged too early.
 pub(crate) fn explain_if_unsafe(trace: &TraceIndex<'_>, op: OpId) -> Option<Explanation> {
     let end = returned(trace, op)?;
-    unsafe_read(trace, op, end).or_else(|| early(trace, op, end))
+    unsafe_read(trace, op, end).or_else(|| explain_early_ack(trace, op, end))
 }
 
 /// Returns `true` if `sentence` mentions the operation `id`.
@@ -69,14 +76,14 @@ fn unsafe_read(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanat
     let EventKind::Return { node, .. } = &end.kind else {
         return None;
     };
-    let read = Read::by(trace, *node, op, end.seq)?;
+    let read = Read::find_last(trace, *node, op, end.seq)?;
     let mut why = reads::explain_unsafe(trace, &read)?;
     why.reasons.insert(0, Reason::of(end));
     Some(why)
 }
 
 /// Detects a write that was acknowledged before it was applied.
-fn early(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
+fn explain_early_ack(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
     let EventKind::Return { node, outcome, .. } = &end.kind else {
         return None;
     };
@@ -95,8 +102,8 @@ fn early(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
     let left = own.filter(|event| event.cause == end.cause || event.seq == end.cause).last()?;
     let over = left.seq + 1;
     let state = trace.state(node, left.seq);
-    let proposed = trace.notes(node, taken.seq..over).find(
-        |(_, note)| matches!(note, RaftEvent::Proposed { request, .. } if OpId::of(*request) == op),
+    let proposed = trace.raft_events(node, taken.seq..over).find(
+        |(_, note)| matches!(note, RaftEvent::Proposed { request, .. } if OpId::from_request_id(*request) == op),
     );
     if index != 0 && state.applied >= index {
         return None;
@@ -157,7 +164,7 @@ fn proposal_reason(trace: &TraceIndex<'_>, node: NodeId, proposed: &Event) -> Re
     let Some((event, message)) = sent.filter(|_| forwarded) else {
         return Reason::of(proposed);
     };
-    let fate = trace.fate(message).map(Reason::of);
+    let fate = trace.delivery_or_drop(message).map(Reason::of);
     let fate = fate
         .unwrap_or_else(|| Reason::absent(message.to_string(), "the message is never delivered"));
     Reason::of(proposed).because([fate, Reason::of(event)])

@@ -31,7 +31,7 @@ impl<'a> Read<'a> {
         else {
             return None;
         };
-        let op = OpId::of(request);
+        let op = OpId::from_request_id(request);
         let taken = trace
             .at_node(node, 0..event.seq)
             .rev()
@@ -40,14 +40,14 @@ impl<'a> Read<'a> {
     }
 
     /// Returns the last read that `node` served for `op` before `until`.
-    pub(crate) fn by(
+    pub(crate) fn find_last(
         trace: &TraceIndex<'a>,
         node: NodeId,
         op: OpId,
         until: u64,
     ) -> Option<Read<'a>> {
-        let (event, _) = trace.notes(node, 0..until).rev().find(
-            |(_, note)| matches!(note, RaftEvent::Read { request, .. } if OpId::of(*request) == op),
+        let (event, _) = trace.raft_events(node, 0..until).rev().find(
+            |(_, note)| matches!(note, RaftEvent::Read { request, .. } if OpId::from_request_id(*request) == op),
         )?;
         Read::of(trace, event)
     }
@@ -88,7 +88,7 @@ pub(crate) fn explain_unsafe(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<
 
 fn local(trace: &TraceIndex<'_>, read: &Read<'_>, committed: u64) -> Explanation {
     let Read { node, op, index, .. } = *read;
-    let role = trace.role(node, read.event.seq);
+    let role = trace.describe_role(node, read.event.seq);
     let newer = match committed > index {
         true => format!(
             " Index {committed} had already been committed, but n{node} had not applied it."
@@ -151,7 +151,10 @@ fn leader(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
 }
 
 /// Explains a ReadIndex read without a quorum, by listing the voters that had not responded.
-pub(crate) fn unconfirmed(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_unconfirmed_read(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let proof = violation.core.iter().rev().filter_map(|seq| trace.event(*seq));
     let read = proof.into_iter().find_map(|event| Read::of(trace, event))?;
     let Read { node, op, .. } = read;
@@ -189,16 +192,16 @@ pub(crate) fn unconfirmed(trace: &TraceIndex<'_>, violation: &Violation) -> Opti
 fn lease(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, .. } = *read;
     let (other, term, elected) =
-        trace.leader(read.event.seq).filter(|(other, ..)| *other != node)?;
+        trace.last_election(read.event.seq).filter(|(other, ..)| *other != node)?;
     let start = trace.start_seq(node, read.event.seq);
     let elected_at = trace
-        .notes(node, start..read.event.seq)
+        .raft_events(node, start..read.event.seq)
         .rev()
         .find(|(_, note)| matches!(note, RaftEvent::Role { role: Role::Leader, .. }))?;
     let election = Election::of(trace, elected)?;
     let leads = election.reason(trace, elected);
     let transfer = trace
-        .notes(node, elected_at.0.seq..elected.seq)
+        .raft_events(node, elected_at.0.seq..elected.seq)
         .rev()
         .find(|(_, note)| matches!(note, RaftEvent::Transfer { .. }));
     if let Some((event, _)) = transfer {
@@ -210,7 +213,8 @@ fn lease(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     }
     let broken = election.votes.iter().find_map(|(&voter, vote)| {
         let heard = heard(trace, voter, node, vote.seq)?;
-        let start = trace.start(voter, vote.seq).filter(|start| start.seq > heard.event.seq)?;
+        let start =
+            trace.start_event(voter, vote.seq).filter(|start| start.seq > heard.event.seq)?;
         Some((voter, *vote, heard, start))
     });
     let last = last_quorum_response(trace, node, elected_at.0.seq, read.event.seq);
@@ -229,7 +233,7 @@ fn lease(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
         return Some(Explanation::new(sentence, reasons));
     }
     let since = last?;
-    let clocks = clocks(trace, node, read.event.seq);
+    let clocks = clock_faults(trace, node, read.event.seq);
     let clock = match clocks.is_empty() {
         true => String::new(),
         false => format!(
@@ -292,7 +296,7 @@ fn last_quorum_response<'a>(
 }
 
 /// Returns up to three active or recent faults that affect the node's clock.
-fn clocks<'a>(trace: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
+fn clock_faults<'a>(trace: &TraceIndex<'a>, node: NodeId, seq: u64) -> Vec<&'a Event> {
     const CLOCKS: [&str; 4] = ["drift", "jump", "tick-stall", "pause"];
     let name = format!("n{node}");
     let mut on: Vec<&Event> = Vec::new();

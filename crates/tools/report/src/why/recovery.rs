@@ -11,13 +11,13 @@ use super::loss;
 use super::reason::{Explanation, Reason};
 
 /// Explains a failed recovery. `detail` is the node's error message.
-pub(crate) fn refused(
+pub(crate) fn explain_failed_recovery(
     trace: &TraceIndex<'_>,
     node: NodeId,
     event: &Event,
     detail: &str,
 ) -> Explanation {
-    let start = moment(trace, node, event);
+    let start = recovery_seq(trace, node, event);
     let found = write_path_bug(trace, node, event, detail)
         .or_else(|| damaged(trace, node, start))
         .or_else(|| torn(trace, node, start));
@@ -31,19 +31,19 @@ pub(crate) fn write_path_bug(
     event: &Event,
     detail: &str,
 ) -> Option<Explanation> {
-    let start = moment(trace, node, event);
-    loss::ignored(trace, node, start)
+    let start = recovery_seq(trace, node, event);
+    loss::explain_ignored_error(trace, node, start)
         .or_else(|| loss::never_synced(trace, node, 0, start))
-        .or_else(|| ahead(trace, node, start, detail))
-        .or_else(|| removed(trace, node, start, detail))
+        .or_else(|| explain_commit_outside_log(trace, node, start, detail))
+        .or_else(|| explain_snapshot_gap(trace, node, start, detail))
 }
 
 /// Returns the sequence number of the event at which recovery read the disk. This is either the
 /// node's failed start or the final durability check.
-fn moment(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> u64 {
+fn recovery_seq(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> u64 {
     match event.kind {
         EventKind::DiskContents { .. } => event.seq,
-        _ => trace.start(node, event.seq).map_or(event.seq, |event| event.seq),
+        _ => trace.start_event(node, event.seq).map_or(event.seq, |event| event.seq),
     }
 }
 
@@ -54,13 +54,18 @@ fn numbers(detail: &str) -> Vec<u64> {
 }
 
 /// Explains a persisted commit index that lies outside the log on disk.
-fn ahead(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Option<Explanation> {
+fn explain_commit_outside_log(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    start: u64,
+    detail: &str,
+) -> Option<Explanation> {
     let text = &detail[detail.find("commit ")?..];
     let &[commit, first, ..] = &numbers(text)[..] else {
         return None;
     };
-    let end = trace.end(node, start)?;
-    let notes = || trace.notes(node, 0..end.seq).rev();
+    let end = trace.stop_event(node, start)?;
+    let notes = || trace.raft_events(node, 0..end.seq).rev();
     let when = loss::ended_by(trace, node, start);
     let ended = trace.reason_with_fault(end);
     if commit < first {
@@ -100,11 +105,16 @@ fn is_write(event: &Event) -> bool {
 }
 
 /// Explains a gap between the snapshot and the start of the log.
-fn removed(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Option<Explanation> {
+fn explain_snapshot_gap(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    start: u64,
+    detail: &str,
+) -> Option<Explanation> {
     if !detail.contains("no snapshot reaches") {
         return None;
     }
-    let end = trace.end(node, start)?;
+    let end = trace.stop_event(node, start)?;
     let ended = trace.reason_with_fault(end);
     let when = loss::ended_by(trace, node, start);
     let who = format!("n{node}");
@@ -128,10 +138,11 @@ fn removed(trace: &TraceIndex<'_>, node: NodeId, start: u64, detail: &str) -> Op
         let absent = Reason::absent(who, "no other complete snapshot is on disk");
         return Some(Explanation::new(sentence, vec![ended, absent, Reason::of(event)]));
     }
-    let installed = trace.notes(node, 0..end.seq).rev().find_map(|(event, note)| match note {
-        RaftEvent::SnapshotInstalled { index, .. } => Some((event, *index)),
-        _ => None,
-    });
+    let installed =
+        trace.raft_events(node, 0..end.seq).rev().find_map(|(event, note)| match note {
+            RaftEvent::SnapshotInstalled { index, .. } => Some((event, *index)),
+            _ => None,
+        });
     let renamed = acts(EffectKind::Rename).next();
     if let Some((event, index)) = installed
         && renamed.is_none_or(|(rename, _)| rename.seq < event.seq)
@@ -177,14 +188,14 @@ fn damaged(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanati
 
 /// Detects a node that treats a torn, unsynced write as corruption.
 fn torn(trace: &TraceIndex<'_>, node: NodeId, start: u64) -> Option<Explanation> {
-    let end = trace.end(node, start)?;
+    let end = trace.stop_event(node, start)?;
     let EventKind::Crash { lost_bytes, torn_writes, .. } = end.kind else {
         return None;
     };
     if lost_bytes == 0 && torn_writes == 0 {
         return None;
     }
-    let last = disk::unsynced(trace, node, end.seq).into_iter().next_back()?;
+    let last = disk::unsynced_writes(trace, node, end.seq).into_iter().next_back()?;
     let sentence = format!(
         "{} in the middle of a write to {} that had not been reported as durable. Recovery \
          should discard such a torn tail, but n{node} treats it as corruption and refuses to \
@@ -210,7 +221,7 @@ fn intact_disk_rejected(
     let who = format!("n{node}");
     let end = loss::end(trace, node, start);
     let absent = Reason::absent(&*who, "no disk fault and no lost data");
-    let taken = trace.notes(node, 0..start).rev().find_map(|(event, note)| match note {
+    let taken = trace.raft_events(node, 0..start).rev().find_map(|(event, note)| match note {
         RaftEvent::SnapshotTaken { index, .. } | RaftEvent::SnapshotInstalled { index, .. } => {
             Some((event, *index))
         }

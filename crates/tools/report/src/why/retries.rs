@@ -32,7 +32,10 @@ struct RetriedOp<'a> {
 ///
 /// A deduplicated retry is answered with the result of the operation's first log entry, so a
 /// response with a later index shows that the retry was not deduplicated.
-pub(crate) fn twice(trace: &TraceIndex<'_>, ops: &[OpId]) -> Option<Explanation> {
+pub(crate) fn explain_duplicate_effect(
+    trace: &TraceIndex<'_>,
+    ops: &[OpId],
+) -> Option<Explanation> {
     let mut asked: BTreeMap<OpId, RetriedOp<'_>> = BTreeMap::new();
     for event in trace.events() {
         match &event.kind {
@@ -41,7 +44,7 @@ pub(crate) fn twice(trace: &TraceIndex<'_>, ops: &[OpId]) -> Option<Explanation>
                 asked.insert(*id, RetriedOp { key, requests, answered_at: None });
             }
             EventKind::Note { node, note: RaftEvent::Proposed { request, .. } } => {
-                if let Some(asked) = asked.get_mut(&OpId::of(*request)) {
+                if let Some(asked) = asked.get_mut(&OpId::from_request_id(*request)) {
                     asked.requests.push((event, *node));
                 }
             }
@@ -100,7 +103,7 @@ fn entry(trace: &TraceIndex<'_>, proposed: &Event) -> Option<u64> {
         _ => None,
     });
     let cause = match forwarded {
-        Some(message) => trace.fate(message)?.seq,
+        Some(message) => trace.delivery_or_drop(message)?.seq,
         None => proposed.cause,
     };
     after.iter().find_map(|event| match event.kind {

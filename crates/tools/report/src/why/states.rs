@@ -77,7 +77,8 @@ fn base<'a>(
     state: &ReportedState<'_>,
 ) -> Option<(&'a Event, u64, &'static str)> {
     let from = trace.start_seq(state.node, state.event.seq);
-    trace.notes(state.node, from..state.event.seq).rev().find_map(|(event, note)| match *note {
+    trace.raft_events(state.node, from..state.event.seq).rev().find_map(|(event, note)| match *note
+    {
         RaftEvent::SnapshotInstalled { index, .. } => {
             Some((event, index, "installed a snapshot at index"))
         }
@@ -89,8 +90,8 @@ fn base<'a>(
 }
 
 /// Explains the first divergence between reported states, up to the event `until`.
-pub(crate) fn diverged(trace: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
-    if let Some(why) = accepted_damage(trace, until) {
+pub(crate) fn explain_state_mismatch(trace: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
+    if let Some(why) = explain_accepted_corruption(trace, until) {
         return Some(why);
     }
     let Some(Mismatch { wrong, first, same_digest }) = first_mismatch(trace, until) else {
@@ -190,9 +191,11 @@ fn applied(
         );
     }
     let replayed =
-        trace.notes(node, since.seq..wrong.event.seq).rev().find_map(|(event, note)| match note {
-            RaftEvent::Apply { index, .. } => Some((event, *index)),
-            _ => None,
+        trace.raft_events(node, since.seq..wrong.event.seq).rev().find_map(|(event, note)| {
+            match note {
+                RaftEvent::Apply { index, .. } => Some((event, *index)),
+                _ => None,
+            }
         });
     match replayed {
         Some((event, last)) if last > snapshot => {
@@ -211,7 +214,10 @@ fn applied(
 }
 
 /// Detects a corrupted message that its receiver accepted.
-pub(crate) fn accepted_damage(trace: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
+pub(crate) fn explain_accepted_corruption(
+    trace: &TraceIndex<'_>,
+    until: u64,
+) -> Option<Explanation> {
     let mut damaged: BTreeMap<MessageId, &Event> = BTreeMap::new();
     // Ignore duplicated messages, because the delivered copy may have been intact.
     let mut copied: BTreeSet<MessageId> = BTreeSet::new();

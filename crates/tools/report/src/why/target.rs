@@ -30,7 +30,7 @@ pub enum ExplainTarget {
 impl ExplainTarget {
     /// A description of the syntax that [`parse`](Self::parse) accepts, for help and error
     /// messages.
-    pub const FORMS: &str = "`violation`, a signature (vote-persistence/forgotten), an event (its seq), a fault (f3), a \
+    pub const TARGET_SYNTAX_HELP: &str = "`violation`, a signature (vote-persistence/forgotten), an event (its seq), a fault (f3), a \
          node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5)";
 
     /// Parses a target, such as `n2` or `c2.5`.
@@ -55,7 +55,9 @@ impl ExplainTarget {
             .or_else(|| MessageId::parse(text).map(ExplainTarget::Message))
             .or_else(|| text.split_once('@').and_then(entry))
             .or_else(|| parse_op_id(text).map(ExplainTarget::Operation))
-            .ok_or_else(|| format!("cannot explain `{text}`; expected {}", ExplainTarget::FORMS))
+            .ok_or_else(|| {
+                format!("cannot explain `{text}`; expected {}", ExplainTarget::TARGET_SYNTAX_HELP)
+            })
     }
 }
 

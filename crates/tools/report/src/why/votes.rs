@@ -12,12 +12,15 @@ use super::members;
 use super::reason::{Explanation, Reason};
 
 /// Explains a node that restarted without its vote, its term or some of its entries.
-pub(crate) fn forgotten(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_forgotten_state(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let (&first, &last) = (violation.core.first()?, violation.core.last()?);
     let (promise, now) = (trace.event(first)?, trace.event(last)?);
     let node = now.kind.subject().node?;
-    let start = trace.start(node, last).filter(|start| start.seq > promise.seq)?.seq;
-    let mut why = loss::forgotten(trace, node, promise, start)?;
+    let start = trace.start_event(node, last).filter(|start| start.seq > promise.seq)?.seq;
+    let mut why = loss::explain_lost_state(trace, node, promise, start)?;
     why.reasons.insert(0, Reason::of(now));
     why.reasons.push(promised(trace, promise));
     Some(why)
@@ -48,8 +51,8 @@ pub(crate) fn two_leaders(trace: &TraceIndex<'_>, violation: &Violation) -> Opti
     if let Some(voter) = twice.iter().next() {
         let vote = one.votes.get(&voter).or(other.votes.get(&voter))?;
         let later = violation.core.last().copied()?;
-        let start = trace.start(voter, later).filter(|start| start.seq > vote.seq);
-        let why = start.and_then(|start| loss::forgotten(trace, voter, vote, start.seq));
+        let start = trace.start_event(voter, later).filter(|start| start.seq > vote.seq);
+        let why = start.and_then(|start| loss::explain_lost_state(trace, voter, vote, start.seq));
         let sentence = format!(
             "n{voter} voted for both n{} and n{} in term {}.",
             one.node, other.node, one.term
@@ -63,9 +66,9 @@ pub(crate) fn two_leaders(trace: &TraceIndex<'_>, violation: &Violation) -> Opti
         });
     }
     let by_node = [(other, &all[1]), (one, &all[0])];
-    let stale = by_node
-        .into_iter()
-        .find_map(|(election, (event, _))| members::stale(trace, election.node, event.seq));
+    let stale = by_node.into_iter().find_map(|(election, (event, _))| {
+        members::explain_stale_configuration(trace, election.node, event.seq)
+    });
     let mut sentence = format!(
         "n{} was elected by {}, and n{} by {}. No node voted twice, but the two leaders counted \
          votes against different configurations.",
@@ -90,7 +93,7 @@ pub(crate) fn elected_without_quorum(
     let (leads, election) =
         events.into_iter().find_map(|event| Some((event, Election::of(trace, event)?)))?;
     let mut reasons = vec![election.reason(trace, leads)];
-    if let Some(why) = members::stale(trace, election.node, leads.seq) {
+    if let Some(why) = members::explain_stale_configuration(trace, election.node, leads.seq) {
         reasons.extend(why.reasons);
         return Some(Explanation::new(why.sentence, reasons));
     }
@@ -124,7 +127,7 @@ impl<'a> Election<'a> {
         };
         let from = trace.start_seq(node, leads.seq);
         let mut votes = BTreeMap::new();
-        for (event, note) in trace.notes(node, from..leads.seq) {
+        for (event, note) in trace.raft_events(node, from..leads.seq) {
             if matches!(*note, RaftEvent::Vote { term: of, candidate } if of == term && candidate == node)
             {
                 votes.insert(node, event);
@@ -177,7 +180,10 @@ impl<'a> Election<'a> {
 }
 
 /// Explains a leader that lacks a committed entry.
-pub(crate) fn incomplete(trace: &TraceIndex<'_>, violation: &Violation) -> Option<Explanation> {
+pub(crate) fn explain_incomplete_leader(
+    trace: &TraceIndex<'_>,
+    violation: &Violation,
+) -> Option<Explanation> {
     let events: Vec<&Event> = violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
     let leads = *events
         .iter()
@@ -190,22 +196,25 @@ pub(crate) fn incomplete(trace: &TraceIndex<'_>, violation: &Violation) -> Optio
     let mut reasons = vec![election.reason(trace, leads)];
     let others = events.iter().filter(|event| event.seq != leads.seq);
     reasons.extend(others.map(|event| Reason::of(event)));
-    if let Some(why) = members::stale(trace, election.node, leads.seq) {
+    if let Some(why) = members::explain_stale_configuration(trace, election.node, leads.seq) {
         reasons.extend(why.reasons);
         return Some(Explanation::new(why.sentence, reasons));
     }
-    if let Some(why) = outdated(trace, &election, leads) {
+    if let Some(why) = explain_outdated_candidate(trace, &election, leads) {
         reasons.extend(why.reasons);
         return Some(Explanation::new(why.sentence, reasons));
     }
     // A voter that still had the entry would have refused its vote, so look for one that lost it.
     let lost = election.votes.iter().find_map(|(&voter, vote)| {
-        let had = trace.notes(voter, 0..vote.seq).rev().find_map(|(event, note)| match note {
-            RaftEvent::Persisted { last_index, .. } if Some(*last_index) >= index => Some(event),
-            _ => None,
-        })?;
-        let start = trace.start(voter, vote.seq).filter(|start| start.seq > had.seq)?;
-        loss::forgotten(trace, voter, had, start.seq)
+        let had =
+            trace.raft_events(voter, 0..vote.seq).rev().find_map(|(event, note)| match note {
+                RaftEvent::Persisted { last_index, .. } if Some(*last_index) >= index => {
+                    Some(event)
+                }
+                _ => None,
+            })?;
+        let start = trace.start_event(voter, vote.seq).filter(|start| start.seq > had.seq)?;
+        loss::explain_lost_state(trace, voter, had, start.seq)
     });
     let why = lost?;
     reasons.extend(why.reasons);
@@ -213,7 +222,11 @@ pub(crate) fn incomplete(trace: &TraceIndex<'_>, violation: &Violation) -> Optio
 }
 
 /// Detects a vote for a candidate whose log is less up to date than the voter's (Raft §5.4.1).
-fn outdated(trace: &TraceIndex<'_>, election: &Election<'_>, leads: &Event) -> Option<Explanation> {
+fn explain_outdated_candidate(
+    trace: &TraceIndex<'_>,
+    election: &Election<'_>,
+    leads: &Event,
+) -> Option<Explanation> {
     let node = election.node;
     let (term, index, own) = trace.last_entry(node, leads.seq)?;
     let newer = |(&voter, vote): (&NodeId, &&Event)| {

@@ -9,7 +9,7 @@ use squall_trace::{Event, EventKind, FaultId, MessageId};
 use super::index::{TraceIndex, nodes};
 use super::operations;
 use super::reason::{Explanation, Reason};
-use super::recovery::refused;
+use super::recovery::explain_failed_recovery;
 use super::votes::Election;
 use crate::export::is_tick;
 
@@ -53,7 +53,7 @@ pub(crate) fn event(trace: &TraceIndex<'_>, event: &Event) -> Explanation {
     if let EventKind::Halt { node, detail, reason } = &event.kind
         && *reason != squall_system::HaltReason::Removed
     {
-        let mut why = refused(trace, *node, event, detail);
+        let mut why = explain_failed_recovery(trace, *node, event, detail);
         why.reasons.insert(0, Reason::of(event));
         return why;
     }
@@ -64,7 +64,7 @@ pub(crate) fn event(trace: &TraceIndex<'_>, event: &Event) -> Explanation {
         format!(
             "At that time, n{node} was {}, and its log ended at index {} (synced {}, committed \
              {}, applied {}).",
-            trace.role(node, event.seq),
+            trace.describe_role(node, event.seq),
             trace.last_index(node, event.seq),
             state.synced,
             state.commit,
@@ -82,7 +82,7 @@ pub(crate) fn event(trace: &TraceIndex<'_>, event: &Event) -> Explanation {
 }
 
 /// Lists the evidence of a violation. This is the fallback when no rule finds a cause.
-pub(crate) fn core(trace: &TraceIndex<'_>, violation: &Violation) -> Explanation {
+pub(crate) fn list_evidence(trace: &TraceIndex<'_>, violation: &Violation) -> Explanation {
     let events = violation.core.iter().rev().filter_map(|seq| trace.event(*seq)).take(MAX_SHOWN);
     let reasons: Vec<Reason> = events
         .map(|event| with_detail(trace, event).because(trace.event(event.cause).map(Reason::of)))
@@ -153,7 +153,7 @@ pub(crate) fn node(trace: &TraceIndex<'_>, node: NodeId) -> Option<Explanation> 
 /// Explains why a message was sent and what happened to it.
 pub(crate) fn message(trace: &TraceIndex<'_>, message: MessageId) -> Option<Explanation> {
     let (sent, summary) = trace.sent(message)?;
-    let fate = trace.fate(message);
+    let fate = trace.delivery_or_drop(message);
     let what = summary.kind.name();
     let sentence = match fate.map(|event| &event.kind) {
         Some(EventKind::Drop { why, fault, .. }) if *fault != 0 => {
@@ -190,7 +190,7 @@ pub(crate) fn operation(trace: &TraceIndex<'_>, op: OpId) -> Option<Explanation>
     reasons.extend(own().rev().take(MAX_SHOWN).map(Reason::of));
     let sentence = match &last.kind {
         EventKind::Return { node, .. } if *node != 0 => {
-            format!("n{node} ({}) responded to op {op}.", trace.role(*node, last.seq))
+            format!("n{node} ({}) responded to op {op}.", trace.describe_role(*node, last.seq))
         }
         EventKind::Return { .. } => {
             format!("No node responded to op {op}, and the client gave up.")

@@ -79,7 +79,7 @@ fn states_agree(browser: &mut Browser, events: &[Event]) {
                 state.commit,
                 state.applied,
                 state.synced,
-                state.last(),
+                state.last_entry(),
             ]);
             let keys = ["up", "role", "term", "commit", "applied", "synced", "last"];
             let found = json!(keys.map(|key| &shown[key]));

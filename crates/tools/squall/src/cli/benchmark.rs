@@ -31,7 +31,7 @@ const DEFAULT_SCENARIO: &str = "swarm";
 
 /// Runs the benchmark, prints the results, and returns the exit code.
 pub(crate) fn bench_detection(args: &BenchmarkArgs, color: Color) -> Result<u8, CommandError> {
-    let sut = program::of(&find::stock(DEFAULT_SCENARIO, &args.keys.set, color)?);
+    let sut = program::sut_for(&find::stock(DEFAULT_SCENARIO, &args.keys.set, color)?);
     let bugs = selected_bugs(sut, &args.bugs)?;
     let before = args.against.as_deref().map(read_results).transpose()?;
     let signals = Signals::listen().map_err(CommandError::environment)?;
@@ -85,7 +85,8 @@ fn run_benchmark(
     scenarios: &BenchmarkScenarios,
     signals: &Signals,
 ) -> Result<Vec<BugTrials>, CommandError> {
-    let pairs = |bug| scenarios.first(args, bug).into_iter().map(move |name| (bug, name));
+    let pairs =
+        |bug| scenarios.initial_scenarios(args, bug).into_iter().map(move |name| (bug, name));
     let pairs: Vec<(&InjectedBug, &str)> = bugs.iter().copied().flat_map(pairs).collect();
     let mut rows = run_trials(args, &pairs, scenarios, signals)?;
     if args.scenario.is_empty() && !signals.received() {
@@ -95,7 +96,7 @@ fn run_benchmark(
         };
         let second: Vec<(&InjectedBug, &str)> = bugs
             .iter()
-            .filter(|bug| scenarios.first(args, bug) != [bug.scenario] && missed(bug))
+            .filter(|bug| scenarios.initial_scenarios(args, bug) != [bug.scenario] && missed(bug))
             .map(|bug| (*bug, bug.scenario))
             .collect();
         rows.extend(run_trials(args, &second, scenarios, signals)?);
@@ -114,7 +115,7 @@ fn run_trials(
 ) -> Result<Vec<BugTrials>, CommandError> {
     let trials = args.trials as usize;
     let total = pairs.len() * trials;
-    let bar = bar(args, total as u64);
+    let bar = trial_progress_bar(args, total as u64);
     let next = AtomicUsize::new(0);
     let done: Mutex<Vec<(usize, Trial)>> = Mutex::default();
     let failed: Mutex<Option<CommandError>> = Mutex::default();
@@ -174,7 +175,7 @@ fn jobs(args: &BenchmarkArgs) -> usize {
     args.jobs.map_or_else(processors, |jobs| jobs as usize)
 }
 
-fn bar(args: &BenchmarkArgs, trials: u64) -> ProgressBar {
+fn trial_progress_bar(args: &BenchmarkArgs, trials: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{pos:>8} of {len} trials  {wide_bar}  {elapsed}");
     let bar = ProgressBar::new(trials).with_style(style.expect("the template is valid"));
     if args.output.quiet {
@@ -200,12 +201,12 @@ fn write(args: &BenchmarkArgs, sut: &Sut, table: &BenchmarkResults) -> Result<()
         to(path, table.to_json())?;
     }
     if let Some(path) = &args.summary_md {
-        to(path, benchmark::render_markdown(table, |id| about(sut, id)))?;
+        to(path, benchmark::render_markdown(table, |id| bug_description_and_origin(sut, id)))?;
     }
     Ok(())
 }
 
-fn about(sut: &Sut, id: &str) -> (String, String) {
+fn bug_description_and_origin(sut: &Sut, id: &str) -> (String, String) {
     let bug = sut.injected_bug(id);
     bug.map_or_else(|_| Default::default(), |bug| (bug.about.to_owned(), bug.origin.to_owned()))
 }
@@ -330,7 +331,7 @@ fn run_trial(
 }
 
 fn run(scenario: &Scenario, seed: u64) -> RunReport {
-    program::of(scenario).run(&squall_testbed::plan(scenario, seed), &mut |_| {})
+    program::sut_for(scenario).run(&squall_testbed::plan(scenario, seed), &mut |_| {})
 }
 
 /// The criterion that decides whether an injected bug has been detected.
@@ -439,7 +440,7 @@ impl BenchmarkScenarios {
 
     /// Returns the scenarios to try first for a bug. The list is empty if none of the requested
     /// scenarios can detect it.
-    fn first<'a>(&self, args: &'a BenchmarkArgs, bug: &InjectedBug) -> Vec<&'a str> {
+    fn initial_scenarios<'a>(&self, args: &'a BenchmarkArgs, bug: &InjectedBug) -> Vec<&'a str> {
         let shows = |name: &&str| {
             !bug.only_slows_recovery() || self.scenario(name).recovery != RecoveryBounds::default()
         };
@@ -461,7 +462,7 @@ impl BenchmarkScenarios {
         bugs: Vec<&'static InjectedBug>,
     ) -> Result<Vec<&'static InjectedBug>, CommandError> {
         let (bugs, hidden): (Vec<&InjectedBug>, Vec<&InjectedBug>) =
-            bugs.into_iter().partition(|bug| !self.first(args, bug).is_empty());
+            bugs.into_iter().partition(|bug| !self.initial_scenarios(args, bug).is_empty());
         if hidden.is_empty() {
             return Ok(bugs);
         }

@@ -68,7 +68,8 @@ pub(crate) fn parse(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Case, CommandError> {
-    let case = squall_scenario::parse_case_bytes(file, bytes, overrides, &mut lookup::base_of_case);
+    let case =
+        squall_scenario::parse_case_bytes(file, bytes, overrides, &mut lookup::read_base_scenario);
     let case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
     program::check(&case.scenario)?;
     find::check_settings(file, bytes, overrides, &case.scenario, color)?;
@@ -80,7 +81,7 @@ pub(crate) fn parse(
 pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError> {
     let plan = squall_testbed::plan(&case.scenario, case.seed);
     let report = program::run(&plan, &mut |_| {});
-    let outcome = match fresh::hash(&record::header(&plan, &[]))? == report.hash {
+    let outcome = match fresh::hash_in_child(&record::header(&plan, &[]))? == report.hash {
         true => compare_verdict(&case.expect, &report.verdict),
         false => CaseOutcome::Nondeterministic,
     };

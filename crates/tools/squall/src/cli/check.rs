@@ -157,7 +157,8 @@ pub(crate) fn parse(
     read(hints)
         .or_else(|problem| {
             // Detection only knows the built-in models, so try the custom ones in turn.
-            let custom = program::models().into_iter().skip(squall_system::model::all().count());
+            let custom =
+                program::models().into_iter().skip(squall_system::model::built_in_models().count());
             let mut custom =
                 custom.filter(|_| hints.model.is_none()).map(formats::HistoryModel::Object);
             let read_as = |model| read(&FormatHints { model: Some(model), ..hints.clone() }).ok();
@@ -359,26 +360,27 @@ fn banner(path: &Path, found: &ImportedHistory, color: bool) -> String {
         (true, false) => "plain, ",
         (false, _) => "",
     };
-    let about = format!("{}  {format}, {model}, {keyed}{}", path.display(), size(found));
+    let about =
+        format!("{}  {format}, {model}, {keyed}{}", path.display(), describe_history_size(found));
     format!("{label}  {}", format::wrap(&about, 10, 10))
 }
 
-fn unknown(found: &ImportedHistory) -> u64 {
+fn unknown_outcome_count(found: &ImportedHistory) -> u64 {
     let is_open = |o: &&Operation| matches!(o.outcome, Outcome::Unknown(_));
     found.history.operations.iter().filter(is_open).count() as u64
 }
 
-fn keys(found: &ImportedHistory) -> u64 {
+fn distinct_key_count(found: &ImportedHistory) -> u64 {
     found.history.operations.iter().map(|o| o.op.key()).collect::<BTreeSet<_>>().len() as u64
 }
 
-fn size(found: &ImportedHistory) -> String {
+fn describe_history_size(found: &ImportedHistory) -> String {
     let operations = found.history.operations.len() as u64;
     format!(
         "{} on {}, {} with unknown outcome",
         format::count(operations, "operation", "operations"),
-        format::count(keys(found), "key", "keys"),
-        format::thousands(unknown(found)),
+        format::count(distinct_key_count(found), "key", "keys"),
+        format::thousands(unknown_outcome_count(found)),
     )
 }
 
@@ -398,7 +400,10 @@ impl CheckResult<'_> {
         let mut out = match &self.explained {
             ExplainedVerdict::Yes => {
                 let label = output::label("PASS", Style::Success, color);
-                format!("{label}  linearizable: {}   wall {wall}\n", size(self.input))
+                format!(
+                    "{label}  linearizable: {}   wall {wall}\n",
+                    describe_history_size(self.input)
+                )
             }
             ExplainedVerdict::Unknown(reason) => {
                 let label = output::label("UNKNOWN", Style::Warning, color);
@@ -430,7 +435,10 @@ impl CheckResult<'_> {
         );
         let listed = operations_to_list(proof);
         for operation in listed.iter().filter_map(|id| self.operation(*id)) {
-            out += &format!("    {}\n", format::wrap(&line(operation, proof.vocabulary), 4, 11));
+            out += &format!(
+                "    {}\n",
+                format::wrap(&format_operation_line(operation, proof.vocabulary), 4, 11)
+            );
         }
         let more = proof.operations.iter().filter(|id| !listed.contains(id)).count() as u64;
         if more > 0 {
@@ -448,8 +456,8 @@ impl CheckResult<'_> {
         let prefix = format!(
             "the first {} of {} on key {} are linearizable; adding the response to {} makes \
                  the history invalid",
-            format::thousands(proof.explained as u64),
-            format::count(proof.responses as u64, "response", "responses"),
+            format::thousands(proof.explained_response_count as u64),
+            format::count(proof.response_count as u64, "response", "responses"),
             format::bytes(&proof.key),
             proof.failing_op,
         );
@@ -458,7 +466,7 @@ impl CheckResult<'_> {
             out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
         }
         out += &detail("notation", "c1.2 is the 2nd operation of client (or process) 1");
-        let meaning = format!("{} explain {}", program::command(), violation.signature());
+        let meaning = format!("{} explain {}", program::command_name(), violation.signature());
         out + &detail("explain", &meaning)
     }
 
@@ -499,8 +507,8 @@ impl CheckResult<'_> {
                 });
                 json!({
                     "key": text::bytes(&proof.key),
-                    "explained": proof.explained,
-                    "answers": proof.responses,
+                    "explained": proof.explained_response_count,
+                    "answers": proof.response_count,
                     "next": proof.failing_op.to_string(),
                     "witnesses": witnesses(proof).map(|id| id.to_string()).collect::<Vec<_>>(),
                     "part": proof.operations.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
@@ -518,8 +526,8 @@ impl CheckResult<'_> {
             "model": self.input.model.name(),
             "operations": self.input.history.operations.len(),
             "keyed": self.input.keyed,
-            "keys": keys(self.input),
-            "unknown": unknown(self.input),
+            "keys": distinct_key_count(self.input),
+            "unknown": unknown_outcome_count(self.input),
             "verdict": verdict,
             "reason": reason,
             "exit": self.exit_code(),
@@ -553,7 +561,7 @@ fn operations_to_list(proof: &Counterexample) -> Vec<OpId> {
 }
 
 /// Formats an operation, such as `c3.4  put x=7   invoked 1.395s  ok 1.433s`.
-fn line(operation: &Operation, vocabulary: Vocabulary) -> String {
+fn format_operation_line(operation: &Operation, vocabulary: Vocabulary) -> String {
     let request = vocabulary.describe_request(operation);
     let at = |at: u64| match at {
         at if at & UNTIMED != 0 => format!("#{}", at & !UNTIMED),

@@ -9,7 +9,7 @@ use crate::cli::output::{self, CommandError, Style};
 use crate::cli::{exit, program};
 
 /// Returns a copy of the command without its hidden subcommands.
-fn visible(squall: &Command) -> Command {
+fn without_hidden_commands(squall: &Command) -> Command {
     let commands = squall.get_subcommands().filter(|command| !command.is_hide_set());
     Command::new("squall").args(squall.get_arguments()).subcommands(commands)
 }
@@ -17,7 +17,12 @@ fn visible(squall: &Command) -> Command {
 /// Runs `squall completions`. The script is generated for the name that this binary was invoked as.
 pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandError> {
     let mut text = Vec::new();
-    clap_complete::generate(shell, &mut visible(squall), program::command(), &mut text);
+    clap_complete::generate(
+        shell,
+        &mut without_hidden_commands(squall),
+        program::command_name(),
+        &mut text,
+    );
     output::print_raw(&String::from_utf8_lossy(&text))?;
     Ok(exit::PASS)
 }

@@ -532,7 +532,7 @@ fn render_text(verified: &VerifiedFile, color: bool) -> String {
     };
     let mut text = format!("{}  {path}  {what}\n", output::label(label, style, color));
     if *outcome != CaseOutcome::AsExpected {
-        let command = program::command();
+        let command = program::command_name();
         text.push_str(&format!("          {command} replay {}\n", format::shell_quote(path)));
     }
     text

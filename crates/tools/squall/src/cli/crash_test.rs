@@ -14,7 +14,7 @@ use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, Plan, Target};
 use squall_testbed::crash_test::{CrashTestOptions, CrashTestReport, ScriptError};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
-use crate::cli::find::Subject;
+use crate::cli::find::LoadedScenario;
 use crate::cli::output::{self, Color, CommandError, Format, StatusLine, Style, label};
 use crate::cli::seed::Seed;
 use crate::cli::sweep::Signals;
@@ -76,12 +76,14 @@ struct SavedFailure {
 pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let overrides = args.overrides.to_pairs();
-    let Subject { scenario, seed: own, .. } = find::subject(&args.scenario, &overrides, color)?;
+    let LoadedScenario { scenario, seed: own, .. } =
+        find::load_scenario_or_case(&args.scenario, &overrides, color)?;
     let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
     let plan = squall_testbed::plan(&scenario, seed.value);
     let mut run = program::run;
-    let plan = squall_testbed::crash_test::script(&plan, args.operations as usize, &mut run)
-        .map_err(|error| unsuitable_scenario(error, &args.scenario, seed.value, &overrides))?;
+    let plan =
+        squall_testbed::crash_test::shortened_plan(&plan, args.operations as usize, &mut run)
+            .map_err(|error| unsuitable_scenario(error, &args.scenario, seed.value, &overrides))?;
     if !args.print.quiet {
         let label = label("testing", Style::Plain, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", banner(&plan)));
@@ -125,7 +127,7 @@ fn unsuitable_scenario(
 ) -> CommandError {
     match error {
         ScriptError::AlreadyFails(signature) => {
-            let command = program::reproduce(scenario, seed, overrides);
+            let command = program::reproduce_command(scenario, seed, overrides);
             let message = format!(
                 "the scenario fails even without an added crash: {signature}\n  \
                      {command}"
@@ -143,7 +145,7 @@ fn exit_code(found: &CrashTestReport) -> u8 {
         exit::FAIL
     } else if found.inconclusive.0 > 0 {
         exit::UNKNOWN
-    } else if found.runs() == 0 {
+    } else if found.points_covered() == 0 {
         exit::NOTHING_TO_RUN
     } else {
         exit::PASS
@@ -192,7 +194,7 @@ fn render_text(
     wall: Duration,
     color: bool,
 ) -> String {
-    let runs = found.runs();
+    let runs = found.points_covered();
     let points = format!("{} crash points", format::thousands(runs));
     let mut text = match kept {
         [] if found.is_cancelled => {
@@ -211,7 +213,7 @@ fn render_text(
     };
     for SavedFailure { signature, count, crash, trace } in kept {
         let id = trace.parent().and_then(Path::file_name).unwrap_or_default();
-        let [id, program] = [id.to_string_lossy().into_owned(), program::command()];
+        let [id, program] = [id.to_string_lossy().into_owned(), program::command_name()];
         let label = label("FAIL", Style::Failure, color);
         text.push_str(&format!(
             "{label}  {signature}  at {} of {points}\n          first: {crash}\n          \
@@ -262,7 +264,7 @@ fn to_json(
         "effects": effects.collect::<BTreeMap<_, _>>(),
         "points": found.points,
         "pairs": found.pairs,
-        "runs": found.runs(),
+        "runs": found.points_covered(),
         "skipped": found.skipped_outcomes,
         "undecided": found.inconclusive.0,
         "failures": failures.collect::<Vec<_>>(),

@@ -64,14 +64,15 @@ fn to_json(args: &DiffArgs, found: &squall_report::diff::RunDiff<'_>) -> Value {
         })
     };
     let then = found.outcomes.iter().map(|(name, [a, b])| json!({ "name": name, "a": a, "b": b }));
-    let totals = found.totals.iter().map(|(kind, [a, b])| json!({ "kind": kind, "a": a, "b": b }));
+    let totals =
+        found.event_counts.iter().map(|(kind, [a, b])| json!({ "kind": kind, "a": a, "b": b }));
     json!({
         "type": "diff",
         "v": "1.0",
         "a": args.first,
         "b": args.second,
         "same": found.common_prefix_len,
-        "first": { "a": line(found.first[0]), "b": line(found.first[1]) },
+        "first": { "a": line(found.first_difference[0]), "b": line(found.first_difference[1]) },
         "then": then.collect::<Vec<_>>(),
         "totals": totals.collect::<Vec<_>>(),
     })

@@ -40,13 +40,13 @@ fn render_text(plan: &Plan) -> String {
     for (fault, number) in plan.faults.iter().zip(1..) {
         let from = squall_trace::text::time(fault.at);
         let to = squall_trace::text::time(fault.at + fault.duration);
-        let what = format::entry(&squall_scenario::fault_document(fault));
+        let what = format::fault_or_operation(&squall_scenario::fault_document(fault));
         let skipped = scope.skip_reason(number).map_or("", |_| "  (unsupported)");
         text.push_str(&format!("\n  {from}-{to}  {what}{skipped}"));
     }
     for client in 1..=plan.scenario.cluster.clients {
-        for operation in squall_testbed::operations(
-            &program::of(&plan.scenario).bind_models(plan),
+        for operation in squall_testbed::planned_operations(
+            &program::sut_for(&plan.scenario).bind_models(plan),
             client,
             OPERATIONS_SHOWN,
         ) {

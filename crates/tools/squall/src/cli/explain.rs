@@ -66,7 +66,7 @@ pub(crate) fn is_signature(text: &str) -> bool {
 
 /// Returns a suggestion for an unknown signature, formatted as a suffix for an error message. The
 /// result is empty if nothing is similar.
-pub(crate) fn hint(word: &str) -> String {
+pub(crate) fn signature_hint(word: &str) -> String {
     if squall_sweep::SIGNATURES.iter().any(|(known, _)| *known == word) {
         return "; this signature applies to a whole sweep, not to a single run".to_owned();
     }
@@ -113,10 +113,10 @@ fn exit_code(word: &str) -> Option<String> {
 
 /// Returns a line describing what must happen in a run for `check` to have anything to verify, or
 /// an empty string if the check applies to every run.
-fn needs(check: &str) -> String {
+fn prerequisites_line(check: &str) -> String {
     let needs = match check {
         "liveness" => Some("a run that continues until all faults are healed".to_owned()),
-        _ => squall_checker::exercised::prerequisites(check),
+        _ => squall_checker::exercised::describe_prerequisites(check),
     };
     needs.map_or(String::new(), |needs| {
         format!("  needs  {needs}; otherwise the check is reported as `not exercised`\n")
@@ -138,7 +138,8 @@ fn raft_events(check: &str) -> String {
 fn check(word: &str) -> Option<String> {
     let name = word.strip_prefix("check/").unwrap_or(word);
     let (name, about) = squall_testbed::checks().find(|(known, _)| *known == name)?;
-    let mut text = format!("check/{name}: {about}\n{}{}", needs(name), raft_events(name));
+    let mut text =
+        format!("check/{name}: {about}\n{}{}", prerequisites_line(name), raft_events(name));
     let prefix = format!("{name}/");
     for (signature, about) in signatures() {
         if signature.starts_with(&prefix) {
@@ -153,11 +154,11 @@ fn signature(word: &str) -> Option<String> {
     let (signature, about) = signatures().into_iter().find(|(known, _)| known == plain)?;
     let check = signature.split('/').next().unwrap_or(&signature);
     let (_, check_about) = squall_testbed::checks().find(|(known, _)| *known == check)?;
-    let program = program::command();
+    let program = program::command_name();
     Some(format!(
         "{signature}: {about}\n  check  {check}: {check_about}\n{}  next   use `{program} \
              inspect TRACE --why` to find the cause\n",
-        needs(check)
+        prerequisites_line(check)
     ))
 }
 
@@ -167,7 +168,7 @@ fn sweep_signature(word: &str) -> Option<String> {
     let mut text =
         format!("{signature}: {about}\n  check  applies to a whole sweep, not to a single run\n");
     if *signature == RecoveryBounds::FAILURE_SIGNATURE {
-        let program = program::command();
+        let program = program::command_name();
         text.push_str(&format!(
             "  next   rerun the slowest seed from the sweep's summary with `{program} run \
                  SCENARIO --seed N --trace FILE`\nTo set the bounds, add this to the \
@@ -179,7 +180,7 @@ fn sweep_signature(word: &str) -> Option<String> {
 }
 
 fn unknown_term(word: &str) -> CommandError {
-    let hint = match hint(word) {
+    let hint = match signature_hint(word) {
         hint if hint.is_empty() => {
             let codes: Vec<&str> =
                 squall_scenario::diagnostic::CODES.iter().map(|(code, _)| *code).collect();
@@ -197,7 +198,7 @@ fn unknown_term(word: &str) -> CommandError {
 
 fn injected_bug(bug: &InjectedBug, sut_flag: &str) -> String {
     let InjectedBug { id, about, origin, trigger, scenario, .. } = bug;
-    let program = program::command();
+    let program = program::command_name();
     // Print each name in a form that `squall explain` accepts.
     let names = bug.expected.iter().map(|name| match name.contains('/') {
         true => (*name).to_owned(),
@@ -246,7 +247,7 @@ pub(crate) struct KeyDoc {
 }
 
 /// Returns every scenario key, with each table before the keys that it contains.
-pub(crate) fn all() -> Vec<KeyDoc> {
+pub(crate) fn all_key_docs() -> Vec<KeyDoc> {
     let schema = squall_scenario::scenario_schema(crate::cli::program::declared_options());
     let mut keys = Vec::new();
     collect_keys(&schema, &schema, "", &mut keys);
@@ -259,14 +260,14 @@ pub(crate) fn list_keys() -> String {
         let table = key.path.split('.').next().unwrap_or_default();
         PER_KIND_TABLES.contains(&table) && key.path.matches('.').count() > 1
     };
-    all().iter().filter(|key| !is_detail(key)).map(KeyDoc::text).collect()
+    all_key_docs().iter().filter(|key| !is_detail(key)).map(KeyDoc::text).collect()
 }
 
 /// Formats a key and all keys nested in it, or returns `None` if the key doesn't exist.
 fn scenario_key(path: &str) -> Option<String> {
     let below = format!("{path}.");
     let is_meant = |key: &&KeyDoc| key.path == path || key.path.starts_with(&below);
-    let text: String = all().iter().filter(is_meant).map(KeyDoc::text).collect();
+    let text: String = all_key_docs().iter().filter(is_meant).map(KeyDoc::text).collect();
     (!text.is_empty()).then_some(text)
 }
 
@@ -304,7 +305,7 @@ fn collect_keys(schema: &Value, table: &Value, path: &str, keys: &mut Vec<KeyDoc
         let about = about.or_else(|| definition(schema, value)?.1["description"].as_str());
         keys.push(KeyDoc {
             path: path.clone(),
-            values: values(schema, value),
+            values: describe_values(schema, value),
             default: value.get("default").map(to_toml),
             about: about.unwrap_or_default().to_owned(),
         });
@@ -321,7 +322,7 @@ fn definition<'a>(schema: &'a Value, value: &'a Value) -> Option<(&'a str, &'a V
 }
 
 /// Describes the values that a schema allows, such as `1 to 63` or `list of duration`.
-fn values(schema: &Value, value: &Value) -> String {
+fn describe_values(schema: &Value, value: &Value) -> String {
     if let Some((name, _)) = definition(schema, value) {
         return name.to_owned();
     }
@@ -342,11 +343,11 @@ fn values(schema: &Value, value: &Value) -> String {
         }
         Some("boolean") => "true | false".to_owned(),
         Some("string") => "text".to_owned(),
-        Some("array") => format!("list of {}", values(schema, &value["items"])),
+        Some("array") => format!("list of {}", describe_values(schema, &value["items"])),
         Some("object") => "table".to_owned(),
         _ => {
             let kinds = value["anyOf"].as_array().into_iter().flatten();
-            let kinds: Vec<String> = kinds.map(|kind| values(schema, kind)).collect();
+            let kinds: Vec<String> = kinds.map(|kind| describe_values(schema, kind)).collect();
             match &kinds[..] {
                 [one, many] if *many == format!("list of {one}") => format!("{one}, or a list"),
                 _ => kinds.join(", or "),

@@ -47,7 +47,7 @@ const BAR_WIDTH: usize = 20;
 /// Runs `squall explore` and returns its exit code.
 pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandError> {
     let source = runs::resolve(&args.target)?;
-    let failure = shrink::failure(&source, color)?;
+    let failure = shrink::load_failure(&source, color)?;
     if !args.print.quiet {
         let label = output::label("explore", Style::Plain, color.on_stderr());
         let (name, seed) = (&failure.plan.scenario.name, failure.plan.seed);
@@ -64,7 +64,7 @@ pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandErr
     let Failure { plan, signature, .. } = &failure;
     let found =
         squall_testbed::explore::explore(plan, signature, args.branches, &mut run, &mut keep_going);
-    let found = found.map_err(|now| shrink::not_reproduced(signature, &now))?;
+    let found = found.map_err(|now| shrink::not_reproduced_error(signature, &now))?;
     let mut events = Vec::new();
     program::run(plan, &mut |event| {
         if event.at <= found.fails_at && is_significant(event) {
@@ -101,7 +101,7 @@ fn curve(found: &Exploration, events: &[Event]) -> Curve {
     let moment = |(at, share): (Nanos, FailureRate)| CurvePoint {
         at,
         percent: share.percent(),
-        interval: share.interval(),
+        interval: share.confidence_interval(),
     };
     let jumps = found.jumps().map(|[from, to]| {
         let first = events.partition_point(|event| event.at < from.0);
@@ -155,7 +155,7 @@ fn render_text(found: &Curve, fails_at: Nanos, color: bool) -> String {
 
 fn to_json(failure: &Failure, found: &Exploration, events: &[Event]) -> Value {
     let share = |share: &FailureRate| {
-        let (low, high) = share.interval();
+        let (low, high) = share.confidence_interval();
         json!({ "failed": share.failed, "of": share.total, "percent": share.percent(), "interval": [low, high] })
     };
     let moments = found.by_time.iter().map(|(at, of)| json!({ "t": at, "share": share(of) }));

@@ -21,7 +21,7 @@ pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
 }
 
 /// A validated scenario, loaded from a scenario file, a case file or the built-in set.
-pub(crate) struct Subject {
+pub(crate) struct LoadedScenario {
     pub(crate) scenario: Scenario,
     /// The case's seed, if the scenario came from a case.
     pub(crate) seed: Option<u64>,
@@ -34,25 +34,27 @@ pub(crate) fn scenario(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Scenario, CommandError> {
-    subject(name, overrides, color).map(|subject| subject.scenario)
+    load_scenario_or_case(name, overrides, color).map(|subject| subject.scenario)
 }
 
 /// Finds, parses and validates a scenario or case, and records where it came from.
-pub(crate) fn subject(
+pub(crate) fn load_scenario_or_case(
     name: &str,
     overrides: &[(String, String)],
     color: Color,
-) -> Result<Subject, CommandError> {
+) -> Result<LoadedScenario, CommandError> {
     let ScenarioFile { file, bytes, is_stock } = ScenarioFile::find(name)?;
     if squall_scenario::is_case(&file, &bytes) {
         let case = case::parse(&file, &bytes, overrides, color)?;
-        return Ok(Subject { scenario: case.scenario, seed: Some(case.seed), is_stock });
+        return Ok(LoadedScenario { scenario: case.scenario, seed: Some(case.seed), is_stock });
     }
     let mut scenario = parse(&file, &bytes, overrides, color)?;
-    if !program::of(&scenario).meets_built_in_expectations() && stock::holds(&bytes) {
-        stock::demand_less(&mut scenario);
+    if !program::sut_for(&scenario).meets_built_in_expectations()
+        && stock::is_built_in_source(&bytes)
+    {
+        stock::relax_expectations(&mut scenario);
     }
-    Ok(Subject { scenario, seed: None, is_stock })
+    Ok(LoadedScenario { scenario, seed: None, is_stock })
 }
 
 /// Parses a built-in scenario and applies `overrides` to it.
@@ -65,8 +67,8 @@ pub(crate) fn stock(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Scenario, CommandError> {
-    let text = stock::named(stem).expect("the built-in scenario exists");
-    parse(&stock::file(stem), text.as_bytes(), overrides, color)
+    let text = stock::source_text(stem).expect("the built-in scenario exists");
+    parse(&stock::display_file_name(stem), text.as_bytes(), overrides, color)
 }
 
 /// Parses a scenario and checks that this binary can run it. `file` is the name to use in error
@@ -81,7 +83,7 @@ pub(crate) fn parse(
         .map_err(|errors| CommandError::diagnostics(&errors, color))?;
     program::check(&scenario)?;
     check_settings(file, bytes, overrides, &scenario, color)?;
-    known_checks(file, bytes, &scenario)?;
+    validate_check_names(file, bytes, &scenario)?;
     Ok(scenario)
 }
 
@@ -100,7 +102,7 @@ pub(crate) fn check_settings(
 
 /// Checks that every signature in `[expect]` and every check named in `[exempt]` exists. A
 /// misspelled name would otherwise be ignored silently.
-fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
+fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
     let expected: &[String] = match &scenario.expect {
         Expect::Fail { signatures, .. } => signatures,
         Expect::Pass => &[],
@@ -112,7 +114,7 @@ fn known_checks(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), Com
     let text = String::from_utf8_lossy(bytes);
     let line = text.lines().position(|line| line.contains(wrong));
     let place = line.map_or(String::new(), |line| format!(":{}", line + 1));
-    let hint = explain::hint(wrong);
+    let hint = explain::signature_hint(wrong);
     let message = "is not a known check or signature";
     Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
 }

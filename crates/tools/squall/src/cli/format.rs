@@ -99,28 +99,31 @@ pub(crate) fn one_line(text: &str) -> String {
 
 /// Formats a scripted fault or client operation from a scenario on one line, such as `partition at
 /// 1s for 600ms groups {n1}|{n2 n3}`.
-pub(crate) fn entry(entry: &Value) -> String {
+pub(crate) fn fault_or_operation(entry: &Value) -> String {
     let Some(fields) = entry.as_object() else { return entry.to_string() };
     let mut words = Vec::new();
     for (key, value) in fields.iter().filter(|(key, _)| *key != "optional") {
         match value {
             Value::Object(inner) => {
                 words.push(key.clone());
-                words.extend(inner.iter().map(|(key, value)| format!("{key} {}", plain(value))));
+                words.extend(
+                    inner.iter().map(|(key, value)| format!("{key} {}", unquoted_value(value))),
+                );
             }
-            value if key == "id" => words.insert(0, plain(value)),
-            value => words.push(format!("{key} {}", plain(value))),
+            value if key == "id" => words.insert(0, unquoted_value(value)),
+            value => words.push(format!("{key} {}", unquoted_value(value))),
         }
     }
     words.join(" ")
 }
 
-fn plain(value: &Value) -> String {
+fn unquoted_value(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
-        Value::Array(list) => list.iter().map(plain).collect::<Vec<_>>().join(","),
+        Value::Array(list) => list.iter().map(unquoted_value).collect::<Vec<_>>().join(","),
         Value::Object(fields) => {
-            let fields = fields.iter().map(|(key, value)| format!("{key} {}", plain(value)));
+            let fields =
+                fields.iter().map(|(key, value)| format!("{key} {}", unquoted_value(value)));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
         }
         other => other.to_string(),

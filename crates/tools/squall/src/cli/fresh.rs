@@ -24,7 +24,7 @@ use crate::cli::run::failure_time;
 use crate::explanation::run_and_explain;
 
 /// Runs the plan described by `header` in a fresh process and returns its trace hash.
-pub(crate) fn hash(header: &TraceHeader) -> Result<u64, CommandError> {
+pub(crate) fn hash_in_child(header: &TraceHeader) -> Result<u64, CommandError> {
     let text = wait_for_output(spawn_child(header, &[])?)?;
     u64::from_str_radix(text.trim(), 16).map_err(child_error)
 }
@@ -72,7 +72,7 @@ pub(crate) fn rerun(header: &TraceHeader) -> Result<Rerun, CommandError> {
 
 /// Runs the plan in both the current process and a child process, and returns the first event that
 /// differs, if any.
-pub(crate) fn difference(
+pub(crate) fn first_difference_from_child(
     plan: &Plan,
     header: &TraceHeader,
 ) -> Result<Option<TraceDifference>, CommandError> {

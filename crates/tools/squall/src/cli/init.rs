@@ -269,7 +269,7 @@ fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
     let args = prompt(args, &mut io::stdin().lock(), &mut io::stderr())?;
     output::eprint_line(&format!(
         "\nEquivalent command: {} init{}\n",
-        program::command(),
+        program::command_name(),
         flags(&args)
     ));
     Ok(args)

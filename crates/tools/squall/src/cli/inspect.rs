@@ -86,7 +86,7 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
             let wanted = events.iter().filter(|event| query.matches(event));
             let mut wanted = wanted.take(limit).peekable();
             if wanted.peek().is_none() {
-                let program = program::command();
+                let program = program::command_name();
                 output::eprint_line(&format!(
                     "no events match; see `{program} list events` for the kinds to use in \
                          filters such as k:raft.role"

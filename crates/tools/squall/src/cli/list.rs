@@ -67,7 +67,7 @@ pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
         ListTopic::Models => {
             rows(program::models().into_iter().map(|model| (model.name(), model.description())))
         }
-        ListTopic::Systems => rows(program::names()),
+        ListTopic::Systems => rows(program::names_and_versions()),
     };
     output::print_result(&text)?;
     Ok(exit::PASS)
@@ -151,9 +151,9 @@ const SCENARIO_TOPICS: [(&str, &str); 8] = [
 /// Lists the built-in scenarios by topic, followed by the local ones. A local file is omitted if it
 /// is identical to the built-in scenario of the same name, as in a checkout of Squall itself.
 fn scenarios(color: Color) -> String {
-    let mut local = lookup::local();
+    let mut local = lookup::local_scenario_files();
     local.retain(|file| {
-        let built_in = stock::named(&lookup::stem(file)).map(str::as_bytes);
+        let built_in = stock::source_text(&lookup::stem(file)).map(str::as_bytes);
         built_in.is_none() || lookup::read(file).ok().as_deref() != built_in
     });
     let row = |name: &str, about: &str| format!("  {name:<18} {}\n", format::one_line(about));

@@ -33,7 +33,7 @@ pub(crate) fn declared_options() -> &'static [OptionSpec] {
 /// The registered systems. `main` sets them once, before any command runs.
 static SYSTEMS: OnceLock<Vec<Sut>> = OnceLock::new();
 
-pub(crate) fn set(systems: Vec<Sut>) {
+pub(crate) fn register_systems(systems: Vec<Sut>) {
     assert!(!systems.is_empty(), "at least one system must be registered");
     for (index, program) in systems.iter().enumerate() {
         let is_new = systems[..index].iter().all(|other| other.name() != program.name());
@@ -76,7 +76,7 @@ pub(crate) fn injected_bugs() -> impl Iterator<Item = (&'static InjectedBug, Str
 fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
     let Some(name) = &scenario.sut else { return Ok(&all()[0]) };
     if let Some(command) = name.strip_prefix(subprocess::PREFIX) {
-        return subprocess::program(command);
+        return subprocess::sut_for_command(command);
     }
     all().iter().chain([&*DEMO]).find(|program| program.name() == name).ok_or_else(|| {
         let names: Vec<&str> = all().iter().map(|program| program.name()).collect();
@@ -90,12 +90,12 @@ fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
 
 /// Returns the system under test that a scenario selects. Panics if there is no such system, which
 /// can't happen once the scenario has passed [`check`].
-pub(crate) fn of(scenario: &Scenario) -> &'static Sut {
+pub(crate) fn sut_for(scenario: &Scenario) -> &'static Sut {
     find(scenario).expect("the scenario has been validated")
 }
 
 /// Returns the name and version of each system, starting with the default.
-pub(crate) fn names() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn names_and_versions() -> impl Iterator<Item = (&'static str, &'static str)> {
     all().iter().map(|program| (program.name(), program.version()))
 }
 
@@ -104,7 +104,10 @@ pub(crate) fn names() -> impl Iterator<Item = (&'static str, &'static str)> {
 /// system, and this binary may have a different default.
 ///
 /// Returns an error if this binary doesn't include that system.
-pub(crate) fn select(scenario: &mut Scenario, recorded: &str) -> Result<(), String> {
+pub(crate) fn select_recorded_system(
+    scenario: &mut Scenario,
+    recorded: &str,
+) -> Result<(), String> {
     if scenario.sut.is_none() && all()[0].name() != recorded {
         scenario.sut = Some(recorded.to_owned());
         find(scenario)?;
@@ -114,19 +117,19 @@ pub(crate) fn select(scenario: &mut Scenario, recorded: &str) -> Result<(), Stri
 
 /// Returns the node configuration for a scenario as text. A sweep stores this text in its plan, so
 /// that it never reuses results from a different configuration.
-pub(crate) fn options(scenario: &Scenario) -> String {
-    of(scenario).config_text(scenario)
+pub(crate) fn node_config_text(scenario: &Scenario) -> String {
+    sut_for(scenario).config_text(scenario)
 }
 
 /// Returns the contract of the system that a scenario selects.
 pub(crate) fn contract(scenario: &Scenario) -> Contract {
-    of(scenario).contract(scenario)
+    sut_for(scenario).contract(scenario)
 }
 
 /// Returns the plan with its voter count raised to the minimum that the system requires. The
 /// simulator makes the same adjustment, so the run doesn't change.
 pub(crate) fn with_minimum_voters(plan: &Plan) -> Cow<'_, Plan> {
-    of(&plan.scenario).with_minimum_voters(plan)
+    sut_for(&plan.scenario).with_minimum_voters(plan)
 }
 
 /// Checks that the scenario selects a known system and is valid for it, including its injected bug.
@@ -137,34 +140,38 @@ pub(crate) fn check(scenario: &Scenario) -> Result<(), CommandError> {
 
 /// Returns the bug that a scenario injects, if any.
 pub(crate) fn injected_bug(scenario: &Scenario) -> Option<&'static InjectedBug> {
-    of(scenario).injected_bug(scenario.injected_bug.as_ref()?).ok()
+    sut_for(scenario).injected_bug(scenario.injected_bug.as_ref()?).ok()
 }
 
 /// Returns the name under which this binary was invoked, for printing commands.
-pub(crate) fn command() -> String {
+pub(crate) fn command_name() -> String {
     format::invoked_as().unwrap_or_else(|| COMMAND.to_owned())
 }
 
 /// Returns the command line that reproduces a run.
-pub(crate) fn reproduce(scenario: &str, seed: u64, overrides: &[(String, String)]) -> String {
-    squall_sweep::text::run_command(&command(), scenario, seed, overrides)
+pub(crate) fn reproduce_command(
+    scenario: &str,
+    seed: u64,
+    overrides: &[(String, String)],
+) -> String {
+    squall_sweep::text::run_command(&command_name(), scenario, seed, overrides)
 }
 
 /// Returns the path of the running executable. On Linux, this is `/proc/self/exe`, which still
 /// refers to this build if a newer one has replaced the file.
-pub(crate) fn path() -> io::Result<PathBuf> {
+pub(crate) fn executable_path() -> io::Result<PathBuf> {
     let itself = PathBuf::from("/proc/self/exe");
     if itself.exists() { Ok(itself) } else { std::env::current_exe() }
 }
 
 /// Returns a command that starts another instance of this executable.
 pub(crate) fn new_process() -> io::Result<Command> {
-    path().map(Command::new)
+    executable_path().map(Command::new)
 }
 
 /// Runs a plan on the system that it selects, and passes each event to `observer`.
 pub(crate) fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
-    of(&plan.scenario).run(plan, &mut |event| {
+    sut_for(&plan.scenario).run(plan, &mut |event| {
         progress::observe(event);
         observer(event);
     })

@@ -15,7 +15,7 @@ use crate::recording;
 
 /// Builds the trace header for a plan.
 pub(crate) fn header(plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
-    recording::header(program::of(&plan.scenario), plan, overrides)
+    recording::header(program::sut_for(&plan.scenario), plan, overrides)
 }
 
 /// Reconstructs the plan from a trace header. `file` is the name to use in error messages.
@@ -26,14 +26,14 @@ pub(crate) fn header(plan: &Plan, overrides: &[(String, String)]) -> TraceHeader
 pub(crate) fn plan(file: &Path, header: &TraceHeader) -> Result<Plan, CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
     let mut plan = Plan::from_header(header).map_err(bad)?;
-    program::select(&mut plan.scenario, &header.build.system).map_err(bad)?;
+    program::select_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
     program::check(&plan.scenario)?;
     Ok(plan)
 }
 
 /// Returns the build information for this binary and the scenario's system under test.
 pub(crate) fn build(scenario: &Scenario) -> BuildInfo {
-    recording::build(program::of(scenario))
+    recording::build(program::sut_for(scenario))
 }
 
 /// Runs a plan and writes the trace to `out`.
@@ -60,7 +60,7 @@ pub(crate) fn run_traced_to_file(
         if !compress {
             return run_traced(plan, header, out).map(|(report, _)| report);
         }
-        let (report, encoder) = run_traced(plan, header, squall_trace::compressed(out)?)?;
+        let (report, encoder) = run_traced(plan, header, squall_trace::zstd_encoder(out)?)?;
         encoder.finish()?;
         Ok(report)
     })

@@ -129,7 +129,7 @@ fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
             let was = &recorded.footer.signature;
             let is_gone = was.is_some() && *was != report.verdict.signature();
             let header = record::header(&recorded.plan, &recorded.header.overrides);
-            let agrees = fresh::hash(&header)? == report.hash;
+            let agrees = fresh::hash_in_child(&header)? == report.hash;
             if is_gone && agrees { exit::NOT_REPRODUCED } else { exit::NONDETERMINISM }
         }
     };
@@ -152,7 +152,7 @@ impl ReplayResult<'_> {
         };
         let (now, built) = (case::verdict_label(report), describe_build_change(recorded));
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
-        let again = detail("reproduce", &program::reproduce(name, *seed, overrides));
+        let again = detail("reproduce", &program::reproduce_command(name, *seed, overrides));
         if *code == exit::NOT_REPRODUCED {
             return format!(
                 "{}  does not reproduce: expected {was}, but the verdict is now \

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
-use squall_history::formats::{FormatHints, HistoryFormat, detect};
+use squall_history::formats::{FormatHints, HistoryFormat, detect_format};
 use squall_report::{FailureCurve, ReportInput, SuggestedCommands};
 use squall_trace::{Recording, TraceHeader};
 
@@ -38,7 +38,7 @@ pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError
     let name = path.display().to_string();
     let subject = if squall_scenario::is_case(&name, &bytes) {
         from_case(&path, &bytes, color)?
-    } else if detect(&bytes) == Ok(HistoryFormat::Trace) {
+    } else if detect_format(&bytes) == Ok(HistoryFormat::Trace) {
         from_trace(&*bytes, &path)?
     } else {
         let found = check::parse(&path, &bytes, &FormatHints::default())?;
@@ -90,7 +90,7 @@ pub(crate) fn save_explored(
     let sibling =
         source.starts_with(runs::DIRECTORY).then(|| source.with_file_name(EXPLORE_REPORT_FILE));
     let Some(file) = file.map(Path::to_owned).or(sibling) else { return Ok(None) };
-    let subject = ReportInput { curve: Some(explored), ..subject(source, color)? };
+    let subject = ReportInput { curve: Some(explored), ..load_report_input(source, color)? };
     runs::write_atomically(&file, |out| squall_report::write_report(&subject, out))?;
     Ok(Some(file))
 }
@@ -101,12 +101,12 @@ pub(crate) fn save_comparison(
     file: &Path,
     color: Color,
 ) -> Result<(), CommandError> {
-    let [a, b] = [subject(sources[0], color)?, subject(sources[1], color)?];
+    let [a, b] = [load_report_input(sources[0], color)?, load_report_input(sources[1], color)?];
     runs::write_atomically(file, |out| squall_report::write_comparison(&a, &b, out))
 }
 
 /// Loads the report data from a trace, or by running a case.
-fn subject(path: &Path, color: Color) -> Result<ReportInput, CommandError> {
+fn load_report_input(path: &Path, color: Color) -> Result<ReportInput, CommandError> {
     if find::is_case(path)? {
         let (_, bytes) = check::read(&path.to_string_lossy())?;
         return from_case(path, &bytes, color);
@@ -123,7 +123,7 @@ fn open(path: &Path) -> Result<File, CommandError> {
 fn from_trace(input: impl Read, path: &Path) -> Result<ReportInput, CommandError> {
     let recording = recording(input, path)?;
     let TraceHeader { name, seed, overrides, .. } = &recording.header;
-    let reproduce = program::reproduce(name, *seed, overrides);
+    let reproduce = program::reproduce_command(name, *seed, overrides);
     Ok(ReportInput::from_trace(
         recording,
         SuggestedCommands { reproduce, inspect: command("inspect", path) },
@@ -144,7 +144,7 @@ fn recording(input: impl Read, path: &Path) -> Result<Recording, CommandError> {
 }
 
 fn command(name: &str, path: &Path) -> String {
-    format!("{} {name} {}", program::command(), format::quote_path(path))
+    format!("{} {name} {}", program::command_name(), format::quote_path(path))
 }
 
 /// Runs a case and returns its serialized trace.

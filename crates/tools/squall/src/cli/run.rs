@@ -15,7 +15,7 @@ use squall_testbed::RunReport;
 use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, TimeoutArgs};
-use crate::cli::find::Subject;
+use crate::cli::find::LoadedScenario;
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::record::{self, TraceDifference};
 use crate::cli::seed::Seed;
@@ -71,8 +71,8 @@ impl RunArgs {
 /// Runs `squall run` and returns its exit code.
 pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let overrides = args.overrides();
-    let Subject { scenario, seed: own, is_stock } =
-        find::subject(&args.scenario, &overrides, color)?;
+    let LoadedScenario { scenario, seed: own, is_stock } =
+        find::load_scenario_or_case(&args.scenario, &overrides, color)?;
     let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
     let plan = squall_testbed::plan(&scenario, seed.value);
     // Build the header lazily: it is large for a long run, and a passing run doesn't need it.
@@ -111,7 +111,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let result = RunResult {
         plan: &plan,
         overrides: &overrides,
-        reproduce: program::reproduce(&args.scenario, plan.seed, &overrides),
+        reproduce: program::reproduce_command(&args.scenario, plan.seed, &overrides),
         report: &report,
         explanation,
         verified,
@@ -164,11 +164,13 @@ fn verify(
     header: &TraceHeader,
     report: &RunReport,
 ) -> Result<Verification, CommandError> {
-    if fresh::hash(header)? == report.hash {
+    if fresh::hash_in_child(header)? == report.hash {
         return Ok(Verification::FreshProcess);
     }
     let unrepeated = || TraceDifference { seq: 0, at: 0, recorded: None, now: None };
-    Ok(Verification::Diverged(fresh::difference(plan, header)?.unwrap_or_else(unrepeated)))
+    Ok(Verification::Diverged(
+        fresh::first_difference_from_child(plan, header)?.unwrap_or_else(unrepeated),
+    ))
 }
 
 fn banner(plan: &Plan, seed: Seed, is_stock: bool, color: Color) -> String {

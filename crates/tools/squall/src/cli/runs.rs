@@ -106,14 +106,14 @@ pub(crate) fn resolve(target: &str) -> Result<PathBuf, CommandError> {
         return Ok(path.to_owned());
     }
     if path.is_dir() {
-        return in_directory(path).ok_or_else(|| {
+        return trace_in_directory(path).ok_or_else(|| {
             CommandError::bad_input(format!(
                 "{target} is a directory that contains no {TRACE}; specify a file or a run \
                      directory"
             ))
         });
     }
-    let runs = all();
+    let runs = all_saved_runs();
     if target == "latest" {
         let latest = runs.into_iter().max_by_key(|(_, path)| modified(path));
         return latest
@@ -149,7 +149,7 @@ const KEEP: &str = "keep";
 /// ignored.
 pub(crate) fn remove_old() {
     let is_marked = |path: &Path| path.with_file_name(KEEP).exists();
-    let mut old: Vec<PathBuf> = all().into_iter().map(|(_, path)| path).collect();
+    let mut old: Vec<PathBuf> = all_saved_runs().into_iter().map(|(_, path)| path).collect();
     old.retain(|path| !is_marked(path));
     old.sort_by_key(|path| std::cmp::Reverse(modified(path)));
     let directories = old.iter().skip(RUNS_MAX).filter_map(|path| path.parent());
@@ -172,17 +172,17 @@ pub(crate) fn protect(trace: &Path) {
 }
 
 /// Returns the ID and trace path of every saved run.
-fn all() -> Vec<(String, PathBuf)> {
+fn all_saved_runs() -> Vec<(String, PathBuf)> {
     let entries = fs::read_dir(DIRECTORY).into_iter().flatten().flatten();
     entries
         .filter_map(|entry| {
             let id = entry.file_name().to_string_lossy().into_owned();
-            in_directory(&entry.path()).map(|path| (id, path))
+            trace_in_directory(&entry.path()).map(|path| (id, path))
         })
         .collect()
 }
 
-fn in_directory(directory: &Path) -> Option<PathBuf> {
+fn trace_in_directory(directory: &Path) -> Option<PathBuf> {
     let plain = directory.join(TRACE);
     let compressed = directory.join(format!("{TRACE}.zst"));
     [plain, compressed].into_iter().find(|path| path.is_file())

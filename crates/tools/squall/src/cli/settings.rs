@@ -122,16 +122,16 @@ fn rename_old_arguments(mut typed: impl Iterator<Item = OsString>) -> Vec<OsStri
             }
             Some(word) if word.starts_with("--") => {
                 let (flag, value) = word.split_at(word.find('=').unwrap_or(word.len()));
-                renamed.push(format!("--{}{value}", aliases::flag(&flag[2..])).into());
+                renamed.push(format!("--{}{value}", aliases::current_flag(&flag[2..])).into());
             }
             Some(word) if command.is_none() => {
-                renamed.extend(aliases::command(word).split(' ').map(OsString::from));
+                renamed.extend(aliases::current_command(word).split(' ').map(OsString::from));
                 command = Some(word.to_owned());
             }
             Some(word) if matches!(command.as_deref(), Some("list" | "explain")) => {
-                let word = aliases::key("", word);
+                let word = aliases::current_key("", word);
                 let names: Vec<String> =
-                    aliases::name(&word).split('/').map(aliases::name).collect();
+                    aliases::current_name(&word).split('/').map(aliases::current_name).collect();
                 renamed.push(names.join("/").into());
             }
             _ => renamed.push(argument),
@@ -371,7 +371,7 @@ fn setting(
     table_name: &str,
     names: &BTreeSet<String>,
 ) -> Result<Setting, String> {
-    let key = aliases::flag(key);
+    let key = aliases::current_flag(key);
     if !names.contains(key) || key == "profile" {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let hint = squall_trace::closest_match(key, &names);
@@ -406,7 +406,7 @@ fn setting(
 /// Expands a `DIR/*.toml` pattern, as a shell would on the command line.
 fn expand_glob(text: &str) -> Vec<String> {
     let Some(directory) = text.strip_suffix(GLOB_SUFFIX) else { return vec![text.to_owned()] };
-    let files = lookup::files(Path::new(directory)).into_iter();
+    let files = lookup::scenario_files_in(Path::new(directory)).into_iter();
     files.map(|path| path.to_string_lossy().into_owned()).collect()
 }
 

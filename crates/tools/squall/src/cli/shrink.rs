@@ -73,7 +73,7 @@ struct ShrinkOutput {
 pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let source = runs::resolve(&args.target)?;
-    let failure = failure(&source, color)?;
+    let failure = load_failure(&source, color)?;
     let path = args.output.clone().unwrap_or_else(|| default_output_path(&source));
     let quiet = args.print.quiet;
     let result = shrink_and_save(failure, path, args.budget, &signals, quiet, color)?;
@@ -98,7 +98,7 @@ pub(crate) fn shrink_saved_trace(
         true => SHRUNK.to_owned(),
         false => format!("{name}-{SHRUNK}"),
     });
-    let found = shrink_and_save(failure(trace, color)?, path, BUDGET, &signals, quiet, color)?;
+    let found = shrink_and_save(load_failure(trace, color)?, path, BUDGET, &signals, quiet, color)?;
     Ok(render_text(&found, color.on_stdout()))
 }
 
@@ -121,7 +121,7 @@ fn shrink_and_save(
     let search = budget.mul_f64(0.9);
     let mut keep_going = |progress: &ShrinkProgress<'_>| {
         line.show(progress);
-        if progress.is_new && written.elapsed() > SAVE_INTERVAL {
+        if progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
             written = Instant::now();
             let case =
                 candidate_case(&failure.title, progress.signature, progress.best, progress.size);
@@ -132,17 +132,17 @@ fn shrink_and_save(
     let shrunk = squall_testbed::shrink::shrink(
         &failure.plan,
         &failure.signature,
-        &mut attempt,
+        &mut run_shrink_candidate,
         &mut keep_going,
     );
     line.end();
     if let Some(stop) = write_error {
         return Err(stop);
     }
-    let shrunk = shrunk.map_err(|now| not_reproduced(&failure.signature, &now))?;
+    let shrunk = shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now))?;
     failure.signature.clone_from(&shrunk.signature);
     let case = verified_case(&failure, &shrunk, color)?;
-    let text = write(&path, &case, &shrunk.ranges)?;
+    let text = write(&path, &case, &shrunk.timing_notes)?;
     let page = report::save_for_case(&path, &text, color);
     let other_failures = save_other_failures(&failure, &shrunk, &path)?;
     Ok(ShrinkOutput {
@@ -158,7 +158,7 @@ fn shrink_and_save(
 
 /// Runs a candidate plan. A plan with fewer voters than the system needs is rejected, because the
 /// testbed would silently add them back.
-fn attempt(
+fn run_shrink_candidate(
     plan: &Plan,
     observer: &mut dyn FnMut(&squall_trace::Event),
 ) -> squall_testbed::RunReport {
@@ -172,7 +172,7 @@ fn attempt(
 }
 
 /// Builds the error for a failure that no longer reproduces.
-pub(crate) fn not_reproduced(signature: &str, now: &str) -> CommandError {
+pub(crate) fn not_reproduced_error(signature: &str, now: &str) -> CommandError {
     let message = format!(
         "the failure does not reproduce: expected {signature}, but the verdict is \
              now {now}"
@@ -181,7 +181,7 @@ pub(crate) fn not_reproduced(signature: &str, now: &str) -> CommandError {
 }
 
 /// Loads the failing plan and its signature from a trace or case.
-pub(crate) fn failure(source: &Path, color: Color) -> Result<Failure, CommandError> {
+pub(crate) fn load_failure(source: &Path, color: Color) -> Result<Failure, CommandError> {
     let name = source.display().to_string();
     if find::is_case(source)? {
         let Case { title, expect, scenario, seed, .. } = case::load(source, &[], color)?;
@@ -314,12 +314,17 @@ impl ShrinkDisplay {
         if self.is_quiet {
             return;
         }
-        let ShrinkProgress { pass: step, runs, failing, size, .. } = progress;
+        let ShrinkProgress { pass: step, runs, failing_runs: failing, size, .. } = progress;
         if self.line.is_shown() {
-            self.line.draw(|| format!("[{step}] {}, {runs} runs, {failing} failing", sizes(size)));
+            self.line.draw(|| {
+                format!("[{step}] {}, {runs} runs, {failing} failing", format_run_size(size))
+            });
         } else if self.step != *step {
             self.step = step;
-            output::eprint_line(&format!("          {step}: {} after {runs} runs", sizes(size)));
+            output::eprint_line(&format!(
+                "          {step}: {} after {runs} runs",
+                format_run_size(size)
+            ));
         }
     }
 
@@ -329,7 +334,7 @@ impl ShrinkDisplay {
     }
 }
 
-fn sizes(size: &RunSize) -> String {
+fn format_run_size(size: &RunSize) -> String {
     format!(
         "{}, {}, {}, {}",
         format::count(size.faults, "fault", "faults"),
@@ -351,14 +356,15 @@ fn render_text(result: &ShrinkOutput, color: bool) -> String {
     let mut text = format!(
         "{}  {}\n          from {}\n          {}\n",
         output::label("done", Style::Success, color),
-        sizes(after),
-        sizes(before),
+        format_run_size(after),
+        format_run_size(before),
         format::wrap(&format!("{runs} runs in {}; {end}", format::wall_time(result.wall)), 10, 10),
     );
     let scenario = &result.case.scenario;
-    let faults = scenario.faults.iter().map(fault_document).map(|fault| format::entry(&fault));
+    let faults =
+        scenario.faults.iter().map(fault_document).map(|fault| format::fault_or_operation(&fault));
     let document = scenario.to_document();
-    let ops = document["op"].as_array().into_iter().flatten().map(format::entry);
+    let ops = document["op"].as_array().into_iter().flatten().map(format::fault_or_operation);
     for list in [faults.collect::<Vec<_>>(), ops.collect()] {
         text.extend(list.iter().take(MAX_LISTED).map(|line| format!("          {line}\n")));
         if let Some(more) = list.len().checked_sub(MAX_LISTED).filter(|more| *more > 0) {
@@ -367,7 +373,7 @@ fn render_text(result: &ShrinkOutput, color: bool) -> String {
     }
     text.push_str(&format!("\n  {}\n\n", result.case.title));
     text.push_str(&format!("{}  {}\n", label("fails"), result.shrunk.signature));
-    for (position, range) in result.shrunk.ranges.iter().enumerate() {
+    for (position, range) in result.shrunk.timing_notes.iter().enumerate() {
         let word = if position == 0 { "ranges" } else { "" };
         text.push_str(&format!("{}  {range}\n", label(word)));
     }
@@ -376,7 +382,7 @@ fn render_text(result: &ShrinkOutput, color: bool) -> String {
     }
     let path = result.path.display().to_string();
     let quoted = format::shell_quote(&path);
-    let program = crate::cli::program::command();
+    let program = crate::cli::program::command_name();
     text.push_str(&format!("{}  {path}\n", label("case")));
     if let Some(page) = &result.html_report {
         text.push_str(&format!("{}  {}\n", label("report"), page.display()));
@@ -411,7 +417,7 @@ fn to_json(result: &ShrinkOutput) -> Value {
         "before": size(&result.shrunk.size[0]),
         "after": size(&result.shrunk.size[1]),
         "minimal": result.shrunk.is_minimal,
-        "ranges": result.shrunk.ranges,
+        "ranges": result.shrunk.timing_notes,
         "runs": result.shrunk.runs,
         "wall_ms": u64::try_from(result.wall.as_millis()).unwrap_or(u64::MAX),
         "other_failures": other_failures.collect::<Vec<_>>(),

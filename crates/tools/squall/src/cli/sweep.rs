@@ -54,7 +54,7 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let (plan, words) = match &args.plan {
         Some(path) => {
-            let plan = store::plan(path)?;
+            let plan = store::read_plan_file(path)?;
             check_same_build(&plan)?;
             let words = format!("plan {}, {} runs", plan.plan, plan.run_count());
             (plan, words)
@@ -73,7 +73,7 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     }
     let jobs = jobs(args);
     if args.result.format == Format::Json {
-        output::print_result(&result::start(&plan, shard, jobs))?;
+        output::print_result(&result::start_json_line(&plan, shard, jobs))?;
     }
     output::eprint_line(&banner(&plan, &words, shard, jobs, color));
     let sink = RecordSink::open(args, &plan)?;
@@ -83,7 +83,7 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     let journal = sink.crash_record(shard);
     let pool = WorkerPool::start(WORKERS, &plan, journal, stop.missing(&set), jobs);
     run(args, color, &sink, pool, &mut set, &mut stop, &signals)?;
-    result::end(args, color, &sink, &set, &stop)
+    result::finish_sweep(args, color, &sink, &set, &stop)
 }
 
 /// Checks that a plan was created by this same build with the same system options. Otherwise the
@@ -106,7 +106,7 @@ pub(super) fn check_same_options(
 ) -> Result<(), CommandError> {
     let scenario = planned.parse().map_err(CommandError::bad_input)?;
     program::check(&scenario)?;
-    let now = program::options(&scenario);
+    let now = program::node_config_text(&scenario);
     if now == planned.options {
         return Ok(());
     }
@@ -248,7 +248,7 @@ fn run(
     if found > 0 {
         progress.println(&format!(" resumed  {found} of {total} runs were already complete"));
     }
-    stop.completed(set).for_each(|record| progress.count_earlier(&record));
+    stop.completed(set).for_each(|record| progress.count_resumed_failures(&record));
     let started = Instant::now();
     let mut deadline = None;
     let mut broken = None;
@@ -262,8 +262,9 @@ fn run(
                 }
                 if broken.is_none() {
                     pool.mark_saved(chunk);
-                    progress.chunk(&record, plan.work(chunk) == Some(ChunkWork::Canary));
-                    result::findings(args, plan, &record)?;
+                    progress
+                        .on_chunk_complete(&record, plan.work(chunk) == Some(ChunkWork::Canary));
+                    result::print_findings_json(args, plan, &record)?;
                     set.insert(*record);
                 }
             }

@@ -345,7 +345,7 @@ impl TortureArgs {
 
     /// Returns each flag that affects the run, with the scenario keys that it overrides. `--set`
     /// flags come last, so that they take precedence.
-    fn changes(&self) -> Vec<(String, Vec<(String, String)>)> {
+    fn flags_with_overrides(&self) -> Vec<(String, Vec<(String, String)>)> {
         let set = |keys: &[(&str, &str)]| {
             keys.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
         };
@@ -394,14 +394,14 @@ impl TortureArgs {
 
     /// Returns the scenario overrides implied by the flags.
     pub(crate) fn overrides(&self) -> Vec<(String, String)> {
-        self.changes().into_iter().flat_map(|(_, keys)| keys).collect()
+        self.flags_with_overrides().into_iter().flat_map(|(_, keys)| keys).collect()
     }
 
     /// Returns a command line that repeats this torture test with the same planned faults and
     /// operations.
     pub(crate) fn command(&self, program: &str, seed: u64) -> String {
         let scenario = self.scenario.iter().map(|name| crate::cli::format::shell_quote(name));
-        let flags = self.changes().into_iter().map(|(flag, _)| flag);
+        let flags = self.flags_with_overrides().into_iter().map(|(flag, _)| flag);
         let words = scenario.chain([format!("--seed {seed}")]).chain(flags);
         format!("{program} torture {}", words.collect::<Vec<_>>().join(" "))
     }
@@ -489,9 +489,9 @@ struct Counts {
     kills: u64,
     starts: u64,
     /// The number of nodes that shut down cleanly after being removed from the cluster.
-    left: u64,
+    removed_nodes: u64,
     /// The numbers of membership changes that succeeded and failed.
-    changes: (u64, u64),
+    membership_changes: (u64, u64),
     /// The number of injected faults of each kind.
     faults: BTreeMap<CowStr, u64>,
 }
@@ -523,7 +523,7 @@ impl TortureResult<'_> {
         let faults = format::count(faults, "fault", "faults");
         let kinds = if kinds.is_empty() { String::new() } else { format!(" ({kinds})") };
         text += &format!("          {faults}{kinds}\n");
-        let (made, not_made) = counts.changes;
+        let (made, not_made) = counts.membership_changes;
         let (connections, broken) = self.report.connections;
         text += &format!(
             "          {} ok, {} failed, {} unknown; {}, {}, {made} of {} completed; {} of \
@@ -550,9 +550,9 @@ impl TortureResult<'_> {
         if let Some(path) = &self.history {
             let path = format::quote_path(path);
             text += &detail("history", &path);
-            text += &detail("check", &format!("{} check {path}", program::command()));
+            text += &detail("check", &format!("{} check {path}", program::command_name()));
         }
-        text + &detail("same plan", &self.args.command(&program::command(), self.plan.seed))
+        text + &detail("same plan", &self.args.command(&program::command_name(), self.plan.seed))
     }
 
     fn violation(&self) -> Option<&Violation> {
@@ -584,16 +584,16 @@ impl TortureResult<'_> {
             "unknown": counts.unknown,
             "kills": counts.kills,
             "starts": counts.starts,
-            "left": counts.left,
-            "changes_made": counts.changes.0,
-            "changes_not_made": counts.changes.1,
+            "left": counts.removed_nodes,
+            "changes_made": counts.membership_changes.0,
+            "changes_not_made": counts.membership_changes.1,
             "faults": counts.faults,
             "connections": self.report.connections.0,
             "connections_broken": self.report.connections.1,
             "peer_bytes": self.report.bytes,
             "differences": squall_torture::limitations(self.plan),
             "history": self.history.as_ref().map(|path| path.display().to_string()),
-            "same_plan": self.args.command(&program::command(), self.plan.seed),
+            "same_plan": self.args.command(&program::command_name(), self.plan.seed),
             "wall_ms": u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX),
         })
     }
@@ -612,12 +612,14 @@ fn counts(report: &squall_torture::TortureReport) -> Counts {
         match &event.kind {
             EventKind::Crash { .. } => counts.kills += 1,
             EventKind::Start { .. } => counts.starts += 1,
-            EventKind::Halt { reason: squall_system::HaltReason::Removed, .. } => counts.left += 1,
+            EventKind::Halt { reason: squall_system::HaltReason::Removed, .. } => {
+                counts.removed_nodes += 1
+            }
             EventKind::FaultStart { name, .. } => {
                 *counts.faults.entry(name.clone()).or_default() += 1
             }
-            EventKind::AdminDone { .. } => counts.changes.0 += 1,
-            EventKind::AdminFailed { .. } => counts.changes.1 += 1,
+            EventKind::AdminDone { .. } => counts.membership_changes.0 += 1,
+            EventKind::AdminFailed { .. } => counts.membership_changes.1 += 1,
             _ => {}
         }
     }

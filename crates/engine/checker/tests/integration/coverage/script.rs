@@ -29,7 +29,7 @@ impl Script {
     }
 
     pub(crate) fn reached(&self) -> Vec<ReachedPoint> {
-        self.tracker.reached()
+        self.tracker.reached_points()
     }
 
     pub(crate) fn event(mut self, kind: EventKind) -> Script {

@@ -36,7 +36,10 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
         }
         if index % 100 == 0 {
             run.checker.prune(&mut history, SearchLimits::new(1000), 0);
-            assert!(run.checker.retained() < 1300 && history.retained() < 3300, "at {index}");
+            assert!(
+                run.checker.retained_index_count() < 1300 && history.retained_count() < 3300,
+                "at {index}"
+            );
         }
     }
     (run, history)

@@ -24,7 +24,7 @@ pub(super) const SLOTS_MAX: u32 = Slots::BITS;
 /// A search state: a summary of one way to linearize the history so far. `done` and `either` are
 /// disjoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Configuration {
+pub(super) struct SearchState {
     /// The key's value after the linearized operations.
     pub(super) state: State,
     /// The open operations that have been linearized.
@@ -36,7 +36,7 @@ pub(super) struct Configuration {
     pub(super) pool_used: u32,
 }
 
-impl Configuration {
+impl SearchState {
     /// Returns whether every continuation of `other` is also a continuation of `self`.
     ///
     /// `pure` holds the slots of operations that don't change the state; having linearized one of
@@ -45,7 +45,7 @@ impl Configuration {
     /// [`UNOBSERVED`], and the pool is irrelevant.
     pub(super) fn dominates(
         &self,
-        other: &Configuration,
+        other: &SearchState,
         pure: Slots,
         no_mismatch_left: bool,
     ) -> bool {
@@ -64,7 +64,7 @@ impl Configuration {
 /// [dominates](Configuration::dominates) another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frontier {
-    list: Vec<Configuration>,
+    list: Vec<SearchState>,
     /// The work done on this set: one unit per insertion attempt, plus one per 16 comparisons.
     pub(super) cost: u64,
 }
@@ -72,7 +72,7 @@ pub(super) struct Frontier {
 impl Frontier {
     /// Adds `new` and removes the search states that it dominates. Returns `false`, without
     /// changing the set, if an existing search state dominates `new`.
-    pub(super) fn add(&mut self, new: Configuration, pure: Slots, no_mismatch_left: bool) -> bool {
+    pub(super) fn add(&mut self, new: SearchState, pure: Slots, no_mismatch_left: bool) -> bool {
         self.cost += 1 + self.list.len() as u64 / 16;
         if self.list.iter().any(|old| old.dominates(&new, pure, no_mismatch_left)) {
             return false;
@@ -84,19 +84,19 @@ impl Frontier {
 
     /// Returns the allocated memory in bytes.
     pub(super) fn bytes(&self) -> u64 {
-        (self.list.capacity() * size_of::<Configuration>()) as u64
+        (self.list.capacity() * size_of::<SearchState>()) as u64
     }
 
-    pub(super) fn pop(&mut self) -> Option<Configuration> {
+    pub(super) fn pop(&mut self) -> Option<SearchState> {
         self.list.pop()
     }
 
-    pub(super) fn list(&self) -> &[Configuration] {
+    pub(super) fn list(&self) -> &[SearchState] {
         &self.list
     }
 
     /// Returns the search states for modification, without dominance checks.
-    pub(super) fn list_mut(&mut self) -> &mut Vec<Configuration> {
+    pub(super) fn list_mut(&mut self) -> &mut Vec<SearchState> {
         &mut self.list
     }
 }
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn either_dominates_done_and_not_done() {
-        let configuration = |done, either| Configuration { state: 3, done, either, pool_used: 0 };
+        let configuration = |done, either| SearchState { state: 3, done, either, pool_used: 0 };
         let either = configuration(0, 0b1);
         assert!(either.dominates(&configuration(0b1, 0), 0, false));
         assert!(either.dominates(&configuration(0, 0), 0, false));

@@ -18,7 +18,9 @@ use object::{Call, State};
 use order::{Event, is_linearizable, is_linearizable_by_all_orders};
 use record::{Params, Record, Rng, draw};
 use squall_history::formats::{self, FormatHints, HistoryModel};
-use squall_history::linearizability::{Decision, Linearizable, SearchLimits, decide, linearizable};
+use squall_history::linearizability::{
+    Decision, Linearizable, SearchLimits, check_linearizable, linearizable,
+};
 
 /// One in this many histories also goes through counterexample construction.
 const EXPLAINED: usize = 16;
@@ -89,7 +91,7 @@ fn compare(test_case: TestCase, seed: u64, tallies: &mut BTreeMap<&str, Tally>) 
         Err(error) => panic!("{dialect:?}, seed {seed}: {error}\n{text}"),
     };
     let limits = SearchLimits::new(CONFIGURATIONS_MAX);
-    let answer = match decide(&found.history, limits) {
+    let answer = match check_linearizable(&found.history, limits) {
         Decision::Yes => true,
         Decision::No(_) => false,
         Decision::Unknown(reason) => panic!("{dialect:?}, seed {seed}: {reason}\n{text}"),

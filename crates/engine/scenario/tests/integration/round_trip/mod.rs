@@ -102,7 +102,7 @@ fn workload() -> impl Strategy<Value = Workload> {
             pace,
             keys,
             distribution,
-            model: squall_system::model::all().nth(keys as usize % 8).map(Into::into),
+            model: squall_system::model::built_in_models().nth(keys as usize % 8).map(Into::into),
             mix,
             readers: keys % 4,
             value_bytes,

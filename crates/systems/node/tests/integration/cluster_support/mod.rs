@@ -263,8 +263,9 @@ impl TestCluster {
                 // Earlier submissions must execute first, except for background ones. The node is
                 // told of their completion later.
                 let mut before = host.submitted.iter_mut();
-                let before =
-                    before.by_ref().filter(|(token, _)| token & squall_node::BACKGROUND == 0);
+                let before = before
+                    .by_ref()
+                    .filter(|(token, _)| token & squall_node::BACKGROUND_TOKEN_BIT == 0);
                 let before: Vec<_> = before.flat_map(|(_, all)| all.drain(..)).collect();
                 let waits = self.disks_paused && self.rng.is_none() && !before.is_empty();
                 assert!(!waits, "the script makes the node block on a paused disk");

@@ -83,7 +83,7 @@ impl Run {
         let disk = SharedDisk::default();
         let effects = disk.effects();
         let (store, recovered) = Store::open(&options, &effects).expect("an empty store opens");
-        assert!(recovered.is_new);
+        assert!(recovered.has_no_state);
         disk.perform_all(&effects);
         Run { options, disk, store, effects, states: vec![State::default()], written: 1 }
     }
@@ -205,7 +205,7 @@ impl Run {
         let possible = &self.states[..self.written];
         let found = possible
             .iter()
-            .rposition(|state| agrees(&store, &recovered, state))
+            .rposition(|state| matches_state(&store, &recovered, state))
             .unwrap_or_else(|| {
                 let hard = store.hard_state();
                 let [first, last] = [store.first_index(), store.last_index()];
@@ -222,7 +222,7 @@ impl Run {
 
 /// Returns whether a recovered store matches `state`. Its log may include entries that had been
 /// compacted in memory.
-fn agrees(store: &Store, recovered: &Recovery, state: &State) -> bool {
+fn matches_state(store: &Store, recovered: &Recovery, state: &State) -> bool {
     let mut hard = state.hard_state.clone();
     hard.commit = hard.commit.max(state.snapshot_index());
     let snapshot = state.mark.map(|(index, term)| snapshot_file(index, term));
@@ -242,7 +242,7 @@ fn agrees(store: &Store, recovered: &Recovery, state: &State) -> bool {
         && store.term(base) == Some(state.term(base))
         && base <= hard.commit
         && recovered.snapshot == snapshot
-        && recovered.is_new == (*state == State::default())
+        && recovered.has_no_state == (*state == State::default())
         && store.initial_state().expect("reading from memory cannot fail").conf_state == conf
         && base <= store.snapshot_index()
 }

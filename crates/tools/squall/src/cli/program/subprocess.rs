@@ -15,7 +15,7 @@ pub(super) const PREFIX: &str = "exec:";
 
 /// Returns the system under test for a command line. The first call starts the command to query its
 /// name and contract, and later calls use the cached result.
-pub(super) fn program(command: &str) -> Result<&'static Sut, String> {
+pub(super) fn sut_for_command(command: &str) -> Result<&'static Sut, String> {
     static KNOWN: Mutex<BTreeMap<String, &'static Sut>> = Mutex::new(BTreeMap::new());
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(program) = known.get(command) {

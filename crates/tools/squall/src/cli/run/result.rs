@@ -79,7 +79,7 @@ impl RunResult<'_> {
     /// Formats the first differing event of the two runs as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         if let Verification::Diverged(difference) = &self.verified {
-            return difference.to_text(color) + &self.next_steps();
+            return difference.to_text(color) + &self.format_next_steps();
         }
         match &self.report.verdict {
             Verdict::Pass => self.format_pass(color),
@@ -87,10 +87,10 @@ impl RunResult<'_> {
                 "{}  {}\n          {}\n{}{}{}",
                 output::verdict(&self.report.verdict, color),
                 wrap(reason, TEXT_COLUMN, TEXT_COLUMN),
-                self.clocks(),
-                self.counts(),
-                self.missed(),
-                self.next_steps()
+                self.format_times(),
+                self.format_counts(),
+                self.format_missed_faults(),
+                self.format_next_steps()
             ),
             Verdict::Fail(violations) => self.format_failure(violations, color),
         }
@@ -98,7 +98,7 @@ impl RunResult<'_> {
 
     /// Formats the simulated time of the failure (or of the end of the run) and the elapsed
     /// wall-clock time.
-    fn clocks(&self) -> String {
+    fn format_times(&self) -> String {
         let end = self.report.end_time;
         let at = match &self.report.verdict {
             Verdict::Fail(found) => failure_time(&found[0], end),
@@ -118,13 +118,13 @@ impl RunResult<'_> {
             counters.unknown,
             count(self.report.events, "event", "events"),
             squall_trace::format_hash(self.report.hash),
-            self.clocks(),
-            self.counts(),
+            self.format_times(),
+            self.format_counts(),
         )
     }
 
     /// Summarizes the run's activity: elections, faults, crashes, coverage and so on.
-    fn counts(&self) -> String {
+    fn format_counts(&self) -> String {
         let counters = &self.report.counters;
         let dropped = counters.lost + counters.cut + counters.undelivered;
         format!(
@@ -136,14 +136,14 @@ impl RunResult<'_> {
             count(dropped, "message", "messages"),
             thousands(counters.duplicated),
             count(counters.snapshots_installed, "snapshot", "snapshots"),
-            self.coverage(),
-            self.not_exercised(),
-            self.skipped()
+            self.format_coverage(),
+            self.format_unexercised_checks(),
+            self.format_skipped()
         )
     }
 
     /// Lists as many of the reached coverage points as fit on one line.
-    fn coverage(&self) -> String {
+    fn format_coverage(&self) -> String {
         let reached = &self.report.coverage;
         if reached.is_empty() {
             return String::new();
@@ -165,7 +165,7 @@ impl RunResult<'_> {
 
     /// Lists the checks that had nothing to verify, because the run produced none of the events
     /// that they examine.
-    fn not_exercised(&self) -> String {
+    fn format_unexercised_checks(&self) -> String {
         let exempt = &self.plan.scenario.exempt;
         let idle = self
             .report
@@ -188,7 +188,7 @@ impl RunResult<'_> {
     }
 
     /// Lists the faults and operations that were skipped because the system doesn't support them.
-    fn skipped(&self) -> String {
+    fn format_skipped(&self) -> String {
         let lines = format::skipped(&self.report.unsupported);
         lines
             .iter()
@@ -198,7 +198,7 @@ impl RunResult<'_> {
 
     /// Lists the non-optional `[[fault]]` tables of the scenario that had no effect, with a hint on
     /// how to mark them as optional.
-    fn missed(&self) -> String {
+    fn format_missed_faults(&self) -> String {
         let missed =
             self.report.missed.iter().filter(|fault| !fault.optional && !fault.unsupported);
         let sentences: Vec<String> = missed.map(MissedFault::message).collect();
@@ -220,7 +220,7 @@ impl RunResult<'_> {
     fn format_failure(&self, violations: &[Violation], color: bool) -> String {
         let first = &violations[0];
         let label = output::verdict(&self.report.verdict, color);
-        let mut head = format!("{label}  {:<40} {}", first.signature(), self.clocks());
+        let mut head = format!("{label}  {:<40} {}", first.signature(), self.format_times());
         if self.is_expected() {
             head.push_str("\n          the scenario expects this failure");
         }
@@ -255,10 +255,10 @@ impl RunResult<'_> {
             other_violations(violations)
                 .map_or(String::new(), |more| format!("  {}", wrap(&more, 2, 2))),
             detail("verified", &verified)
-                + &self.missed()
+                + &self.format_missed_faults()
                 + &evidence(first)
                 + &detail("notation", crate::check::NOTATION)
-                + &self.next_steps(),
+                + &self.format_next_steps(),
         ];
         let shown: Vec<String> = paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
         shown.join("\n\n")
@@ -266,10 +266,10 @@ impl RunResult<'_> {
 
     /// Formats the paths of the saved files and the commands for inspecting and reproducing the
     /// run.
-    fn next_steps(&self) -> String {
+    fn format_next_steps(&self) -> String {
         let mut text = String::new();
         if let Some(path) = &self.trace {
-            let (path, program) = (format::quote_path(path), program::command());
+            let (path, program) = (format::quote_path(path), program::command_name());
             text += &detail("trace", &path);
             if let Some(page) = &self.html_report {
                 text += &detail("report", &format::quote_path(page));

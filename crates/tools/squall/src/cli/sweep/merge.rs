@@ -30,8 +30,8 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     if counted.len() < all {
         summary.stopped = Some(format!("{} of {all} chunks (--allow-partial)", counted.len()));
     }
-    args.reports.require(&mut summary)?;
-    output::print_result(&result::text(&summary, args.result.format))?;
+    args.reports.apply_requirements(&mut summary)?;
+    output::print_result(&result::format_sweep_summary(&summary, args.result.format))?;
     args.reports.write(&summary, true);
     Ok(result::exit_code(&summary, false, args.no_seeds))
 }
@@ -90,7 +90,7 @@ fn plan(named: Option<&Path>, from: &[PathBuf]) -> Result<(SweepPlan, PathBuf), 
             path.display()
         )));
     }
-    Ok((store::plan(&path)?, path))
+    Ok((store::read_plan_file(&path)?, path))
 }
 
 /// Reads all records from the given directories, files and stdin. A record from a different plan is

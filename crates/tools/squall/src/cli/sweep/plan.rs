@@ -78,7 +78,7 @@ pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, Comm
     let planned = what.scenarios.iter().map(|argument| {
         let scenario = find::scenario(argument, &set, color)?;
         version.get_or_insert_with(|| record::build(&scenario));
-        let options = program::options(&scenario);
+        let options = program::node_config_text(&scenario);
         Ok(PlannedScenario::new(argument, &scenario).with_options(options))
     });
     let planned = planned.collect::<Result<Vec<PlannedScenario>, CommandError>>()?;
@@ -86,7 +86,7 @@ pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, Comm
     let canary = canary(what, color)?;
     WorkerFault::parse(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
     let version = version.expect("there is at least one scenario");
-    let program = BinaryInfo { command: program::command(), version, build: build_id()? };
+    let program = BinaryInfo { command: program::command_name(), version, build: build_id()? };
     let verify = what.verify.into();
     let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
     let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
@@ -186,7 +186,7 @@ fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
 /// Returns the build ID, a hash of the running executable. The version number isn't enough, because
 /// two builds of one version can produce different runs.
 pub(crate) fn build_id() -> Result<String, CommandError> {
-    let hashed = program::path().and_then(|path| {
+    let hashed = program::executable_path().and_then(|path| {
         let mut file = std::fs::File::open(path)?;
         let (mut digest, mut block) = (Digest::new(), Vec::with_capacity(BUILD_BLOCK));
         loop {

@@ -61,7 +61,7 @@ impl SweepProgress {
             ProgressArg::None => ProgressDisplay::None,
             ProgressArg::Plain => plain,
             ProgressArg::Auto if !terminal => plain,
-            ProgressArg::Auto | ProgressArg::Bar => ProgressDisplay::Bar(bar(total)),
+            ProgressArg::Auto | ProgressArg::Bar => ProgressDisplay::Bar(seed_progress_bar(total)),
         };
         SweepProgress {
             display: shown,
@@ -78,26 +78,26 @@ impl SweepProgress {
 
     /// Adds a completed batch of seeds to the progress count and prints its failures. Does nothing
     /// if `canary` is true, meaning that the batch is the sweep's self-test.
-    pub(crate) fn chunk(&mut self, record: &ChunkRecord, canary: bool) {
+    pub(crate) fn on_chunk_complete(&mut self, record: &ChunkRecord, canary: bool) {
         if canary {
             return;
         }
         self.done += record.footer.run;
         for finding in &record.findings {
-            self.finding(finding);
+            self.report_finding(finding);
         }
     }
 
     /// Counts the failures in results that were saved before the sweep was resumed, without
     /// printing them.
-    pub(crate) fn count_earlier(&mut self, record: &ChunkRecord) {
+    pub(crate) fn count_resumed_failures(&mut self, record: &ChunkRecord) {
         for finding in self.expectations.unexpected(record) {
             self.failing += 1;
             *self.signatures.entry(finding.sig.clone()).or_default() += 1;
         }
     }
 
-    fn finding(&mut self, finding: &SeedFinding) {
+    fn report_finding(&mut self, finding: &SeedFinding) {
         let (word, style, what) = match finding.verdict {
             FindingVerdict::Fail if self.expectations.is_expected(finding) => return,
             FindingVerdict::Fail => ("FAIL", Style::Failure, finding.sig.as_str()),
@@ -140,9 +140,12 @@ impl SweepProgress {
             ProgressDisplay::Bar(bar) => {
                 bar.set_position(now);
                 let left = (self.total - now) as f64 / rate.max(0.001);
-                let eta =
-                    if rate > 0.0 { clock(Duration::from_secs_f64(left)) } else { "?".into() };
-                let slow = slow(busy);
+                let eta = if rate > 0.0 {
+                    format_clock_time(Duration::from_secs_f64(left))
+                } else {
+                    "?".into()
+                };
+                let slow = format_slow_seeds(busy);
                 bar.set_message(format!("{rate:.0} seeds/s  eta {eta}   {failing}{slow}"));
             }
             ProgressDisplay::Plain { at, share } => {
@@ -153,7 +156,7 @@ impl SweepProgress {
                     return;
                 }
                 (*at, *share) = (Instant::now(), tenth);
-                let (total, elapsed) = (self.total, clock(elapsed));
+                let (total, elapsed) = (self.total, format_clock_time(elapsed));
                 output::eprint_line(&format!(
                     "progress: {now}/{total} seeds, {rate:.0}/s, {failing}, elapsed {elapsed}"
                 ));
@@ -182,7 +185,7 @@ impl SweepProgress {
     }
 }
 
-fn bar(total: u64) -> ProgressBar {
+fn seed_progress_bar(total: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("[{bar:20}] {pos}/{len}  {msg}")
         .expect("the template is valid")
         .progress_chars("=> ");
@@ -192,7 +195,7 @@ fn bar(total: u64) -> ProgressBar {
 
 /// Formats the line below the bar that lists slow seeds, or returns an empty string if there are
 /// none.
-fn slow(busy: &[WorkerActivity]) -> String {
+fn format_slow_seeds(busy: &[WorkerActivity]) -> String {
     let slow: Vec<String> = busy
         .iter()
         .filter_map(|worker| worker.current_run.as_ref())
@@ -220,7 +223,7 @@ fn ordinal(number: u64) -> String {
 }
 
 /// Formats a duration as `0:08` or `1:02:03`.
-fn clock(time: Duration) -> String {
+fn format_clock_time(time: Duration) -> String {
     let seconds = time.as_secs();
     let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     match hours {
@@ -237,8 +240,8 @@ mod tests {
     fn formats_ordinals_and_clock_times() {
         let ordinals: Vec<String> = [1, 2, 3, 4, 11, 12, 21, 112].map(ordinal).to_vec();
         assert_eq!(ordinals, ["1st", "2nd", "3rd", "4th", "11th", "12th", "21st", "112th"]);
-        assert_eq!(clock(Duration::from_secs(8)), "0:08");
-        assert_eq!(clock(Duration::from_secs(3723)), "1:02:03");
+        assert_eq!(format_clock_time(Duration::from_secs(8)), "0:08");
+        assert_eq!(format_clock_time(Duration::from_secs(3723)), "1:02:03");
         assert!(
             is_power_of_ten(100)
                 && !is_power_of_ten(20)

@@ -56,7 +56,7 @@ pub(crate) enum GitHub {
 }
 
 fn parse_coverage_point(name: &str) -> Result<CoveragePoint, String> {
-    CoveragePoint::from_name(&squall_scenario::aliases::name(name)).ok_or_else(|| {
+    CoveragePoint::from_name(&squall_scenario::aliases::current_name(name)).ok_or_else(|| {
         let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
         match squall_trace::closest_match(name, &names) {
             Some(near) => format!("did you mean `{near}`?"),
@@ -74,7 +74,7 @@ impl SweepReportArgs {
             let scenarios = plan.scenarios.iter().map(|planned| planned.parse());
             let mut needs = Vec::new();
             for scenario in scenarios {
-                needs.push(scenario.map_err(CommandError::bad_input)?.unmet_requirement(*point));
+                needs.push(scenario.map_err(CommandError::bad_input)?.unmet_precondition(*point));
             }
             if let (Some(Some(need)), true) = (needs.first(), needs.iter().all(Option::is_some)) {
                 return Err(CommandError::bad_input(format!(
@@ -103,7 +103,10 @@ impl SweepReportArgs {
 
     /// Applies `--baseline`, `--require-coverage` and `--no-require-coverage` to a sweep's summary,
     /// which may change its verdict.
-    pub(crate) fn require(&self, summary: &mut SweepSummary) -> Result<(), CommandError> {
+    pub(crate) fn apply_requirements(
+        &self,
+        summary: &mut SweepSummary,
+    ) -> Result<(), CommandError> {
         if let Some(earlier) = self.read_baseline()? {
             summary.apply_baseline(&earlier);
         }

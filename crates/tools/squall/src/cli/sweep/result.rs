@@ -16,7 +16,7 @@ use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::{exit, format, report};
 
 /// Returns the first line of JSON output, which describes the sweep.
-pub(crate) fn start(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
+pub(crate) fn start_json_line(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
     let scenarios: Vec<&str> = plan.scenarios.iter().map(|planned| &*planned.name).collect();
     let line = json!({
         "type": "sweep_start",
@@ -34,7 +34,7 @@ pub(crate) fn start(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
 
 /// With `--format json`, prints one line for each failed, inconclusive or nondeterministic seed in
 /// a batch that has just completed.
-pub(crate) fn findings(
+pub(crate) fn print_findings_json(
     args: &SweepArgs,
     plan: &SweepPlan,
     record: &ChunkRecord,
@@ -75,7 +75,7 @@ pub(crate) fn print_speed(runs: u64, wall: Duration, used: &[WorkerUsage]) {
 }
 
 /// Merges the records, saves traces and reports, prints the summary, and returns the exit code.
-pub(crate) fn end(
+pub(crate) fn finish_sweep(
     args: &SweepArgs,
     color: Color,
     sink: &RecordSink,
@@ -92,22 +92,25 @@ pub(crate) fn end(
     };
     let mut summary = squall_sweep::merge(set, &counted, &resume);
     summary.stopped = stopped;
-    args.reports.require(&mut summary)?;
+    args.reports.apply_requirements(&mut summary)?;
     if stop.was_interrupted() && !summary.chunks.missing.is_empty() {
         output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
-    let text = text(&summary, args.result.format);
+    let text = format_sweep_summary(&summary, args.result.format);
     match sink {
         RecordSink::Stdout => output::eprint_line(text.trim_end()),
         RecordSink::Store(store) => {
             let shrink = args.shrink.then_some(color);
             if !args.worker {
                 let saved = traces::save(store, set, &summary, shrink)?;
-                if saved.differed > 0 {
+                if saved.hash_mismatches > 0 {
                     summary.conclusion = SweepVerdict::Nondeterminism;
                 }
                 let page = store.directory().join(report::PAGE);
-                reports::write_report(&page, &squall_sweep::html(&summary, &saved.pages));
+                reports::write_report(
+                    &page,
+                    &squall_sweep::html(&summary, &saved.html_report_paths),
+                );
                 if summary.conclusion != SweepVerdict::Pass {
                     output::eprint_line(&format!("  report  {}", format::quote_path(&page)));
                 }
@@ -131,7 +134,7 @@ pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> Strin
 }
 
 /// Formats the summary as text or JSON.
-pub(crate) fn text(summary: &SweepSummary, format: Format) -> String {
+pub(crate) fn format_sweep_summary(summary: &SweepSummary, format: Format) -> String {
     match format {
         Format::Human => squall_sweep::text::render(summary),
         Format::Json => format!("{}\n", serde_json::to_string(summary).expect("plain data")),

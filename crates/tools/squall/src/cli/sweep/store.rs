@@ -88,7 +88,7 @@ impl ResultsDir {
 
     /// Atomically saves the results of one chunk (batch of seeds).
     pub(crate) fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
-        self.write_atomically(&name(record.footer.chunk), &record.to_json_lines())
+        self.write_atomically(&chunk_file_name(record.footer.chunk), &record.to_json_lines())
     }
 
     /// Writes a file in the directory atomically and durably.
@@ -109,7 +109,7 @@ impl ResultsDir {
 }
 
 /// Returns the file name for a chunk's record.
-fn name(chunk: u64) -> String {
+fn chunk_file_name(chunk: u64) -> String {
     format!("chunk-{chunk:06}.jsonl")
 }
 
@@ -136,7 +136,7 @@ fn is_full(error: &io::Error) -> bool {
 
 /// Reads every chunk file in a directory into `set`.
 pub(crate) fn load(directory: &Path, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
-    for path in records(directory)? {
+    for path in chunk_file_paths(directory)? {
         load_file(&path, set)?;
     }
     Ok(())
@@ -154,7 +154,7 @@ pub(crate) fn load_file(path: &Path, set: &mut RecordSet<'_>) -> Result<(), Comm
 }
 
 /// Returns the paths of the chunk files in a directory.
-fn records(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError> {
+fn chunk_file_paths(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError> {
     let unreadable =
         |error| CommandError::bad_input(format!("cannot read {}: {error}", directory.display()));
     let mut found = BTreeSet::new();
@@ -169,7 +169,7 @@ fn records(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError> {
 }
 
 /// Reads and validates a plan file.
-pub(crate) fn plan(path: &Path) -> Result<SweepPlan, CommandError> {
+pub(crate) fn read_plan_file(path: &Path) -> Result<SweepPlan, CommandError> {
     let at = path.display();
     let text = fs::read_to_string(path)
         .map_err(|error| CommandError::bad_input(format!("cannot read plan {at}: {error}")))?;

@@ -23,10 +23,10 @@ const TRACES_MAX: usize = 10;
 pub(crate) struct SavedTraces {
     /// The number of seeds that produced a different trace hash when rerun to record their trace,
     /// which indicates nondeterminism.
-    pub(crate) differed: u64,
+    pub(crate) hash_mismatches: u64,
     /// Maps each failure signature to the path of its HTML report, relative to the results
     /// directory.
-    pub(crate) pages: BTreeMap<String, String>,
+    pub(crate) html_report_paths: BTreeMap<String, String>,
 }
 
 /// Writes any missing traces and reports. If `shrink` is set, also writes a shrunk case next to
@@ -52,18 +52,18 @@ pub(crate) fn save(
                     "  NONDET  {name} seed {seed} produced a different hash when it was \
                          rerun to record its trace"
                 ));
-                saved.differed += 1;
+                saved.hash_mismatches += 1;
                 continue;
             }
             report::save_for_trace(
                 &path,
-                &path.with_file_name(page_name(name, seed)),
+                &path.with_file_name(report_file_name(name, seed)),
                 report.events,
             );
         }
-        let page = page_name(name, seed);
+        let page = report_file_name(name, seed);
         if path.with_file_name(&page).is_file() {
-            saved.pages.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
+            saved.html_report_paths.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
         }
         let name = format::quote_path(&path);
         output::eprint_line(&format!("   trace  {name}  {}", signature.sig));
@@ -82,7 +82,7 @@ fn path(store: &ResultsDir, scenario: &str, seed: u64) -> PathBuf {
     store.directory().join(TRACES).join(format!("{scenario}-{seed}.jsonl.zst"))
 }
 
-fn page_name(scenario: &str, seed: u64) -> String {
+fn report_file_name(scenario: &str, seed: u64) -> String {
     format!("{scenario}-{seed}.html")
 }
 

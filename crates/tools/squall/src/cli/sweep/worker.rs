@@ -151,7 +151,9 @@ impl Worker<'_> {
         run.finding = finding(chunk, scenario, seed, &report);
         let mut again = None;
         match &mut run.finding {
-            None if self.plan.verify.should_verify(index) => again = Some(fresh::hash(&header)?),
+            None if self.plan.verify.should_verify(index) => {
+                again = Some(fresh::hash_in_child(&header)?)
+            }
             Some(found) if found.verdict == FindingVerdict::Fail => {
                 let rerun = fresh::rerun(&header)?;
                 again = Some(rerun.hash);
@@ -166,7 +168,7 @@ impl Worker<'_> {
             let verdict = FindingVerdict::Nondeterministic;
             run.finding = Some(SeedFinding {
                 verified: Some(false),
-                diverged: fresh::difference(&plan, &header)?.map(divergence),
+                diverged: fresh::first_difference_from_child(&plan, &header)?.map(divergence),
                 ..SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
             });
         }
