@@ -168,7 +168,7 @@ mod tests {
             format!("[[swarm]]\nlinks = {{ every = \"1s\", for = [\"1s\", \"2s\"], {own} }}")
         };
         let damage = CoveragePoint::CorruptMessageDiscarded;
-        assert!(unmet(damage, "").is_some_and(|precondition| precondition.contains("damage")));
+        assert!(unmet(damage, "").is_some_and(|precondition| precondition.contains("corrupt")));
         assert!(unmet(damage, &links("loss = 0.1")).is_some());
         assert_eq!(unmet(damage, &links("corrupt = 0.1")), None);
         assert!(unmet(CoveragePoint::DiskFull, "").is_some());

@@ -79,8 +79,8 @@ fn crash_how() -> impl Strategy<Value = CrashMode> {
 
 fn links() -> impl Strategy<Value = LinkFault> {
     let rest = (option::of(ppm()), option::of(1..1_u64 << 40), option::of(any::<bool>()));
-    (option::of(delay()), option::of(ppm()), option::of(ppm()), option::of(ppm()), rest).prop_map(
-        |(delay, loss, duplicate, reorder, (corrupt, bandwidth, in_order))| LinkFault {
+    (option::of(delay()), option::of(ppm()), option::of(ppm()), option::of(ppm()), rest)
+        .prop_map(|(delay, loss, duplicate, reorder, (corrupt, bandwidth, in_order))| LinkFault {
             delay,
             loss,
             duplicate,
@@ -88,8 +88,8 @@ fn links() -> impl Strategy<Value = LinkFault> {
             corrupt,
             bandwidth,
             in_order,
-        },
-    )
+        })
+        .boxed()
 }
 
 fn range<T: Ord + Copy + std::fmt::Debug>(
@@ -155,6 +155,7 @@ fn random_process_or_clock_fault() -> impl Strategy<Value = FaultRange> {
         (targets(), range(0..3_600_000_000_000_u64), directions())
             .prop_map(|(target, by, directions)| FaultRange::Jump { target, by, directions }),
     ]
+    .boxed()
 }
 
 const PACES: [PaceOverride; 4] = [
@@ -192,6 +193,7 @@ fn scripted_process_or_clock_fault() -> impl Strategy<Value = Fault> {
         (target(), range(0..3_600_000_000_000_u64), directions())
             .prop_map(|(target, by, directions)| Fault::Jump(Jump { target, by, directions })),
     ]
+    .boxed()
 }
 
 fn effect_class() -> impl Strategy<Value = EffectClass> {
@@ -203,8 +205,8 @@ fn effect_class() -> impl Strategy<Value = EffectClass> {
 fn disk_fault() -> impl Strategy<Value = DiskFaultOptions> {
     let numbers = (ppm(), 0..1_u64 << 40, 1..=1_000_u32, 2..=1_000_000_u32);
     let files = option::of("[a-z*/]{1,6}".prop_map(|text| PathPrefix::new(&text)));
-    (select(DiskFaultKind::ALL.to_vec()), numbers, any::<bool>(), files).prop_map(
-        |(kind, (chance, room, count, times), unnoticed, files)| DiskFaultOptions {
+    (select(DiskFaultKind::ALL.to_vec()), numbers, any::<bool>(), files)
+        .prop_map(|(kind, (chance, room, count, times), unnoticed, files)| DiskFaultOptions {
             kind,
             chance,
             room,
@@ -215,8 +217,8 @@ fn disk_fault() -> impl Strategy<Value = DiskFaultOptions> {
             age: room + 1,
             from: Some(u64::from(count) % NODES + 1).filter(|_| unnoticed),
             files,
-        },
-    )
+        })
+        .boxed()
 }
 
 fn one(kind: DiskFaultKind, like: &DiskFaultOptions) -> DiskFaultOptions {
@@ -264,15 +266,15 @@ pub(crate) fn swarm() -> impl Strategy<Value = Swarm> {
     ];
     let every = (positive(), positive()).prop_map(|(a, b)| (a.min(b), a.max(b)));
     let duration = (nanos(), nanos());
-    (ppm(), every, duration, vec(when(), 0..3), fault).prop_map(
-        |(on, every, (a, b), when, fault)| Swarm {
+    (ppm(), every, duration, vec(when(), 0..3), fault)
+        .prop_map(|(on, every, (a, b), when, fault)| Swarm {
             probability: on,
             every,
             duration: (a.min(b), a.max(b)),
             when,
             fault,
-        },
-    )
+        })
+        .boxed()
 }
 
 fn when() -> impl Strategy<Value = When> {
@@ -347,7 +349,14 @@ pub(crate) fn fault() -> impl Strategy<Value = ScriptedFault> {
         scripted_process_or_clock_fault(),
     ];
     let times = (nanos(), nanos(), option::of(when()));
-    (times, any::<bool>(), fault).prop_map(|((at, duration, when), optional, fault)| {
-        ScriptedFault { id: String::new(), at, when, duration, optional, fault }
-    })
+    (times, any::<bool>(), fault)
+        .prop_map(|((at, duration, when), optional, fault)| ScriptedFault {
+            id: String::new(),
+            at,
+            when,
+            duration,
+            optional,
+            fault,
+        })
+        .boxed()
 }

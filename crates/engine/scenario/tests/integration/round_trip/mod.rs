@@ -95,28 +95,32 @@ fn workload() -> impl Strategy<Value = Workload> {
     let values = (1..100_u32, option::of(large), ppm());
     let first = (pace, 1..100_u64, distribution, mix, values);
     let second = (read, any::<bool>(), positive(), positive(), vec(scripted_op(), 0..4));
-    (first, second).prop_map(|((pace, keys, distribution, mix, values), second)| {
-        let (value_bytes, large_values, roam) = values;
-        let (read, sessions, attempt_timeout, op_timeout, script) = second;
-        Workload {
-            pace,
-            keys,
-            distribution,
-            model: squall_system::model::built_in_models().nth(keys as usize % 8).map(Into::into),
-            mix,
-            readers: keys % 4,
-            value_bytes,
-            large_values,
-            small_values: roam,
-            key_bytes: value_bytes,
-            roam,
-            read,
-            sessions,
-            attempt_timeout,
-            op_timeout,
-            script,
-        }
-    })
+    (first, second)
+        .prop_map(|((pace, keys, distribution, mix, values), second)| {
+            let (value_bytes, large_values, roam) = values;
+            let (read, sessions, attempt_timeout, op_timeout, script) = second;
+            Workload {
+                pace,
+                keys,
+                distribution,
+                model: squall_system::model::built_in_models()
+                    .nth(keys as usize % 8)
+                    .map(Into::into),
+                mix,
+                readers: keys % 4,
+                value_bytes,
+                large_values,
+                small_values: roam,
+                key_bytes: value_bytes,
+                roam,
+                read,
+                sessions,
+                attempt_timeout,
+                op_timeout,
+                script,
+            }
+        })
+        .boxed()
 }
 
 fn node() -> impl Strategy<Value = (PortableSettings, OptionValues)> {
@@ -179,7 +183,7 @@ fn world() -> impl Strategy<Value = (NetworkOptions, DiskOptions)> {
             misdirect: rates[7],
         },
     );
-    (net, disk)
+    (net, disk).boxed()
 }
 
 fn end() -> impl Strategy<Value = (Limits, Expect)> {
@@ -206,7 +210,7 @@ fn end() -> impl Strategy<Value = (Limits, Expect)> {
         (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), 1..=INT_MAX)
             .prop_map(|(signatures, within)| Expect::Fail { signatures, within }),
     ];
-    (limits, expect)
+    (limits, expect).boxed()
 }
 
 fn draw() -> impl Strategy<Value = Draw> {
@@ -234,67 +238,69 @@ fn scenario() -> impl Strategy<Value = Scenario> {
     );
     let end = (end(), budget);
     let world = (world(), vec(faults::link_options(), 0..3));
-    (words, node(), workload(), world, faults, end).prop_map(
-        |(
-            (name, description, correct, require),
-            node,
-            workload,
-            ((net, disk), links),
-            drawn,
-            end,
-        )| {
-            let (draws, swarm, faults) = drawn;
-            let (end, budget) = end;
-            let recovery = RecoveryBounds {
-                p50: description
-                    .len()
-                    .is_multiple_of(3)
-                    .then_some(1_000_000 + description.len() as u64),
-                p99: description.len().is_multiple_of(2).then_some(5_000_000_000),
-                max: None,
-            };
-            let exempt = match name.len() % 2 {
-                0 => BTreeMap::new(),
-                _ => BTreeMap::from([("lease".to_owned(), format!("No: {description}"))]),
-            };
-            // Arbitrary faults may be ineffective, which the parser only accepts if they are
-            // optional.
-            let faults = faults.into_iter().zip(1..).map(|(fault, number)| ScriptedFault {
-                id: format!("x{number}"),
-                optional: true,
-                ..fault
-            });
-            Scenario {
-                name,
-                description,
-                profile: if correct { Profile::Correct } else { Profile::Raftexample },
-                injected_bug: (require.len() == 1).then(|| "no-fsync".to_owned()),
-                sut: (require.len() == 2).then(|| "exec:./node --id 'a b'".to_owned()),
-                cluster: ClusterOptions {
-                    nodes: NODES - 3,
-                    learners: 1,
-                    spares: 2,
-                    clients: 3,
-                    cpu_bandwidth: Some(3_000_000),
-                },
-                node: node.0,
-                system_options: node.1,
+    (words, node(), workload(), world, faults, end)
+        .prop_map(
+            |(
+                (name, description, correct, require),
+                node,
                 workload,
-                net,
-                links,
-                disk,
-                budget,
-                draws,
-                swarm,
-                faults: faults.collect(),
-                required_coverage: require,
-                limits: end.0,
-                expect: end.1,
-                recovery,
-                exempt,
-            }
-        },
-    )
+                ((net, disk), links),
+                drawn,
+                end,
+            )| {
+                let (draws, swarm, faults) = drawn;
+                let (end, budget) = end;
+                let recovery = RecoveryBounds {
+                    p50: description
+                        .len()
+                        .is_multiple_of(3)
+                        .then_some(1_000_000 + description.len() as u64),
+                    p99: description.len().is_multiple_of(2).then_some(5_000_000_000),
+                    max: None,
+                };
+                let exempt = match name.len() % 2 {
+                    0 => BTreeMap::new(),
+                    _ => BTreeMap::from([("lease".to_owned(), format!("No: {description}"))]),
+                };
+                // Arbitrary faults may be ineffective, which the parser only accepts if they are
+                // optional.
+                let faults = faults.into_iter().zip(1..).map(|(fault, number)| ScriptedFault {
+                    id: format!("x{number}"),
+                    optional: true,
+                    ..fault
+                });
+                Scenario {
+                    name,
+                    description,
+                    profile: if correct { Profile::Correct } else { Profile::Raftexample },
+                    injected_bug: (require.len() == 1).then(|| "no-fsync".to_owned()),
+                    sut: (require.len() == 2).then(|| "exec:./node --id 'a b'".to_owned()),
+                    cluster: ClusterOptions {
+                        nodes: NODES - 3,
+                        learners: 1,
+                        spares: 2,
+                        clients: 3,
+                        cpu_bandwidth: Some(3_000_000),
+                    },
+                    node: node.0,
+                    system_options: node.1,
+                    workload,
+                    net,
+                    links,
+                    disk,
+                    budget,
+                    draws,
+                    swarm,
+                    faults: faults.collect(),
+                    required_coverage: require,
+                    limits: end.0,
+                    expect: end.1,
+                    recovery,
+                    exempt,
+                }
+            },
+        )
+        .boxed()
 }
 
 proptest! {
