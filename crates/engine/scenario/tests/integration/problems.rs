@@ -61,7 +61,7 @@ error[S021]: node `n9` does not exist
 10 | crash = { at = "2s", for = "1s", node = "n9" }
    |                                         ^^^^ unknown node
    |
-   = help: a node that joins later is one of `spares` in [cluster]
+   = help: to add a node during the run, increase `cluster.spares`
 error: 2 errors in bad.toml; see `squall explain S021`"#
     );
     assert!(
@@ -464,7 +464,7 @@ fn unknown_coverage_points_are_rejected() {
             diagnostics.contains(&format!("error[S030]: unknown coverage point `{name}`")),
             "{diagnostics}"
         );
-        assert!(diagnostics.contains("t.toml:3:27") && diagnostics.contains(help), "{diagnostics}");
+        assert!(diagnostics.contains("t.toml:3:25") && diagnostics.contains(help), "{diagnostics}");
     }
 }
 
@@ -486,7 +486,7 @@ fn fault(entry: &str, code: &str, source_text: &str, fragments: &[&str]) {
 #[test]
 fn restore_requires_age_or_source() {
     let table = "{ at = \"1s\", for = \"1s\", node = \"n1\", what = \"restore\" }";
-    fault(&format!("disk = {table}"), "S014", table, &["has", "expected `age` or `from`"]);
+    fault(&format!("disk = {table}"), "S014", table, &["does not specify", "expected `age` or `from`"]);
     let wipe = table.replace("restore\"", "wipe\", age = \"1s\"");
     let only = ["`age` does not apply to this kind of disk fault", "only applies to restore"];
     fault(&format!("disk = {wipe}"), "S014", "age", &only);
