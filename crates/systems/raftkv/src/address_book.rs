@@ -1,4 +1,4 @@
-//! The peer addresses, client addresses and disk ids of the cluster's members.
+//! The peer addresses, client addresses and disk IDs of the cluster's members.
 //!
 //! Peer addresses are part of the replicated state. Before a membership change is proposed, the new
 //! member's address is written to a reserved key ([`key`]). Every member therefore knows the
@@ -9,8 +9,8 @@
 //! Before a member is removed, its record is marked as leaving, so that its peers can tell it about
 //! the removal if it reconnects later.
 //!
-//! Each member also records its random disk id once ([`disk_key`]). A node that returns with a
-//! different disk id has lost its vote and log, and is rejected.
+//! Each member also records its random disk ID once ([`disk_key`]). A node that returns with a
+//! different disk ID has lost its vote and log, and is rejected.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,8 @@ pub(crate) fn key(id: NodeId) -> Bytes {
     format!("\0raftkv/peer/{id}").into()
 }
 
-/// Returns the key that stores a member's disk id.
+/// Returns the key that stores a member's disk ID, the random number that identifies its data
+/// directory.
 pub(crate) fn disk_key(id: NodeId) -> Bytes {
     format!("\0raftkv/disk/{id}").into()
 }
@@ -56,7 +57,7 @@ impl MemberRecord {
     }
 }
 
-/// The source of an address, in increasing order of precedence.
+/// Where a peer's address was learned from. The variants are in increasing order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum AddressSource {
     /// The peer's handshake.
@@ -80,7 +81,8 @@ struct KnownAddress {
 pub(crate) struct AddressBook {
     known: BTreeMap<NodeId, KnownAddress>,
     removed: NodeSet,
-    /// Disk ids recorded in the store.
+    /// The disk ID that each member recorded in the store. A disk ID is a random number that
+    /// identifies a data directory.
     disks: BTreeMap<NodeId, u64>,
     /// Client addresses, learned from peer handshakes.
     clients: BTreeMap<NodeId, String>,
@@ -123,23 +125,26 @@ impl AddressBook {
         self.learn(id, url, AddressSource::Hello)
     }
 
-    /// Records a peer's client address. Always returns false, because no connection depends on it.
+    /// Records a peer's client address. Always returns false, meaning that no peer connection needs
+    /// to be updated.
     pub(crate) fn record_client_url(&mut self, id: NodeId, client: String) -> bool {
         self.clients.insert(id, client);
         false
     }
 
-    /// Records a member's disk id. Returns true if the id was not already known.
+    /// Records a member's disk ID, which identifies its data directory. Returns true if the ID is
+    /// new or has changed.
     pub(crate) fn record_disk(&mut self, id: NodeId, disk: u64) -> bool {
         self.disks.insert(id, disk) != Some(disk)
     }
 
-    /// Returns a member's disk id, if the member has recorded one.
+    /// Returns the ID of a member's data directory, if the member has recorded one.
     pub(crate) fn disk(&self, id: NodeId) -> Option<u64> {
         self.disks.get(&id).copied()
     }
 
-    /// Returns whether `disk` differs from the disk id that the node recorded earlier.
+    /// Returns whether `disk` differs from the disk ID that the node recorded earlier, which means
+    /// that its data directory was replaced.
     pub(crate) fn has_lost_disk(&self, id: NodeId, disk: u64) -> bool {
         self.disk(id).is_some_and(|known| known != disk)
     }

@@ -1,4 +1,4 @@
-//! The id that binds a data directory to one cluster.
+//! The ID that binds a data directory to one cluster.
 
 use std::fmt;
 use std::num::NonZeroU64;
@@ -25,19 +25,20 @@ use crate::url::Url;
 pub(crate) struct ClusterId(NonZeroU64);
 
 impl ClusterId {
-    /// The id of all directories that predate cluster ids.
+    /// The ID of all directories that predate cluster IDs.
     ///
-    /// Their original `--cluster` flag was not recorded and may have changed since, so a constant is
-    /// the only value on which all members are sure to agree. They still reject nodes that were
+    /// Their original `--cluster` flag was not recorded and may have changed since, so a constant
+    /// is the only value on which all members are sure to agree. They still reject nodes that were
     /// bootstrapped later.
     pub(crate) const LEGACY: ClusterId = ClusterId(NonZeroU64::MIN);
 
-    /// Derives the id from the cluster name and the peer URLs of the initial members.
+    /// Derives the cluster ID from the cluster name and the peer URLs of the initial members.
     pub(crate) fn from_initial_members(name: &str, urls: &[Url]) -> Self {
         Self::hash(&urls.iter().fold(name.to_owned(), |text, url| format!("{text} {url}")))
     }
 
-    /// Derives the id from the cluster name, `--bootstrap-label` and the number of initial members.
+    /// Derives the cluster ID from the cluster name, `--bootstrap-label` and the number of initial
+    /// members.
     pub(crate) fn from_label(name: &str, label: &str, members: usize) -> Self {
         Self::hash(&format!("{name} {members} {label}"))
     }
@@ -48,12 +49,13 @@ impl ClusterId {
         Self::avoiding_reserved(u64::from_be_bytes(*prefix))
     }
 
-    /// Returns an id that no other cluster has.
+    /// Generates a random cluster ID.
     pub(crate) fn random() -> Self {
         Self::avoiding_reserved(OsRandom::new().next_u64())
     }
 
-    /// Converts from the representation on disk, in which 0 means that there is no id yet.
+    /// Converts a cluster ID from its on-disk representation, in which 0 means that there is no ID
+    /// yet.
     pub(crate) fn from_bits(bits: u64) -> Option<Self> {
         NonZeroU64::new(bits).map(ClusterId)
     }

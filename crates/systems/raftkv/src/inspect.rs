@@ -115,7 +115,8 @@ fn write_all(
     Ok(is_usable && verdict(disk, out)?)
 }
 
-/// Runs recovery without executing its effects, and prints the result.
+/// Performs a dry run of recovery, without modifying any file, and prints whether a node could
+/// start.
 fn verdict(disk: &Rc<RealDisk>, out: &mut impl Write) -> io::Result<bool> {
     let effects = Effects::new(disk.clone());
     match Store::open(&Config::default(), &effects) {

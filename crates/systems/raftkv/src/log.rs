@@ -8,7 +8,7 @@ use squall_system::NodeId;
 
 use crate::args::LogFormat;
 
-/// Creates a logger that includes the node id in every line.
+/// Creates a logger that includes the node ID in every line.
 pub(crate) fn logger(id: NodeId, quiet: bool, format: LogFormat) -> Logger {
     let least = if quiet { Level::Warning } else { Level::Info };
     if format == LogFormat::Json {

@@ -44,7 +44,7 @@ impl Latency {
     }
 }
 
-/// The reason that an incoming or outgoing peer frame was dropped.
+/// The reason an incoming or outgoing peer frame was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DropReason {
     /// The checksum does not match.

@@ -1,4 +1,4 @@
-//! Randomness for election timeouts and disk ids.
+//! Randomness for election timeouts and disk IDs.
 
 use ring::rand::{SecureRandom, SystemRandom};
 use squall_system::Random;

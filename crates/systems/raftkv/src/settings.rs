@@ -50,7 +50,8 @@ pub(crate) struct Settings {
     pub(crate) config: Config,
     /// The total size of keys and values at which writes are rejected.
     pub(crate) state_bytes_max: u64,
-    /// In bytes per second, and at least one chunk per second.
+    /// The maximum rate at which to receive a snapshot, in bytes per second. Always at least one
+    /// snapshot chunk per second.
     pub(crate) snapshot_receive_rate: u64,
     pub(crate) request_timeout: Duration,
     pub(crate) connections_max: usize,
@@ -126,7 +127,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Returns the id of the cluster that the initial members would bootstrap with these flags.
+    /// Returns the ID of the cluster that the initial members would bootstrap with these flags.
     pub(crate) fn bootstrap_id(&self) -> ClusterId {
         match &self.bootstrap_label {
             Some(label) => ClusterId::from_label(&self.cluster_name, label, self.cluster.len()),
@@ -243,8 +244,8 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
     })
 }
 
-/// Requires a rate of at least one chunk per second, because the leader abandons a transfer that
-/// stalls.
+/// Returns the validated `--snapshot-receive-rate`. It must be at least one snapshot chunk per
+/// second, because the leader abandons a transfer that stalls.
 fn receive_rate(args: &ServeArgs) -> Result<u64, String> {
     let (rate, piece) = (args.snapshot_receive_rate, args.snapshot_chunk_bytes);
     if rate < piece {

@@ -53,7 +53,7 @@ pub(crate) enum DriverEvent {
     ForeignPeer { peer: NodeId },
     /// A peer's state digest after applying the entry at `index`.
     Digest { from: NodeId, index: u64, digest: u64 },
-    /// A background submission completed or failed.
+    /// A batch of file operations on the background thread completed or failed.
     Saved { token: u64, failure: Option<DiskFailure> },
     /// A request to transfer leadership before stopping. `reply_to` is dropped if no transfer is
     /// started.
@@ -62,12 +62,12 @@ pub(crate) enum DriverEvent {
     Stop,
 }
 
-/// The reason that a former member is no longer accepted.
+/// The reason a former member is no longer accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Expulsion {
     /// The node was removed from the cluster.
     Removed,
-    /// The node's disk id changed, so it has lost its data.
+    /// The ID of the node's data directory changed, so the node has lost its data.
     LostDisk,
 }
 
@@ -76,12 +76,12 @@ pub(crate) enum Expulsion {
 pub(crate) struct StateComparison {
     /// The members whose state differs from this node's.
     pub(crate) differing: NodeSet,
-    /// True if the voters that do not differ from this node are less than a majority.
+    /// True if so many voters have a different state that the remaining ones don't form a majority.
     pub(crate) lacks_majority: bool,
 }
 
-/// The capacity of the mailbox. When it is full, peer messages are dropped and client requests are
-/// rejected.
+/// The maximum number of events in the main loop's input queue. When the queue is full, peer
+/// messages are dropped and client requests are rejected.
 pub(crate) const MAILBOX_EVENTS: usize = 16_384;
 
 /// The byte limit for messages in the mailbox, and in each peer's send queue. The last message
@@ -106,9 +106,9 @@ pub(crate) struct Outbox {
 /// The state shared by all threads and tasks of a server.
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
-    /// This node's disk id.
+    /// The random ID of this node's data directory.
     pub(crate) disk: u64,
-    /// This node's cluster id. A joining node has none until a member connects to it.
+    /// This node's cluster ID. A joining node has none until a member connects to it.
     pub(crate) cluster_id: OnceLock<ClusterId>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) log: slog::Logger,
@@ -231,7 +231,8 @@ impl Shared {
         }
     }
 
-    /// Returns the reason, if any, why node `id` with the given disk id is no longer accepted.
+    /// Returns the reason to reject node `id`, whose data directory has the ID `disk`, or `None` if
+    /// there is no such reason.
     pub(crate) fn expulsion(&self, id: NodeId, disk: u64) -> Option<Expulsion> {
         self.book(|book| {
             // A lost disk takes precedence, because the node acts on a single report of it.

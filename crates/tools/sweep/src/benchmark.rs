@@ -12,10 +12,12 @@ use serde::{Deserialize, Serialize};
 /// The distance between the first seeds of consecutive trials, which keeps their seeds disjoint.
 pub const TRIAL_SEED_STRIDE: u64 = 1_000_000;
 
-/// The percentage of pairs that must move in one direction for a row to count as changed.
+/// A benchmark row counts as changed if, among all pairs of an old and a new trial, more than this
+/// percentage need more seeds (or fewer seeds) than before.
 const CHANGED_PERCENT: u64 = 80;
 
-/// Rows with fewer trials aren't compared by rank, because the result would be mostly noise.
+/// The minimum number of trials needed to compare old and new seed counts. With fewer, the result
+/// would be mostly noise.
 const MIN_TRIALS: usize = 8;
 
 /// One trial: consecutive seeds of a scenario with an injected bug, run until detection or the seed
@@ -108,7 +110,8 @@ impl BugTrials {
         found.filter(|found| is_expected(&self.expected, &found.sig)).count()
     }
 
-    /// Returns the spread of the number of seeds until detection.
+    /// Returns the minimum, median and maximum number of seeds that the trials needed to detect the
+    /// bug.
     #[must_use]
     pub fn seeds(&self) -> MedianRange {
         MedianRange::from_values(
@@ -116,7 +119,8 @@ impl BugTrials {
         )
     }
 
-    /// Returns the spread of the CPU time until detection, in microseconds.
+    /// Returns the minimum, median and maximum CPU time that the trials needed to detect the bug,
+    /// in microseconds.
     #[must_use]
     pub fn cpu_us(&self) -> MedianRange {
         MedianRange::from_values(
@@ -167,8 +171,8 @@ impl BenchmarkResults {
         bugs
     }
 
-    /// Returns each bug's row with the lowest median CPU time. Rows whose median trial missed the
-    /// bug are ignored.
+    /// For each bug, returns the results of the scenario that detects it in the lowest median CPU
+    /// time. Scenarios whose median trial missed the bug are ignored.
     #[must_use]
     pub fn fastest_rows(&self) -> Vec<&BugTrials> {
         let mut best: Vec<&BugTrials> = Vec::new();
@@ -246,13 +250,13 @@ pub enum ChangeKind {
     Harder,
     /// Detection takes significantly fewer seeds than before.
     Easier,
-    /// The row is missing from the new results.
+    /// The new results have no trials for this bug and scenario.
     Missing,
     /// The bug was detected before, but no trial detects it now.
     NoLongerDetected,
 }
 
-/// A significant change in one row of the benchmark.
+/// A significant change in how quickly one scenario detects one injected bug.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DetectionChange {
     /// The ID of the injected bug.
@@ -269,7 +273,8 @@ pub struct DetectionChange {
     pub now: Option<u64>,
 }
 
-/// Returns the rows of `before` that changed significantly in `now`, in their original order.
+/// Compares two benchmark results, and returns the bug and scenario pairs whose detection changed
+/// significantly, in the order of `before`.
 #[must_use]
 pub fn compare(before: &BenchmarkResults, now: &BenchmarkResults) -> Vec<DetectionChange> {
     let change = |old: &BugTrials| {
@@ -428,7 +433,7 @@ pub fn render_markdown(
     text
 }
 
-/// Formats one line for each changed row.
+/// Formats one line for each bug and scenario whose detection results changed.
 #[must_use]
 pub fn render_changes(changes: &[DetectionChange]) -> String {
     let word = |median: Option<u64>| median.map_or_else(|| "never".to_owned(), |m| m.to_string());

@@ -10,7 +10,8 @@ use crate::shard::Shard;
 /// A function that looks up an environment variable by name.
 pub type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// A shard that was detected from the environment.
+/// The shard (this machine's share of a sweep) that a job scheduler's environment variables
+/// specify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DetectedShard {
     /// The name of the scheduler or CI system.

@@ -1,4 +1,5 @@
-//! Formats a sweep's findings as GitHub Actions annotations, one per signature.
+//! Formats the problems that a sweep found as GitHub Actions annotations, with one annotation per
+//! failure signature.
 //!
 //! GitHub shows at most ten errors per step and silently drops the rest, so the tenth annotation
 //! reports how many were omitted.
@@ -6,11 +7,12 @@
 use crate::format::thousands;
 use crate::summary::{SweepSummary, SweepVerdict};
 
-/// Maximum number of findings to annotate, leaving room for the overflow message.
+/// The maximum number of problems to annotate. GitHub shows ten annotations, and the last one
+/// reports how many were omitted.
 const ANNOTATIONS_MAX: usize = 9;
 
-/// Returns one `::error` workflow command per finding. `file_of` maps a scenario's command-line
-/// argument to its path in the repository, if it has one.
+/// Returns one GitHub Actions `::error` command for each problem that the sweep found. `file_of`
+/// maps a scenario's command-line argument to the scenario's path in the repository, if it has one.
 #[must_use]
 pub fn annotations(
     summary: &SweepSummary,

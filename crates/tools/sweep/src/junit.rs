@@ -118,7 +118,8 @@ fn recovery(scenario: &ScenarioSummary) -> Option<Vec<String>> {
 
 const DETERMINISM: &str = "determinism";
 
-/// Builds the suite that checks whether the sweep caught its canary and ran every chunk.
+/// Builds the test suite that checks whether the sweep detected the known bug in its canary
+/// scenario and ran all planned seeds.
 fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     let mut suite = TestSuite::new("sweep");
     let alive = summary.canary.iter().filter(|canary| !canary.caught).map(|canary| {

@@ -14,7 +14,7 @@ use squall_scenario::{Plan, fault_document};
 /// runs.
 const NODE_PARAMETERS: [&str; 2] = ["node", "to"];
 
-/// Returns the knob labels for a plan.
+/// Returns a label for each random choice in a run's plan, such as `crash target=leader`.
 #[must_use]
 pub fn knobs(plan: &Plan) -> BTreeSet<String> {
     let mut knobs = sampled_knobs(plan);
@@ -32,8 +32,8 @@ pub fn knobs(plan: &Plan) -> BTreeSet<String> {
     knobs
 }
 
-/// Returns the labels for the sampled scenario settings, the enabled `[[swarm]]` entries, and the
-/// half of each range that was sampled.
+/// Returns labels for the plan's random choices: the sampled scenario settings, the enabled
+/// `[[swarm]]` faults, and whether each sampled number is in the lower or upper half of its range.
 fn sampled_knobs(plan: &Plan) -> BTreeSet<String> {
     let sampled: BTreeMap<&str, u64> =
         plan.knobs.iter().map(|(name, value)| (name.as_str(), *value)).collect();

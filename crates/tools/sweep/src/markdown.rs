@@ -296,7 +296,7 @@ fn escape_cell(text: &str) -> String {
     line.replace('&', "&amp;").replace('<', "&lt;").replace('|', "\\|").replace('`', "'")
 }
 
-/// Appends the coverage table, with missed requirements first.
+/// Appends the table of coverage points, starting with the required ones that were not reached.
 fn coverage(text: &mut String, summary: &SweepSummary) {
     let rows = view::coverage_rows(summary);
     let (shown, never): (Vec<CoverageRow>, Vec<CoverageRow>) =
@@ -339,7 +339,8 @@ fn coverage(text: &mut String, summary: &SweepSummary) {
     }
 }
 
-/// Appends the table of coverage points by active fault.
+/// Appends a table of how many seeds reached each coverage point while each kind of fault was
+/// active.
 fn coverage_by_fault(text: &mut String, summary: &SweepSummary) {
     let matrix = view::coverage_by_fault(summary);
     let faults: BTreeSet<&str> = matrix.values().flat_map(|row| row.keys().copied()).collect();
@@ -372,7 +373,7 @@ fn coverage_by_fault(text: &mut String, summary: &SweepSummary) {
     }
 }
 
-/// Appends the table of knobs that correlate with failures.
+/// Appends a table of the random choices, such as enabled faults, that correlate with failures.
 fn correlations(text: &mut String, summary: &SweepSummary) {
     let found = view::correlations(summary);
     if found.is_empty() {

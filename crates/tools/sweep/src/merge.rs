@@ -1,4 +1,4 @@
-//! Reduces chunk records to a summary.
+//! Combines the results of a sweep's chunks (batches of seeds) into a summary.
 //!
 //! The summary is a pure function of the plan, the set of records and the requested chunks. It
 //! doesn't depend on the order of the records or on which shard produced them.
@@ -197,7 +197,8 @@ fn unreachable_coverage(scenario: &Scenario) -> BTreeMap<String, String> {
     needs.collect()
 }
 
-/// Counts, for each knob, the seeds that had it and their failures by signature.
+/// For each random choice (knob), counts the seeds that made the choice and how many of them failed
+/// with each signature.
 fn knobs(sum: &ChunkRecord) -> BTreeMap<String, KnobStats> {
     let sampled = sum.footer.knobs.iter();
     let knob = |seeds: &u64| KnobStats { seeds: *seeds, failing: BTreeMap::new() };

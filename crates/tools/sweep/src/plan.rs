@@ -23,7 +23,8 @@ use crate::record::{ChunkRecord, FindingVerdict, SeedFinding};
 
 pub use crate::record::VERSION;
 
-/// The maximum number of chunks in a plan, since each chunk is saved as a file.
+/// The maximum number of chunks (batches of seeds) in a plan. The number is limited because each
+/// chunk's results are saved in a separate file.
 pub const CHUNKS_MAX: u64 = 1_000_000;
 
 /// Identifies the binary that runs a sweep.
@@ -66,8 +67,8 @@ pub struct SweepPlan {
     pub chunk: u64,
     /// Selects the passing seeds that are rerun to check determinism.
     pub verify: VerifyPolicy,
-    /// A scenario with a known bug. If the sweep doesn't detect it, its other passes are
-    /// meaningless.
+    /// A scenario with a known bug, run to verify that the checks work. If the sweep doesn't detect
+    /// the bug, its passing results can't be trusted.
     pub canary: PlannedScenario,
     /// A fault to inject into the workers, for testing the sweep itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -100,8 +101,8 @@ impl fmt::Display for SweepPlanError {
 }
 
 impl PlannedScenario {
-    /// Creates a plan entry from a scenario whose overrides have been applied. `argument` is its
-    /// name or path on the command line.
+    /// Creates the stored form of a scenario whose overrides have been applied. `argument` is the
+    /// scenario's name or path on the command line.
     #[must_use]
     pub fn new(argument: &str, scenario: &Scenario) -> Self {
         PlannedScenario {
@@ -131,7 +132,8 @@ impl PlannedScenario {
         })
     }
 
-    /// Returns the maximum number of seeds to try when this scenario is the canary.
+    /// Returns the maximum number of seeds to try when this scenario is the canary, the scenario
+    /// with a known bug that a sweep must detect.
     fn canary_seed_limit(&self) -> Result<u64, SweepPlanError> {
         match self.parse()?.expect {
             Expect::Fail { within, .. } => Ok(within),
@@ -145,7 +147,7 @@ impl PlannedScenario {
 pub struct Expectations(BTreeMap<String, Expect>);
 
 impl Expectations {
-    /// Returns whether a finding is a failure that its scenario expects.
+    /// Returns whether the seed failed in a way that its scenario expects.
     #[must_use]
     pub fn is_expected(&self, finding: &SeedFinding) -> bool {
         self.0.get(&finding.scenario).is_some_and(|expect| finding.is_expected(expect))
@@ -161,7 +163,8 @@ impl Expectations {
     }
 }
 
-/// The seed limit for a canary that has no `[expect]` table.
+/// The number of seeds in which the canary (a scenario with a known bug) must fail, if it has no
+/// `[expect]` table.
 const CANARY_SEEDS: u64 = 50;
 
 impl SweepPlan {
@@ -325,13 +328,15 @@ impl SweepPlan {
         }
     }
 
-    /// Returns the total number of runs, excluding the canary's.
+    /// Returns the total number of planned runs, excluding those of the canary scenario that tests
+    /// the checks.
     #[must_use]
     pub fn run_count(&self) -> u64 {
         self.seeds.count() * self.scenarios.len() as u64
     }
 
-    /// Returns the contents of a chunk, or `None` if the chunk number is out of range.
+    /// Returns the scenario and seeds that a chunk runs, or `None` if the chunk number is out of
+    /// range.
     #[must_use]
     pub fn work(&self, chunk: u64) -> Option<ChunkWork> {
         let seeds = self.seed_chunk_count();
@@ -377,7 +382,7 @@ impl SweepPlan {
         Some(scenario as u64 * self.chunks_per_scenario() + index / self.chunk)
     }
 
-    /// Returns a chunk's half-open range of seed indexes.
+    /// Returns the positions of a chunk's seeds within the plan's seeds, as a half-open range.
     ///
     /// # Panics
     ///
@@ -427,7 +432,7 @@ impl SweepPlan {
     }
 }
 
-/// The contents of a chunk.
+/// The runs that make up one chunk, the unit of work in a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChunkWork {
     /// A consecutive slice of the plan's seeds, for one scenario.
@@ -439,7 +444,8 @@ pub enum ChunkWork {
         /// The index after the last seed.
         to: u64,
     },
-    /// The canary scenario, which is run from seed 0 until it fails.
+    /// The canary: a scenario with a known bug, which is run with seeds 0, 1, 2 and so on until one
+    /// fails.
     Canary,
 }
 

@@ -26,7 +26,7 @@ pub const VERSION: &str = "2.0";
 pub struct CoverageTotals {
     /// The number of seeds that reached the coverage point.
     pub seeds: u64,
-    /// The total number of times it was reached.
+    /// The total number of times the coverage point was reached.
     pub hits: u64,
     /// The lowest seed that reached it.
     pub first: u64,
@@ -46,7 +46,8 @@ pub struct Distribution {
     pub bits: BTreeMap<u32, u64>,
 }
 
-/// The last line of a chunk record, with the chunk's identity and totals.
+/// The last line of the results for a chunk (a batch of seeds). It identifies the chunk and holds
+/// the totals over its runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkFooter {
     #[serde(rename = "type")]
@@ -90,7 +91,8 @@ pub struct ChunkFooter {
     /// by what was skipped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub skipped: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The number of seeds with each knob label; see [`crate::knobs()`].
+    /// For each random choice, such as enabling a kind of fault, the number of seeds that made it;
+    /// see [`crate::knobs()`].
     pub knobs: BTreeMap<String, u64>,
     /// A histogram of recovery times, in the form of [`squall_trace::Histogram::buckets`].
     #[serde(default)]
@@ -102,7 +104,8 @@ pub struct ChunkFooter {
     check: String,
 }
 
-/// The results of a chunk, or of a consecutive part of one.
+/// The results of running a chunk (a batch of seeds for one scenario), or a consecutive part of
+/// one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChunkRecord {
     /// The seeds that didn't pass, in execution order.
@@ -154,7 +157,7 @@ impl ChunkRecord {
         ChunkRecord { findings: Vec::new(), footer }
     }
 
-    /// Returns the first failing seed's finding, if any.
+    /// Returns the details of the first seed that failed, if any.
     #[must_use]
     pub fn first_failure(&self) -> Option<&SeedFinding> {
         self.findings.iter().find(|finding| finding.verdict == FindingVerdict::Fail)
@@ -278,7 +281,8 @@ pub enum FindingVerdict {
     /// The run was inconclusive.
     #[default]
     Unknown,
-    /// A fresh process produced different events, regardless of either verdict.
+    /// Rerunning the seed in a fresh process produced different events. This takes precedence over
+    /// whether either run passed or failed.
     Nondeterministic,
 }
 
@@ -314,7 +318,8 @@ pub struct SeedFinding {
     /// The first event that differed in the fresh process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub diverged: Option<Divergence>,
-    /// The run's knob labels; see [`crate::knobs()`].
+    /// Labels for the random choices that the run made, such as which faults were enabled; see
+    /// [`crate::knobs()`].
     pub knobs: BTreeSet<String>,
     /// The operations and faults related to the failure, one per line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -322,7 +327,8 @@ pub struct SeedFinding {
 }
 
 impl SeedFinding {
-    /// Creates a finding with no signature, time, hash or other details.
+    /// Creates the result for a seed that didn't pass, with no signature, time, hash or other
+    /// details.
     #[must_use]
     pub fn new(
         chunk: u64,
@@ -381,7 +387,7 @@ pub struct RunRecord {
     pub exercised: Vec<(&'static str, bool)>,
     /// The unsupported faults and operations that were skipped, each with the reason.
     pub skipped: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
-    /// The run's knob labels.
+    /// Labels for the random choices that the run made, such as which faults were enabled.
     pub knobs: BTreeSet<String>,
     /// The durations of the run's recoveries.
     pub recoveries: Histogram,
@@ -401,7 +407,7 @@ pub struct CoverageHits {
 }
 
 impl RunRecord {
-    /// Creates a record that has only a seed and its knob labels.
+    /// Creates a record that has only a seed and the labels for its random choices.
     #[must_use]
     pub fn new(seed: u64, knobs: BTreeSet<String>) -> Self {
         RunRecord {
@@ -435,7 +441,7 @@ fn checksum(lines: &str, footer: &ChunkFooter) -> String {
 /// The result of parsing one line of a record stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordLine {
-    /// A finding, whose record is still incomplete.
+    /// The line describes a seed that didn't pass. The record's footer line is still to come.
     Partial,
     /// A footer that completes a valid record.
     Complete(Box<ChunkRecord>),
@@ -478,7 +484,8 @@ impl RecordAssembler {
         }
     }
 
-    /// Returns the chunks that have findings but no footer so far.
+    /// Returns the numbers of the chunks whose records have started but whose footer line hasn't
+    /// been read yet.
     #[must_use]
     pub fn incomplete_chunks(&self) -> Vec<u64> {
         self.pending.keys().copied().collect()

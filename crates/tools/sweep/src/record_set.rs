@@ -32,14 +32,14 @@ pub struct RejectedRecord {
     pub reason: RecordError,
 }
 
-/// The reason why a record was rejected.
+/// The reason a chunk's record was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordError {
     /// The input ended before the record's footer.
     Truncated,
     /// The record is corrupt or doesn't match its chunk, for the given reason.
     Corrupt(String),
-    /// The record belongs to the plan with the given ID.
+    /// The record belongs to a different sweep plan, which has the given ID.
     OtherPlan(String),
 }
 

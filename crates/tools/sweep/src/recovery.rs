@@ -1,10 +1,10 @@
 //! Recovery time statistics, and their comparison with a scenario's `[expect] recovery` bounds.
 //!
-//! A recovery lasts from the moment when the cluster is able to make progress again until its first
-//! response. Durations are stored in a [`squall_trace::Histogram`], so that chunks can be merged
-//! exactly. A reported percentile is the upper edge of its bucket, but a bound only counts as
-//! exceeded if the lower edge is above it. The check can therefore miss an excess of up to 12.5 %,
-//! but it has no false positives.
+//! A recovery lasts from when the cluster can make progress again until its first response.
+//! Durations are stored in a [`squall_trace::Histogram`], so that results can be merged exactly. A
+//! reported percentile is the upper edge of its bucket, but a bound only counts as exceeded if the
+//! lower edge is above the bound. The check can therefore miss a percentile that is up to 12.5%
+//! over its bound, but it has no false positives.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use squall_trace::text::time;
 use crate::summary::SweepSummary;
 
 /// Recovery time statistics across many runs. Times are in simulated nanoseconds, rounded up by at
-/// most 12.5 %.
+/// most 12.5%.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryStats {
     /// The number of recoveries. Cluster startup counts as one.
@@ -36,7 +36,7 @@ pub struct RecoveryStats {
 /// The run with the longest recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SlowestRecovery {
-    /// The recovery time in simulated nanoseconds, rounded up by at most 12.5 %.
+    /// The recovery time in simulated nanoseconds, rounded up by at most 12.5%.
     pub t: u64,
     /// The seed of the run.
     pub seed: u64,

@@ -8,7 +8,8 @@ use std::fmt;
 
 use crate::plan::SweepPlan;
 
-/// One of several equal shares of a sweep's chunks, typically run by one machine or CI job.
+/// One machine's or CI job's share of a sweep. The sweep's chunks (batches of seeds) are divided
+/// evenly among the shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
     index: u64,

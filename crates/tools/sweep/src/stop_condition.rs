@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::format::thousands;
 use crate::{ChunkRecord, ChunkWork, Expectations, RecordSet, SweepPlan};
 
-/// The reason why a sweep stopped starting new chunks.
+/// The reason a sweep stopped before running all of its seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopReason {
     /// The process received SIGINT or SIGTERM.
@@ -24,14 +24,16 @@ pub enum StopReason {
 pub struct StopCondition {
     /// This shard's chunks, in execution order.
     order: Vec<u64>,
-    /// The length of the completed prefix of `order` that has been examined.
+    /// The number of chunks at the start of `order` that have completed and been examined for
+    /// failures.
     prefix: usize,
     expectations: Expectations,
-    /// The unexpected failure signatures in that prefix.
+    /// The distinct signatures of the unexpected failures in the chunks examined so far.
     signatures: BTreeSet<String>,
     /// The number of signatures after which to stop, or 0 for no limit.
     signatures_max: u64,
-    /// The length of the prefix at which the signature limit was reached.
+    /// The number of chunks that had been examined when the signature limit was reached, or `None`
+    /// if it hasn't been reached.
     cutoff: Option<usize>,
     stopped: Option<StopReason>,
 }
@@ -55,7 +57,8 @@ impl StopCondition {
         condition
     }
 
-    /// Examines newly completed chunks, and returns whether the signature limit has been reached.
+    /// Examines newly completed chunks, and returns whether the sweep has found as many distinct
+    /// failure signatures as `--max-fail` allows.
     pub fn limit_reached(&mut self, set: &RecordSet<'_>) -> bool {
         while self.cutoff.is_none()
             && let Some(record) = self.order.get(self.prefix).and_then(|chunk| set.get(*chunk))

@@ -19,13 +19,14 @@ pub const BUCKET_MILLIS: u64 = 500;
 /// The maximum number of example runs listed for each signature or reason.
 pub const EXAMPLES_MAX: usize = 4;
 
-/// A scenario expects a failure, but no seed produced it.
+/// The failure signature reported when a scenario expects a failure, but no seed produced it.
 pub(crate) const MISSED: &str = "expected/missed";
 
-/// No seed reached a required coverage point.
+/// The failure signature reported when no seed reached a required coverage point.
 pub(crate) const NOT_REACHED: &str = "coverage/not-reached";
 
-/// The canary scenario didn't fail.
+/// The failure signature reported when the sweep doesn't detect the known bug in its canary
+/// scenario.
 pub(crate) const CANARY: &str = "canary/not-caught";
 
 /// Every sweep-level failure signature, with its description.
@@ -66,7 +67,7 @@ pub struct SweepSummary {
     pub seeds: Seeds,
     /// The overall verdict.
     pub conclusion: SweepVerdict,
-    /// The reason why only part of the plan is included, if the sweep stopped early.
+    /// The reason the sweep stopped early, if it covers only part of the plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<String>,
     /// The numbers of expected and missing chunks.
@@ -91,8 +92,8 @@ pub struct SweepSummary {
     /// An order-independent hash of all runs. Two sweeps with the same digest produced the same
     /// traces.
     pub digest: String,
-    /// The result of the canary scenario, or `None` if its chunk is missing or belongs to another
-    /// shard.
+    /// The result of the canary, a scenario with a known bug that the sweep must detect. `None` if
+    /// that result is missing or belongs to another shard.
     pub canary: Option<CanaryResult>,
     /// The failures, grouped by signature. Unexpected ones come first, ordered by descending
     /// frequency.
@@ -115,11 +116,12 @@ pub enum SweepVerdict {
     Nondeterminism,
     /// A run failed unexpectedly, an expected failure didn't occur, or recovery was too slow.
     Failure,
-    /// Some chunks are missing, and the others had no failures.
+    /// Some planned seeds have no results, and there were no unexpected failures among the rest.
     Incomplete,
     /// Some runs were inconclusive.
     Unknown,
-    /// The sweep passed vacuously: it missed its canary bug or a required coverage point.
+    /// No run failed unexpectedly, but the result can't be trusted: the sweep didn't detect the
+    /// known bug in its canary scenario, or didn't reach a required coverage point.
     Vacuous,
     /// There were no seeds to run.
     Nothing,
@@ -127,7 +129,7 @@ pub enum SweepVerdict {
     Pass,
 }
 
-/// The completeness of a sweep's results.
+/// How many of a sweep's chunks (batches of seeds) have results, and which are missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChunkStatus {
     /// The number of chunks expected.
@@ -184,7 +186,7 @@ pub struct FailureGroup {
 /// A group of runs that were inconclusive for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InconclusiveGroup {
-    /// The reason why the runs were inconclusive.
+    /// The reason the runs were inconclusive.
     pub reason: String,
     /// The number of runs in the group.
     pub seeds: u64,
@@ -216,7 +218,7 @@ pub struct CanaryResult {
     pub scenario: String,
     /// The number of seeds that were tried.
     pub seeds: u64,
-    /// Whether one of the seeds failed.
+    /// Whether the known bug was detected, meaning that one of the seeds failed.
     pub caught: bool,
     /// The signature of the failure, or empty if no seed failed.
     pub sig: String,

@@ -17,17 +17,17 @@ pub const MIN_FAILURES_FOR_CORRELATION: u64 = 20;
 pub struct CoverageRow {
     /// The name of the coverage point.
     pub name: String,
-    /// The number of runs that reached it.
+    /// The number of runs that reached the coverage point.
     pub seeds: u64,
-    /// The total number of times it was reached.
+    /// The total number of times the coverage point was reached.
     pub hits: u64,
-    /// The run with the lowest seed that reached it.
+    /// The run with the lowest seed that reached the coverage point.
     pub first: Option<RunId>,
-    /// The scenarios that require it.
+    /// The scenarios that require the coverage point to be reached.
     pub required_by: Vec<String>,
-    /// The scenarios that require it but didn't reach it.
+    /// The scenarios that require the coverage point but didn't reach it.
     pub missing_in: Vec<String>,
-    /// The missing prerequisite, if no scenario can reach it.
+    /// The missing prerequisite, if no scenario can reach the coverage point.
     pub needs: Option<String>,
 }
 
@@ -139,7 +139,8 @@ pub fn coverage_by_fault(summary: &SweepSummary) -> BTreeMap<&str, BTreeMap<&str
     matrix
 }
 
-/// The failure rates of the seeds with and without one knob, for one signature and scenario.
+/// For one signature and scenario, the failure rates of the seeds that did and didn't make a given
+/// random choice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnobCorrelation {
     /// The name of the scenario.
@@ -148,14 +149,16 @@ pub struct KnobCorrelation {
     pub sig: String,
     /// The knob label; see [`crate::knobs()`].
     pub knob: String,
-    /// The numbers of failing and total seeds that had the knob.
+    /// Among the seeds that made this random choice, the number that failed and the total number.
     pub with: (u64, u64),
-    /// The numbers of failing and total seeds that didn't have the knob.
+    /// Among the seeds that didn't make this random choice, the number that failed and the total
+    /// number.
     pub without: (u64, u64),
 }
 
-/// Returns the knobs that correlate with failures, positively or negatively, ordered by the
-/// difference in failure rate. Signatures with fewer than 20 failures in a scenario are skipped.
+/// Returns the random choices (knobs) that correlate with failures, positively or negatively, with
+/// the largest difference in failure rate first. Signatures with fewer than 20 failures in a
+/// scenario are skipped.
 #[must_use]
 pub fn correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
     let mut found = Vec::new();

@@ -31,6 +31,7 @@ pub use pool::{PoolEvent, WorkerActivity, WorkerPool};
 pub struct WorkerLauncher {
     /// Creates the command that starts the binary. The pool appends the `__worker` argument.
     pub command: fn() -> io::Result<Command>,
-    /// Computes a seed's knob labels, for runs whose process died before reporting them.
+    /// Computes the labels for a seed's random choices. Used for runs whose process died before
+    /// reporting them.
     pub knobs: fn(&Scenario, u64) -> BTreeSet<String>,
 }

@@ -31,8 +31,8 @@ pub(crate) struct Administrator<'a> {
 }
 
 impl<'a> Administrator<'a> {
-    /// Performs `steps` in order, stopping at the first failure. `lasts` is the time limit for all
-    /// of them together.
+    /// Performs `steps` in order, stopping at the first failure. `duration` is the time limit for
+    /// all of them together.
     pub(crate) fn run_steps(
         &self,
         fault: FaultId,

@@ -27,7 +27,8 @@ pub(crate) struct OpResult {
     pub(crate) output: Output,
     /// The log index at which the operation was executed, or 0 if it was not reported.
     pub(crate) index: u64,
-    /// The mechanism that served the operation, if the server reported it.
+    /// How the server executed the operation, such as through the log or by a lease read, if it
+    /// reported that.
     pub(crate) path: Option<ReadPath>,
 }
 
@@ -142,7 +143,7 @@ impl Api {
         RequestOutcome::Succeeded(OpResult { output, index: 0, path: None })
     }
 
-    /// Opens a client session and returns its id.
+    /// Opens a client session and returns its ID.
     pub(crate) fn open_session(&self, server: &str, within: Duration) -> RequestOutcome<u64> {
         let uri = format!("{server}/v1/session");
         match self.send("POST", &uri, None, None, within) {

@@ -19,7 +19,7 @@ const NAME: &str = "raftkv";
 /// The node options that a restart can change, because raftkv has flags of the same name.
 pub(crate) const RESTART_KEYS: [&str; 3] = ["snapshot-every", "catch-up-entries", "segment-bytes"];
 
-/// Small enough that a short run rotates log segments.
+/// The default log segment size, chosen to be small enough that even a short run rotates segments.
 const DEFAULT_SEGMENT_BYTES: u64 = 64 << 10;
 
 /// The command line and HTTP API of a server binary.

@@ -1,7 +1,7 @@
 //! Workload clients, each running on its own thread.
 //!
 //! Clients use the simulator's operation generator, so a client's nth operation comes from the same
-//! scenario, seed and client id. Only the timing differs.
+//! scenario, seed and client ID. Only the timing differs.
 //!
 //! An attempt that gets no response makes the operation *ambiguous*. It is then retried only if it
 //! is a read or belongs to a session. A write that is still ambiguous at the end is recorded as
@@ -90,8 +90,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Issues operations until the fault phase ends. Scripted times are relative to `begun`, like
-    /// those of faults.
+    /// Issues operations until the fault phase ends. The times of scripted operations are relative
+    /// to `started_at`.
     pub(crate) fn run_workload(&mut self, started_at: Nanos) {
         let workload = self.context.workload;
         if !workload.script.is_empty() {
@@ -124,8 +124,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Reads each of `keys` for the final check, within a shared time limit. Returns the reads that
-    /// did not succeed.
+    /// Performs the final `reads` of a run, with one time limit for all of them. Returns the IDs of
+    /// the reads that did not succeed.
     pub(crate) fn read_all(&mut self, reads: Vec<Op>, within: Duration) -> Vec<OpId> {
         let until = Instant::now() + within;
         let mut missing = Vec::new();

@@ -51,7 +51,7 @@ pub(crate) struct Cluster {
     /// The voters according to the accepted membership changes, for servers that do not report
     /// their membership.
     assumed_voters: NodeSet,
-    /// The member that lost its disk, until it has been replaced.
+    /// The member whose data directory was deleted and which has not been replaced yet, if any.
     wipe: Option<Wipe>,
     api: Api,
     recorder: Arc<Recorder>,
@@ -191,20 +191,20 @@ impl Cluster {
         self.select(|process| process.is_up() && process.paused_by == 0 && !process.is_stopping)
     }
 
-    /// Returns the ids of the processes that satisfy `filter`.
+    /// Returns the IDs of the processes that satisfy `filter`.
     pub(crate) fn select(&self, filter: impl Fn(&Process) -> bool) -> NodeSet {
         self.processes.iter().filter(|process| filter(process)).map(|process| process.id).collect()
     }
 
-    /// Returns the processes that exited as removed but are members again, because they were re-added
-    /// before they learned of their removal.
+    /// Returns the nodes that exited after being removed from the cluster but have since been added
+    /// back.
     pub(crate) fn readded(&self) -> NodeSet {
         let removed = self.select(|process| process.state == ProcessState::Removed);
         let roster = if removed.is_empty() { None } else { self.roster() };
         roster.map_or(NodeSet::EMPTY, |r| removed.intersection(r.voters.union(r.learners)))
     }
 
-    /// Returns the leader according to [`Cluster::roster`].
+    /// Returns the current leader, if one is known; see [`Cluster::roster`].
     pub(crate) fn leader(&self) -> Option<NodeId> {
         Some(self.roster()?.leader).filter(|&id| id != 0)
     }
@@ -314,8 +314,9 @@ impl Cluster {
         &mut self.processes[id as usize - 1]
     }
 
-    /// Plans a wipe of `node` if the cluster can tolerate one: `node` is a voter, no other wipe is
-    /// in progress, two other voters know its disk id, and a spare is available.
+    /// Plans to delete the data directory of `node`, if the cluster can tolerate that: `node` is a
+    /// voter, no other wiped node is awaiting replacement, two other voters know the ID of its
+    /// directory, and a spare node is available.
     pub(crate) fn plan_wipe(&self, node: NodeId) -> Option<Wipe> {
         if self.wipe.is_some() || !self.reports_status() {
             return None;
@@ -342,7 +343,8 @@ impl Cluster {
         self.recorder.record(Event::NO_CAUSE, kind);
     }
 
-    /// Describes the remaining step of a wipe in progress, if there is one.
+    /// If a member that lost its disk has not been replaced yet, describes what still has to
+    /// happen.
     pub(crate) fn pending_wipe(&self) -> Option<String> {
         let Wipe { node, successor } = self.wipe?;
         Some(match self.processes[node as usize - 1].state {
@@ -408,7 +410,8 @@ pub(crate) struct ServerStatus {
     pub(crate) digest: u64,
     pub(crate) voters: NodeSet,
     pub(crate) learners: NodeSet,
-    /// Whether the server knows the disk id of every member.
+    /// Whether the server knows the ID of every member's data directory, and can therefore detect a
+    /// wiped disk.
     pub(crate) knows_disks: bool,
 }
 
@@ -441,11 +444,11 @@ impl ServerStatus {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wipe {
     node: NodeId,
-    /// The spare that will replace it.
+    /// The spare node that will replace the member that lost its disk.
     successor: NodeId,
 }
 
-/// Hands out each free port once.
+/// An allocator of free TCP ports on the loopback address.
 #[derive(Debug)]
 pub(crate) struct Ports {
     next: u16,
@@ -453,7 +456,7 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// Starts at a port derived from the process id, so that concurrent runs rarely collide.
+    /// Starts at a port derived from the process ID, so that concurrent runs rarely collide.
     pub(crate) fn new() -> Self {
         let span = u32::from(END_PORT - FIRST_PORT);
         let start = std::process::id().wrapping_mul(2_654_435_761) % span;

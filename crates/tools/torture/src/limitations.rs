@@ -46,8 +46,8 @@ pub fn limitations(plan: &Plan) -> Vec<String> {
         ),
         (
             faults().any(|fault| matches!(fault, Fault::Disk(_)) && is_supported(fault)),
-            "a wipe affects one raftkv voter at a time, and only while a spare is available to \
-             replace it",
+            "only one raftkv voter has its disk wiped at a time, and only while a spare \
+                 node is available to replace it",
         ),
         (!scenario.links.is_empty(), "[[net.link]] is ignored: all links have the same conditions"),
         (

@@ -34,7 +34,8 @@ pub struct ConditionsOverride {
 pub struct LinkState {
     /// The link is partitioned: its connections are closed, and so are new ones.
     pub is_cut: bool,
-    /// The link is clogged: data is held until the clog ends, but not lost.
+    /// Whether the link is clogged, meaning that data is held back and delivered when the fault
+    /// ends.
     pub is_clogged: bool,
     /// The link's latency and bandwidth.
     pub conditions: ProxyConditions,

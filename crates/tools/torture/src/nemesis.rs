@@ -2,7 +2,7 @@
 //!
 //! As in the simulator, the scenario and seed determine the kind, start time, duration and shape of
 //! each fault. Its targets are chosen when it starts, using a random stream keyed by the fault's
-//! id. Faults that would exceed the scenario's availability budget are reduced or skipped.
+//! ID. Faults that would exceed the scenario's availability budget are reduced or skipped.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -41,7 +41,8 @@ const STOP_POLL_INTERVAL: Nanos = 10_000_000;
 pub(crate) struct Nemesis<'scope, 'env> {
     plan: &'env Plan,
     links: &'env LinkTable,
-    /// Also gives access to the cluster and the recorder.
+    /// Performs membership changes and leadership transfers, and provides access to the cluster and
+    /// the event recorder.
     admin: &'env Administrator<'env>,
     /// Runs the threads that retry administrative requests.
     scope: &'scope Scope<'scope, 'env>,
@@ -58,7 +59,7 @@ struct ActiveCrashLoop {
     fault: FaultId,
     node: NodeId,
     how: CrashMode,
-    /// The range of each uptime and downtime.
+    /// The minimum and maximum time that the node stays up or down in each cycle.
     interval: (Nanos, Nanos),
     stream: RngStream,
 }
@@ -142,8 +143,8 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
         }
     }
 
-    /// Starts a fault of the plan. Returns `None` if it is skipped, for example because it has no
-    /// victim within the availability budget.
+    /// Starts one of the planned faults. Returns `None` if the fault is skipped, for example
+    /// because it would make more nodes unavailable than the scenario allows.
     fn start_fault(&mut self, id: FaultId) -> Option<()> {
         let planned = &self.plan.faults[id as usize - 1];
         let (fault, duration) = (&planned.fault, planned.duration);
@@ -383,8 +384,8 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
         (!victims.is_empty()).then_some(victims)
     }
 
-    /// Returns whether the availability budget allows taking these nodes and links down in addition
-    /// to the current faults.
+    /// Returns whether the scenario's limit on unavailable nodes allows taking down these nodes and
+    /// links in addition to those affected by current faults.
     fn within_budget(&self, taken: NodeSet, cut: &[DirectedLink]) -> bool {
         let Some(max_unavailable) = self.plan.scenario.budget.unavailable else { return true };
         let cluster = self.cluster();

@@ -51,7 +51,7 @@ pub(crate) struct Process {
     pub(crate) state: ProcessState,
     /// The number of times that the process has been started.
     pub(crate) incarnation: u64,
-    /// The id of the fault that paused the process, or 0 if it is not paused.
+    /// The ID of the fault that paused the process, or 0 if it is not paused.
     pub(crate) paused_by: u32,
     /// True if the process has been sent SIGTERM and has not exited yet.
     pub(crate) is_stopping: bool,
@@ -84,7 +84,7 @@ impl Process {
         format!("{}://{}", if self.has_tls { "https" } else { "http" }, self.http)
     }
 
-    /// Returns the operating system's process id, if the process is running.
+    /// Returns the operating system's process ID, if the process is running.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }

@@ -74,7 +74,7 @@ struct Shared {
 }
 
 impl Proxies {
-    /// Starts one proxy for each route. `chance` supplies the random delays.
+    /// Starts one proxy for each route. `rng` supplies the random delays.
     ///
     /// # Errors
     ///

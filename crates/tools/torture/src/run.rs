@@ -66,7 +66,7 @@ pub struct TortureReport {
     pub bytes: u64,
 }
 
-/// The reason that a run produced no report.
+/// The reason a torture run produced no report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TortureError {
     /// The test could not be set up, for the given reason.
@@ -434,8 +434,8 @@ fn report(recorder: &Recorder, proxies: &Proxies, findings: Vec<Violation>) -> T
     }
 }
 
-/// Returns whether there is exactly one leader, and every member has its term, voters and state
-/// digest and has applied up to its commit index.
+/// Returns whether there is exactly one leader, and every member matches the leader's term, voters
+/// and state digest and has applied all entries that the leader has committed.
 fn has_converged(statuses: &[ServerStatus]) -> bool {
     let leaders: Vec<&ServerStatus> = statuses.iter().filter(|server| server.is_leader).collect();
     let [leader] = leaders[..] else { return false };

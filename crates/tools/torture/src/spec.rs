@@ -16,7 +16,7 @@ const RAFTEXAMPLE: &str = include_str!("spec/raftexample.toml");
 #[serde(deny_unknown_fields)]
 pub struct ServerSpec {
     /// The server's arguments, with placeholders: `{id}`, `{port}` (the client port), `{cluster}`
-    /// (the peer URLs in id order, separated by commas) and `{data}` (the data directory, which is
+    /// (the peer URLs in ID order, separated by commas) and `{data}` (the data directory, which is
     /// also the working directory).
     command: Vec<String>,
     /// Additional arguments for a node that joins an existing cluster.

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-/// The most bytes read from standard input. This is one more than the server's limit, so that an
-/// oversized value is rejected rather than truncated.
+/// The maximum number of bytes to read from standard input. This is one more than the server's
+/// limit, so that an oversized value is rejected rather than truncated.
 const VALUE_BYTES_MAX: u64 = (1 << 20) + 1;
 
 #[derive(Debug, Subcommand)]

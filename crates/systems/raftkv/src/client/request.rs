@@ -30,7 +30,7 @@ use crate::url::Url;
 /// Timeout for one attempt. This is longer than the server's default request timeout.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The delay after every server has been tried once.
+/// How long to wait before retrying after every server has been tried once.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An HTTP request that can be sent to any server.
@@ -40,7 +40,7 @@ pub(super) struct Call {
     /// The path and query string.
     pub(super) target: String,
     pub(super) body: Vec<u8>,
-    /// The session id and the request's sequence number within that session.
+    /// The session ID and the request's sequence number within that session.
     pub(super) session: Option<(u64, u64)>,
 }
 

@@ -31,7 +31,7 @@ use crate::random::OsRandom;
 /// The current version of the metadata format. Version 2 added `disk`, version 3 `state`, and version
 /// 4 `cluster-id`.
 const FORMAT: u64 = 4;
-/// The metadata is written to this file, which is then renamed.
+/// The name of the temporary file that new metadata is written to before it is renamed into place.
 const TEMPORARY_FILE: &str = "raftkv.tmp";
 
 /// A data directory that this process has locked.
@@ -48,9 +48,10 @@ pub(crate) struct DirMetadata {
     pub(crate) id: NodeId,
     /// The cluster name.
     pub(crate) cluster: String,
-    /// The cluster's id, or `None` if this is a joining node that no member has contacted yet.
+    /// The cluster's ID, or `None` if this is a joining node that no member has contacted yet.
     pub(crate) cluster_id: Option<ClusterId>,
-    /// A random, nonzero id that identifies this directory.
+    /// A random, nonzero ID for this directory, which lets peers detect that the directory has been
+    /// replaced.
     pub(crate) disk: u64,
     /// The number of times that a node has started on this directory.
     pub(crate) starts: u64,
@@ -142,7 +143,7 @@ impl DataDir {
         Ok(DataDir { path: path.to_owned(), meta, _lock: lock })
     }
 
-    /// Fails with the remedy if the directory has been marked as unusable.
+    /// Returns an error that explains how to recover if the directory has been marked as unusable.
     pub(crate) fn check_usable(&self) -> Result<(), String> {
         let problem = match self.meta.state {
             DirState::Usable => return Ok(()),
@@ -161,10 +162,11 @@ impl DataDir {
         &self.meta
     }
 
-    /// Sets the cluster id that the flags imply (`None` for `--join`), unless the id is already fixed.
+    /// Sets the cluster ID that the flags imply (`None` for `--join`), unless the ID is already
+    /// fixed.
     ///
-    /// The id is fixed once the node has been active with it. The change becomes durable with the next
-    /// call to [`DataDir::count_start`].
+    /// The ID is fixed once the node has been active with it. The change becomes durable with the
+    /// next call to [`DataDir::count_start`].
     pub(crate) fn propose_cluster_id(&mut self, id: Option<ClusterId>) {
         let is_fixed = |current| self.meta.lived || current == ClusterId::LEGACY;
         if !self.meta.cluster_id.is_some_and(is_fixed) {
@@ -172,7 +174,8 @@ impl DataDir {
         }
     }
 
-    /// Durably records the cluster id that a joining node has adopted, if it is not recorded yet.
+    /// Durably records the cluster ID that a joining node learned from an existing member, unless
+    /// an ID is already recorded.
     pub(crate) fn record_adopted_id(&mut self, id: Option<ClusterId>) -> Result<(), String> {
         if self.meta.cluster_id.is_some() {
             return Ok(());
@@ -181,7 +184,8 @@ impl DataDir {
         self.meta.write(&self.path)
     }
 
-    /// Durably gives the directory a new cluster id, which separates it from all former members.
+    /// Durably gives the directory a new cluster ID, so that the former members can no longer
+    /// connect to this node.
     pub(crate) fn start_new_cluster(&mut self) -> Result<(), String> {
         self.meta.cluster_id = Some(ClusterId::random());
         self.meta.state = DirState::Usable;
@@ -203,7 +207,8 @@ impl DataDir {
         self.meta.write(&self.path)
     }
 
-    /// Durably records why no node may start on this directory again.
+    /// Durably marks the directory as unusable for the given reason, so that a node refuses to
+    /// start on it.
     pub(crate) fn mark_unusable(&mut self, reason: DirState) -> Result<(), String> {
         self.meta.state = reason;
         self.meta.write(&self.path)

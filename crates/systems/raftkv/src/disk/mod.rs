@@ -164,8 +164,8 @@ impl RealDisk {
     }
 }
 
-/// Handles an effect that was already executed through [`Files::resolve`]. Reports its error only if
-/// the node has not seen it yet.
+/// Handles a file operation that was already executed through [`Files::resolve`]. Returns the
+/// operation's error only if the node has not seen that error yet.
 fn unreported_error(called: &ResolvedEffect) -> Result<(), DiskFailure> {
     match called.error {
         Some(error) if !called.is_result_returned => Err(DiskFailure::new(&called.effect, error)),
@@ -173,8 +173,9 @@ fn unreported_error(called: &ResolvedEffect) -> Result<(), DiskFailure> {
     }
 }
 
-/// Calls are executed immediately. They may overtake messages that the node queued earlier, which
-/// is safe: delaying a message never acknowledges anything too early.
+/// File operations called through this trait are executed immediately, so they may run before
+/// messages that the node queued earlier are sent. This is safe, because delaying a message never
+/// acknowledges anything too early.
 impl Files for RealDisk {
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
         self.optional(path, fs::read(self.root.join(path)))

@@ -68,7 +68,7 @@ struct Driver {
     start: Instant,
     /// When the address book is next refreshed.
     next_refresh: Instant,
-    /// Peers that have rejected this node as removed or wiped.
+    /// The peers that have rejected this node because it was removed or lost its disk.
     expelled_by: NodeSet,
     /// Peers that turned out to belong to a different cluster.
     foreign_peers: NodeSet,
@@ -78,11 +78,12 @@ struct Driver {
     halt: Option<Halt>,
 }
 
-/// Boots a node and runs it until it halts. Returns the reason, also if the node refuses to boot.
+/// Boots a node and runs it until it halts. Returns the reason it halted or refused to boot.
 ///
 /// # Errors
 ///
-/// Fails if the background thread cannot be spawned, or if `--force-new-cluster` finds an empty log.
+/// Fails if the background thread cannot be spawned, or if `--force-new-cluster` finds an empty
+/// log.
 pub(crate) fn run(
     shared: Arc<Shared>,
     directory: DataDir,
@@ -214,7 +215,8 @@ impl Driver {
         self.shared.metrics.inputs.add(count);
     }
 
-    /// Returns ten heartbeat intervals, or a single tick while `--force-new-cluster` is making progress.
+    /// Returns how often to refresh the address book and compare state digests: every ten heartbeat
+    /// intervals, or every tick during `--force-new-cluster`, and at least once a second.
     fn refresh_interval(&self) -> Duration {
         let config = &self.shared.settings.config;
         let ticks = if config.forced_members.is_empty() { 10 * config.heartbeat_ticks } else { 1 };
@@ -349,7 +351,8 @@ impl Driver {
         self.inputs.push_back(Input::Completed { token, failure });
     }
 
-    /// Returns the failure of an earlier submission that the node has not been told about yet.
+    /// Returns the failure of an earlier batch of file operations, if the node has not been told
+    /// about it yet.
     fn unreported_failure(&self) -> Option<DiskFailure> {
         self.inputs.iter().find_map(|input| match input {
             Input::Completed { failure, .. } => failure.clone(),
@@ -480,7 +483,7 @@ impl Driver {
         }
     }
 
-    /// Reads the address and disk id of every known node from the local store.
+    /// Reads the address and disk ID of every known node from the local store.
     fn look_up_addresses(&mut self) {
         for id in self.members().union(self.shared.book(|book| book.ids())).iter() {
             self.submit_local(Op::Get { key: address_book::key(id) }, Requester::Address(id));
@@ -527,7 +530,7 @@ impl Driver {
         self.deliver(Input::Request { id, request });
     }
 
-    /// Handles the result of a disk id lookup. If this node's own id is missing, records it,
+    /// Handles the result of a disk ID lookup. If this node's own ID is missing, records it,
     /// provided that there are other members that could detect a change.
     fn on_disk_lookup(&mut self, id: NodeId, reply: Reply) {
         let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = reply else {
@@ -573,11 +576,11 @@ impl Driver {
         }
     }
 
-    /// Halts if the peers' rejections are conclusive.
+    /// Halts this node if enough peers have rejected it as removed or as having lost its disk.
     ///
     /// A removal must be reported by a majority of the other members, because a single peer may not
     /// know yet that this node was added again. One report of a lost disk is enough, because a disk
-    /// id is committed and never changes.
+    /// ID is committed and never changes.
     fn halt_if_expelled(&mut self, why: Expulsion) {
         let mut others = self.members();
         if others.is_empty() {
@@ -608,9 +611,9 @@ impl Driver {
     /// Halts if the data directory belongs to a different cluster than the one in `--cluster`.
     ///
     /// That is the case if a majority of the listed nodes are unknown to this node's log and have
-    /// another cluster id. They can form a quorum of their own, so clients that reach this node would
-    /// see a second leader with different data. A foreign node at the address of a current or removed
-    /// member proves nothing: that node is the misplaced one.
+    /// another cluster ID. They can form a quorum of their own, so clients that reach this node
+    /// would see a second leader with different data. A foreign node at the address of a current or
+    /// removed member proves nothing: that node is the misplaced one.
     fn halt_if_in_wrong_cluster(&mut self) {
         let (settings, members) = (&self.shared.settings, self.members());
         let is_removed = |id| self.shared.book(|book| book.is_removed(id));
@@ -655,13 +658,13 @@ enum Requester {
         /// The administrative request, if any, to forward when another node is the leader.
         admin: Option<AdminRequest>,
     },
-    /// A peer that forwarded an administrative request, and the peer's id for that request.
+    /// A peer that forwarded an administrative request, and the peer's ID for that request.
     Peer { from: NodeId, id: u64 },
     /// The driver, looking up a member's address.
     Address(NodeId),
-    /// The driver, looking up a member's disk id.
+    /// The driver, looking up a member's disk ID.
     Disk(NodeId),
-    /// The driver, writing a member's record or disk id.
+    /// The driver, writing a member's record or disk ID.
     Record,
 }
 
@@ -675,7 +678,7 @@ struct Requesters {
 }
 
 impl Requesters {
-    /// Registers a request to the node and returns its id.
+    /// Registers a request to the node and returns the request's ID.
     fn register(&mut self, requester: Requester) -> RequestId {
         self.last += 1;
         self.node.insert(self.last, requester);
@@ -692,7 +695,7 @@ impl Requesters {
         matches!(self.node.get(&request), Some(Requester::Address(_) | Requester::Disk(_)))
     }
 
-    /// Registers a request that is being forwarded to the leader and returns its id.
+    /// Registers a request that is being forwarded to the leader and returns its ID.
     fn forward(&mut self, reply_to: oneshot::Sender<Reply>) -> u64 {
         self.last += 1;
         self.forwarded.insert(self.last, reply_to);

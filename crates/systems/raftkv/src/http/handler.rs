@@ -258,7 +258,8 @@ async fn propose_change(shared: &Shared, change: ConfChange, url: Option<Url>) -
     respond(shared, Request::Admin(AdminRequest::Reconfigure { changes, transition })).await
 }
 
-/// Returns whether the node already has the requested role, in which case only its address changes.
+/// Returns whether the node named in `change` is already a voter or learner as requested, so that
+/// only its address needs updating.
 fn is_already_applied(view: &NodeStatus, change: ConfChange) -> bool {
     match change {
         ConfChange::AddVoter(id) => view.voters.contains(id),
@@ -276,7 +277,7 @@ fn peer_address(shared: &Shared, body: &[u8]) -> Result<Url, HttpError> {
     Ok(url)
 }
 
-/// Parses the session id and sequence number from the request headers.
+/// Parses the session ID and sequence number from the request headers.
 fn session(headers: &HeaderMap) -> Result<Option<SessionSeq>, HttpError> {
     let number = |name: &str| {
         let Some(value) = headers.get(name) else { return Ok(None) };

@@ -45,7 +45,8 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 const HEADERS_MAX: usize = 64;
 /// The number of connections beyond the limit that may still query `/health` and `/metrics`.
 const OVERFLOW_MAX: usize = 32;
-/// Replaces [`HEAD_TIMEOUT`] for connections beyond the limit.
+/// The timeout for receiving request headers on connections beyond the connection limit, used
+/// instead of [`HEAD_TIMEOUT`].
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long in-flight requests may take to finish during shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -41,7 +41,7 @@ pub(super) fn encode(admin: &AdminRequest, out: &mut Vec<u8>) {
     }
 }
 
-/// Encodes a node id, which is at most 63, as one byte.
+/// Encodes a node ID, which is at most 63, as one byte.
 fn node_byte(id: NodeId) -> u8 {
     u8::try_from(id).expect("node ids are at most 63")
 }

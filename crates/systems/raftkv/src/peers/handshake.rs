@@ -43,7 +43,7 @@ const PROOF_BYTES: usize = 32;
 
 type Nonce = [u8; NONCE_BYTES];
 
-/// The reason that a handshake failed.
+/// The reason a handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HandshakeError {
     /// The connection failed, or the peer sent an invalid frame.
@@ -72,25 +72,27 @@ impl From<std::io::Error> for HandshakeError {
     }
 }
 
-/// The acceptor's decision about a dialer that has the token and the right cluster name.
+/// The accepting node's decision on whether to admit a connecting peer that has the right token and
+/// cluster name.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 enum HandshakeDecision {
     Accepted,
     Expelled(Expulsion),
-    /// The two nodes have different cluster ids.
+    /// The two nodes have different cluster IDs.
     Foreign,
-    /// The dialer is joining and has no cluster id yet. It must wait until a member dials it, because
-    /// its `--cluster` flag may list nodes of a cluster that has not added it.
+    /// The connecting node is joining and has no cluster ID yet. It must wait until a member
+    /// connects to it, because its `--cluster` flag may list nodes of a cluster that has not added
+    /// it.
     NotJoined,
 }
 
-/// The dialer's first frame.
+/// The first handshake frame sent by the node that opened the connection.
 #[derive(Serialize, Deserialize)]
 struct Hello {
     from: NodeId,
     to: NodeId,
     nonce: Nonce,
-    /// The sender's disk id.
+    /// The random ID of the sender's data directory.
     disk: u64,
     cluster_id: Option<ClusterId>,
     cluster: String,
@@ -168,7 +170,7 @@ pub(super) async fn dial(
     }
 }
 
-/// The acceptor's authenticated response to a [`Hello`].
+/// The accepting node's authenticated response to a [`Hello`].
 #[derive(Serialize, Deserialize)]
 struct HelloResponse {
     admission: HandshakeDecision,
@@ -178,7 +180,7 @@ struct HelloResponse {
 }
 
 /// Performs the acceptor's side of the handshake, and records the peer's addresses. Returns the
-/// peer's node id and disk id.
+/// peer's node ID and disk ID.
 pub(super) async fn accept(
     shared: &Shared,
     stream: Stream,
@@ -215,10 +217,11 @@ pub(super) async fn accept(
     }))
 }
 
-/// Decides whether to accept an authenticated dialer. A joining acceptor adopts its cluster id.
+/// Decides whether to accept an authenticated peer. If this node is joining and has no cluster ID
+/// yet, it adopts the peer's.
 fn admit(shared: &Shared, hello: &Hello) -> HandshakeDecision {
-    // Node ids mean nothing across clusters, so only a possible former member can be expelled. A
-    // wiped member has either no cluster id or the one that it derived from the flags again.
+    // Node IDs mean nothing across clusters, so only a possible former member can be expelled. A
+    // wiped member has either no cluster ID or the one that it derived from the flags again.
     let may_be_former_member = hello.cluster_id.is_none_or(|theirs| {
         shared.cluster_id.get() == Some(&theirs) || theirs == shared.settings.bootstrap_id()
     });
@@ -234,7 +237,7 @@ fn admit(shared: &Shared, hello: &Hello) -> HandshakeDecision {
     }
 }
 
-/// Describes a cluster id mismatch with `peer`, and how to resolve it.
+/// Describes a cluster ID mismatch with `peer`, and how to resolve it.
 fn foreign(shared: &Shared, peer: NodeId, theirs: Option<ClusterId>) -> String {
     let [ours, theirs] = [shared.cluster_id.get().copied(), theirs].map(ClusterId::to_bits);
     format!(
@@ -245,7 +248,7 @@ fn foreign(shared: &Shared, peer: NodeId, theirs: Option<ClusterId>) -> String {
     )
 }
 
-/// Parses a hello and its peer URL, and checks the proof, the cluster name and the node ids.
+/// Parses a hello and its peer URL, and checks the proof, the cluster name and the node IDs.
 fn authenticate(
     shared: &Shared,
     ours: Nonce,
@@ -294,7 +297,8 @@ fn nonce() -> Nonce {
     nonce
 }
 
-/// Creates and verifies the proofs of one handshake.
+/// Creates and verifies the HMACs with which both sides of a handshake prove that they know the
+/// shared token.
 struct Proofs {
     key: hmac::Key,
     /// The acceptor's nonce, then the dialer's.

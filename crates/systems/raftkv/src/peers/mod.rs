@@ -44,7 +44,7 @@ fn split(stream: Stream) -> Connection {
 /// A node's mutual TLS configuration for incoming and outgoing connections.
 ///
 /// Both sides present a certificate signed by the cluster's CA, and the dialer checks that the
-/// certificate is valid for the host in the peer's URL. Node ids are established by the handshake,
+/// certificate is valid for the host in the peer's URL. Node IDs are established by the handshake,
 /// not by certificates.
 #[derive(Clone)]
 pub(crate) struct Tls {

@@ -178,7 +178,7 @@ pub(super) fn checksum(length: &[u8], body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// The reason that a connection ended.
+/// The reason a peer connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectionError {
     /// The connection was closed, timed out or failed.

@@ -14,7 +14,8 @@ use std::sync::Mutex;
 
 use crate::Shard;
 
-/// The number of interrupted attempts after which a chunk's seeds are run in isolation.
+/// The number of times a chunk may be interrupted by a crash before each of its seeds is run in a
+/// separate process.
 const MAX_CHUNK_CRASHES: u64 = 2;
 
 /// The number of interrupted isolated attempts after which a seed is skipped. A lower limit would
@@ -44,12 +45,14 @@ impl CrashRecord {
         CrashRecord { path: None, start_counts: Mutex::default() }
     }
 
-    /// Records that a chunk is starting, and returns whether its seeds must be run in isolation.
+    /// Records that a chunk is starting, and returns whether it has been interrupted so often that
+    /// each of its seeds must run in a separate process.
     pub fn begin(&self, chunk: u64) -> bool {
         self.increment(chunk.to_string()) > MAX_CHUNK_CRASHES
     }
 
-    /// Records that an isolated seed is starting, and returns whether it must be skipped.
+    /// Records that a seed is starting in its own process, and returns whether it has been
+    /// interrupted so often that it must be skipped.
     pub fn begin_isolated(&self, chunk: u64, index: u64) -> bool {
         self.increment(format!("{chunk}/{index}")) > MAX_SEED_CRASHES
     }

@@ -18,10 +18,10 @@ use crate::workers::WorkerLauncher;
 use crate::workers::crash_record::CrashRecord;
 use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
 
-/// The number of times that a seed's process must die before the seed is given up.
+/// The number of times a seed's process may die before the seed is no longer retried.
 const MAX_ATTEMPTS: usize = 2;
 
-/// The pool state that isolated runs need to consult.
+/// The worker pool state that is needed to rerun seeds one per process.
 pub struct IsolationContext<'a> {
     /// The crash record, which tracks the seeds in flight.
     pub journal: &'a CrashRecord,

@@ -106,7 +106,7 @@ impl WorkerPool {
         self.shared.activity().clone()
     }
 
-    /// Stops starting new chunks, and lets those in flight resume.
+    /// Stops starting new chunks of seeds, and lets those already running finish.
     pub fn close(&self) {
         self.shared.closing.store(true, Ordering::Relaxed);
     }

@@ -20,7 +20,7 @@ pub type SharedChild = Arc<Mutex<Child>>;
 #[derive(Debug)]
 pub struct WorkerHandle {
     child: SharedChild,
-    /// Always `Some` until the handle is dropped.
+    /// The pipe to the worker's standard input. Always `Some` until the handle is dropped.
     stdin: Option<ChildStdin>,
     stdout: BufReader<ChildStdout>,
 }
