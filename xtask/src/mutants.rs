@@ -15,8 +15,8 @@ use xshell::{Shell, cmd};
 
 use crate::repo;
 
-/// The mutated packages and their directories. `raft` is copied from the registry into the copy of
-/// the workspace.
+/// The packages to mutate, and their directories in the scratch copy of the workspace. `raft` is
+/// an external dependency, so its source is copied there from the Cargo registry.
 const PACKAGES: [(&str, &str); 3] =
     [("raft", "raft"), ("node", "crates/systems/node"), ("kit", "crates/sdk/kit")];
 

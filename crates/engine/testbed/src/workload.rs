@@ -224,7 +224,7 @@ pub fn final_reads(workload: &Workload) -> Vec<Op> {
         .collect()
 }
 
-/// Returns the read of the key that `client` uses for its final write.
+/// Returns an operation that reads the key that `client` writes at the end of the run.
 pub(crate) fn final_write_read(workload: &Workload, client: ClientId) -> Op {
     read_op(final_write_model(workload), final_write_key(workload, client))
 }

@@ -63,7 +63,8 @@ pub(crate) fn run<D: StorageDriver>(
 }
 
 impl StorageRun {
-    /// Runs the storage, restarting it after each fault, until all calls have been made.
+    /// Makes the configured number of calls to the storage under test, reopening it after each
+    /// power failure or disk error. Returns the number of such faults.
     fn run_to_completion<D: StorageDriver>(
         &mut self,
         open: &impl Fn(&Effects<()>) -> Result<D, Error>,

@@ -192,8 +192,8 @@ impl RaftNode {
     /// follower still needs if that is lower. The extra entries are not retained if the remaining
     /// log would be larger than both the state machine and `catch_up_bytes`.
     ///
-    /// Without this, a follower that has just received a large snapshot could immediately need
-    /// another.
+    /// Retaining the extra entries lets a follower that has just received a large snapshot catch
+    /// up from the log, instead of immediately needing another snapshot.
     fn first_index_to_retain(&self, first_index: u64) -> u64 {
         let bytes = self.config.catch_up_bytes;
         if bytes == u64::MAX || !self.is_leader() {

@@ -55,7 +55,7 @@ impl Engine {
         Ok((Engine::Redb(database), stored))
     }
 
-    /// Writes the difference between two states.
+    /// Updates the stored state from `old` to `new`. `syncs` requests a durable write.
     pub(crate) fn write(
         &mut self,
         old: &DurableState,
