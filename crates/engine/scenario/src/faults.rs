@@ -5,7 +5,7 @@
 //! how it is parsed, serialized, described in the schema and sampled.
 //!
 //! Each kind has two representations. A [`Fault`] is one concrete occurrence, as written under
-//! `[[fault]]`. A [`FaultRange`] is the distribution that occurrences are sampled from, as written
+//! `[[fault]]`. A [`FaultDistribution`] is the distribution that occurrences are sampled from, as written
 //! under `[[swarm]]`.
 //!
 //! The behavior of the faults is implemented by the nemesis in `squall-testbed`, which fails to
@@ -200,7 +200,7 @@ pub struct FaultKind {
     required_keys: [&'static [&'static [&'static str]]; 2],
     /// Returns the TOML keys that only this kind of fault accepts, each with its JSON schema.
     keys: fn(supports_swarm: bool) -> Vec<(&'static str, Json)>,
-    read_range: fn(&mut Reader, Table<'_>) -> Option<FaultRange>,
+    read_range: fn(&mut Reader, Table<'_>) -> Option<FaultDistribution>,
     read: fn(&mut Reader, Table<'_>) -> Option<Fault>,
 }
 

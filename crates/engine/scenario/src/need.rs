@@ -6,7 +6,9 @@
 use squall_system::{ConfChange, ReadMode, Transition};
 use squall_trace::{CoveragePoint, Precondition};
 
-use crate::faults::{Crash, CrashLoop, CrashMode, Fault, FaultRange, Links, Reconfigure, Restart};
+use crate::faults::{
+    Crash, CrashLoop, CrashMode, Fault, FaultDistribution, Links, Reconfigure, Restart,
+};
 use crate::scenario::Scenario;
 
 impl Scenario {
@@ -92,7 +94,7 @@ fn has_fault_kind(scenario: &Scenario, kinds: &[&str]) -> bool {
 }
 
 /// Returns the random fault generators that have a nonzero probability of being enabled.
-fn random_faults(scenario: &Scenario) -> impl Iterator<Item = &FaultRange> {
+fn random_faults(scenario: &Scenario) -> impl Iterator<Item = &FaultDistribution> {
     scenario.swarm.iter().filter(|swarm| swarm.probability > 0).map(|swarm| &swarm.fault)
 }
 
@@ -104,9 +106,9 @@ fn has_crash(scenario: &Scenario, matches_mode: fn(CrashMode) -> bool) -> bool {
         _ => false,
     });
     let random = random_faults(scenario).any(|fault| match fault {
-        FaultRange::Crash { how, .. }
-        | FaultRange::CrashLoop { how, .. }
-        | FaultRange::Restart { how, .. } => how.iter().any(|how| matches_mode(*how)),
+        FaultDistribution::Crash { how, .. }
+        | FaultDistribution::CrashLoop { how, .. }
+        | FaultDistribution::Restart { how, .. } => how.iter().any(|how| matches_mode(*how)),
         _ => false,
     });
     scripted || random
@@ -121,7 +123,7 @@ fn corrupts_messages(scenario: &Scenario) -> bool {
         _ => false,
     });
     let random = random_faults(scenario).any(|fault| match fault {
-        FaultRange::Links { quality: conditions, .. } => conditions.corrupt.is_some(),
+        FaultDistribution::Links { quality: conditions, .. } => conditions.corrupt.is_some(),
         _ => false,
     });
     scripted || random

@@ -147,7 +147,10 @@ impl<'a> EffectivePlan<'a> {
         let capabilities = self.contract.capabilities;
         match (capabilities.calls, original.model.as_ref().map(ModelRef::name)) {
             (CallSupport::None, Some(_)) => {
-                self.replace_unsupported("workload.model", OPERATION).workload.model = None
+                self.replace_unsupported("workload.model", OPERATION).workload.model = None;
+                if original.script.is_empty() {
+                    self.restrict_mix(original.mix);
+                }
             }
             (CallSupport::Only(name), model) if model != Some(name) => {
                 self.replace_unsupported("workload.model", OPERATION).workload.model =

@@ -24,8 +24,8 @@
 
 use squall_history::OpId;
 use squall_scenario::{
-    Crash, CrashMode, CrashPoint, Fault, FaultRange, KnobValues, Plan, Scenario, ScriptedFault,
-    Swarm,
+    Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan, Scenario,
+    ScriptedFault, Swarm,
 };
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{Nanos, Op};
@@ -153,7 +153,7 @@ pub(crate) fn sample_swarm(
     }
 }
 
-fn sample_occurrence(fault: &FaultRange, stream: &mut RngStream) -> Fault {
+fn sample_occurrence(fault: &FaultDistribution, stream: &mut RngStream) -> Fault {
     let mut fault = fault.draw(stream);
     // A graceful stop cannot interrupt an effect.
     if let Fault::Crash(Crash { how: CrashMode::Stop, point, .. }) = &mut fault {

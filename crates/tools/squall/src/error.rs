@@ -1,7 +1,7 @@
 //! The library's error type.
 
-use std::io;
 use std::path::PathBuf;
+use std::{fmt, io};
 
 use squall_scenario::Diagnostics;
 
@@ -9,7 +9,7 @@ use squall_scenario::Diagnostics;
 ///
 /// A bug found in the system under test is not an error. It is reported as a
 /// [`Verdict::Fail`](crate::Verdict::Fail).
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// No scenario file or built-in scenario has the requested name.
@@ -62,6 +62,13 @@ pub enum Error {
         /// The names of the available models.
         known: Vec<&'static str>,
     },
+}
+
+// Tests usually `unwrap` this error, and multi-line diagnostics are unreadable when escaped.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl Error {

@@ -57,6 +57,9 @@
 //! # Ok::<(), squall::Error>(())
 //! ```
 //!
+//! Faults and operations that the system doesn't support are left out of the run, and
+//! [`SimulationReport::skipped`] lists them.
+//!
 //! A failing run is an ordinary result. [`Error`] is reserved for invalid input, such as a
 //! misspelled scenario key.
 //!
@@ -135,9 +138,10 @@
 //!     fn handle(&mut self, _now: Nanos, input: Input<()>, effects: &Effects<()>) {
 //!         let Input::Request { id, request: Request::Op { op, .. } } = input else { return };
 //!         let (value, output) = op.apply(self.0.get(op.key()));
-//!         if let Some(value) = value {
-//!             self.0.insert(op.key().clone(), value);
-//!         }
+//!         match value {
+//!             Some(value) => self.0.insert(op.key().clone(), value),
+//!             None => self.0.remove(op.key()),
+//!         };
 //!         let response = Response::Output(output);
 //!         effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Log });
 //!     }
@@ -211,10 +215,10 @@ pub mod system {
         Digest, DiskError, DiskFailure, DiskHandle, Effect, Effects, EntryFingerprint, EntryKind,
         FilePath, FilePrefixes, Files, Halt, HaltReason, Input, Key, LinkContract, MemoryLimit,
         MemoryUsage, MessageKind, MessageSummary, Model, ModelCall, Nanos, NodeId, NodeSet,
-        NodeSettings, NodeStatus, Op, OpKind, OptionSpec, Output, PortableSettings, RaftEvent,
-        Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract,
-        Role, SessionSeq, SettingsSupport, StartMode, Support, System, SystemOptions, Timer,
-        Transition, Value, system_options,
+        NodeSettings, NodeStatus, Op, OpKind, OptionSpec, OptionValues, Output, PortableSettings,
+        RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response,
+        RestartContract, Role, SessionSeq, SettingsSupport, StartMode, Support, System,
+        SystemOptions, Timer, Transition, Value, system_options,
     };
 }
 

@@ -17,12 +17,16 @@ pub(crate) struct ScenarioFile {
     pub(crate) file: String,
     pub(crate) bytes: Vec<u8>,
     #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only `squall run` shows it"))]
-    pub(crate) is_stock: bool,
+    pub(crate) is_built_in: bool,
 }
 
 impl ScenarioFile {
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
-        Ok(ScenarioFile { file: path.display().to_string(), bytes: read(path)?, is_stock: false })
+        Ok(ScenarioFile {
+            file: path.display().to_string(),
+            bytes: read(path)?,
+            is_built_in: false,
+        })
     }
 
     /// Resolves `name` as a path, then as the stem of a file in [`DIRECTORIES`], then as a built-in
@@ -35,7 +39,7 @@ impl ScenarioFile {
             return Ok(ScenarioFile {
                 file: stock::display_file_name(name),
                 bytes: text.into(),
-                is_stock: true,
+                is_built_in: true,
             });
         }
         if Path::new(name).is_dir() {

@@ -191,7 +191,14 @@ impl fmt::Display for SimulationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "scenario `{}`, seed {}: ", self.plan.scenario.name, self.seed())?;
         match &self.report.verdict {
-            Verdict::Pass => write!(f, "passed"),
+            Verdict::Pass => {
+                let skipped: Vec<&str> = self.skipped().map(|(item, _)| item).collect();
+                if skipped.is_empty() {
+                    write!(f, "passed")
+                } else {
+                    write!(f, "passed (skipped as unsupported: {})", skipped.join(", "))
+                }
+            }
             Verdict::Unknown(reason) => write!(f, "inconclusive: {reason}"),
             Verdict::Fail(violations) => {
                 write!(f, "failed with {}: {}", violations[0].signature(), violations[0].message)

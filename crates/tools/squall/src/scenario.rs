@@ -76,7 +76,7 @@ impl ScenarioSource {
             Source::Name(name) => ScenarioFile::find(name)?,
             Source::Path(path) => ScenarioFile::open(path)?,
             Source::Text { name, text } => {
-                ScenarioFile { file: name.clone(), bytes: text.clone().into(), is_stock: false }
+                ScenarioFile { file: name.clone(), bytes: text.clone().into(), is_built_in: false }
             }
         };
         let parsed = if squall_scenario::is_case(&file, &bytes) {

@@ -1,4 +1,4 @@
-//! The `faults!` macro, which generates [`crate::Fault`], [`crate::FaultRange`], [`crate::FAULTS`]
+//! The `faults!` macro, which generates [`crate::Fault`], [`crate::FaultDistribution`], [`crate::FAULTS`]
 //! and one struct per kind from a single list of declarations.
 
 use squall_system::Nanos;
@@ -67,7 +67,7 @@ macro_rules! faults {
 
         /// The distribution from which the occurrences of a `[[swarm]]` entry are sampled.
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub enum FaultRange {
+        pub enum FaultDistribution {
             $(#[doc = $about] $name { $($(#[doc = $doc])+ $field: $range,)+ },)+
         }
 
@@ -94,7 +94,7 @@ macro_rules! faults {
             keys: |supports_swarm| [$(<part!($one $(, $part)?)>::keys(supports_swarm)),+].concat(),
             read_range: |reader, table| {
                 $(let $field = <part!($one $(, $part)?)>::read_range(reader, table);)+
-                Some(FaultRange::$name { $($field: $field?),+ })
+                Some(FaultDistribution::$name { $($field: $field?),+ })
             },
             read: |reader, table| {
                 $(let $field = <part!($one $(, $part)?)>::read(reader, table);)+
@@ -142,11 +142,11 @@ macro_rules! faults {
             }
         }
 
-        impl FaultRange {
+        impl FaultDistribution {
             /// Returns the scenario key of this fault's kind, such as `crash`.
             #[must_use]
             pub fn kind(&self) -> &'static str {
-                match self { $(FaultRange::$name { .. } => $key,)+ }
+                match self { $(FaultDistribution::$name { .. } => $key,)+ }
             }
 
             /// Serializes the parameter ranges, except for the scheduling keys such as `every` and
@@ -154,7 +154,7 @@ macro_rules! faults {
             fn write(&self) -> Json {
                 let mut table = json!({});
                 match self {
-                    $(FaultRange::$name { $($field),+ } => {
+                    $(FaultDistribution::$name { $($field),+ } => {
                         $(<part!($one $(, $part)?)>::write_range($field, &mut table);)+
                     })+
                 }
@@ -165,7 +165,7 @@ macro_rules! faults {
             /// seed.
             fn knob_ranges(&self) -> Vec<(&'static str, (u64, u64))> {
                 match self {
-                    $(FaultRange::$name { $($field),+ } => {
+                    $(FaultDistribution::$name { $($field),+ } => {
                         [$(<part!($one $(, $part)?)>::knob_ranges($field)),+].concat()
                     })+
                 }
@@ -176,7 +176,7 @@ macro_rules! faults {
             /// `values`.
             pub fn sample_knobs(&mut self, knobs: &mut RngStream, values: &mut KnobValues) {
                 match self {
-                    $(FaultRange::$name { $($field),+ } => {
+                    $(FaultDistribution::$name { $($field),+ } => {
                         $(<part!($one $(, $part)?)>::sample_knobs($field, knobs, values);)+
                     })+
                 }
@@ -186,7 +186,7 @@ macro_rules! faults {
             #[must_use]
             pub fn draw(&self, stream: &mut RngStream) -> Fault {
                 match self {
-                    $(FaultRange::$name { $($field),+ } => {
+                    $(FaultDistribution::$name { $($field),+ } => {
                         Fault::$name($name {
                             $($field: <part!($one $(, $part)?)>::draw($field, stream)),+
                         })

@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::{MILLI, Ppm};
 
-use super::{FAULTS, Fault, FaultKind, FaultRange, When};
+use super::{FAULTS, Fault, FaultDistribution, FaultKind, When};
 use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
@@ -33,7 +33,7 @@ pub struct Swarm {
     /// for it. If the list is empty, faults start at their sampled times.
     pub when: Vec<When>,
     /// The kind of fault and the ranges of its parameters.
-    pub fault: FaultRange,
+    pub fault: FaultDistribution,
 }
 
 /// A concrete fault with its start time and duration. It was either written as a `[[fault]]` table

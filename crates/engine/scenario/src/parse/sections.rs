@@ -12,7 +12,7 @@ use super::settings::{check_ticks, node_table};
 use super::source::{Node, Value};
 use crate::expect::expect;
 use crate::faults::{
-    Fault, FaultRange, LinkOptions, Restart, ScriptedFault, SetupChoices, scripted, swarm,
+    Fault, FaultDistribution, LinkOptions, Restart, ScriptedFault, SetupChoices, scripted, swarm,
 };
 use crate::scenario::{ClusterOptions, Limits, NetworkOptions, Profile, Scenario};
 use crate::workload::{Workload, scripted_op};
@@ -121,7 +121,7 @@ fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
         }
     }
     for (entry, swarm) in scenario.swarm.iter().enumerate() {
-        if let FaultRange::Restart { setup, .. } = &swarm.fault {
+        if let FaultDistribution::Restart { setup, .. } = &swarm.fault {
             setup.check(reader, scenario, span_of("swarm", entry));
         }
     }

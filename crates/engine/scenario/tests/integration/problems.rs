@@ -486,7 +486,12 @@ fn fault(entry: &str, code: &str, source_text: &str, fragments: &[&str]) {
 #[test]
 fn restore_requires_age_or_source() {
     let table = "{ at = \"1s\", for = \"1s\", node = \"n1\", what = \"restore\" }";
-    fault(&format!("disk = {table}"), "S014", table, &["does not specify", "expected `age` or `from`"]);
+    fault(
+        &format!("disk = {table}"),
+        "S014",
+        table,
+        &["does not specify", "expected `age` or `from`"],
+    );
     let wipe = table.replace("restore\"", "wipe\", age = \"1s\"");
     let only = ["`age` does not apply to this kind of disk fault", "only applies to restore"];
     fault(&format!("disk = {wipe}"), "S014", "age", &only);

@@ -50,7 +50,7 @@ fn mistakes_in_a_file_are_located() {
         ("[node]\nbatch-sise = 1", "S010", "batch-sise", "named `batch-size`"),
         ("[node]\nbatch-size = 101", "S018", "101", "1 to 100"),
         ("[node]\nbatch-size = true", "S013", "true", "an integer"),
-        ("[node]\nlinger = 5", "S015", "5", "not a duration"),
+        ("[node]\nlinger = 5", "S015", "5", "a number with a unit"),
         ("[node]\nother = [1]", "S013", "[1]", "a boolean, an integer or a duration"),
         ("[[draw]]\n'node.batch-size' = [1, 0]", "S018", "0", "1 to 100"),
         ("[[draw]]\n'node.lingr' = ['1s', '2s']", "S010", "'node.lingr'", "named `linger`"),

@@ -75,8 +75,9 @@ fn write_backup(args: &BackupArgs, temporary: &Path) -> Result<(), Failure> {
     file.sync_all().and_then(|()| file.rewind()).map_err(failed)?;
     // Never replace an older backup with one that cannot be restored.
     let records = validate(BufReader::new(&file), false);
-    let records =
-        records.map_err(|reason| Failure::new(FAILED, format!("the server sent an invalid key listing: {reason}")))?;
+    let records = records.map_err(|reason| {
+        Failure::new(FAILED, format!("the server sent an invalid key listing: {reason}"))
+    })?;
     fs::rename(temporary, &args.file).map_err(failed)?;
     crate::disk::sync_parent(&args.file).map_err(failed)?;
     eprintln!("{} keys", records.len());
@@ -89,7 +90,8 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let invalid = |reason| Failure::new(BAD_ARGUMENT, format!("{path}: {reason}"));
     let mut file = File::open(&args.file).map_err(|error| invalid(error.to_string()))?;
     let records = validate(BufReader::new(&file), args.allow_unverified).map_err(invalid)?;
-    file.rewind().map_err(|error| invalid(format!("cannot reread the file after validating it: {error}")))?;
+    file.rewind()
+        .map_err(|error| invalid(format!("cannot reread the file after validating it: {error}")))?;
 
     let mut client = Client::new(&args.servers)?;
     let mut session = (open_session(&mut client)?, 0);

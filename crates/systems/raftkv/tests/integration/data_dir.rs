@@ -86,7 +86,7 @@ fn corruption_is_reported_and_prevents_startup() {
     }
     node.start();
     assert_eq!(node.wait().code(), Some(1));
-    assert!(node.log().contains("shows that this data was synced"));
+    assert!(node.log().contains("shows that it was synced"));
 }
 
 #[test]

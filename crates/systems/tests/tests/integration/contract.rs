@@ -161,15 +161,27 @@ fn volatile_node_is_not_readded() {
     assert_eq!((report.verdict, breach), (Verdict::Pass, None));
 }
 
-fn membership_support() -> Scenario {
+fn membership_scenario() -> Scenario {
     let mut all = built_in().into_iter();
     all.find(|scenario| scenario.name == "membership").expect("the `membership` scenario exists")
 }
 
 #[test]
+fn unsupported_model_falls_back_to_supported_operations() {
+    let text = "about = 'A queue.'\nworkload.model = 'queue'\nlimits.duration = '1s'";
+    let scenario = squall_scenario::parse_scenario("queue.toml", text, &[]).unwrap();
+    let capabilities =
+        Capabilities { calls: CallSupport::None, cas: false, append: false, delete: false, ..ALL };
+    let get_and_put = Contract { capabilities, ..FULL };
+    let (report, breach) = run(&scenario, get_and_put, get_and_put, true, 0);
+    assert_eq!((report.verdict, breach), (Verdict::Pass, None));
+    assert!(report.unsupported.keys().any(|skipped| &*skipped.item == "workload.mix.cas"));
+}
+
+#[test]
 fn skipped_faults_are_reported() {
     let fixed = CONTRACTS[3].1;
-    let (report, _) = run(&membership_support(), fixed, fixed, true, 1);
+    let (report, _) = run(&membership_scenario(), fixed, fixed, true, 1);
     assert_eq!(report.verdict, Verdict::Pass);
     assert_eq!((report.counters.outside, report.counters.missed), (7, 0));
     assert!(report.missed.iter().all(|fault| fault.unsupported && !fault.optional));
@@ -179,7 +191,7 @@ fn skipped_faults_are_reported() {
     let left_out = report.unsupported.iter().map(|(left, times)| (left.item.as_ref(), *times));
     assert_eq!(left_out.collect::<Vec<_>>(), [("reconfigure", 6), ("transfer", 1)]);
     // Nothing is skipped under the full contract.
-    let (report, _) = run(&membership_support(), FULL, FULL, true, 1);
+    let (report, _) = run(&membership_scenario(), FULL, FULL, true, 1);
     assert!(report.unsupported.is_empty() && report.counters.outside == 0);
 }
 

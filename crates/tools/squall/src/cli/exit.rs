@@ -60,7 +60,7 @@ pub(crate) const CODES: &[ExitCodeInfo] = &[
     code(
         VACUOUS,
         &["VACUOUS"],
-        "unreliable pass: a sweep missed its self-test bug or required coverage",
+        "unreliable pass: a sweep missed its self-test bug or a coverage goal",
     ),
     code(NOT_REPRODUCED, &["NO-REPRO"], "the recorded failure no longer reproduces"),
     code(

@@ -25,7 +25,7 @@ pub(crate) struct LoadedScenario {
     pub(crate) scenario: Scenario,
     /// The case's seed, if the scenario came from a case.
     pub(crate) seed: Option<u64>,
-    pub(crate) is_stock: bool,
+    pub(crate) is_built_in: bool,
 }
 
 /// Finds, parses and validates a scenario. If `name` refers to a case, returns the case's scenario.
@@ -43,10 +43,10 @@ pub(crate) fn load_scenario_or_case(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<LoadedScenario, CommandError> {
-    let ScenarioFile { file, bytes, is_stock } = ScenarioFile::find(name)?;
+    let ScenarioFile { file, bytes, is_built_in } = ScenarioFile::find(name)?;
     if squall_scenario::is_case(&file, &bytes) {
         let case = case::parse(&file, &bytes, overrides, color)?;
-        return Ok(LoadedScenario { scenario: case.scenario, seed: Some(case.seed), is_stock });
+        return Ok(LoadedScenario { scenario: case.scenario, seed: Some(case.seed), is_built_in });
     }
     let mut scenario = parse(&file, &bytes, overrides, color)?;
     if !program::sut_for(&scenario).meets_built_in_expectations()
@@ -54,7 +54,7 @@ pub(crate) fn load_scenario_or_case(
     {
         stock::relax_expectations(&mut scenario);
     }
-    Ok(LoadedScenario { scenario, seed: None, is_stock })
+    Ok(LoadedScenario { scenario, seed: None, is_built_in })
 }
 
 /// Parses a built-in scenario and applies `overrides` to it.

@@ -71,7 +71,7 @@ impl RunArgs {
 /// Runs `squall run` and returns its exit code.
 pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let overrides = args.overrides();
-    let LoadedScenario { scenario, seed: own, is_stock } =
+    let LoadedScenario { scenario, seed: own, is_built_in } =
         find::load_scenario_or_case(&args.scenario, &overrides, color)?;
     let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
     let plan = squall_testbed::plan(&scenario, seed.value);
@@ -82,7 +82,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         return dry_run::print(format, &plan, &header);
     }
     if !args.output.quiet {
-        output::eprint_line(&banner(&plan, seed, is_stock, color));
+        output::eprint_line(&banner(&plan, seed, is_built_in, color));
     }
     let started = Instant::now();
     let (report, mut trace) = first_run(args, &plan, &header)?;
@@ -173,13 +173,13 @@ fn verify(
     ))
 }
 
-fn banner(plan: &Plan, seed: Seed, is_stock: bool, color: Color) -> String {
+fn banner(plan: &Plan, seed: Seed, is_built_in: bool, color: Color) -> String {
     let scenario = &plan.scenario;
     let build = record::build(scenario);
     let about = format!(
         "{}{}  seed {seed}{}  {} {}  {}, {}, duration {}",
         scenario.name,
-        if is_stock { " (built in)" } else { "" },
+        if is_built_in { " (built in)" } else { "" },
         scenario.injected_bug.as_ref().map_or(String::new(), |bug| format!("  injected bug {bug}")),
         build.system,
         build.system_version,

@@ -6,10 +6,11 @@ use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use squall_scenario::{
     Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointRange, Direction, Disk, DiskFaultKind,
-    DiskFaultOptions, Drift, EffectClass, EffectStage, Fault, FaultRange, Flap, Jump, LinkFault,
-    LinkOptions, LinkRange, LinkShape, Links, Load, LoadChange, MemberChange, MemberChangeKind,
-    MemberRange, Membership, Pace, PaceOverride, Partition, Pause, Reconfigure, Restart,
-    ScriptedFault, SetupChoices, Swarm, Target, TickStall, Transfer, Trigger, VoterBounds, When,
+    DiskFaultOptions, Drift, EffectClass, EffectStage, Fault, FaultDistribution, Flap, Jump,
+    LinkFault, LinkOptions, LinkRange, LinkShape, Links, Load, LoadChange, MemberChange,
+    MemberChangeKind, MemberRange, Membership, Pace, PaceOverride, Partition, Pause, Reconfigure,
+    Restart, ScriptedFault, SetupChoices, Swarm, Target, TickStall, Transfer, Trigger, VoterBounds,
+    When,
 };
 use squall_sim::PathPrefix;
 use squall_system::options::OptionValue;
@@ -132,28 +133,31 @@ fn up() -> impl Strategy<Value = (u64, u64)> {
     range(1_000_000..10_000_000_000_u64)
 }
 
-fn random_process_or_clock_fault() -> impl Strategy<Value = FaultRange> {
+fn random_process_or_clock_fault() -> impl Strategy<Value = FaultDistribution> {
     let targets = || vec(target(), 1..3);
     let how = || vec(crash_how(), 1..3);
     prop_oneof![
-        vec(shape(), 1..4).prop_map(|shape| FaultRange::Clog { shape }),
-        (vec(shape(), 1..4), up()).prop_map(|(shape, period)| FaultRange::Flap { shape, period }),
-        targets().prop_map(|target| FaultRange::Pause { target }),
-        targets().prop_map(|target| FaultRange::TickStall { target }),
-        (targets(), how(), up()).prop_map(|(target, how, up)| FaultRange::CrashLoop {
+        vec(shape(), 1..4).prop_map(|shape| FaultDistribution::Clog { shape }),
+        (vec(shape(), 1..4), up())
+            .prop_map(|(shape, period)| FaultDistribution::Flap { shape, period }),
+        targets().prop_map(|target| FaultDistribution::Pause { target }),
+        targets().prop_map(|target| FaultDistribution::TickStall { target }),
+        (targets(), how(), up()).prop_map(|(target, how, up)| FaultDistribution::CrashLoop {
             target,
             how,
             up
         }),
-        (targets(), how(), setup()).prop_map(|(target, how, setup)| FaultRange::Restart {
+        (targets(), how(), setup()).prop_map(|(target, how, setup)| FaultDistribution::Restart {
             target,
             how,
             setup
         }),
-        (targets(), range(0..=900_000_u32), directions())
-            .prop_map(|(target, rate, directions)| FaultRange::Drift { target, rate, directions }),
-        (targets(), range(0..3_600_000_000_000_u64), directions())
-            .prop_map(|(target, by, directions)| FaultRange::Jump { target, by, directions }),
+        (targets(), range(0..=900_000_u32), directions()).prop_map(|(target, rate, directions)| {
+            FaultDistribution::Drift { target, rate, directions }
+        }),
+        (targets(), range(0..3_600_000_000_000_u64), directions()).prop_map(
+            |(target, by, directions)| FaultDistribution::Jump { target, by, directions }
+        ),
     ]
     .boxed()
 }
@@ -243,24 +247,24 @@ fn one(kind: DiskFaultKind, like: &DiskFaultOptions) -> DiskFaultOptions {
 
 pub(crate) fn swarm() -> impl Strategy<Value = Swarm> {
     let fault = prop_oneof![
-        vec(shape(), 1..4).prop_map(|shape| FaultRange::Partition { shape }),
+        vec(shape(), 1..4).prop_map(|shape| FaultDistribution::Partition { shape }),
         ((vec(target(), 1..3), vec(crash_how(), 1..3), ppm()), vec(effect_class(), 0..3)).prop_map(
-            |((target, how, chance), of)| FaultRange::Crash {
+            |((target, how, chance), of)| FaultDistribution::Crash {
                 target,
                 how,
                 point: CrashPointRange { chance, classes: of },
             }
         ),
         (vec(target(), 1..3), subsequence(DiskFaultKind::ALL.to_vec(), 1..5), disk_fault())
-            .prop_map(|(target, whats, like)| FaultRange::Disk {
+            .prop_map(|(target, whats, like)| FaultDistribution::Disk {
                 target,
                 fault: whats.into_iter().map(|what| one(what, &like)).collect(),
             }),
         (link_ranges(), vec(shape(), 0..3), kinds()).prop_map(|(conditions, shape, kinds)| {
-            FaultRange::Links { quality: conditions, shape, kinds }
+            FaultDistribution::Links { quality: conditions, shape, kinds }
         }),
         (vec(member_kind(), 1..4), ppm(), voters()).prop_map(|(kinds, joint, voters)| {
-            FaultRange::Membership { change: MemberRange { kinds, joint, voters } }
+            FaultDistribution::Membership { change: MemberRange { kinds, joint, voters } }
         }),
         random_process_or_clock_fault(),
     ];

@@ -5,15 +5,14 @@ on:
     - cron: "17 2 * * *"
   workflow_dispatch:
 
-# The code of a pull request runs here: it may read the repository, and nothing else. What was found is
-# in the summary of the job. The command that runs it again is a comment of the pull request, too, which is
-# written by a job without foreign code.
+# The test job runs code from pull requests, so it only gets read access. Failures appear in the job
+# summary. A separate job, which runs no untrusted code, posts the reproduction command as a comment.
 permissions:
   contents: read
 
 defaults:
   run:
-    # A pipe fails if a part of it does.
+    # Naming the shell enables `pipefail`.
     shell: bash
 
 jobs:
@@ -34,10 +33,10 @@ jobs:
             target
           key: target-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: cargo test
-      - name: Other seeds for each commit
+      - name: Use different seeds for every commit
         if: ${{ github.event_name == 'pull_request' }}
         run: cargo run --release -- sweep --profile pr --seed git | tee sweep.txt
-      - name: Other seeds for each night
+      - name: Use different seeds every night
         if: ${{ github.event_name != 'pull_request' }}
         run: cargo run --release -- sweep --profile nightly --seed $((GITHUB_RUN_NUMBER * 10000000))
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
@@ -59,7 +58,7 @@ jobs:
 
   comment:
     needs: sweep
-    # A pull request from a fork gets no such permission.
+    # Pull requests from forks don't get this permission.
     if: ${{ failure() && needs.sweep.outputs.again != '' && github.event.pull_request.head.repo.full_name == github.repository }}
     runs-on: ubuntu-latest
     permissions:
