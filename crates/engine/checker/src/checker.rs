@@ -16,7 +16,7 @@
 use std::ops::RangeInclusive;
 
 use squall_history::linearizability::{
-    Decision, ExplainedVerdict, SearchLimits, check_linearizable, explain,
+    ExplainedVerdict, SearchLimits, UnexplainedVerdict, check_linearizable, explain,
 };
 use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
 use squall_system::{DiskFault, EntryFingerprint, NodeId, NodeStatus, RaftEvent};
@@ -407,7 +407,7 @@ impl Checker {
     /// Returns `true` if the run can still pass: no violation has been found, and no check has
     /// needed a pruned record.
     #[must_use]
-    pub fn may_pass(&self) -> bool {
+    pub fn can_still_pass(&self) -> bool {
         self.violations().is_empty() && !self.tables().iter().any(|table| table.had_miss())
     }
 
@@ -424,10 +424,10 @@ impl Checker {
             self.stopped || durability.pruned_writes_are_durable(configuration, committed, states);
         let unknown_reason = match self.violations().first() {
             Some(violation) => violation.signature(),
-            None if !self.may_pass() => "a node reported a pruned log index".to_owned(),
+            None if !self.can_still_pass() => "a node reported a pruned log index".to_owned(),
             None if !is_durable => "pruned writes may be missing from the disks".to_owned(),
             None if has_success(history)
-                && check_linearizable(history, limits) == Decision::Yes =>
+                && check_linearizable(history, limits) == UnexplainedVerdict::Yes =>
             {
                 return Verdict::Pass;
             }

@@ -211,7 +211,7 @@ impl CoverageTracker {
 
     /// Returns the number of times that the run has reached `point`.
     #[must_use]
-    pub fn hits(&self, point: CoveragePoint) -> u32 {
+    pub fn hit_count(&self, point: CoveragePoint) -> u32 {
         self.counts.hits[point as usize]
     }
 

@@ -239,7 +239,7 @@ impl LivenessMonitor {
 
     /// If client responses have stalled, records the event at which the stall was first noticed.
     /// `events` is the number of events in the run so far. Must be called periodically.
-    pub fn check_responses(&mut self, now: Nanos, events: u64) {
+    pub fn note_response_stall(&mut self, now: Nanos, events: u64) {
         self.answered.check(now, events);
         self.requests.check(now, events);
     }
@@ -252,7 +252,7 @@ impl LivenessMonitor {
 
     /// Updates the link states, and starts timing a recovery if a quorum has become available. Must
     /// be called whenever a link may have changed.
-    pub fn check_links(
+    pub fn update_link_states(
         &mut self,
         now: Nanos,
         nodes: NodeId,
@@ -301,7 +301,7 @@ impl LivenessMonitor {
             return self.requests.find_stall(now, bound);
         }
         let failure = LivenessFailure::new(Liveness::NoProgress, "no client received a response");
-        Some(failure.since(self.answered.stalled_since))
+        Some(failure.with_stall_event(self.answered.stalled_since))
     }
 
     /// Extends the message of `failure` with the `quorum` that should have made progress and the
@@ -516,7 +516,7 @@ impl RequestMonitor {
             Access::Write => Liveness::NoWrite,
         };
         let stalled_since = self.kinds[access as usize].answered.stalled_since;
-        Some(LivenessFailure::new(kind, self.message(access)).since(stalled_since))
+        Some(LivenessFailure::new(kind, self.message(access)).with_stall_event(stalled_since))
     }
 
     /// Returns a message that says when a read (or a write, depending on `access`) last completed.
@@ -606,7 +606,7 @@ pub struct LivenessFailure {
     /// A description for the user.
     pub message: String,
     /// The sequence number of the event at which the stall was first noticed.
-    pub since: Option<u64>,
+    pub with_stall_event: Option<u64>,
     /// The affected nodes.
     pub nodes: Vec<NodeId>,
     /// The affected operations.
@@ -617,12 +617,18 @@ impl LivenessFailure {
     /// Creates a failure with no associated event, nodes or operations.
     pub fn new(kind: Liveness, message: impl Into<String>) -> Self {
         let message = message.into();
-        LivenessFailure { kind, message, since: None, nodes: Vec::new(), ops: Vec::new() }
+        LivenessFailure {
+            kind,
+            message,
+            with_stall_event: None,
+            nodes: Vec::new(),
+            ops: Vec::new(),
+        }
     }
 
     /// Sets the event at which the stall was first noticed.
-    pub fn since(self, since: Option<u64>) -> Self {
-        LivenessFailure { since, ..self }
+    pub fn with_stall_event(self, since: Option<u64>) -> Self {
+        LivenessFailure { with_stall_event: since, ..self }
     }
 
     /// Sets the affected nodes.
@@ -715,7 +721,7 @@ mod tests {
                     |_| NodeStatus { voters: NodeSet::first_n(3), ..NodeStatus::default() };
                 let is_cut =
                     |from, to| at < 3 * SECOND && (from == isolated || to == isolated || from == 3);
-                monitor.check_links(at, 3, is_cut, status);
+                monitor.update_link_states(at, 3, is_cut, status);
                 true
             })
         };

@@ -14,7 +14,7 @@
 //! | [`HistoryFormat::PorcupineJson`] | A JSON array of Porcupine operations |
 //!
 //! If a file has no timestamps, each event's position serves as its time; see
-//! [`UNTIMED`](crate::UNTIMED). In Jepsen's formats, a process may have only one operation open at
+//! [`UNTIMED_FLAG`](crate::UNTIMED). In Jepsen's formats, a process may have only one operation open at
 //! a time.
 
 mod edn;
@@ -69,7 +69,7 @@ impl HistoryFormat {
     /// Returns whether operations in this format may omit their keys. If they do, they all apply to
     /// a single object.
     #[must_use]
-    pub fn may_lack_keys(self) -> bool {
+    pub fn keys_are_optional(self) -> bool {
         matches!(
             self,
             HistoryFormat::JepsenEdn | HistoryFormat::JepsenText | HistoryFormat::JepsenLog

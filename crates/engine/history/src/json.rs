@@ -1,7 +1,7 @@
 //! Helpers for writing JSON objects with a fixed key order, and for reading their fields back.
 //!
 //! Traces and histories share these helpers. Code that serializes an event writes to a
-//! [`FieldSink`], so the same code can produce JSON text with an [`ObjectWriter`] or feed the trace
+//! [`FieldSink`], so the same code can produce JSON text with an [`JsonObjectWriter`] or feed the trace
 //! hash. [`JsonFields`] reads the values back, with errors that name the field.
 
 use std::fmt::{self, Write as _};
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value};
 use squall_system::NodeSet;
 
-use crate::line::parse_tagged;
+use crate::line::parse_prefixed_number;
 
 /// A consumer of an object's fields, such as a JSON writer or a hasher.
 ///
@@ -119,16 +119,16 @@ impl fmt::Display for Names {
 }
 
 /// Appends a JSON object to a string, one field at a time.
-pub struct ObjectWriter<'a> {
+pub struct JsonObjectWriter<'a> {
     out: &'a mut String,
     empty: bool,
 }
 
-impl<'a> ObjectWriter<'a> {
+impl<'a> JsonObjectWriter<'a> {
     /// Starts an object at the end of `out`.
     pub fn open(out: &'a mut String) -> Self {
         out.push('{');
-        ObjectWriter { out, empty: true }
+        JsonObjectWriter { out, empty: true }
     }
 
     /// Writes the closing brace.
@@ -144,7 +144,7 @@ impl<'a> ObjectWriter<'a> {
         }
         self.empty = false;
         if !key.is_empty() {
-            quote(self.out, key);
+            write_quoted(self.out, key);
             self.out.push(':');
         }
         self.out
@@ -159,13 +159,13 @@ impl<'a> ObjectWriter<'a> {
     }
 }
 
-impl FieldSink for ObjectWriter<'_> {
+impl FieldSink for JsonObjectWriter<'_> {
     fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, _words: [u64; N]) {
         write!(self.key(key), "{text}").expect("writing to a String cannot fail");
     }
 
     fn text(&mut self, key: &str, value: &str) {
-        quote(self.key(key), value);
+        write_quoted(self.key(key), value);
     }
 
     fn bytes(&mut self, key: &str, value: &[u8]) {
@@ -197,7 +197,7 @@ impl FieldSink for ObjectWriter<'_> {
 }
 
 /// Appends `text` to `out` as a quoted and escaped JSON string.
-pub fn quote(out: &mut String, text: &str) {
+pub fn write_quoted(out: &mut String, text: &str) {
     out.push('"');
     for c in text.chars() {
         match c {
@@ -245,7 +245,7 @@ impl<'a> JsonFields<'a> {
     /// Reads an unsigned integer.
     pub fn number(self, key: &str) -> Result<u64, String> {
         let value = self.require(key)?;
-        value.as_u64().ok_or_else(|| invalid_field(key, "an unsigned integer", value))
+        value.as_u64().ok_or_else(|| invalid_field_message(key, "an unsigned integer", value))
     }
 
     /// Reads an unsigned integer, or returns 0 if the field is missing.
@@ -262,19 +262,22 @@ impl<'a> JsonFields<'a> {
     /// Reads a boolean.
     pub fn flag(self, key: &str) -> Result<bool, String> {
         let value = self.require(key)?;
-        value.as_bool().ok_or_else(|| invalid_field(key, "true or false", value))
+        value.as_bool().ok_or_else(|| invalid_field_message(key, "true or false", value))
     }
 
     /// Reads a string.
     pub fn text(self, key: &str) -> Result<&'a str, String> {
         let value = self.require(key)?;
-        value.as_str().ok_or_else(|| invalid_field(key, "a string", value))
+        value.as_str().ok_or_else(|| invalid_field_message(key, "a string", value))
     }
 
     /// Reads an array.
     pub fn list(self, key: &str) -> Result<&'a [Value], String> {
         let value = self.require(key)?;
-        value.as_array().map(Vec::as_slice).ok_or_else(|| invalid_field(key, "an array", value))
+        value
+            .as_array()
+            .map(Vec::as_slice)
+            .ok_or_else(|| invalid_field_message(key, "an array", value))
     }
 
     /// Reads an array and converts each element with `parse`. `what` describes a valid element, for
@@ -285,7 +288,7 @@ impl<'a> JsonFields<'a> {
         what: &str,
         parse: impl Fn(&'a Value) -> Option<T>,
     ) -> Result<Vec<T>, String> {
-        let item = |value| parse(value).ok_or_else(|| invalid_field(key, what, value));
+        let item = |value| parse(value).ok_or_else(|| invalid_field_message(key, what, value));
         self.list(key)?.iter().map(item).collect()
     }
 
@@ -298,26 +301,27 @@ impl<'a> JsonFields<'a> {
         parse: impl Fn(&str) -> Option<T>,
     ) -> Result<T, String> {
         let value = self.require(key)?;
-        value.as_str().and_then(parse).ok_or_else(|| invalid_field(key, what, value))
+        value.as_str().and_then(parse).ok_or_else(|| invalid_field_message(key, what, value))
     }
 
     /// Reads a node ID, such as `"n1"`.
     pub fn node(self, key: &str) -> Result<u64, String> {
-        self.parsed(key, "a node like \"n1\"", |text| parse_tagged(text, 'n'))
+        self.parsed(key, "a node like \"n1\"", |text| parse_prefixed_number(text, 'n'))
     }
 
     /// Reads a fault ID, such as `"f1"`.
     pub fn fault(self, key: &str) -> Result<u32, String> {
         self.parsed(key, "a fault like \"f1\"", |text| {
-            parse_tagged(text, 'f').and_then(|number| u32::try_from(number).ok())
+            parse_prefixed_number(text, 'f').and_then(|number| u32::try_from(number).ok())
         })
     }
 
     /// Reads an array of node IDs.
     pub fn nodes(self, key: &str) -> Result<NodeSet, String> {
         let value = self.require(key)?;
-        parse_nodes(value)
-            .ok_or_else(|| invalid_field(key, "an array of node IDs from \"n1\" to \"n63\"", value))
+        parse_nodes(value).ok_or_else(|| {
+            invalid_field_message(key, "an array of node IDs from \"n1\" to \"n63\"", value)
+        })
     }
 
     /// Reads a string of 16 hex digits as a number.
@@ -333,13 +337,14 @@ impl<'a> JsonFields<'a> {
     /// Reads bytes in the encoding of [`FieldSink::bytes`].
     pub fn bytes(self, key: &str) -> Result<Vec<u8>, String> {
         let value = self.require(key)?;
-        parse_bytes(value).ok_or_else(|| invalid_field(key, "a string or {\"hex\":\"...\"}", value))
+        parse_bytes(value)
+            .ok_or_else(|| invalid_field_message(key, "a string or {\"hex\":\"...\"}", value))
     }
 }
 
 /// Parses a set of nodes in the encoding of [`FieldSink::nodes`].
 pub fn parse_nodes(value: &Value) -> Option<NodeSet> {
-    let node = |value: &Value| parse_tagged(value.as_str()?, 'n');
+    let node = |value: &Value| parse_prefixed_number(value.as_str()?, 'n');
     let ids = value.as_array()?.iter();
     ids.map(|id| node(id).filter(|id| (1..=NodeSet::MAX).contains(id))).collect()
 }
@@ -362,7 +367,7 @@ pub fn parse_bytes(value: &Value) -> Option<Vec<u8>> {
 
 /// Formats the error message for an invalid field. `what` describes the expected value, and `value`
 /// is the actual one, which is truncated if it is long.
-pub fn invalid_field(key: &str, what: &str, value: &Value) -> String {
+pub fn invalid_field_message(key: &str, what: &str, value: &Value) -> String {
     let mut found = value.to_string();
     if found.len() > 60 {
         let cut = (0..=57).rev().find(|at| found.is_char_boundary(*at)).unwrap_or(0);

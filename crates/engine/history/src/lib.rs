@@ -51,6 +51,6 @@ pub mod prune;
 pub mod violation;
 
 pub use builder::HistoryBuilder;
-pub use linearizability::{Linearizable, linearizable};
-pub use operation::{CowStr, History, OpId, Operation, Outcome, UNTIMED};
+pub use linearizability::{LinearizabilityVerdict, linearizable};
+pub use operation::{CowStr, History, OpId, Operation, Outcome, UNTIMED_FLAG};
 pub use violation::Violation;

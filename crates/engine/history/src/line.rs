@@ -75,7 +75,7 @@ pub fn parse_outcome(name: &str, line: JsonFields<'_>) -> Result<Outcome, String
 /// Parses the character `tag` followed by a decimal number without a sign or leading zeros. For
 /// example, `"n12"` with tag `'n'` yields 12.
 #[must_use]
-pub fn parse_tagged(text: &str, tag: char) -> Option<u64> {
+pub fn parse_prefixed_number(text: &str, tag: char) -> Option<u64> {
     parse_canonical_number(text.strip_prefix(tag)?)
 }
 
@@ -83,7 +83,10 @@ pub fn parse_tagged(text: &str, tag: char) -> Option<u64> {
 #[must_use]
 pub fn parse_op_id(text: &str) -> Option<OpId> {
     let (client, number) = text.split_once('.')?;
-    Some(OpId { client: parse_tagged(client, 'c')?, number: parse_canonical_number(number)? })
+    Some(OpId {
+        client: parse_prefixed_number(client, 'c')?,
+        number: parse_canonical_number(number)?,
+    })
 }
 
 /// Parses a decimal number that has no sign and no leading zeros.

@@ -7,7 +7,7 @@ use squall_system::{Nanos, Op, Output, ReadPath, RequestId, Value};
 
 /// A flag bit that marks a time as an event's position in the history instead of a timestamp. It is
 /// set on every time in a history that was read from a file without timestamps.
-pub const UNTIMED: u64 = 1 << 63;
+pub const UNTIMED_FLAG: u64 = 1 << 63;
 
 /// Identifies a client operation. It is displayed as `c2.5`, meaning the fifth operation of client
 /// 2.
@@ -68,7 +68,7 @@ pub struct Operation {
     pub op: Op,
     /// The sequence number of the event that invoked the operation.
     pub invoked_seq: u64,
-    /// The time of the invocation, in nanoseconds. See also [`UNTIMED`].
+    /// The time of the invocation, in nanoseconds. See also [`UNTIMED_FLAG`].
     pub invoked_at: Nanos,
     /// The sequence number of the return, or `u64::MAX` if the outcome is unknown.
     pub returned_seq: u64,
@@ -86,7 +86,7 @@ impl Operation {
     pub(crate) fn apply(&self, value: Option<&Value>, known: bool) -> Option<Option<Value>> {
         let (after, result) = self.op.apply(value);
         match &self.outcome {
-            Outcome::Ok { output, .. } if known && !self.op.accepts(&result, output) => None,
+            Outcome::Ok { output, .. } if known && !self.op.results_match(&result, output) => None,
             _ => Some(after),
         }
     }

@@ -41,7 +41,7 @@ use std::collections::BTreeMap;
 
 use squall_system::{Key, ValueChange};
 
-use crate::linearizability::{Decision, SearchLimits, check_linearizable};
+use crate::linearizability::{SearchLimits, UnexplainedVerdict, check_linearizable};
 use crate::{History, Operation, Outcome};
 
 /// The number of writes per key to try as the split point, starting with the newest.
@@ -103,7 +103,10 @@ fn split_at_write(
     }
     after.insert(0, Operation { invoked_seq: FIRST.0, returned_seq: FIRST.1, ..write.clone() });
     let parts = [before, after].map(|operations| History { initial: None, operations });
-    parts.iter().all(|part| check_linearizable(part, limits) == Decision::Yes).then_some(parts)
+    parts
+        .iter()
+        .all(|part| check_linearizable(part, limits) == UnexplainedVerdict::Yes)
+        .then_some(parts)
 }
 
 /// Guesses whether `operation` took effect before `write`. A wrong guess can't hide a violation.

@@ -66,13 +66,13 @@ fn current<'a>(kind: Kind<'_>, name: &'a str) -> &'a str {
 
 /// Returns the current name of a subcommand, such as `sweep merge` for `merge`.
 #[must_use]
-pub fn current_command(name: &str) -> &str {
+pub fn canonical_command(name: &str) -> &str {
     current(Command, name)
 }
 
 /// Returns the current name of a long flag. Both names are without the leading hyphens.
 #[must_use]
-pub fn current_flag(name: &str) -> &str {
+pub fn canonical_flag(name: &str) -> &str {
     current(Flag, name)
 }
 
@@ -86,12 +86,12 @@ pub fn former_flag(name: &str) -> Option<&'static str> {
 /// becomes `limits.duration`. The path is relative to the scenario table named `table`; pass an
 /// empty string for the top level.
 #[must_use]
-pub fn current_key(table: &str, path: &str) -> String {
+pub fn canonical_key(table: &str, path: &str) -> String {
     let mut table = table;
     let mut segments = Vec::new();
     for segment in path.split('.') {
         let renamed = current(Key(table), segment);
-        segments.push(if table == "exempt" { current_name(segment) } else { renamed.to_owned() });
+        segments.push(if table == "exempt" { canonical_name(segment) } else { renamed.to_owned() });
         // A list index doesn't change which table the next key is in.
         if segment.parse::<usize>().is_err() {
             table = renamed;
@@ -103,7 +103,7 @@ pub fn current_key(table: &str, path: &str) -> String {
 /// Returns the current name of a help topic, check, failure signature or coverage point that may
 /// have been renamed. A suffix such as `/*` or `#location` is preserved.
 #[must_use]
-pub fn current_name(text: &str) -> String {
+pub fn canonical_name(text: &str) -> String {
     let renamed = ALIASES.iter().filter(|alias| alias.0 == Name).find_map(|(_, old, new)| {
         let rest = text.strip_prefix(old)?;
         (rest.is_empty() || rest.starts_with(['/', '#'])).then(|| format!("{new}{rest}"))
@@ -118,18 +118,18 @@ mod tests {
 
     #[test]
     fn names_match_whole_segments() {
-        assert_eq!(current_name("vote-kept/*"), "vote-persistence/*");
-        assert_eq!(current_name("admin-answers/not-in-force"), "admin-responses/not-applied");
-        assert_eq!(current_name("vote-keptx"), "vote-keptx");
+        assert_eq!(canonical_name("vote-kept/*"), "vote-persistence/*");
+        assert_eq!(canonical_name("admin-answers/not-in-force"), "admin-responses/not-applied");
+        assert_eq!(canonical_name("vote-keptx"), "vote-keptx");
     }
 
     #[test]
     fn keys_are_renamed_only_in_their_own_table() {
         assert_eq!(
-            current_key("", "swarm.0.crash.when.1.situation"),
+            canonical_key("", "swarm.0.crash.when.1.situation"),
             "swarm.0.crash.when.1.coverage"
         );
-        assert_eq!(current_key("node", "storm"), "storm");
+        assert_eq!(canonical_key("node", "storm"), "storm");
     }
 
     #[test]

@@ -27,8 +27,8 @@ use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
 
-use crate::expect::{Expect, RecoveryBounds};
-use crate::faults::{ScriptedFault, fault_document};
+use crate::expect::{RecoveryBounds, SweepExpectation};
+use crate::faults::{ScriptedFault, fault_to_json};
 use crate::parse::quantity::write_seed;
 use crate::scenario::Scenario;
 
@@ -42,7 +42,7 @@ pub struct Case {
     /// A one-sentence summary of the behavior that the case demonstrates.
     pub title: String,
     /// The expected verdict.
-    pub expect: CaseExpect,
+    pub expect: ExpectedCaseVerdict,
     /// The name of the scenario that this case inherits its settings from, or `None` if the case is
     /// self-contained.
     pub base_scenario: Option<String>,
@@ -56,7 +56,7 @@ pub struct Case {
 
 /// The verdict that a case expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CaseExpect {
+pub enum ExpectedCaseVerdict {
     /// The case must pass.
     Pass {
         /// The signature (`check/kind`) that the case failed with before the bug was fixed, if any.
@@ -70,14 +70,14 @@ pub enum CaseExpect {
     },
 }
 
-impl CaseExpect {
+impl ExpectedCaseVerdict {
     /// Returns the failure signature that the case expects. For a case that must pass, returns the
     /// signature that it failed with before the bug was fixed, if one was recorded.
     #[must_use]
     pub fn signature(&self) -> Option<&str> {
         match self {
-            CaseExpect::Pass { former_signature } => former_signature.as_deref(),
-            CaseExpect::Fail { signature } => Some(signature),
+            ExpectedCaseVerdict::Pass { former_signature } => former_signature.as_deref(),
+            ExpectedCaseVerdict::Fail { signature } => Some(signature),
         }
     }
 
@@ -85,8 +85,8 @@ impl CaseExpect {
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
-            CaseExpect::Pass { .. } => "pass",
-            CaseExpect::Fail { .. } => "fail",
+            ExpectedCaseVerdict::Pass { .. } => "pass",
+            ExpectedCaseVerdict::Fail { .. } => "fail",
         }
     }
 }
@@ -110,7 +110,7 @@ impl Case {
     #[must_use]
     pub fn from_run(
         title: String,
-        expect: CaseExpect,
+        expect: ExpectedCaseVerdict,
         scenario: &Scenario,
         (seed, faults): (u64, &[ScriptedFault]),
         recorded: CaseOrigin,
@@ -141,8 +141,8 @@ impl Case {
     /// refer to a base scenario.
     #[must_use]
     pub fn to_toml(&self) -> String {
-        let document = self.scenario.to_document();
-        let defaults = Scenario::default().to_document();
+        let document = self.scenario.to_json_document();
+        let defaults = Scenario::default().to_json_document();
         let mut out = String::new();
         write_key(&mut out, "squall-case", &CASE_VERSION.into());
         write_key(&mut out, "title", &self.title.as_str().into());
@@ -183,23 +183,23 @@ impl Case {
         if !pinned {
             write_table_array(&mut out, "swarm", &document["swarm"]);
         }
-        let faults = self.scenario.faults.iter().map(fault_document).collect();
+        let faults = self.scenario.faults.iter().map(fault_to_json).collect();
         write_table_array(&mut out, "fault", &faults);
         out
     }
 }
 
 /// Converts a case's expected verdict into the equivalent `[expect]` section of a scenario.
-pub(crate) fn scenario_expect(expect: &CaseExpect) -> Expect {
+pub(crate) fn scenario_expect(expect: &ExpectedCaseVerdict) -> SweepExpectation {
     match expect {
-        CaseExpect::Pass { .. } => Expect::Pass,
-        CaseExpect::Fail { signature } => {
-            Expect::Fail { signatures: vec![signature.clone()], within: 1 }
+        ExpectedCaseVerdict::Pass { .. } => SweepExpectation::Pass,
+        ExpectedCaseVerdict::Fail { signature } => {
+            SweepExpectation::Fail { signatures: vec![signature.clone()], within: 1 }
         }
     }
 }
 
-fn expect_document(expect: &CaseExpect) -> Value {
+fn expect_document(expect: &ExpectedCaseVerdict) -> Value {
     let mut fields = Map::new();
     fields.insert("verdict".to_owned(), expect.name().into());
     if let Some(signature) = expect.signature() {
@@ -276,7 +276,7 @@ mod tests {
             events: 7,
         };
         for (seed, signature) in [(3, "linearizable/stale-read"), (u64::MAX, "durability/*")] {
-            let expect = CaseExpect::Fail { signature: signature.to_owned() };
+            let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
             let run = (seed, scenario.faults.as_slice());
             let title = "What it \"shows\".".to_owned();
             let case = Case::from_run(title, expect, &scenario, run, recorded.clone());
@@ -295,7 +295,7 @@ mod tests {
             hash: "0123456789ab".to_owned(),
             events: 0,
         };
-        let expect = CaseExpect::Pass { former_signature: None };
+        let expect = ExpectedCaseVerdict::Pass { former_signature: None };
         let case = Case::from_run("t".to_owned(), expect, &scenario, (1, &[]), recorded);
         let text = case.to_toml();
         assert!(text.contains("fault = []") && !text.contains("[net]"), "{text}");

@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
-use squall_system::options::INT_MAX;
+use squall_system::options::INT_OPTION_MAX;
 
 use crate::parse::quantity::format_duration;
 use crate::parse::reader::{Reader, Table};
@@ -14,7 +14,7 @@ use crate::schema::build::{
 /// The result that a scenario expects when it is run with many seeds: either all of them pass, or
 /// specific failures are found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Expect {
+pub enum SweepExpectation {
     /// Every seed must pass.
     #[default]
     Pass,
@@ -29,11 +29,11 @@ pub enum Expect {
     },
 }
 
-impl Expect {
+impl SweepExpectation {
     /// Returns `true` if the scenario expects failures with this signature.
     #[must_use]
     pub fn allows(&self, signature: &str) -> bool {
-        let Expect::Fail { signatures, .. } = self else { return false };
+        let SweepExpectation::Fail { signatures, .. } = self else { return false };
         signatures.iter().any(|pattern| signature_matches(pattern, signature))
     }
 }
@@ -76,9 +76,9 @@ impl RecoveryBounds {
 }
 
 /// Parses the `[expect]` section.
-pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expect, RecoveryBounds) {
+pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (SweepExpectation, RecoveryBounds) {
     let Some(node) = top.get("expect") else {
-        return (Expect::Pass, RecoveryBounds::default());
+        return (SweepExpectation::Pass, RecoveryBounds::default());
     };
     let table = reader.table(node, "[expect]", &["verdict", "signatures", "within", "recovery"]);
     let bounds = reader.optional(table, "recovery", recovery);
@@ -96,12 +96,12 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expect, RecoveryBo
                 reader.error("S014", message, span, "the verdict is \"pass\"");
             }
         }
-        return (Expect::Pass, bounds);
+        return (SweepExpectation::Pass, bounds);
     }
     let signatures = reader.required(table, "signatures", |r, n| r.nonempty_list(n, signature));
-    let within = reader.optional(table, "within", |r, n| r.int(n, 1..=INT_MAX));
+    let within = reader.optional(table, "within", |r, n| r.int(n, 1..=INT_OPTION_MAX));
     let signatures = signatures.unwrap_or_default();
-    (Expect::Fail { signatures, within: within.unwrap_or(50) }, bounds)
+    (SweepExpectation::Fail { signatures, within: within.unwrap_or(50) }, bounds)
 }
 
 /// Parses `expect.recovery`, which must set at least one bound.
@@ -118,7 +118,7 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
 
 /// Parses a signature pattern: `check/kind` or `check/*`.
 pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
-    let text = crate::aliases::current_name(&reader.text(node)?);
+    let text = crate::aliases::canonical_name(&reader.text(node)?);
     let word = |word: &str| {
         !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };
@@ -136,10 +136,10 @@ pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
 }
 
 /// Serializes the `[expect]` section.
-pub(crate) fn expect_document(expect: &Expect, recovery: RecoveryBounds) -> Json {
+pub(crate) fn expect_document(expect: &SweepExpectation, recovery: RecoveryBounds) -> Json {
     let mut document = match expect {
-        Expect::Pass => json!({ "verdict": "pass" }),
-        Expect::Fail { signatures, within } => {
+        SweepExpectation::Pass => json!({ "verdict": "pass" }),
+        SweepExpectation::Fail { signatures, within } => {
             json!({ "verdict": "fail", "signatures": signatures, "within": within })
         }
     };
@@ -168,7 +168,7 @@ pub(crate) fn expect_schema() -> Json {
         ("verdict", one_of(&["pass", "fail"])),
         property("recovery", table_of(&[], recovery), description),
         property("signatures", one_or_more(signature), signatures),
-        ("within", int(1, INT_MAX, within)),
+        ("within", int(1, INT_OPTION_MAX, within)),
     ];
     described(table_of(&[], fields), "The expected result. By default, every seed must pass.")
 }

@@ -29,50 +29,50 @@ use std::convert::Infallible;
 use serde_json::{Value as Json, json};
 use squall_sim::{LinkConditions as LinkFault, RngStream};
 use squall_system::options::Ppm;
-use squall_system::{ConfChange, ConfigOverrides, MessageKind, Nanos, NodeId, Transition};
+use squall_system::{ConfChange, ConfTransition, ConfigOverrides, MessageKind, Nanos, NodeId};
 
 use crate::parse::reader::{Reader, Table};
-pub use clock::Direction;
-pub use declare::Timing;
+pub use clock::ClockSkewDirection;
+pub use declare::DurationSemantics;
 use declare::faults;
 pub use disk::{DataLoss, DiskFaultKind, DiskFaultOptions};
-pub use entry::{ScriptedFault, Swarm, fault_document};
+pub use entry::{RandomFaultGenerator, ScriptedFault, fault_to_json};
 pub(crate) use entry::{fault_schema, scripted, swarm, swarm_document, swarm_schema};
 pub use field::KnobValues;
 use field::{FaultField, part};
-pub use links::{LinkOptions, LinkRange};
+pub use links::{LinkConditionsDistribution, LinkOptions};
 pub use load::{LoadChange, PaceOverride};
-pub use members::{MemberChange, MemberChangeKind, MemberRange, VoterBounds};
+pub use members::{MemberChange, MemberChangeDistribution, MemberChangeKind, VoterBounds};
 pub use process::{
-    CRASH_POINT_CANDIDATES, CrashMode, CrashPoint, CrashPointRange, EffectClass, EffectStage,
+    CRASH_POINT_CANDIDATES, CrashMode, CrashPoint, CrashPointDistribution, EffectClass, EffectStage,
 };
-pub use setup::SetupChoices;
+pub use setup::RestartSettingChoices;
 pub(crate) use shape::endpoint_schemas;
-pub use shape::{LinkShape, Target};
+pub use shape::{FaultTarget, LinkShape};
 pub use when::{Trigger, When};
 
 faults! { $
     /// Cuts the network links selected by a shape or by explicit nodes.
-    Partition = "partition", Timing::Lasting, {
+    Partition = "partition", DurationSemantics::Lasting, {
         /// The links to cut.
         shape: Vec<LinkShape> => LinkShape = shape::Shapes<true>,
     }
 
     /// Cuts a node's power, kills it or stops it gracefully, and restarts it later.
-    Crash = "crash", Timing::Downtime, {
+    Crash = "crash", DurationSemantics::Downtime, {
         /// The node to crash.
-        target: Vec<Target> => Target,
+        target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
         how: Vec<CrashMode> => CrashMode,
         /// Whether the crash happens immediately or is timed to hit one of the node's next actions,
         /// such as a write or a send.
-        point: CrashPointRange => CrashPoint,
+        point: CrashPointDistribution => CrashPoint,
     }
 
     /// Changes the delay, loss, duplication, ordering, corruption or bandwidth of links.
-    Links = "links", Timing::Lasting, {
+    Links = "links", DurationSemantics::Lasting, {
         /// The link conditions to override.
-        quality: LinkRange => LinkFault,
+        quality: LinkConditionsDistribution => LinkFault,
         /// The affected links. `None` selects all links, including those of clients.
         shape: Vec<LinkShape> => Option<LinkShape> = links::OptionalShape,
         /// The affected message types. An empty list selects all of them.
@@ -80,41 +80,41 @@ faults! { $
     }
 
     /// Makes a node's disk fail, slow down or lose data, within the fault budget.
-    Disk = "disk", Timing::Lasting, {
+    Disk = "disk", DurationSemantics::Lasting, {
         /// The node whose disk is affected.
-        target: Vec<Target> => Target,
+        target: Vec<FaultTarget> => FaultTarget,
         /// The kind of disk fault and its parameters.
         fault: Vec<DiskFaultOptions> => DiskFaultOptions,
     }
 
     /// Adds, promotes, demotes or removes specific nodes, optionally via joint consensus.
-    Reconfigure = "reconfigure", Timing::Deadline, {
+    Reconfigure = "reconfigure", DurationSemantics::Deadline, {
         /// The membership changes to request, in order.
         changes: Infallible => Vec<ConfChange>,
         /// Whether to force joint consensus even if only one node changes.
-        transition: Infallible => Transition,
+        transition: Infallible => ConfTransition,
     }
 
     /// Transfers leadership to a specific node.
-    Transfer = "transfer", Timing::Deadline, {
+    Transfer = "transfer", DurationSemantics::Deadline, {
         /// The node that should become leader.
         to: Infallible => NodeId = members::TransferTarget,
     }
 
     /// Requests a random membership change that is valid for the current configuration.
-    Membership = "membership", Timing::Deadline, {
+    Membership = "membership", DurationSemantics::Deadline, {
         /// The kind of change and its constraints.
-        change: MemberRange => MemberChange,
+        change: MemberChangeDistribution => MemberChange,
     }
 
     /// Holds back the messages on some links, then delivers them all at once.
-    Clog = "clog", Timing::Lasting, {
+    Clog = "clog", DurationSemantics::Lasting, {
         /// The links to clog.
         shape: Vec<LinkShape> => LinkShape = shape::Shapes<false>,
     }
 
     /// Repeatedly cuts and heals the same links.
-    Flap = "flap", Timing::Lasting, {
+    Flap = "flap", DurationSemantics::Lasting, {
         /// The links to cut.
         shape: Vec<LinkShape> => LinkShape = shape::Shapes<false>,
         /// How long the links stay cut, and then stay healed, in each cycle, in nanoseconds.
@@ -122,15 +122,15 @@ faults! { $
     }
 
     /// Suspends a node's process, like SIGSTOP. Its inputs queue up until it resumes.
-    Pause = "pause", Timing::Lasting, {
+    Pause = "pause", DurationSemantics::Lasting, {
         /// The node to pause.
-        target: Vec<Target> => Target,
+        target: Vec<FaultTarget> => FaultTarget,
     }
 
     /// Crashes a node repeatedly, often while it is still recovering.
-    CrashLoop = "crash-loop", Timing::Lasting, {
+    CrashLoop = "crash-loop", DurationSemantics::Lasting, {
         /// The node to crash.
-        target: Vec<Target> => Target,
+        target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
         how: Vec<CrashMode> => CrashMode,
         /// The range from which each uptime and downtime is sampled, in nanoseconds.
@@ -138,47 +138,47 @@ faults! { $
     }
 
     /// Restarts a node with different settings.
-    Restart = "restart", Timing::Downtime, {
+    Restart = "restart", DurationSemantics::Downtime, {
         /// The node to restart.
-        target: Vec<Target> => Target,
+        target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
         how: Vec<CrashMode> => CrashMode,
         /// The settings that apply after the restart.
-        setup: SetupChoices => ConfigOverrides,
+        setup: RestartSettingChoices => ConfigOverrides,
     }
 
     /// Makes a node's clock run fast or slow.
-    Drift = "drift", Timing::Lasting, {
+    Drift = "drift", DurationSemantics::Lasting, {
         /// The node whose clock drifts.
-        target: Vec<Target> => Target,
+        target: Vec<FaultTarget> => FaultTarget,
         /// The minimum and maximum drift, in parts per million. Both are below one million.
         rate: (Ppm, Ppm) => (Ppm, Ppm) = clock::Rate,
         /// Whether the clock may run fast, slow or either. Each affected clock picks one of the
         /// listed directions at random.
-        directions: Vec<Direction> => Vec<Direction>,
+        directions: Vec<ClockSkewDirection> => Vec<ClockSkewDirection>,
     }
 
     /// Moves a node's clock forward or backward.
-    Jump = "jump", Timing::Instant, {
+    Jump = "jump", DurationSemantics::Instant, {
         /// The node whose clock jumps.
-        target: Vec<Target> => Target,
+        target: Vec<FaultTarget> => FaultTarget,
         /// The minimum and maximum size of the jump, in nanoseconds.
         by: (Nanos, Nanos) => (Nanos, Nanos) = clock::Distance,
         /// Whether the clock may jump forward, backward or either. Each affected clock picks one of
         /// the listed directions at random.
-        directions: Vec<Direction> => Vec<Direction>,
+        directions: Vec<ClockSkewDirection> => Vec<ClockSkewDirection>,
     }
 
     /// Pauses clients, changes their request rate, or directs them to one node.
-    Load = "load", Timing::Lasting, {
+    Load = "load", DurationSemantics::Lasting, {
         /// The affected clients and their new behavior.
         orders: Infallible => LoadChange,
     }
 
     /// Prevents a node's timers from firing.
-    TickStall = "tick-stall", Timing::Lasting, {
+    TickStall = "tick-stall", DurationSemantics::Lasting, {
         /// The node whose timers stall.
-        target: Vec<Target> => Target,
+        target: Vec<FaultTarget> => FaultTarget,
     }
 }
 
@@ -194,7 +194,7 @@ pub struct FaultKind {
     /// Returns the names of this fault's subtypes, such as the shapes of a partition, for which
     /// sweeps report coverage separately. Many kinds of fault have no subtypes.
     pub variants: fn() -> Vec<&'static str>,
-    pub(crate) timing: Timing,
+    pub(crate) timing: DurationSemantics,
     /// The TOML keys that must be present, grouped by field. Element 0 applies to `[[swarm]]`
     /// entries and element 1 to `[[fault]]` entries.
     required_keys: [&'static [&'static [&'static str]]; 2],
@@ -224,10 +224,10 @@ impl Fault {
     /// Returns `true` if the fault stays active for its duration and then has to be undone. Other
     /// faults, such as crashes, are one-time actions.
     #[must_use]
-    pub fn is_lasting(&self) -> bool {
+    pub fn has_duration(&self) -> bool {
         match self {
-            Fault::Disk(disk) => disk.fault.kind.is_lasting(),
-            other => FaultKind::from_name(other.kind()).timing == Timing::Lasting,
+            Fault::Disk(disk) => disk.fault.kind.has_duration(),
+            other => FaultKind::from_name(other.kind()).timing == DurationSemantics::Lasting,
         }
     }
 }

@@ -46,11 +46,11 @@ pub mod scenario;
 pub mod schema;
 pub mod workload;
 
-pub use case::{CASE_VERSION, Case, CaseExpect, CaseOrigin};
+pub use case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict};
 pub use diagnostic::{Diagnostic, Diagnostics};
-pub use expect::{Expect, RecoveryBounds, signature_matches};
+pub use expect::{RecoveryBounds, SweepExpectation, signature_matches};
 pub use faults::*;
-pub use parse::case::{is_case, parse_case, parse_case_bytes};
+pub use parse::case::{is_case_file, parse_case, parse_case_bytes};
 pub use parse::settings::check_settings;
 pub use parse::{SCENARIO_BYTES_MAX, parse_fault, parse_scenario, parse_scenario_bytes};
 pub use plan::*;

@@ -3,7 +3,7 @@
 //! Coverage reports use it to distinguish points that a sweep missed from points that the scenario
 //! rules out, such as a lease read in a scenario without leases.
 
-use squall_system::{ConfChange, ReadMode, Transition};
+use squall_system::{ConfChange, ConfTransition, ReadMode};
 use squall_trace::{CoveragePoint, Precondition};
 
 use crate::faults::{
@@ -26,7 +26,7 @@ impl Scenario {
     #[must_use]
     pub fn may_satisfy(&self, precondition: Precondition) -> bool {
         satisfies(self, precondition)
-            || self.draw_variants().any(|variant| satisfies(&variant, precondition))
+            || self.draw_alternatives().any(|variant| satisfies(&variant, precondition))
     }
 }
 
@@ -138,7 +138,7 @@ fn changes_membership(scenario: &Scenario) -> bool {
 fn changes(scenario: &Scenario) -> impl Iterator<Item = (bool, usize)> {
     scenario.faults.iter().filter_map(|fault| match &fault.fault {
         Fault::Reconfigure(Reconfigure { changes, transition }) => {
-            Some((*transition == Transition::Joint, changes.len()))
+            Some((*transition == ConfTransition::Joint, changes.len()))
         }
         _ => None,
     })

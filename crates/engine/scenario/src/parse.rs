@@ -8,7 +8,7 @@
 //! 3. The tree is converted into a [`Scenario`]. This step continues after an error, so that all
 //!    errors are reported together.
 //!
-//! [`Scenario::to_document`] is the inverse. It writes out every option, which lets a trace embed
+//! [`Scenario::to_json_document`] is the inverse. It writes out every option, which lets a trace embed
 //! the complete scenario that it was recorded with.
 
 pub mod case;
@@ -30,7 +30,7 @@ use toml::de::DeTable;
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expect::expect_document;
-use crate::faults::{LinkOptions, ScriptedFault, fault_document, scripted, swarm_document};
+use crate::faults::{LinkOptions, ScriptedFault, fault_to_json, scripted, swarm_document};
 use crate::scenario::Scenario;
 use crate::workload::op_document;
 use codec::Section as _;
@@ -116,7 +116,7 @@ fn finish<T>(
     }
 }
 
-/// Parses one fault, as serialized by [`crate::fault_document`].
+/// Parses one fault, as serialized by [`crate::fault_to_json`].
 ///
 /// Node names are not checked against a cluster size, because no scenario is available here.
 ///
@@ -188,7 +188,7 @@ impl Scenario {
     /// Serializes the whole scenario, including default values, as a JSON document that
     /// [`crate::parse_scenario`] reads back unchanged.
     #[must_use]
-    pub fn to_document(&self) -> Value {
+    pub fn to_json_document(&self) -> Value {
         let coverage: Vec<&str> = self.required_coverage.iter().map(|known| known.name()).collect();
         let mut fields = json!({
             "name": self.name,
@@ -202,7 +202,7 @@ impl Scenario {
             "disk": self.disk.document(),
             "budget": self.budget.document(),
             "swarm": self.swarm.iter().map(swarm_document).collect::<Vec<_>>(),
-            "fault": self.faults.iter().map(fault_document).collect::<Vec<_>>(),
+            "fault": self.faults.iter().map(fault_to_json).collect::<Vec<_>>(),
             "require": { "coverage": coverage },
             "limits": self.limits.document(),
             "expect": expect_document(&self.expect, self.recovery),

@@ -3,7 +3,7 @@
 use squall_system::Nanos;
 use squall_trace::{BuildInfo, TraceHeader};
 
-use crate::faults::{ScriptedFault, fault_document};
+use crate::faults::{ScriptedFault, fault_to_json};
 use crate::parse::{parse_fault, parse_scenario};
 use crate::scenario::Scenario;
 
@@ -66,12 +66,12 @@ impl Plan {
         let cluster = &self.scenario.cluster;
         TraceHeader {
             name: self.scenario.name.clone(),
-            scenario: self.scenario.to_document(),
+            scenario: self.scenario.to_json_document(),
             injected_bug: self.scenario.injected_bug.clone(),
             nodes: cluster.total_nodes(),
             clients: cluster.clients,
             seed: self.seed,
-            faults: self.faults.iter().map(fault_document).collect(),
+            faults: self.faults.iter().map(fault_to_json).collect(),
             knobs: self.knobs.clone(),
             overrides: overrides.to_vec(),
             build,

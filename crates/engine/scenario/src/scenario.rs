@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use squall_system::options::{INT_MAX, MILLI, OptionKind, SECOND};
+use squall_system::options::{INT_OPTION_MAX, MILLI, OptionKind, SECOND};
 use squall_system::{Nanos, NodeSet, NodeSettings, OptionValues, PortableSettings, options};
 use squall_trace::CoveragePoint;
 
-use crate::expect::{Expect, RecoveryBounds};
-use crate::faults::{LinkOptions, ScriptedFault, Swarm};
+use crate::expect::{RecoveryBounds, SweepExpectation};
+use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
 use crate::parse::codec::{Choice, Nodes, section};
 use crate::workload::Workload;
 
@@ -46,11 +46,11 @@ pub struct Scenario {
     /// The disk behavior in the absence of faults.
     pub disk: DiskOptions,
     /// Limits on the combined damage that faults can cause.
-    pub budget: Budget,
+    pub budget: FaultBudget,
     /// The scenario options that vary by seed, from the `[[draw]]` tables.
     pub draws: Vec<Draw>,
     /// The generators of random faults.
-    pub swarm: Vec<Swarm>,
+    pub swarm: Vec<RandomFaultGenerator>,
     /// The scripted faults.
     pub faults: Vec<ScriptedFault>,
     /// The coverage points that a sweep must reach.
@@ -58,7 +58,7 @@ pub struct Scenario {
     /// The duration of a run and its resource limits.
     pub limits: Limits,
     /// The expected verdict.
-    pub expect: Expect,
+    pub expect: SweepExpectation,
     /// Bounds on recovery times across a sweep.
     pub recovery: RecoveryBounds,
     /// The checks that are allowed to have nothing to verify in a sweep, each mapped to the reason
@@ -110,7 +110,7 @@ impl ClusterOptions {
 options! {
     /// Limits on the combined damage that faults can cause. A fault that would exceed a limit is
     /// skipped.
-    pub struct Budget {
+    pub struct FaultBudget {
         /// The maximum number of nodes that can be down, paused or cut off from a majority at the
         /// same time. Default: unlimited.
         pub unavailable: Option<u64> = None, OptionKind::Limit(0, NodeSet::MAX);
@@ -135,21 +135,21 @@ section! {
         /// faults have ended.
         pub settle: Nanos = 10 * SECOND, OptionKind::Duration(MILLI);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
-        pub heal: Heal = Heal::All, Choice::new("heal");
+        pub heal: HealScope = HealScope::All, Choice::new("heal");
         /// The longest time that clients may go without a response during the fault phase while a
         /// quorum is up, connected and free of other faults. The effective limit is at least twelve
         /// election timeouts. 0 disables the check.
         pub available_within: Nanos = 3 * SECOND, OptionKind::Duration(0);
         /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
         /// 500,000 per second of the fault phase, and at least 5,000,000.
-        pub events_max: u64 = Limits::default_events_max(8 * SECOND), OptionKind::Int(1, INT_MAX);
+        pub events_max: u64 = Limits::default_events_max(8 * SECOND), OptionKind::Int(1, INT_OPTION_MAX);
         /// The maximum number of simulation steps, such as message deliveries and timer firings. A
         /// run that exceeds it is inconclusive, and stops at the same event on every machine.
         /// Default: ten times the default of `events-max`.
-        pub steps_max: u64 = Limits::default_steps_max(8 * SECOND), OptionKind::Int(1, INT_MAX);
+        pub steps_max: u64 = Limits::default_steps_max(8 * SECOND), OptionKind::Int(1, INT_OPTION_MAX);
         /// The maximum number of states that the linearizability search may visit. If the search
         /// exceeds it, the run is inconclusive.
-        pub check_max: u64 = 5_000_000, OptionKind::Int(1, INT_MAX);
+        pub check_max: u64 = 5_000_000, OptionKind::Int(1, INT_OPTION_MAX);
         /// The probability that a run first checks linearizability by replaying the operations in
         /// Raft log order. This is faster than a search, but can only show that a history is
         /// linearizable, not that it isn't. The remaining runs always use the full search, so that
@@ -176,7 +176,7 @@ impl Limits {
 squall_system::named! {
     /// Selects the nodes that are restarted and reconnected when the fault phase ends.
     #[derive(Default)]
-    pub enum Heal {
+    pub enum HealScope {
         /// All nodes are restarted and all links are restored.
         #[default]
         All = "all",
@@ -205,7 +205,7 @@ impl Scenario {
     ///
     /// Panics if `entry` is out of bounds.
     #[must_use]
-    pub fn knob_name(&self, entry: usize) -> String {
+    pub fn swarm_entry_name(&self, entry: usize) -> String {
         let kind = self.swarm[entry].fault.kind();
         let earlier = &self.swarm[..entry];
         match earlier.iter().filter(|other| other.fault.kind() == kind).count() {

@@ -6,7 +6,7 @@
 pub(crate) mod build;
 
 use serde_json::{Value, json};
-use squall_system::options::{INT_MAX, OptionValue as Plain};
+use squall_system::options::{INT_OPTION_MAX, OptionValue as Plain};
 use squall_system::{OptionSpec, PortableSettings};
 use squall_trace::CoveragePoint;
 
@@ -15,7 +15,7 @@ use crate::faults::{LinkOptions, endpoint_schemas, fault_schema, swarm_schema};
 use crate::parse::codec::{Section as _, ValueCodec};
 use crate::parse::draw::DRAW_SECTIONS;
 use crate::parse::settings::write_option;
-use crate::scenario::{Budget, ClusterOptions, DiskOptions, Limits};
+use crate::scenario::{ClusterOptions, DiskOptions, FaultBudget, Limits};
 use crate::workload::{Workload, op_schema};
 use build::{described, int, list, one_of, one_or_more, property, reference, seed, table, text};
 
@@ -74,7 +74,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
             ),
             ("net", LinkOptions::network_schema()),
             ("disk", DiskOptions::schema()),
-            ("budget", Budget::schema()),
+            ("budget", FaultBudget::schema()),
             ("draw", draw()),
             (
                 "swarm",
@@ -179,7 +179,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
             property("squall", text(), "The version of Squall that performed the run."),
             property("system", text(), "The name and version of the system under test."),
             property("hash", hash, "The trace hash."),
-            ("events", int(0, INT_MAX, "The number of events in the trace.")),
+            ("events", int(0, INT_OPTION_MAX, "The number of events in the trace.")),
         ],
     );
     let version = json!({ "type": "string", "pattern": "^1\\.[0-9]+$" });

@@ -31,7 +31,7 @@ impl ModelRef {
     /// Creates a reference to the built-in or custom model called `name`.
     #[must_use]
     pub fn named(name: &str) -> Self {
-        ModelRef { name: name.to_owned(), model: squall_system::model::find_built_in(name) }
+        ModelRef { name: name.to_owned(), model: squall_system::model::find_built_in_model(name) }
     }
 
     /// Returns the model's name.
@@ -77,7 +77,7 @@ section! {
         /// the other weights for the model's own operations.
         pub model: Option<ModelRef> = None, ModelCodec, if changed;
         /// The relative weights of the operation types. Omitted types have weight 0.
-        pub mix: Mix = Mix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, MixCodec;
+        pub mix: OperationMix = OperationMix { get: 50, put: 30, delete: 5, cas: 10, append: 5 }, MixCodec;
         /// The number of clients that only read, counting from `c1`. Such clients are better at
         /// exposing stale reads: a client that writes soon abandons a partitioned leader, while a
         /// read-only client stays as long as it gets responses.
@@ -149,7 +149,7 @@ pub enum KeyDistribution {
 
 options! {
     /// The relative weights of the operation types.
-    pub struct Mix {
+    pub struct OperationMix {
         /// The weight of `get` operations.
         pub get: u32 = 0, OptionKind::Int(0, 1_000_000);
         /// The weight of `put` operations.
@@ -163,7 +163,7 @@ options! {
     }
 }
 
-impl Mix {
+impl OperationMix {
     /// Returns the weight of an operation type.
     #[must_use]
     pub fn weight(&self, kind: OpKind) -> u32 {
@@ -296,11 +296,11 @@ impl ValueCodec<Option<ModelRef>> for ModelCodec {
 /// The codec for `mix`, which requires at least one positive weight.
 pub(crate) struct MixCodec;
 
-impl ValueCodec<Mix> for MixCodec {
-    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Mix> {
+impl ValueCodec<OperationMix> for MixCodec {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<OperationMix> {
         let before = reader.diagnostics.len();
-        let table = reader.table_of(node, "`mix`", &Mix::keys(), ("S010", "operation"));
-        let mix = Mix::read(reader, table);
+        let table = reader.table_of(node, "`mix`", &OperationMix::keys(), ("S010", "operation"));
+        let mix = OperationMix::read(reader, table);
         let sum = mix.get + mix.put + mix.delete + mix.cas + mix.append;
         if sum == 0 && reader.diagnostics.len() == before {
             let message = "all weights in `mix` are zero";
@@ -309,12 +309,12 @@ impl ValueCodec<Mix> for MixCodec {
         Some(mix)
     }
 
-    fn write(&self, mix: &Mix) -> Option<Json> {
+    fn write(&self, mix: &OperationMix) -> Option<Json> {
         Some(mix.document())
     }
 
     fn schema(&self) -> Json {
-        Mix::schema()
+        OperationMix::schema()
     }
 }
 

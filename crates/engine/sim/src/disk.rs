@@ -37,7 +37,7 @@
 //!
 //! Whether a change will survive is determined by random words that are sampled when the change is
 //! made. Every operation consumes the same number of words, so the outcome of one never shifts the
-//! randomness of the next. [`Disk::power_loss_with`] enumerates outcomes instead of sampling them.
+//! randomness of the next. [`Disk::simulate_power_loss_with`] enumerates outcomes instead of sampling them.
 
 mod calls;
 pub mod fault;
@@ -53,7 +53,7 @@ use squall_system::files::copy_range;
 use squall_system::options::SECOND;
 use squall_system::{DiskError, Effect, FilePath, Nanos, NodeId};
 
-use crate::rng::{KeyedRng, MILLION, RngStream, StreamKey, mix, scale};
+use crate::rng::{KeyedRng, MILLION, RngStream, StreamKey, mix, scale_to_bound};
 use calls::Calls;
 use fault::OperationKind;
 use inode::Inode;
@@ -105,7 +105,7 @@ pub struct Disk {
     names: Namespace,
     inodes: Vec<Option<Inode>>,
     free: Vec<InodeId>,
-    dirty_bytes: u64,
+    unsynced_byte_count: u64,
     /// The total size of all files, in bytes.
     used: u64,
     /// The baseline fault rates from `options`.
@@ -115,7 +115,7 @@ pub struct Disk {
     rates: DiskFaultRates,
     /// The current capacity, in bytes.
     limit: u64,
-    /// The faults that have fired since the last call to [`Disk::take_injected`].
+    /// The faults that have fired since the last call to [`Disk::take_injected_faults`].
     injected: Vec<InjectedDiskFault>,
     lost_silently: bool,
     /// The most recently used file, cached because consecutive operations usually share a path.
@@ -162,7 +162,7 @@ impl Disk {
             names: Namespace::default(),
             inodes: Vec::new(),
             free: Vec::new(),
-            dirty_bytes: 0,
+            unsynced_byte_count: 0,
             recent: None,
             latencies,
             outcomes,
@@ -178,7 +178,7 @@ impl Disk {
     ///
     /// Panics if `effect` is not a file operation.
     pub fn sample_latency<M>(&mut self, effect: &Effect<M>) -> Nanos {
-        assert!(effect.is_disk(), "{} is not a file operation", effect.name());
+        assert!(effect.is_disk_effect(), "{} is not a file operation", effect.name());
         let delay = if effect.is_sync() { &self.options.sync } else { &self.options.write };
         let word = self.latencies.next_u64();
         let mut latency = delay.sample(word) + self.transfer_time(effect);
@@ -228,7 +228,7 @@ impl Disk {
     ///
     /// A write puts a random prefix into the cache, a sync makes a random subset of the changes
     /// durable, and any other operation either happens or doesn't. To simulate a power failure
-    /// instead of a killed process, call [`Disk::power_loss`] afterward.
+    /// instead of a killed process, call [`Disk::simulate_power_loss`] afterward.
     ///
     /// # Panics
     ///
@@ -240,7 +240,7 @@ impl Disk {
 
     /// Simulates a power failure, in which each unsynced change randomly survives, is torn or is
     /// lost.
-    pub fn power_loss(&mut self) -> PowerLossReport {
+    pub fn simulate_power_loss(&mut self) -> PowerLossReport {
         let options = self.options;
         self.lose_power(Survivors::Random(&options))
     }
@@ -250,7 +250,7 @@ impl Disk {
     /// Each unsynced change either survives or is lost. A write that spans several sectors may also
     /// keep only its first or second half. In outcome 0 nothing survives, and
     /// [`PowerLossReport::outcomes`] gives the number of outcomes.
-    pub fn power_loss_with(&mut self, outcome: u64) -> PowerLossReport {
+    pub fn simulate_power_loss_with(&mut self, outcome: u64) -> PowerLossReport {
         self.lose_power(Survivors::outcome(outcome))
     }
 
@@ -269,7 +269,7 @@ impl Disk {
             inode.power_loss(&mut survivors, sector, &mut loss);
         }
         loss.outcomes = survivors.outcomes();
-        self.dirty_bytes = 0;
+        self.unsynced_byte_count = 0;
         self.recent = None;
         for id in 0..self.inodes.len() {
             self.release(id as InodeId);
@@ -292,8 +292,8 @@ impl Disk {
 
     /// Returns the number of bytes that have been written but not synced.
     #[must_use]
-    pub fn dirty_bytes(&self) -> u64 {
-        self.dirty_bytes
+    pub fn unsynced_byte_count(&self) -> u64 {
+        self.unsynced_byte_count
     }
 
     #[inline]
@@ -320,9 +320,9 @@ impl Disk {
         assert!(self.used == used, "files hold {used} bytes, but the counter says {}", self.used);
         let dirty: u64 = files().map(Inode::dirty_bytes).sum();
         assert!(
-            self.dirty_bytes == dirty,
+            self.unsynced_byte_count == dirty,
             "files have {dirty} dirty bytes, but the counter says {}",
-            self.dirty_bytes
+            self.unsynced_byte_count
         );
         let [live, free, all] = [files().count(), self.free.len(), self.inodes.len()];
         assert!(live + free == all, "{live} used and {free} free inodes do not add up to {all}");
@@ -487,7 +487,7 @@ impl Disk {
         );
         let grown = inode.content().len() - before;
         self.used += grown as u64;
-        self.dirty_bytes += data.len() as u64;
+        self.unsynced_byte_count += data.len() as u64;
     }
 
     fn truncate(
@@ -514,7 +514,7 @@ impl Disk {
     fn sync(&mut self, path: &FilePath, outcome: OpOutcome) -> Result<u64, DiskError> {
         let id = self.find(path).ok_or(DiskError::NotFound)?;
         let dirty = self.inode(id).dirty_bytes();
-        let all = self.dirty_bytes;
+        let all = self.unsynced_byte_count;
         assert!(dirty <= all, "{path} has {dirty} dirty bytes, but the disk total is {all}");
         match outcome {
             OpOutcome::Interrupted(bits) => return Ok(self.inode_mut(id).sync_some(bits)),
@@ -529,8 +529,8 @@ impl Disk {
                 self.record_fault(DiskFault::LyingSync, path.clone(), dirty);
             }
             OpOutcome::Whole | OpOutcome::Misdirected(_) => {
-                self.dirty_bytes -= self.inode_mut(id).sync();
-                let left = all - self.dirty_bytes;
+                self.unsynced_byte_count -= self.inode_mut(id).sync();
+                let left = all - self.unsynced_byte_count;
                 assert!(left == dirty, "a sync of {dirty} dirty bytes made {left} durable");
             }
         }
@@ -600,13 +600,13 @@ impl Disk {
         let slot = &mut self.inodes[id as usize];
         if slot.is_some() && !self.names.refers_to(id) {
             let inode = slot.take().expect("the inode is in use");
-            let (dirty, all) = (inode.dirty_bytes(), self.dirty_bytes);
+            let (dirty, all) = (inode.dirty_bytes(), self.unsynced_byte_count);
             assert!(
                 dirty <= all,
                 "inode {id} has {dirty} dirty bytes, but the disk total is {all}"
             );
             assert!(!self.free.contains(&id), "inode {id} is already free");
-            self.dirty_bytes -= inode.dirty_bytes();
+            self.unsynced_byte_count -= inode.dirty_bytes();
             self.used = self.used.saturating_sub(inode.content().len() as u64);
             self.free.push(id);
         }
@@ -718,14 +718,14 @@ impl Disk {
     }
 
     /// Returns the faults that have fired since the previous call, oldest first.
-    pub fn take_injected(&mut self) -> Vec<InjectedDiskFault> {
+    pub fn take_injected_faults(&mut self) -> Vec<InjectedDiskFault> {
         std::mem::take(&mut self.injected)
     }
 
-    /// Returns `true` if no fault has fired since the last call to [`Disk::take_injected`].
+    /// Returns `true` if no fault has fired since the last call to [`Disk::take_injected_faults`].
     #[inline]
     #[must_use]
-    pub fn no_faults_injected(&self) -> bool {
+    pub fn injected_faults_is_empty(&self) -> bool {
         self.injected.is_empty()
     }
 
@@ -843,7 +843,7 @@ impl Disk {
         self.inodes.clear();
         self.free.clear();
         self.recent = None;
-        [self.used, self.dirty_bytes] = [0, 0];
+        [self.used, self.unsynced_byte_count] = [0, 0];
     }
 
     /// Performs a misdirected write. The data overwrites a random sector of some file, or is lost
@@ -881,7 +881,7 @@ impl Disk {
     /// reloaded from the disk, so any loss becomes visible immediately.
     fn drop_dirty(&mut self, id: InodeId, evicts: bool) {
         let dirty = self.inode(id).dirty_bytes();
-        let all = self.dirty_bytes;
+        let all = self.unsynced_byte_count;
         assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, but the disk total is {all}");
         if evicts {
             let options = self.options;
@@ -892,7 +892,7 @@ impl Disk {
         } else {
             self.inode_mut(id).drop_dirty();
         }
-        self.dirty_bytes -= dirty;
+        self.unsynced_byte_count -= dirty;
         self.assert_consistent();
     }
 
@@ -911,9 +911,9 @@ impl Disk {
         let has_bytes = |id| !self.inode(id).content().is_empty();
         let files = || self.names.iter().filter(|(path, id)| has_bytes(*id) && is_match(path));
         let count = files().count() as u64;
-        let (path, id) = files().nth((count > 0).then(|| scale(bits, count))? as usize)?;
+        let (path, id) = files().nth((count > 0).then(|| scale_to_bound(bits, count))? as usize)?;
         let len = self.inode(id).content().len() as u64;
-        Some((path.clone(), id, scale(mix(bits), len) as usize))
+        Some((path.clone(), id, scale_to_bound(mix(bits), len) as usize))
     }
 
     /// Picks a byte uniformly among the bytes of all files, and returns its file and offset.
@@ -928,7 +928,7 @@ impl Disk {
         if total == 0 {
             return None;
         }
-        let mut at = scale(bits, total);
+        let mut at = scale_to_bound(bits, total);
         assert!(at < total, "byte {at} is out of range for {total} bytes");
         for (path, id, len) in files() {
             if at < len {
@@ -941,7 +941,7 @@ impl Disk {
 
     /// Copies all files, including their unsynced content.
     #[must_use]
-    pub fn image(&self) -> DiskImage {
+    pub fn capture_image(&self) -> DiskImage {
         let file = |(path, id): (&FilePath, _)| (path.clone(), self.inode(id).content().to_vec());
         DiskImage(self.names.iter().map(file).collect())
     }
@@ -949,7 +949,7 @@ impl Disk {
     /// Durably replaces all files with those in the image. If that changes anything, it counts as
     /// [silent data loss](Disk::has_lost_silently).
     pub fn restore(&mut self, copy: &DiskImage) {
-        self.lost_silently |= self.image() != *copy;
+        self.lost_silently |= self.capture_image() != *copy;
         self.clear();
         for (id, (path, data)) in (0..).zip(&copy.0) {
             let id: InodeId = id;
@@ -958,7 +958,11 @@ impl Disk {
         }
         self.count_used();
         self.assert_consistent();
-        assert!(self.dirty_bytes == 0, "{} bytes are dirty after a restore", self.dirty_bytes);
+        assert!(
+            self.unsynced_byte_count == 0,
+            "{} bytes are dirty after a restore",
+            self.unsynced_byte_count
+        );
         self.record_fault(DiskFault::Restore, String::new().into(), self.used);
     }
 }
@@ -985,15 +989,15 @@ mod tests {
         let options = DiskOptions { survive: 0, tear: 0, ..DiskOptions::default() };
         let mut disk = Disk::new(options, 1, &KeyedRng::new(1));
         write(&mut disk, "wal", b"old");
-        let copy = disk.image();
+        let copy = disk.capture_image();
         disk.restore(&copy);
         assert!(!disk.has_silent_data_loss(), "restoring identical files loses nothing");
         write(&mut disk, "wal", b", new");
         write(&mut disk, "snap/1", b"state");
         disk.restore(&copy);
         assert!(disk.has_silent_data_loss());
-        disk.power_loss();
-        assert_eq!((disk.image(), disk.used_bytes()), (copy, 3));
+        disk.simulate_power_loss();
+        assert_eq!((disk.capture_image(), disk.used_bytes()), (copy, 3));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! goes through these stages:
 //!
 //! 1. If bandwidth is limited, it waits for the earlier messages on its link. It is dropped if the
-//!    wait would exceed [`BACKLOG_MAX`].
+//!    wait would exceed [`BACKLOG_DELAY_MAX`].
 //! 2. It is dropped if the link is partitioned, or at random.
 //! 3. It gets a random delay, and possibly a duplicate with a delay of its own.
 //! 4. If the link is clogged, it is held until the clog ends.
@@ -30,7 +30,7 @@ use squall_system::Nanos;
 use crate::rng::{KeyedRng, MILLION, StreamKey, hits};
 pub use layers::MessageScope;
 use layers::{Clogs, Layers, LinkSets};
-pub use link::{BACKLOG_MAX, LossCause, MessageOutcome, corrupt_bytes};
+pub use link::{BACKLOG_DELAY_MAX, LossCause, MessageOutcome, corrupt_bytes};
 use link::{Link, MessageRandomness};
 pub use options::{BANDWIDTH_MAX, LinkConditions, NetworkOptions};
 
@@ -106,15 +106,15 @@ impl Network {
     }
 
     /// Makes [`Network::send`] ignore partitions. The caller is then responsible for holding each
-    /// message until [`Network::partitioned_by`] returns `None`.
+    /// message until [`Network::partitioning_fault`] returns `None`.
     #[must_use]
-    pub fn with_held_partitions(self) -> Self {
+    pub fn with_caller_managed_partitions(self) -> Self {
         Network { holds: true, ..self }
     }
 
     /// Decides the outcome of a message that is sent at time `now`.
     ///
-    /// A partition may start while the message is in flight, so check [`Network::partitioned_by`]
+    /// A partition may start while the message is in flight, so check [`Network::partitioning_fault`]
     /// again when it arrives.
     ///
     /// # Panics
@@ -165,7 +165,7 @@ impl Network {
     /// Returns the ID of the oldest fault that currently cuts the link from `from` to `to`, if any.
     #[inline]
     #[must_use]
-    pub fn partitioned_by(&self, from: u64, to: u64) -> Option<u32> {
+    pub fn partitioning_fault(&self, from: u64, to: u64) -> Option<u32> {
         self.cuts.find(from, to)
     }
 

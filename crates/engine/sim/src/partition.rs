@@ -60,14 +60,14 @@ pub fn pair(a: NodeId, b: NodeId) -> Vec<DirectedLink> {
 ///
 /// Panics if `from` equals `to`.
 #[must_use]
-pub fn one_way(from: NodeId, to: NodeId) -> Vec<DirectedLink> {
+pub fn cut_one_way(from: NodeId, to: NodeId) -> Vec<DirectedLink> {
     assert_ne!(from, to, "cannot partition a node from itself");
     vec![(from, to)]
 }
 
 /// Cuts all links from a node in `from` to a node in `to`.
 #[must_use]
-pub fn from_to(from: NodeSet, to: NodeSet) -> Vec<DirectedLink> {
+pub fn cut_from_to(from: NodeSet, to: NodeSet) -> Vec<DirectedLink> {
     pairs(from, to, |_, _| true)
 }
 
@@ -78,7 +78,7 @@ pub fn from_to(from: NodeSet, to: NodeSet) -> Vec<DirectedLink> {
 ///
 /// Panics if the sides overlap or either contains `middle`.
 #[must_use]
-pub fn bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<DirectedLink> {
+pub fn cut_with_bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<DirectedLink> {
     assert!(left.intersection(right).is_empty(), "{left} and {right} share a node");
     assert!(
         !left.union(right).contains(middle),
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn one_way_leaves_reverse_link_intact() {
         let all = NodeSet::first_n(3);
-        let cut = one_way(1, 3);
+        let cut = cut_one_way(1, 3);
         assert_eq!(heard(3, all, &cut), set(&[2, 3]));
         assert_eq!(heard(1, all, &cut), all);
     }
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn bridge_node_reaches_both_sides() {
         let all = NodeSet::first_n(5);
-        let cut = bridge(3, set(&[1, 2]), set(&[4, 5]));
+        let cut = cut_with_bridge(3, set(&[1, 2]), set(&[4, 5]));
         assert_eq!(heard(3, all, &cut), all);
         assert_eq!(heard(1, all, &cut), set(&[1, 2, 3]));
         assert_eq!(heard(5, all, &cut), set(&[3, 4, 5]));

@@ -28,7 +28,7 @@
 
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-pub(crate) use squall_system::options::delay::{between, scale};
+pub(crate) use squall_system::options::delay::{between, scale_to_bound};
 use squall_system::{ClientId, Digest, Nanos, NodeId, Random};
 
 /// The denominator of all probabilities, which are expressed in parts per million.
@@ -151,7 +151,7 @@ impl RngStream {
     #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "the bound must be positive");
-        let number = scale(self.next_u64(), bound);
+        let number = scale_to_bound(self.next_u64(), bound);
         debug_assert!(number < bound, "{number} is not below {bound}");
         number
     }

@@ -104,7 +104,7 @@ impl<S: System> Cluster<S> {
         node.effects = effects;
         node.incarnation += 1;
         node.cause = cause;
-        if !node.disk.borrow().no_faults_injected() {
+        if !node.disk.borrow().injected_faults_is_empty() {
             self[id].record_disk_faults(world, 0);
         }
         match booted {
@@ -199,7 +199,7 @@ impl<S: System> Cluster<S> {
         let effects = node.new_effects();
         let booted = guard(|| S::boot(&config, boot, &effects));
         // A forced membership applies to one start only.
-        self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS);
+        self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS_KEY);
         (effects, booted)
     }
 
@@ -238,7 +238,7 @@ impl<S: System> Cluster<S> {
             let node = &mut self[id];
             node.clear();
             node.lifecycle = NodeLifecycle::Down;
-            node.disk_mut().power_loss();
+            node.disk_mut().simulate_power_loss();
             let found = Box::new(self.read_disk(world, id));
             world.record(Event::NO_CAUSE, EventKind::DiskContents { node: id, found });
         }

@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 
 use squall_scenario::{
     Disk, DiskFaultKind, DiskOptions, Fault, Links, MemberChange, MemberChangeKind, Membership,
-    Mix, ModelRef, Plan, Reconfigure, Restart, Scenario, ScriptedOp, Workload,
+    ModelRef, OperationMix, Plan, Reconfigure, Restart, Scenario, ScriptedOp, Workload,
 };
 use squall_sim::LinkConditions;
 use squall_system::options::OptionValue;
 use squall_system::{
-    CallSupport, Capabilities, ConfChange, ConfigOverrides, Contract, LinkContract, Nanos, OpKind,
-    ReadMode, RestartContract, Transition,
+    Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract, LinkContract,
+    ModelSupport, Nanos, OpKind, ReadMode, RestartContract,
 };
 use squall_trace::FaultId;
 
@@ -146,17 +146,17 @@ impl<'a> EffectivePlan<'a> {
     fn restrict_workload(&mut self, original: &Workload) {
         let capabilities = self.contract.capabilities;
         match (capabilities.calls, original.model.as_ref().map(ModelRef::name)) {
-            (CallSupport::None, Some(_)) => {
+            (ModelSupport::None, Some(_)) => {
                 self.replace_unsupported("workload.model", OPERATION).workload.model = None;
                 if original.script.is_empty() {
                     self.restrict_mix(original.mix);
                 }
             }
-            (CallSupport::Only(name), model) if model != Some(name) => {
+            (ModelSupport::Only(name), model) if model != Some(name) => {
                 self.replace_unsupported("workload.model", OPERATION).workload.model =
                     Some(ModelRef::named(name));
             }
-            (CallSupport::None | CallSupport::All, None) if original.script.is_empty() => {
+            (ModelSupport::None | ModelSupport::All, None) if original.script.is_empty() => {
                 self.restrict_mix(original.mix)
             }
             _ => {}
@@ -180,7 +180,7 @@ impl<'a> EffectivePlan<'a> {
     }
 
     /// Removes the unsupported operations from the mix. Falls back to `put` if none remains.
-    fn restrict_mix(&mut self, mut mix: Mix) {
+    fn restrict_mix(&mut self, mut mix: OperationMix) {
         let original = mix;
         for (key, kind, weight) in [
             ("workload.mix.delete", OpKind::Delete, &mut mix.delete),
@@ -230,7 +230,7 @@ impl<'a> EffectivePlan<'a> {
     /// system declares it will actually use or, if it declares none, the scenario's value.
     pub(crate) fn election_timeout(&self) -> Nanos {
         let requested = self.plan.scenario.node.election_timeout();
-        self.contract.settings.election_timeout.effective(requested).unwrap_or(requested)
+        self.contract.settings.election_timeout.effective_value(requested).unwrap_or(requested)
     }
 
     /// Returns the time within which a healthy quorum must respond during the fault phase, or `None`
@@ -255,7 +255,8 @@ impl<'a> EffectivePlan<'a> {
     /// Returns an estimate of how many compacted entries may still be on a node's disk.
     pub(crate) fn compacted_entries_max(&self) -> u64 {
         let requested = self.plan.scenario.node.snapshot_every;
-        let every = self.contract.settings.snapshot_every.effective(requested).unwrap_or(requested);
+        let every =
+            self.contract.settings.snapshot_every.effective_value(requested).unwrap_or(requested);
         self.contract.segment_entries_max.saturating_add(every)
     }
 
@@ -291,7 +292,8 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
         Fault::Restart(_) if is_volatile => Some(VOLATILE),
         Fault::Restart(Restart { setup, .. }) => {
             let is_unknown = |key| setup.get(key).is_some() && !contract.overrides.contains(&key);
-            let unknown = [(ConfigOverrides::MEMBERS, FORCE), (ConfigOverrides::RELEASE, RELEASES)];
+            let unknown =
+                [(ConfigOverrides::MEMBERS_KEY, FORCE), (ConfigOverrides::RELEASE_KEY, RELEASES)];
             unknown.into_iter().find_map(|(key, reason)| is_unknown(key).then_some(reason))
         }
         // Slow and stalled disks never force a restart, so every system can tolerate them.
@@ -304,7 +306,7 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
         Fault::Reconfigure(Reconfigure { changes, transition }) => {
             let adds_learner =
                 changes.iter().any(|change| matches!(change, ConfChange::AddLearner(_)));
-            let is_joint = changes.len() > 1 || *transition == Transition::Joint;
+            let is_joint = changes.len() > 1 || *transition == ConfTransition::Joint;
             missing_feature(capabilities, is_joint, adds_learner)
         }
         Fault::Membership(Membership { change }) => return membership_support(*change, contract),

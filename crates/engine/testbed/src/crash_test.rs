@@ -40,8 +40,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use squall_scenario::{
-    Crash, CrashMode, CrashPoint, EffectClass, EffectStage, Fault, Plan, ScriptedFault, Target,
-    Trigger, When,
+    Crash, CrashMode, CrashPoint, EffectClass, EffectStage, Fault, FaultTarget, Plan,
+    ScriptedFault, Trigger, When,
 };
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::options::MILLI;
@@ -49,7 +49,7 @@ use squall_system::{EffectKind, Nanos, NodeId};
 use squall_trace::{EventKind, Phase, Query, Verdict};
 
 use crate::shrink::operations::fault_phase_operations;
-use crate::shrink::{Candidate, RunFn};
+use crate::shrink::{RunFn, ShrinkCandidate};
 
 /// How long the fault phase continues after the last operation completes.
 const MARGIN: Nanos = 60 * MILLI;
@@ -112,7 +112,7 @@ impl CrashTestReport {
 
 /// An error indicating that a plan is unsuitable for an exhaustive crash test.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ScriptError {
+pub enum CrashTestPlanError {
     /// The run fails even without an added crash. Holds the failure's signature.
     AlreadyFails(String),
     /// The clients issue no operations.
@@ -131,16 +131,16 @@ pub fn shortened_plan(
     plan: &Plan,
     operations: usize,
     run: &mut RunFn<'_>,
-) -> Result<Plan, ScriptError> {
-    let mut short = Candidate::from_plan(plan);
+) -> Result<Plan, CrashTestPlanError> {
+    let mut short = ShrinkCandidate::from_plan(plan);
     let mut signature = None;
     let mut script =
         fault_phase_operations(|observer| signature = run(plan, observer).verdict.signature());
     script.truncate(operations);
     if let Some(signature) = signature {
-        return Err(ScriptError::AlreadyFails(signature));
+        return Err(CrashTestPlanError::AlreadyFails(signature));
     }
-    let Some(last) = script.last() else { return Err(ScriptError::NoOperations) };
+    let Some(last) = script.last() else { return Err(CrashTestPlanError::NoOperations) };
     let mut ends = last.at;
     let workload = &mut short.scenario.workload;
     workload.script = script;
@@ -153,7 +153,7 @@ pub fn shortened_plan(
         _ => {}
     });
     if let Some(signature) = report.verdict.signature() {
-        return Err(ScriptError::AlreadyFails(signature));
+        return Err(CrashTestPlanError::AlreadyFails(signature));
     }
     short.scenario.limits.duration = ends + MARGIN;
     short.scenario.faults.retain(|fault| fault.at < ends + MARGIN);
@@ -275,7 +275,7 @@ impl Search<'_, '_> {
             points += self.count_tested(all);
             next = site.and_then(|site| site.next);
         }
-        if kind.is_disk() {
+        if kind.is_disk_effect() {
             self.crash(&[CrashSpec { stage: EffectStage::Inside, how: CrashMode::Kill, ..first }]);
             points += 1;
         }
@@ -399,7 +399,7 @@ impl CrashSpec {
         let CrashSpec { node, effect: n, stage, how, outcome } = self;
         let (class, outcome) = (EffectClass::Any, (how == CrashMode::Power).then_some(outcome));
         let point = CrashPoint::Effect { n, class, stage, outcome };
-        let fault = Fault::Crash(Crash { target: Target::Node(node), how, point });
+        let fault = Fault::Crash(Crash { target: FaultTarget::Node(node), how, point });
         // A crash can only be armed on a running node, and a spare doesn't run until it is added.
         let when = (node > initial_members(plan)).then(|| {
             let start = Query::parse(&format!("k:node.start node:n{node}")).expect("valid filter");
@@ -420,7 +420,7 @@ impl CrashSpec {
 fn stages(kind: EffectKind) -> &'static [EffectStage] {
     match kind {
         EffectKind::Send => &[EffectStage::After],
-        kind if kind.is_disk() => &[EffectStage::Inside, EffectStage::After],
+        kind if kind.is_disk_effect() => &[EffectStage::Inside, EffectStage::After],
         _ => &[],
     }
 }

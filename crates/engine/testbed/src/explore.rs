@@ -83,7 +83,7 @@ pub struct Exploration {
 impl Exploration {
     /// Returns each pair of consecutive sampled times whose failure rates differ by more than 20
     /// percentage points.
-    pub fn jumps(&self) -> impl Iterator<Item = [(Nanos, FailureRate); 2]> {
+    pub fn failure_rate_jumps(&self) -> impl Iterator<Item = [(Nanos, FailureRate); 2]> {
         let pairs = self.by_time.windows(2).map(|pair| [pair[0], pair[1]]);
         pairs.filter(|[a, b]| a.1.percent().abs_diff(b.1.percent()) > JUMP_THRESHOLD)
     }

@@ -24,8 +24,8 @@
 
 use squall_history::OpId;
 use squall_scenario::{
-    Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan, Scenario,
-    ScriptedFault, Swarm,
+    Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan, RandomFaultGenerator,
+    Scenario, ScriptedFault,
 };
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{Nanos, Op};
@@ -48,7 +48,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
     let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
     for (kind, swarm) in scenario.swarm.iter().enumerate() {
         let sampled = sample_swarm(swarm, kind as u64, &rng, scenario.limits.duration);
-        let name = scenario.knob_name(kind);
+        let name = scenario.swarm_entry_name(kind);
         knobs.push((name.clone(), u64::from(sampled.is_some())));
         if let Some((values, occurrences)) = sampled {
             knobs.extend(values.iter().map(|(knob, at)| (format!("{name}.{knob}"), *at)));
@@ -125,7 +125,7 @@ pub(crate) fn fault(plan: &Plan, number: u32) -> &ScriptedFault {
 /// Generates the faults for one `[[swarm]]` entry of a scenario. Returns the parameters sampled for
 /// the whole run and the individual faults, or `None` if this seed disables the entry.
 pub(crate) fn sample_swarm(
-    swarm: &Swarm,
+    swarm: &RandomFaultGenerator,
     kind: u64,
     rng: &KeyedRng,
     storm: Nanos,

@@ -37,7 +37,7 @@
 
 use squall_checker::liveness::{Liveness, LivenessFailure, ProgressTracker};
 use squall_history::OpId;
-use squall_scenario::{CrashMode, Heal, Plan, RandomSource, Scenario};
+use squall_scenario::{CrashMode, HealScope, Plan, RandomSource, Scenario};
 use squall_sim::{StreamKey, partition};
 use squall_system::{ClientId, MemoryLimit, MemoryUsage, Nanos, NodeId, NodeSet, System};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, RunHash, Verdict};
@@ -288,7 +288,7 @@ impl<'a, S: System> Simulator<'a, S> {
             };
             return Some(
                 LivenessFailure::new(Liveness::NoCommit, message)
-                    .since(stalled_since)
+                    .with_stall_event(stalled_since)
                     .with_nodes([leader]),
             );
         }
@@ -315,7 +315,7 @@ impl<'a, S: System> Simulator<'a, S> {
                 );
                 return Some(
                     LivenessFailure::new(Liveness::NotConverged, message)
-                        .since(stalled_since)
+                        .with_stall_event(stalled_since)
                         .with_nodes([id]),
                 );
             }
@@ -327,8 +327,8 @@ impl<'a, S: System> Simulator<'a, S> {
     fn fail_unsettled(&mut self, mut missing: LivenessFailure) {
         let after = squall_trace::text::time(self.world.now() - self.world.phases.healed_at);
         let healed = match self.world.scenario().limits.heal {
-            Heal::All => "all faults were healed".to_owned(),
-            Heal::Quorum => format!("{} were healed", self.world.phases.healed),
+            HealScope::All => "all faults were healed".to_owned(),
+            HealScope::Quorum => format!("{} were healed", self.world.phases.healed),
         };
         missing.message = format!("{} ({after} after {healed})", missing.message);
         self.world.fail_liveness(missing);
@@ -405,8 +405,8 @@ impl<'a, S: System> Simulator<'a, S> {
         self.world.end_fault_phase();
         self.injector().clear_faults();
         match self.world.scenario().limits.heal {
-            Heal::All => self.heal_nodes(NodeSet::first_n(self.cluster.len())),
-            Heal::Quorum => {
+            HealScope::All => self.heal_nodes(NodeSet::first_n(self.cluster.len())),
+            HealScope::Quorum => {
                 let quorum = self.pick_quorum();
                 self.heal_nodes(quorum);
                 self.heal_nodes_needed_for_quorum();
@@ -432,7 +432,7 @@ impl<'a, S: System> Simulator<'a, S> {
         for node in unhealed.iter() {
             self.world.network_mut().partition(UNHEALED, partition::isolate(node, all));
         }
-        let is_partial = self.world.scenario().limits.heal == Heal::Quorum;
+        let is_partial = self.world.scenario().limits.heal == HealScope::Quorum;
         for id in nodes.iter() {
             let lifecycle = self.cluster[id].lifecycle;
             if lifecycle == NodeLifecycle::Down || is_partial && lifecycle == NodeLifecycle::Removed
@@ -445,7 +445,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Heals additional nodes if the configuration of any healed node requires them for a quorum,
     /// and restarts the phase's deadline in that case. Returns `true` if any nodes were healed.
     fn heal_nodes_needed_for_quorum(&mut self) -> bool {
-        if self.world.scenario().limits.heal == Heal::All {
+        if self.world.scenario().limits.heal == HealScope::All {
             return false;
         }
         let mut missing = NodeSet::EMPTY;
@@ -594,7 +594,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Reports each running node's commit and applied index to the liveness monitor.
     fn update_node_progress(&mut self) {
         let (now, events) = (self.world.now(), self.world.events());
-        self.world.monitor_mut().check_responses(now, events);
+        self.world.monitor_mut().note_response_stall(now, events);
         for node in self.cluster.iter() {
             if let Some(system) = node.system() {
                 self.world.monitor_mut().check_node(now, events, node.id, &system.status());
@@ -639,7 +639,9 @@ impl<'a, S: System> Simulator<'a, S> {
             let message = format!("n{} holds {} {}, but {reason}", node.id, table.size, table.name);
             let since = self.world.monitor().node_progress(node.id).commit.stalled_since;
             Some(
-                LivenessFailure::new(Liveness::Backlog, message).since(since).with_nodes([node.id]),
+                LivenessFailure::new(Liveness::Backlog, message)
+                    .with_stall_event(since)
+                    .with_nodes([node.id]),
             )
         })
     }
@@ -693,7 +695,7 @@ pub struct RunDivergence {
 ///
 /// Returns the first difference. Typical causes are the wall clock, unseeded randomness and hash
 /// map iteration order.
-pub fn run_twice<S: System>(
+pub fn check_determinism<S: System>(
     plan: &Plan,
     config: &S::Config,
 ) -> Result<RunReport, Box<RunDivergence>> {

@@ -90,7 +90,7 @@ pub type RunFn<'a> = dyn FnMut(&Plan, &mut dyn FnMut(&Event)) -> RunReport + 'a;
 pub struct ShrinkResult {
     /// The smallest failing run that was found. If the violation can be detected while the run is
     /// in progress, the run is set to stop there.
-    pub best: Candidate,
+    pub best: ShrinkCandidate,
     /// The failure signature of `best`. It equals the original one, unless a generic
     /// linearizability failure became a named anomaly.
     pub signature: String,
@@ -101,7 +101,7 @@ pub struct ShrinkResult {
     pub timing_notes: Vec<String>,
     /// Other failures encountered while shrinking: each failure signature, with the first candidate
     /// that produced it.
-    pub other_failures: Vec<(String, Candidate)>,
+    pub other_failures: Vec<(String, ShrinkCandidate)>,
     /// The number of runs performed.
     pub runs: u64,
     /// Whether shrinking ran to completion. If `false`, the progress callback stopped it early, so
@@ -124,7 +124,7 @@ pub fn shrink(
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
 ) -> Result<ShrinkResult, String> {
-    let mut search = Search::new(Candidate::from_plan(plan), signature, run, on_progress)?;
+    let mut search = Search::new(ShrinkCandidate::from_plan(plan), signature, run, on_progress)?;
     let before = search.size;
     resample::other_schedules(&mut search, plan);
     pin::pin(&mut search);
@@ -173,14 +173,14 @@ pub fn shrink(
 /// A possible reproduction of a failure: a seed and a scenario whose faults are all listed
 /// explicitly.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Candidate {
+pub struct ShrinkCandidate {
     /// The scenario, with all faults listed explicitly.
     pub scenario: Scenario,
     /// The seed to run the scenario with.
     pub seed: u64,
 }
 
-impl Candidate {
+impl ShrinkCandidate {
     /// Creates a candidate from a plan. The faults that the plan generated randomly become scripted
     /// faults of the candidate's scenario.
     pub(crate) fn from_plan(plan: &Plan) -> Self {
@@ -192,12 +192,12 @@ impl Candidate {
             faults: plan.faults.clone(),
             ..plan.scenario.clone()
         };
-        Candidate { scenario, seed: plan.seed }
+        ShrinkCandidate { scenario, seed: plan.seed }
     }
 
     /// Returns a hash that identifies the candidate.
     fn fingerprint(&self) -> u64 {
-        let text = self.scenario.to_document().to_string();
+        let text = self.scenario.to_json_document().to_string();
         Digest::new().u64(self.seed).bytes(text.as_bytes()).finish()
     }
 }
@@ -245,7 +245,7 @@ pub struct ShrinkProgress<'a> {
     /// The size of the best candidate.
     pub size: RunSize,
     /// The smallest failing candidate so far.
-    pub best: &'a Candidate,
+    pub best: &'a ShrinkCandidate,
     /// The failure signature of the best candidate.
     pub signature: &'a str,
     /// Whether the candidate that was just tried became the smallest failing one.
@@ -268,7 +268,7 @@ struct Search<'a> {
     original_loss_rates: [u32; 2],
     /// The smallest failing candidate so far. The next three fields hold its size, step count and
     /// end time.
-    best: Candidate,
+    best: ShrinkCandidate,
     size: RunSize,
     steps: u64,
     end: Nanos,
@@ -278,7 +278,7 @@ struct Search<'a> {
     /// The number of simulation steps over all candidates.
     total_steps: u64,
     failing: u64,
-    other_failures: BTreeMap<String, Candidate>,
+    other_failures: BTreeMap<String, ShrinkCandidate>,
     /// The fingerprints of rejected candidates, to avoid running them again.
     rejected: BTreeSet<u64>,
     /// Whether the progress callback has cancelled the search.
@@ -289,7 +289,7 @@ impl<'a> Search<'a> {
     /// Verifies that the initial candidate fails with `signature`. Enables `stop-on-violation` if
     /// the failure still reproduces with it.
     fn new(
-        first: Candidate,
+        first: ShrinkCandidate,
         signature: &str,
         run: &'a mut RunFn<'_>,
         on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
@@ -327,7 +327,7 @@ impl<'a> Search<'a> {
 
     /// Runs a candidate and makes it the new best run if it reproduces the failure without being
     /// much longer. Returns `true` if it became the best run.
-    fn attempt(&mut self, candidate: Candidate) -> bool {
+    fn attempt(&mut self, candidate: ShrinkCandidate) -> bool {
         self.attempt_if(candidate, |new, old| {
             new.events <= old.events + old.events / 8 + EVENT_SLACK
         })
@@ -335,7 +335,7 @@ impl<'a> Search<'a> {
 
     /// Runs a newly sampled candidate, and makes it the new best run only if it reproduces the
     /// failure in fewer events. The candidate is limited to the best run's number of steps.
-    fn attempt_sooner(&mut self, mut candidate: Candidate) -> bool {
+    fn attempt_sooner(&mut self, mut candidate: ShrinkCandidate) -> bool {
         candidate.scenario.limits.stop_on_violation = self.best.scenario.limits.stop_on_violation;
         candidate.scenario.limits.steps_max = self.steps;
         let steps_max = self.best.scenario.limits.steps_max;
@@ -346,16 +346,16 @@ impl<'a> Search<'a> {
 
     /// Runs a candidate that is only worth keeping if it shortens the trace. Makes it the new best
     /// run if it reproduces the failure with no more events than the current best.
-    fn attempt_shorter(&mut self, candidate: Candidate) -> bool {
+    fn attempt_shorter(&mut self, candidate: ShrinkCandidate) -> bool {
         self.attempt_if(candidate, |new, old| new.events <= old.events)
     }
 
     /// Tries a candidate with its own seed and, if the best run is short, with a few other seeds.
     /// Returns `true` if one of them became the new best run.
-    fn attempt_seeds(&mut self, candidate: &Candidate) -> bool {
+    fn attempt_seeds(&mut self, candidate: &ShrinkCandidate) -> bool {
         let others = if self.size.events <= SHORT_RUN_EVENTS { OTHER_SEEDS } else { 0 };
         let seeds = [candidate.seed].into_iter().chain(1..=others);
-        let mut seeds = seeds.map(|seed| Candidate { seed, ..candidate.clone() });
+        let mut seeds = seeds.map(|seed| ShrinkCandidate { seed, ..candidate.clone() });
         seeds.any(|candidate| self.attempt(candidate))
     }
 
@@ -374,7 +374,11 @@ impl<'a> Search<'a> {
         (self.run)(&plan, observer);
     }
 
-    fn attempt_if(&mut self, candidate: Candidate, fits: fn(&RunSize, &RunSize) -> bool) -> bool {
+    fn attempt_if(
+        &mut self,
+        candidate: ShrinkCandidate,
+        fits: fn(&RunSize, &RunSize) -> bool,
+    ) -> bool {
         if self.is_stopped {
             return false;
         }
@@ -412,13 +416,13 @@ impl<'a> Search<'a> {
     /// Returns `false` if the failure is a liveness violation on a network with more permanent loss
     /// or corruption than in the original run. Such a failure proves nothing, because enough
     /// message loss stalls even a correct system.
-    fn is_legitimate_failure(&self, candidate: &Candidate, signature: &str) -> bool {
+    fn is_legitimate_failure(&self, candidate: &ShrinkCandidate, signature: &str) -> bool {
         let (net, [loss, corrupt]) = (&candidate.scenario.net, self.original_loss_rates);
         !signature.starts_with("liveness/") || (net.loss <= loss && net.corrupt <= corrupt)
     }
 
     /// Runs a candidate. Returns `None` if it was rejected before or doesn't reproduce the failure.
-    fn evaluate(&mut self, candidate: &Candidate) -> Option<Failing> {
+    fn evaluate(&mut self, candidate: &ShrinkCandidate) -> Option<Failing> {
         if self.is_stopped {
             return None;
         }

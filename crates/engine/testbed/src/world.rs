@@ -205,7 +205,7 @@ impl<'a, M> World<'a, M> {
         if self.phases.is_fault_phase() {
             let (now, nodes) = (self.now(), self.nodes());
             let is_cut = |from, to| self.transport.cut_by(from, to).is_some();
-            self.recorder.liveness.check_links(now, nodes, is_cut, status);
+            self.recorder.liveness.update_link_states(now, nodes, is_cut, status);
         }
     }
 
@@ -350,7 +350,7 @@ impl<'a, M> World<'a, M> {
             );
             let newest = self.recorder.events.count() - 1;
             self.fail_liveness(
-                LivenessFailure::new(Liveness::Livelock, message).since(Some(newest)),
+                LivenessFailure::new(Liveness::Livelock, message).with_stall_event(Some(newest)),
             );
             return false;
         }
@@ -386,7 +386,7 @@ impl<'a, M> World<'a, M> {
             // The invocation to cite may have been pruned, so the run has to be repeated.
             self.recorder.events.abandon();
         }
-        let LivenessFailure { kind, message, since, nodes, ops } = failure;
+        let LivenessFailure { kind, message, with_stall_event: since, nodes, ops } = failure;
         let invoked = |id: &OpId| Some(self.recorder.history.find(*id)?.invoked_seq);
         let since = since.or_else(|| ops.first().and_then(invoked));
         let core = vec![since.unwrap_or(self.phases.start_event)];
@@ -426,7 +426,7 @@ impl<'a, M> World<'a, M> {
         // can undo the last compaction.
         let compacted_max = self.effective_plan.compacted_entries_max();
         let checker = &mut self.recorder.checker;
-        if checker.may_pass() {
+        if checker.can_still_pass() {
             checker.prune(&mut self.recorder.history, limits, compacted_max);
         } else if checker.is_pruned() {
             self.recorder.events.abandon();

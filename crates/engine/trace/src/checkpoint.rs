@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use squall_history::CowStr;
-use squall_history::json::{FieldSink as _, JsonFields, ObjectWriter};
+use squall_history::json::{FieldSink as _, JsonFields, JsonObjectWriter};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
@@ -70,7 +70,7 @@ impl Checkpoint {
 
     /// Appends this checkpoint to `out` as JSON, without a trailing newline.
     pub fn write_line(&self, out: &mut String) {
-        let mut line = ObjectWriter::open(out);
+        let mut line = JsonObjectWriter::open(out);
         line.text("k", self.kind());
         self.write(&mut line);
         line.close();

@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use serde_json::{Value, json};
-use squall_history::json::{FieldSink, JsonFields, invalid_field, parse_hex, parse_nodes};
-use squall_history::line::{parse_op_id, parse_tagged};
+use squall_history::json::{FieldSink, JsonFields, invalid_field_message, parse_hex, parse_nodes};
+use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_history::{CowStr, OpId, Outcome, Violation, line as ops};
 use squall_system::{
-    AdminRequest, ConfChange, EffectKind, MessageKind, MessageSummary, Named, NodeId, NodeSet, Op,
-    RequestId, Transition,
+    AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageSummary, Named,
+    NodeId, NodeSet, Op, RequestId,
 };
 
 use crate::event::{EventSubject, FaultId, MessageId};
@@ -174,7 +174,7 @@ impl<T: Named> Codec<T> for Name {
         let value = line.require(key)?;
         let found = T::VALUES.iter().find(|each| Some(each.value_name()) == value.as_str());
         let expected = || format!("one of {}", names::<T>().join(", "));
-        Ok(*found.ok_or_else(|| invalid_field(key, &expected(), value))?)
+        Ok(*found.ok_or_else(|| invalid_field_message(key, &expected(), value))?)
     }
 
     fn add_schema(_kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
@@ -376,7 +376,7 @@ list_codecs! {
         |list, link| list.name("", format_args!("n{}>n{}", link.0, link.1), [link.0, link.1]),
         |value| {
             let (from, to) = value.as_str()?.split_once('>')?;
-            Some((parse_tagged(from, 'n')?, parse_tagged(to, 'n')?))
+            Some((parse_prefixed_number(from, 'n')?, parse_prefixed_number(to, 'n')?))
         };
     /// Encodes fault parameters as `[name, value]` pairs.
     SettingList: (CowStr, FaultParameter) = "settings", "a list of [name, value] pairs",
@@ -539,7 +539,8 @@ impl Codec<MessageSummary> for SummaryFields {
 
     fn parse(key: &str, line: JsonFields<'_>) -> Result<MessageSummary, ParseError> {
         let d = line.require(key)?;
-        let d = JsonFields(d.as_object().ok_or_else(|| invalid_field(key, "an object", d))?);
+        let d =
+            JsonFields(d.as_object().ok_or_else(|| invalid_field_message(key, "an object", d))?);
         Ok(MessageSummary {
             kind: Name::parse("type", line)?,
             reject: d.get("reject").is_some() && d.flag("reject")?,
@@ -801,7 +802,7 @@ impl Codec<Box<AdminRequest>> for AdminFields {
                         format_args!("[\"{}\",\"n{}\"]", action_name(*change), change.node());
                     list.value("", pair, [action_index(*change) as u64, change.node()]);
                 });
-                let is_joint = *transition == Transition::Joint;
+                let is_joint = *transition == ConfTransition::Joint;
                 line.text("transition", if is_joint { "joint" } else { "auto" });
             }
         }
@@ -818,8 +819,8 @@ impl Codec<Box<AdminRequest>> for AdminFields {
                 )?;
                 let transition =
                     line.parsed("transition", "`auto` or `joint`", |text| match text {
-                        "auto" => Some(Transition::Auto),
-                        "joint" => Some(Transition::Joint),
+                        "auto" => Some(ConfTransition::Auto),
+                        "joint" => Some(ConfTransition::Joint),
                         _ => None,
                     })?;
                 AdminRequest::Reconfigure { changes, transition }
@@ -853,7 +854,7 @@ fn action_index(change: ConfChange) -> usize {
 fn parse_conf_change(value: &Value) -> Option<ConfChange> {
     let [action_name, node] = value.as_array()?.as_slice() else { return None };
     let (_, of) = ACTIONS.iter().find(|(name, _)| action_name == name)?;
-    Some(of(parse_tagged(node.as_str()?, 'n')?))
+    Some(of(parse_prefixed_number(node.as_str()?, 'n')?))
 }
 
 /// Encodes a violation and its evidence.
@@ -898,8 +899,9 @@ impl Codec<Box<Violation>> for ViolationFields {
             at: line.number("at")?,
             ops: line
                 .parsed_list("ops", "a list of operations", |value| parse_op_id(value.as_str()?))?,
-            nodes: line
-                .parsed_list("nodes", "a list of nodes", |id| parse_tagged(id.as_str()?, 'n'))?,
+            nodes: line.parsed_list("nodes", "a list of nodes", |id| {
+                parse_prefixed_number(id.as_str()?, 'n')
+            })?,
             indexes: line.parsed_list("indexes", "a list of numbers", Value::as_u64)?,
             core: line.parsed_list("core", "a list of numbers", Value::as_u64)?,
         }))

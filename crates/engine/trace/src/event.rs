@@ -10,7 +10,7 @@
 
 use std::fmt;
 
-use squall_history::line::{parse_canonical_number, parse_tagged};
+use squall_history::line::{parse_canonical_number, parse_prefixed_number};
 use squall_history::{CowStr, OpId, Outcome, Violation};
 use squall_system::{
     AdminRequest, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind,
@@ -418,7 +418,7 @@ impl MessageId {
     pub fn parse(text: &str) -> Option<MessageId> {
         let (link, number) = text.split_once('#')?;
         let (from, to) = link.split_once('>')?;
-        let [from, to] = [parse_tagged(from, 'n')?, parse_tagged(to, 'n')?];
+        let [from, to] = [parse_prefixed_number(from, 'n')?, parse_prefixed_number(to, 'n')?];
         Some(MessageId { from, to, number: parse_canonical_number(number)? })
     }
 }

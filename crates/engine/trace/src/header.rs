@@ -1,7 +1,7 @@
 //! The header of a trace, which holds everything needed to replay the run.
 
 use serde_json::Value;
-use squall_history::json::{FieldSink as _, JsonFields, ObjectWriter};
+use squall_history::json::{FieldSink as _, JsonFields, JsonObjectWriter};
 use squall_system::Digest;
 
 use crate::hash::format_hash;
@@ -65,7 +65,7 @@ impl TraceHeader {
     #[must_use]
     pub fn run_id(&self) -> String {
         let mut text = String::new();
-        let mut line = ObjectWriter::open(&mut text);
+        let mut line = JsonObjectWriter::open(&mut text);
         self.write_inputs(&mut line);
         line.close();
         run_id_of(&text)
@@ -73,16 +73,16 @@ impl TraceHeader {
 
     /// Appends the header to `out` as JSON, without a trailing newline.
     pub fn write(&self, out: &mut String) {
-        let mut line = ObjectWriter::open(out);
+        let mut line = JsonObjectWriter::open(out);
         line.text("squall", "trace");
         line.text("v", TRACE_VERSION);
         line.text("run", &self.run_id());
         self.write_inputs(&mut line);
-        let mut system = ObjectWriter::open(line.key("system"));
+        let mut system = JsonObjectWriter::open(line.key("system"));
         system.text("name", &self.build.system);
         system.text("version", &self.build.system_version);
         system.close();
-        let mut build = ObjectWriter::open(line.key("build"));
+        let mut build = JsonObjectWriter::open(line.key("build"));
         build.text("squall", &self.build.squall);
         build.text("profile", &self.build.profile);
         build.text("target", &self.build.target);
@@ -93,14 +93,14 @@ impl TraceHeader {
         line.close();
     }
 
-    fn write_inputs(&self, line: &mut ObjectWriter<'_>) {
+    fn write_inputs(&self, line: &mut JsonObjectWriter<'_>) {
         line.text("name", &self.name);
         line.key("scenario").push_str(&self.scenario.to_string());
         line.number("seed", self.seed);
-        let mut plan = ObjectWriter::open(line.key("plan"));
+        let mut plan = JsonObjectWriter::open(line.key("plan"));
         plan.list("faults", self.faults.iter(), |list, fault| list.value("", fault, []));
         if !self.knobs.is_empty() {
-            let mut knobs = ObjectWriter::open(plan.key("knobs"));
+            let mut knobs = JsonObjectWriter::open(plan.key("knobs"));
             for (name, value) in &self.knobs {
                 knobs.number(name, *value);
             }
@@ -117,8 +117,8 @@ impl TraceHeader {
 
     /// Writes the names of all nodes and clients to the header, so that readers don't have to
     /// derive them from the scenario.
-    fn write_cluster(&self, line: &mut ObjectWriter<'_>) {
-        let names = |object: &mut ObjectWriter<'_>, key: &str, tag: char, count: u64| {
+    fn write_cluster(&self, line: &mut JsonObjectWriter<'_>) {
+        let names = |object: &mut JsonObjectWriter<'_>, key: &str, tag: char, count: u64| {
             let ids = (1..=count).map(|id| format!("\"{tag}{id}\"")).collect::<Vec<_>>();
             object.value(key, format_args!("[{}]", ids.join(",")), []);
         };
@@ -196,7 +196,7 @@ fn run_id_of(inputs: &str) -> String {
 /// scenarios gain new options.
 fn verify_run_id(line: JsonFields<'_>) -> Result<(), String> {
     let mut text = String::new();
-    let mut inputs = ObjectWriter::open(&mut text);
+    let mut inputs = JsonObjectWriter::open(&mut text);
     for key in ["name", "scenario", "seed", "plan", "overrides", "inject-bug"] {
         if let Some(value) = line.get(key) {
             inputs.key(key).push_str(&value.to_string());

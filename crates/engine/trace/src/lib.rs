@@ -66,7 +66,7 @@ pub use histogram::Histogram;
 pub use line::{parse_line, write_line};
 pub use nearest::closest_match;
 pub use query::{Query, QueryError};
-pub use read::{MAX_LINE_BYTES, Recording, TraceError, TraceLine, TraceReader, reader};
+pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, reader};
 pub use state::{NodeState, StateTable};
 pub use trace_schema::trace_schema;
 pub use verdict::Verdict;

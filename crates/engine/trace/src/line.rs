@@ -10,7 +10,7 @@
 //! and `squall_system`.
 
 use serde_json::Value;
-use squall_history::json::{FieldSink, JsonFields, ObjectWriter};
+use squall_history::json::{FieldSink, JsonFields, JsonObjectWriter};
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
 
 use crate::codec::{
@@ -184,7 +184,7 @@ squall_system::raft_events!(lines);
 
 /// Appends `event` to `out` as JSON, without a trailing newline.
 pub fn write_line(event: &Event, out: &mut String) {
-    let mut line = ObjectWriter::open(out);
+    let mut line = JsonObjectWriter::open(out);
     line.number("seq", event.seq);
     line.number("t", event.at);
     line.text("k", event.kind.name());

@@ -24,12 +24,12 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use squall_history::OpId;
-use squall_history::line::{parse_op_id, parse_tagged};
+use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_system::{MessageKind, Nanos};
 
 use crate::event::{Event, EventKind, EventSubject, MessageId};
 use crate::line::{KindName, KindTable};
-use crate::text::event_line;
+use crate::text::format_event_line;
 
 /// A syntax error in an event filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -171,16 +171,16 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
     };
     let range = |scale: fn(&str) -> Option<u64>| Range::parse(value, scale);
     match key {
-        "node" => {
-            parse_tagged(value, 'n').map(Predicate::Node).ok_or(expected("a node, as in `node:n1`"))
-        }
-        "from" => {
-            parse_tagged(value, 'n').map(Predicate::From).ok_or(expected("a node, as in `from:n1`"))
-        }
-        "to" => {
-            parse_tagged(value, 'n').map(Predicate::To).ok_or(expected("a node, as in `to:n3`"))
-        }
-        "client" => parse_tagged(value, 'c')
+        "node" => parse_prefixed_number(value, 'n')
+            .map(Predicate::Node)
+            .ok_or(expected("a node, as in `node:n1`")),
+        "from" => parse_prefixed_number(value, 'n')
+            .map(Predicate::From)
+            .ok_or(expected("a node, as in `from:n1`")),
+        "to" => parse_prefixed_number(value, 'n')
+            .map(Predicate::To)
+            .ok_or(expected("a node, as in `to:n3`")),
+        "client" => parse_prefixed_number(value, 'c')
             .map(Predicate::Client)
             .ok_or(expected("a client, as in `client:c2`")),
         "op" => parse_op_id(value)
@@ -189,7 +189,7 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
         "msg" => MessageId::parse(value)
             .map(Predicate::Message)
             .ok_or(expected("a message ID, as in `msg:n1>n3#88`")),
-        "fault" => parse_tagged(value, 'f')
+        "fault" => parse_prefixed_number(value, 'f')
             .map(Predicate::Fault)
             .ok_or(expected("a fault ID, as in `fault:f1`")),
         "k" => parse_kind(value),
@@ -298,7 +298,9 @@ impl Predicate {
             Predicate::Number(Number::Time, range) => range.contains(Some(event.at)),
             Predicate::Number(Number::Term, range) => range.contains(about().term),
             Predicate::Number(Number::Index, range) => range.contains(about().index),
-            Predicate::Text(text) => event_line(event).to_lowercase().contains(text.as_str()),
+            Predicate::Text(text) => {
+                format_event_line(event).to_lowercase().contains(text.as_str())
+            }
         }
     }
 }

@@ -43,7 +43,7 @@ pub struct TraceLine {
 
 /// A trace that has been loaded into memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recording {
+pub struct LoadedTrace {
     /// The inputs of the run.
     pub header: TraceHeader,
     /// The events in order, except for those of kinds that this build doesn't know.
@@ -126,12 +126,12 @@ impl<R: BufRead> TraceReader<R> {
     /// # Errors
     ///
     /// Returns the first error in the remaining lines. Truncation is not an error.
-    pub fn read_all(mut self) -> Result<Recording, TraceError> {
+    pub fn read_all(mut self) -> Result<LoadedTrace, TraceError> {
         let mut events = Vec::new();
         for line in &mut self {
             events.extend(line?.event);
         }
-        Ok(Recording { header: self.header, events, footer: self.footer })
+        Ok(LoadedTrace { header: self.header, events, footer: self.footer })
     }
 
     fn error(&mut self, column: Option<u64>, message: impl Into<String>) -> TraceError {

@@ -164,7 +164,7 @@ impl StateTable {
             .faults
             .iter()
             .map(|(id, (name, detail))| text::active_fault(*id, name, detail) + "\n");
-        let head = format!("at {}\n", text::exact_time(at));
+        let head = format!("at {}\n", text::format_exact_time(at));
         head + &format_columns(&rows) + &faults.collect::<String>()
     }
 }

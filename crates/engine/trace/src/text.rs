@@ -1,14 +1,14 @@
 //! Human-readable formatting of events and times, shared by the CLI, reports and tests.
 //!
-//! Text terms in a [`Query`](crate::Query) match against [`event_line`], and scenarios use such
+//! Text terms in a [`Query`](crate::Query) match against [`format_event_line`], and scenarios use such
 //! filters as fault triggers. Rewording an event can therefore change when a fault fires.
 
 use std::fmt::Write as _;
 
 use squall_history::{OpId, Outcome};
 use squall_system::{
-    AdminRequest, ConfChange, EffectKind, MessageSummary, Nanos, NodeId, Op, Output, RaftEvent,
-    Role, Transition,
+    AdminRequest, ConfChange, ConfTransition, EffectKind, MessageSummary, Nanos, NodeId, Op,
+    Output, RaftEvent, Role,
 };
 
 use crate::codec::action_name;
@@ -36,15 +36,20 @@ pub fn bytes(bytes: &[u8]) -> String {
 
 /// Formats an event as a single line with its time, [`actor`] and [description](describe).
 #[must_use]
-pub fn event_line(event: &Event) -> String {
-    format!("{} {:<3} {}", exact_time(event.at), actor(&event.kind), describe(&event.kind))
+pub fn format_event_line(event: &Event) -> String {
+    format!(
+        "{} {:<3} {}",
+        format_exact_time(event.at),
+        actor_name(&event.kind),
+        describe(&event.kind)
+    )
 }
 
 /// Returns the node or client at which an event occurs, such as `n1` or `c2`.
 ///
 /// The result is `--` for cluster-wide events and `!!` for violations.
 #[must_use]
-pub fn actor(kind: &EventKind) -> String {
+pub fn actor_name(kind: &EventKind) -> String {
     match (kind, kind.subject()) {
         (EventKind::Violation { .. }, _) => "!!".into(),
         (
@@ -312,7 +317,8 @@ fn admin(admin: &AdminRequest) -> String {
             let describe =
                 |&change: &ConfChange| format!("{} n{}", action_name(change), change.node());
             let changes: Vec<String> = changes.iter().map(describe).collect();
-            let joint = if *transition == Transition::Joint { " (joint consensus)" } else { "" };
+            let joint =
+                if *transition == ConfTransition::Joint { " (joint consensus)" } else { "" };
             format!("reconfigure {}{joint}", changes.join(", "))
         }
     }
@@ -355,7 +361,7 @@ pub fn duration(nanos: Nanos) -> String {
 
 /// Formats a time in seconds at full precision, without trailing zeros: `1.303029958s`, `0.5s`.
 #[must_use]
-pub fn exact_time(nanos: Nanos) -> String {
+pub fn format_exact_time(nanos: Nanos) -> String {
     let (whole, rest) = (nanos / SECOND, nanos % SECOND);
     if rest == 0 {
         return format!("{whole}s");

@@ -33,13 +33,13 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
 }
 
 /// Appends an integer as a LEB128 varint.
-pub fn put_u64(out: &mut Vec<u8>, value: u64) {
+pub fn put_varint(out: &mut Vec<u8>, value: u64) {
     put(out, &value);
 }
 
 /// Appends a length-prefixed byte string.
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_u64(out, bytes.len() as u64);
+    put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
@@ -76,7 +76,7 @@ impl Reader {
         self.take()
     }
 
-    /// Reads a varint written by [`put_u64`].
+    /// Reads a varint written by [`put_varint`].
     pub fn u64(&mut self) -> Option<u64> {
         self.take()
     }
@@ -103,7 +103,7 @@ mod tests {
         let numbers = [0, 1, 127, 128, 300, u64::from(u32::MAX), u64::MAX];
         let mut out = Vec::new();
         for number in numbers {
-            put_u64(&mut out, number);
+            put_varint(&mut out, number);
             put_bytes(&mut out, b"abc");
         }
         let mut reader = Reader::new(out.into());

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use squall_system::{NodeId, Op, OpKind, OutputKind, Refusal, Request, SessionSeq, Value};
 
 use crate::codec::{Reader, put, put_bytes};
-use crate::machine::check_size;
+use crate::machine::check_op_size;
 
 /// Identifies a proposal uniquely across nodes, restarts and retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl CommandFactory {
     pub fn command(&mut self, request: Request) -> Result<Command, Refusal> {
         let (session, action) = match request {
             Request::Op { op, session, .. } => {
-                check_size(&op)?;
+                check_op_size(&op)?;
                 (session, CommandAction::Op(op))
             }
             Request::OpenSession => (None, CommandAction::OpenSession),
@@ -162,13 +162,13 @@ impl CommandAction {
     fn len(&self) -> usize {
         match self {
             CommandAction::OpenSession => 0,
-            CommandAction::Op(op) => op.key().len() + value_len(op),
+            CommandAction::Op(op) => op.key().len() + op_value_bytes(op),
         }
     }
 }
 
 /// Returns the total size in bytes of an operation's value and expected value.
-pub fn value_len(op: &Op) -> usize {
+pub fn op_value_bytes(op: &Op) -> usize {
     op.expected().flatten().map_or(0, Bytes::len) + op.value().map_or(0, Bytes::len)
 }
 

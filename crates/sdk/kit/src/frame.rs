@@ -94,7 +94,7 @@ pub fn begin(payload_bytes: usize) -> Vec<u8> {
 ///
 /// Panics if the offset is misaligned, the watermark is past the offset, or the payload is 4 GiB or
 /// larger.
-pub fn seal(frame: &mut Vec<u8>, at: FramePosition) -> u32 {
+pub fn finish_frame(frame: &mut Vec<u8>, at: FramePosition) -> u32 {
     let FramePosition { offset, watermark, .. } = at;
     assert!(
         frame.len() >= HEADER_BYTES,
@@ -224,8 +224,10 @@ mod tests {
             offsets.push(bytes.len());
             let mut frame = begin(payload.len());
             frame.extend_from_slice(payload);
-            chain =
-                seal(&mut frame, FramePosition { sequence: 1, offset, watermark: offset, chain });
+            chain = finish_frame(
+                &mut frame,
+                FramePosition { sequence: 1, offset, watermark: offset, chain },
+            );
             bytes.extend(frame);
         }
         (bytes, offsets)

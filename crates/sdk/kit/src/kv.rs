@@ -3,10 +3,10 @@
 //! The store's digest is the sum of the hashes of its pairs. It can therefore be updated
 //! incrementally, and doesn't depend on the order of operations.
 
-use squall_system::{CallSupport, Digest, Key, Op, Output, Value};
+use squall_system::{Digest, Key, ModelSupport, Op, Output, Value};
 
 use crate::cow_map::{CowIter, CowMap};
-use crate::state_machine::{Records, StateMachine};
+use crate::state_machine::{SnapshotRecords, StateMachine};
 
 /// An in-memory key-value store that supports every [`Op`].
 #[derive(Default)]
@@ -19,8 +19,8 @@ pub struct KvStore {
 }
 
 impl StateMachine for KvStore {
-    fn calls() -> CallSupport {
-        CallSupport::All
+    fn calls() -> ModelSupport {
+        ModelSupport::All
     }
 
     fn get(&self, key: &Key) -> Option<Value> {
@@ -48,8 +48,8 @@ impl StateMachine for KvStore {
         self.bytes
     }
 
-    fn write_snapshot(&self) -> Records {
-        Records::new(self.pairs.len() as u64, self.pairs(&[]))
+    fn write_snapshot(&self) -> SnapshotRecords {
+        SnapshotRecords::new(self.pairs.len() as u64, self.pairs(&[]))
     }
 
     fn read_record(&mut self, key: &[u8], value: &[u8]) -> bool {

@@ -93,7 +93,7 @@ impl ReplicatedState {
     /// configuration. The index is stored in the data because Raft libraries don't include it in
     /// their snapshot metadata.
     pub fn encode(&self, conf_index: u64) -> Vec<u8> {
-        let out = self.writer(conf_index).next_chunk(usize::MAX);
+        let out = self.snapshot_writer(conf_index).next_chunk(usize::MAX);
         if cfg!(debug_assertions) {
             self.assert_readable(&out, conf_index);
         }
@@ -102,7 +102,7 @@ impl ReplicatedState {
 
     /// Returns a writer that serializes a point-in-time copy of the state in chunks. The output is
     /// identical to that of [`ReplicatedState::encode`].
-    pub fn writer(&self, conf_index: u64) -> StateWriter {
+    pub fn snapshot_writer(&self, conf_index: u64) -> StateWriter {
         StateWriter::new(conf_index, &self.state, &self.sessions)
     }
 
@@ -172,8 +172,9 @@ pub const MAX_VALUE_BYTES: usize = 1 << 20;
 ///
 /// Returns [`Refusal::TooLarge`] if the key exceeds [`MAX_KEY_BYTES`] or the values exceed
 /// [`MAX_VALUE_BYTES`].
-pub fn check_size(op: &squall_system::Op) -> Result<(), Refusal> {
-    let fits = op.key().len() <= MAX_KEY_BYTES && crate::command::value_len(op) <= MAX_VALUE_BYTES;
+pub fn check_op_size(op: &squall_system::Op) -> Result<(), Refusal> {
+    let fits =
+        op.key().len() <= MAX_KEY_BYTES && crate::command::op_value_bytes(op) <= MAX_VALUE_BYTES;
     if fits { Ok(()) } else { Err(Refusal::TooLarge) }
 }
 

@@ -84,7 +84,7 @@ fn common_contract(old: Contract, new: Contract) -> Contract {
         max_message_bytes: old.link.max_message_bytes.min(new.link.max_message_bytes),
     };
     let min_voters = old.min_voters.max(new.min_voters);
-    Contract { link, capabilities, min_voters, overrides: &[ConfigOverrides::RELEASE], ..new }
+    Contract { link, capabilities, min_voters, overrides: &[ConfigOverrides::RELEASE_KEY], ..new }
 }
 
 /// Evaluates an expression on the wrapped node, whichever release it runs.
@@ -134,12 +134,12 @@ impl<O: System, N: System> System for MixedVersion<O, N> {
         effects: &Effects<Self::Message>,
     ) -> Result<Self, Halt> {
         if config.is_new {
-            let inner = effects.nested();
+            let inner = effects.new_nested();
             let node = N::boot(&config.new, boot, &inner);
             effects.drain_nested(&inner, Message::New);
             return Ok(MixedVersion::New(node?, inner));
         }
-        let inner = effects.nested();
+        let inner = effects.new_nested();
         let node = O::boot(&config.old, boot, &inner);
         effects.drain_nested(&inner, Message::Old);
         Ok(MixedVersion::Old(node?, inner))

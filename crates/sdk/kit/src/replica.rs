@@ -18,17 +18,17 @@
 //! * **Membership changes** (*thesis §4*): call [`Replica::set_membership`] when the library
 //!   switches configuration. That is before [`Replica::commit`] if it switches on append (*Raft
 //!   §6*), and after it if it switches on apply.
-//! * **Leadership transfer** (*thesis §3.10*): call [`Replica::start_transfer`], and pass timers to
+//! * **Leadership transfer** (*thesis §3.10*): call [`Replica::start_leadership_transfer`], and pass timers to
 //!   [`Replica::handle_timer`].
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use squall_system::{
-    Boot, CallSupport, Capabilities, ConfChange, Contract, Effects, EntryFingerprint, EntryKind,
-    Halt, HaltReason, Key, LinkContract, Nanos, NodeId, NodeSet, NodeStatus, Output, RaftEvent,
-    ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role, StartMode,
-    Timer,
+    Boot, Capabilities, ConfChange, Contract, Effects, EntryFingerprint, EntryKind, Halt,
+    HaltReason, Key, LinkContract, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus, Output,
+    RaftEvent, ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role,
+    StartMode, Timer,
 };
 
 use crate::command::{Command, CommandFactory};
@@ -88,7 +88,7 @@ impl Replica {
         delete: true,
         cas: true,
         append: true,
-        calls: CallSupport::All,
+        calls: ModelSupport::All,
         sessions: true,
         always_replies: true,
         ..Capabilities::NONE
@@ -257,7 +257,7 @@ impl Replica {
     /// Schedules the commit index to be persisted, for Raft libraries that expect to find it in
     /// [`DurableState::commit`] after a restart. The next [`Replica::save`] writes the index after
     /// the entries that it commits.
-    pub fn persist_commit(&mut self, index: u64) {
+    pub fn persist_commit_index(&mut self, index: u64) {
         self.unsaved_commit = Some(index);
     }
 
@@ -357,7 +357,12 @@ impl Replica {
 
     /// Records the start of a leadership transfer. Replies to `request` when a leader of a later
     /// term is known, or after a timeout of one second.
-    pub fn start_transfer<M>(&mut self, to: NodeId, request: RequestId, effects: &Effects<M>) {
+    pub fn start_leadership_transfer<M>(
+        &mut self,
+        to: NodeId,
+        request: RequestId,
+        effects: &Effects<M>,
+    ) {
         if to == self.id {
             return effects.reply(request, done(0));
         }

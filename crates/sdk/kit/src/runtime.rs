@@ -121,7 +121,7 @@ impl Runtime {
 
     /// Returns the earliest deadline of any sleeping task.
     #[must_use]
-    pub fn next_wake(&self) -> Option<Nanos> {
+    pub fn next_wake_time(&self) -> Option<Nanos> {
         self.0.sleepers.borrow().keys().next().map(|(at, _)| *at)
     }
 }
@@ -287,12 +287,12 @@ mod tests {
         });
         runtime.run(0);
         assert_eq!(log.take(), ["0 at once"]);
-        assert_eq!(runtime.next_wake(), Some(10 * MILLISECOND));
+        assert_eq!(runtime.next_wake_time(), Some(10 * MILLISECOND));
         runtime.run(10 * MILLISECOND);
         assert_eq!(log.take(), ["10 soon", "10 also soon"]);
         runtime.run(25 * MILLISECOND);
         assert_eq!(log.take(), ["25 late"]);
-        assert_eq!(runtime.next_wake(), None);
+        assert_eq!(runtime.next_wake_time(), None);
     }
 
     #[test]
@@ -345,7 +345,7 @@ mod tests {
             runtime.run(at * MILLISECOND);
         }
         assert_eq!(log.take(), ["10 Err(Elapsed)", "50 Ok(Ok(4))", "50 Err(Aborted)"]);
-        assert_eq!(runtime.next_wake(), None, "aborting a task must cancel its timer");
+        assert_eq!(runtime.next_wake_time(), None, "aborting a task must cancel its timer");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use squall_system::{Digest, Output, Refusal, SessionSeq};
 
-use crate::codec::{Reader, put, put_bytes, put_u64};
+use crate::codec::{Reader, put, put_bytes, put_varint};
 
 /// The table of open client sessions, with least-recently-used eviction.
 pub struct Sessions {
@@ -126,7 +126,7 @@ impl Sessions {
 
     /// Appends the encoded table to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        put_u64(out, self.table.len() as u64);
+        put_varint(out, self.table.len() as u64);
         for (id, session) in &self.table {
             put(out, &[*id, session.last_used, session.seq, session.index]);
             encode_output(&session.output, out);

@@ -9,7 +9,7 @@
 use squall_system::{Digest, Key, Op, Output, Value};
 
 use crate::kv::KvStore;
-use crate::state_machine::{Records, StateMachine, StateMachineFactory};
+use crate::state_machine::{SnapshotRecords, StateMachine, StateMachineFactory};
 
 /// The first byte of the keys in which the host stores its own data, such as member addresses.
 const HOST: u8 = 0;
@@ -60,13 +60,16 @@ impl StateRouter {
         self.store.bytes() + self.custom.as_ref().map_or(0, |custom| custom.bytes())
     }
 
-    pub(crate) fn write_snapshot(&self) -> Records {
+    pub(crate) fn write_snapshot(&self) -> SnapshotRecords {
         let pairs = self.store.write_snapshot();
         let Some(custom) = &self.custom else { return pairs };
         let records = custom.write_snapshot();
         let mark =
             |(name, content): (Key, Value)| ([&[CUSTOM], &name[..]].concat().into(), content);
-        Records::new(pairs.remaining() + records.remaining(), pairs.chain(records.map(mark)))
+        SnapshotRecords::new(
+            pairs.remaining() + records.remaining(),
+            pairs.chain(records.map(mark)),
+        )
     }
 
     pub(crate) fn read_record(&mut self, name: &[u8], content: &[u8]) -> bool {

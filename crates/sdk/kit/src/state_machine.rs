@@ -6,7 +6,7 @@
 //!
 //! The node handles files, checksums, sessions and membership; a state machine doesn't have to.
 
-use squall_system::{CallSupport, Key, Op, Output, Value};
+use squall_system::{Key, ModelSupport, Op, Output, Value};
 
 /// A deterministic state machine driven by committed operations. [`KvStore`](crate::kv::KvStore) is
 /// the default implementation.
@@ -21,8 +21,8 @@ use squall_system::{CallSupport, Key, Op, Output, Value};
 ///   interval.
 pub trait StateMachine: Send + Sync + 'static {
     /// Returns the object types (models) whose operations this state machine can execute. With
-    /// [`CallSupport::Only`], clients use only that model and send no key-value writes.
-    fn calls() -> CallSupport
+    /// [`ModelSupport::Only`], clients use only that model and send no key-value writes.
+    fn calls() -> ModelSupport
     where
         Self: Sized;
 
@@ -44,7 +44,7 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Returns a point-in-time snapshot of the state. Later operations must not affect the returned
     /// records.
-    fn write_snapshot(&self) -> Records;
+    fn write_snapshot(&self) -> SnapshotRecords;
 
     /// Restores one snapshot record. The node calls this for each record in order, starting from an
     /// empty state.
@@ -57,7 +57,7 @@ pub trait StateMachine: Send + Sync + 'static {
 pub type StateMachineFactory = fn() -> Box<dyn StateMachine>;
 
 /// A lazy iterator over the records of a snapshot. Each record is a name and its contents.
-pub struct Records {
+pub struct SnapshotRecords {
     remaining: u64,
     source: Box<dyn Source>,
 }
@@ -73,14 +73,14 @@ impl<I: Iterator<Item = (Key, Value)> + Clone + Send + Sync + 'static> Source fo
     }
 }
 
-impl Records {
+impl SnapshotRecords {
     /// Wraps an iterator that yields exactly `count` records. Iteration panics if the count is
     /// wrong.
     pub fn new(
         count: u64,
         source: impl Iterator<Item = (Key, Value)> + Clone + Send + Sync + 'static,
     ) -> Self {
-        Records { remaining: count, source: Box::new(source) }
+        SnapshotRecords { remaining: count, source: Box::new(source) }
     }
 
     /// Returns the number of records not yet read.
@@ -90,13 +90,13 @@ impl Records {
     }
 }
 
-impl Clone for Records {
+impl Clone for SnapshotRecords {
     fn clone(&self) -> Self {
-        Records { remaining: self.remaining, source: self.source.clone_box() }
+        SnapshotRecords { remaining: self.remaining, source: self.source.clone_box() }
     }
 }
 
-impl Iterator for Records {
+impl Iterator for SnapshotRecords {
     type Item = (Key, Value);
 
     fn next(&mut self) -> Option<(Key, Value)> {

@@ -10,16 +10,16 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use crate::codec::{Reader, put_bytes, put_u64, read_u64};
+use crate::codec::{Reader, put_bytes, put_varint, read_u64};
 use crate::machine::ReplicatedState;
 use crate::session::Sessions;
 use crate::state::StateRouter;
-use crate::state_machine::Records;
+use crate::state_machine::SnapshotRecords;
 
 /// Serializes a point-in-time copy of the replicated state in chunks.
 #[derive(Clone)]
 pub struct StateWriter {
-    pairs: Records,
+    pairs: SnapshotRecords,
     /// Serialized bytes that didn't fit in the previous chunk, or that must precede the next
     /// record.
     buffered: VecDeque<Bytes>,
@@ -31,8 +31,8 @@ impl StateWriter {
     pub(crate) fn new(conf_index: u64, state: &StateRouter, sessions: &Sessions) -> Self {
         let pairs = state.write_snapshot();
         let (mut head, mut tail) = (Vec::new(), Vec::new());
-        put_u64(&mut head, conf_index);
-        put_u64(&mut head, pairs.remaining());
+        put_varint(&mut head, conf_index);
+        put_varint(&mut head, pairs.remaining());
         sessions.encode(&mut tail);
         let (open, sessions) = (VecDeque::from([head.into()]), Some(tail.into()));
         StateWriter { pairs, buffered: open, sessions }
@@ -50,7 +50,7 @@ impl StateWriter {
                 }
             } else if let Some((key, value)) = self.pairs.next() {
                 put_bytes(&mut out, &key);
-                put_u64(&mut out, value.len() as u64);
+                put_varint(&mut out, value.len() as u64);
                 if out.len() > bytes {
                     self.buffered.push_back(out.split_off(bytes).into());
                 }
@@ -168,7 +168,7 @@ mod tests {
         let machine = machine();
         let whole = machine.encode(3);
         for size in [1, 7, 100, 4_096, whole.len(), whole.len() + 1] {
-            let mut writer = machine.writer(3);
+            let mut writer = machine.snapshot_writer(3);
             let mut reader = machine.reader();
             let mut all = Vec::new();
             while !writer.is_finished() {
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn writer_is_unaffected_by_later_operations() {
         let mut machine = machine();
-        let (mut writer, before) = (machine.writer(3), machine.encode(3));
+        let (mut writer, before) = (machine.snapshot_writer(3), machine.encode(3));
         let op = Op::Delete { key: "1".into() };
         let id = ProposalId { origin: 1, nonce: 0, counter: 300 };
         machine.apply(300, &Command { id, session: None, action: CommandAction::Op(op) });

@@ -14,7 +14,7 @@ use squall_system::{
     NodeId,
 };
 
-use crate::codec::{Reader, put_bytes, put_u64};
+use crate::codec::{Reader, put_bytes, put_varint};
 use crate::frame::{self, FramePosition};
 
 const LOG: &str = "wal/log";
@@ -152,7 +152,7 @@ impl Wal {
         data.extend_from_slice(payload);
         let (offset, watermark, chain) = (self.offset, self.synced, self.chain);
         let at = FramePosition { sequence: SEQUENCE, offset, watermark, chain };
-        self.chain = frame::seal(&mut data, at);
+        self.chain = frame::finish_frame(&mut data, at);
         self.offset += data.len() as u64;
         effects.push(Effect::Append { path: FilePath::from(file), data });
     }
@@ -160,21 +160,21 @@ impl Wal {
 
 fn vote_record(term: u64, vote: NodeId) -> Vec<u8> {
     let mut record = vec![VOTE];
-    put_u64(&mut record, term);
-    put_u64(&mut record, vote);
+    put_varint(&mut record, term);
+    put_varint(&mut record, vote);
     record
 }
 
 fn commit_record(index: u64) -> Vec<u8> {
     let mut record = vec![COMMIT];
-    put_u64(&mut record, index);
+    put_varint(&mut record, index);
     record
 }
 
 fn snapshot_record(snapshot: &Snapshot) -> Vec<u8> {
     let mut record = vec![SNAPSHOT];
-    put_u64(&mut record, snapshot.index);
-    put_u64(&mut record, snapshot.term);
+    put_varint(&mut record, snapshot.index);
+    put_varint(&mut record, snapshot.term);
     put_bytes(&mut record, &snapshot.context);
     put_bytes(&mut record, &snapshot.data);
     record
@@ -182,9 +182,9 @@ fn snapshot_record(snapshot: &Snapshot) -> Vec<u8> {
 
 fn entries_record(first: u64, entries: &[WalEntry]) -> Vec<u8> {
     let mut record = vec![ENTRIES];
-    put_u64(&mut record, first);
+    put_varint(&mut record, first);
     for entry in entries {
-        put_u64(&mut record, entry.term);
+        put_varint(&mut record, entry.term);
         record.push(entry.kind as u8);
         put_bytes(&mut record, &entry.data);
     }
@@ -268,7 +268,7 @@ mod tests {
             let mut data = frame::begin(record.len());
             data.extend_from_slice(record);
             let offset = file.len() as u64;
-            chain = frame::seal(
+            chain = frame::finish_frame(
                 &mut data,
                 FramePosition { sequence: SEQUENCE, offset, watermark: offset, chain },
             );

@@ -36,7 +36,7 @@ pub struct Contract {
     pub files: FilePrefixes,
     /// The special keys that the system accepts in the `setup` of a `restart` fault, in addition to
     /// ordinary node settings. The possible keys are [`crate::ConfigOverrides::MEMBERS`] and
-    /// [`crate::ConfigOverrides::RELEASE`].
+    /// [`crate::ConfigOverrides::RELEASE_KEY`].
     pub overrides: &'static [&'static str],
     /// The node settings that the system honors, and its system-specific options.
     pub settings: SettingsSupport,
@@ -85,7 +85,7 @@ pub struct Capabilities {
     pub append: bool,
     /// The object types, such as queues or locks, on which the system can execute an
     /// [`crate::Op::Call`].
-    pub calls: CallSupport,
+    pub calls: ModelSupport,
     /// Whether client sessions are supported, so that a retried request takes effect only once. A
     /// system without sessions must not forward writes over links that can duplicate them.
     pub sessions: bool,
@@ -111,7 +111,7 @@ pub struct Capabilities {
 /// The object types ([`crate::Model`]s, such as queues or locks) whose operations a system can
 /// execute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CallSupport {
+pub enum ModelSupport {
     /// No models. The system is only a key-value store.
     None,
     /// The system can execute the operations of any model, in addition to key-value operations.
@@ -169,7 +169,7 @@ impl Capabilities {
         delete: false,
         cas: false,
         append: false,
-        calls: CallSupport::None,
+        calls: ModelSupport::None,
         sessions: false,
         membership: false,
         joint: false,
@@ -184,11 +184,11 @@ impl Capabilities {
     #[must_use]
     pub fn supports(&self, kind: crate::OpKind) -> bool {
         match kind {
-            crate::OpKind::Get | crate::OpKind::Put => !matches!(self.calls, CallSupport::Only(_)),
+            crate::OpKind::Get | crate::OpKind::Put => !matches!(self.calls, ModelSupport::Only(_)),
             crate::OpKind::Delete => self.delete,
             crate::OpKind::Cas => self.cas,
             crate::OpKind::Append => self.append,
-            crate::OpKind::Call => self.calls != CallSupport::None,
+            crate::OpKind::Call => self.calls != ModelSupport::None,
         }
     }
 }

@@ -183,7 +183,7 @@ crate::named! {
 impl EffectKind {
     /// Returns whether effects of this kind operate on a file or directory.
     #[must_use]
-    pub fn is_disk(self) -> bool {
+    pub fn is_disk_effect(self) -> bool {
         use EffectKind::{Append, Remove, Rename, Sync, SyncDir, Truncate, Write};
         matches!(self, Append | Write | Truncate | Sync | Rename | Remove | SyncDir)
     }
@@ -221,8 +221,8 @@ impl<M> Effect<M> {
     /// Returns whether the effect operates on a file or directory. Returns false for
     /// [`Effect::Submit`], which is a batch of file effects and not a file effect itself.
     #[must_use]
-    pub fn is_disk(&self) -> bool {
-        self.kind().is_disk()
+    pub fn is_disk_effect(&self) -> bool {
+        self.kind().is_disk_effect()
     }
 
     /// Returns whether the effect syncs a file or directory.

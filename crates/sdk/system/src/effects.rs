@@ -104,7 +104,7 @@ impl<M> Effects<M> {
     ///
     /// Panics if any of `effects` is not a file effect.
     pub fn submit(&self, token: u64, effects: Vec<FileEffect>) {
-        let other = effects.iter().find(|effect| !effect.is_disk());
+        let other = effects.iter().find(|effect| !effect.is_disk_effect());
         assert!(
             other.is_none(),
             "cannot submit `{}`: only file effects can run in the background",
@@ -118,9 +118,9 @@ impl<M> Effects<M> {
     /// and are executed before the submission.
     ///
     /// Returns false, and submits nothing, if there are no such file effects.
-    pub fn submit_since(&self, from: usize, token: u64) -> bool {
+    pub fn submit_queued_from(&self, from: usize, token: u64) -> bool {
         let tail = self.shared.pending.borrow_mut().split_off(from);
-        let (files, others): (Vec<_>, Vec<_>) = tail.into_iter().partition(Effect::is_disk);
+        let (files, others): (Vec<_>, Vec<_>) = tail.into_iter().partition(Effect::is_disk_effect);
         self.shared.pending.borrow_mut().extend(others);
         if !files.is_empty() {
             self.submit(token, files.into_iter().map(Effect::into_file_effect).collect());
@@ -260,7 +260,7 @@ impl<M> Effects<M> {
     /// Records whether the host is executing a background batch ([`Effect::Submit`]). While it is,
     /// synchronous file operations panic, because their results would depend on the unfinished
     /// batch.
-    pub fn set_submitting(&self, is_submitting: bool) {
+    pub fn set_batch_in_flight(&self, is_submitting: bool) {
         self.shared.is_submitting.set(is_submitting);
     }
 
@@ -319,7 +319,7 @@ impl<M> Effects<M> {
     /// with a different message type. The outer queue (`self`) must be empty whenever the inner
     /// system runs.
     #[must_use]
-    pub fn nested<N>(&self) -> Effects<N> {
+    pub fn new_nested<N>(&self) -> Effects<N> {
         let inner = Effects::new(Rc::clone(&self.shared.files));
         self.prepare_nested(&inner);
         inner
@@ -328,7 +328,7 @@ impl<M> Effects<M> {
     /// Tells the `inner` queue whether a background batch of file effects is in flight. Call this
     /// before each turn of the inner system.
     pub fn prepare_nested<N>(&self, inner: &Effects<N>) {
-        inner.set_submitting(self.shared.is_submitting.get());
+        inner.set_batch_in_flight(self.shared.is_submitting.get());
     }
 
     /// Moves all effects from a nested queue to this one, converting messages with `message`. Call
@@ -506,7 +506,7 @@ fn resolve_each<M>(
 ) -> Option<DiskError> {
     let mut failed = None;
     for effect in effects {
-        if failed.is_some() || !effect.is_disk() {
+        if failed.is_some() || !effect.is_disk_effect() {
             pending.push_back(effect);
             continue;
         }
@@ -641,8 +641,8 @@ mod tests {
         effects.push(Effect::Append { path: "d/a".into(), data: b"1".to_vec() });
         effects.send(2, ());
         effects.push(Effect::Sync { path: "d/a".into() });
-        assert!(effects.submit_since(from, 7));
-        assert!(!effects.submit_since(effects.len(), 8));
+        assert!(effects.submit_queued_from(from, 7));
+        assert!(!effects.submit_queued_from(effects.len(), 8));
         let submitted = vec![
             Effect::Append { path: "d/a".into(), data: b"1".to_vec() },
             Effect::Sync { path: "d/a".into() },

@@ -97,7 +97,7 @@ pub mod status;
 pub mod summary;
 
 pub use contract::{
-    CallSupport, Capabilities, Contract, FilePrefixes, LinkContract, RestartContract,
+    Capabilities, Contract, FilePrefixes, LinkContract, ModelSupport, RestartContract,
 };
 pub use digest::Digest;
 pub use effect::{Effect, EffectKind, FileEffect, ResolvedEffect};
@@ -113,7 +113,8 @@ pub use op::{Key, Op, OpKind, Output, OutputKind, Value, ValueChange};
 pub use overrides::ConfigOverrides;
 pub use raft_event::{EntryKind, RaftEvent, ReadPath, Role};
 pub use request::{
-    AdminRequest, ConfChange, ReadMode, Refusal, Reply, Request, Response, SessionSeq, Transition,
+    AdminRequest, ConfChange, ConfTransition, ReadMode, Refusal, Reply, Request, Response,
+    SessionSeq,
 };
 pub use settings::{
     NodeSettings, OptionSpec, OptionValues, PortableSettings, SettingsSupport, Support,

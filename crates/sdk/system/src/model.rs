@@ -83,7 +83,7 @@ pub fn built_in_models() -> impl Iterator<Item = &'static dyn Model> {
 
 /// Returns the built-in model with the given name.
 #[must_use]
-pub fn find_built_in(name: &str) -> Option<&'static dyn Model> {
+pub fn find_built_in_model(name: &str) -> Option<&'static dyn Model> {
     built_in_models().find(|model| model.name() == name)
 }
 
@@ -169,7 +169,7 @@ impl<'a> ModelCall<'a> {
     /// Returns whether the model considers `answer`, the result that the system returned,
     /// equivalent to the `expected` result.
     #[must_use]
-    pub fn accepts(&self, expected: Option<&Value>, answer: Option<&Value>) -> bool {
+    pub fn results_match(&self, expected: Option<&Value>, answer: Option<&Value>) -> bool {
         let text = |value: Option<&Value>| {
             value.map_or(String::new(), |value| String::from_utf8_lossy(value).into_owned())
         };

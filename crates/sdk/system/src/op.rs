@@ -222,12 +222,12 @@ impl Op {
     /// `expected` output. For a call, the model can accept outputs that are not identical; see
     /// [`Model::accepts`].
     #[must_use]
-    pub fn accepts(&self, expected: &Output, answer: &Output) -> bool {
+    pub fn results_match(&self, expected: &Output, answer: &Output) -> bool {
         match (expected, answer) {
             _ if expected == answer => true,
-            (Output::Value(expected), Output::Value(answer)) => {
-                self.call().is_some_and(|call| call.accepts(expected.as_ref(), answer.as_ref()))
-            }
+            (Output::Value(expected), Output::Value(answer)) => self
+                .call()
+                .is_some_and(|call| call.results_match(expected.as_ref(), answer.as_ref())),
             _ => false,
         }
     }

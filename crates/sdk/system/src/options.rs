@@ -14,7 +14,7 @@ pub use delay::Delay;
 pub type Ppm = u32;
 
 /// One microsecond, in nanoseconds.
-pub const MICRO: Nanos = 1_000;
+pub const MICROSECOND: Nanos = 1_000;
 
 /// One millisecond, in nanoseconds.
 pub const MILLI: Nanos = 1_000_000;
@@ -23,7 +23,7 @@ pub const MILLI: Nanos = 1_000_000;
 pub const SECOND: Nanos = 1_000_000_000;
 
 /// The largest value of an integer option. TOML integers are signed 64-bit values.
-pub const INT_MAX: u64 = i64::MAX.unsigned_abs();
+pub const INT_OPTION_MAX: u64 = i64::MAX.unsigned_abs();
 
 /// The unit and valid range of an option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

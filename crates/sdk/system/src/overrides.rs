@@ -16,17 +16,17 @@ impl ConfigOverrides {
     /// The override key that forces a node to start with a new set of voters, as in disaster
     /// recovery. The value is the bitmask of a [`crate::NodeSet`], and applies only to the next
     /// start.
-    pub const MEMBERS: &'static str = "members";
+    pub const MEMBERS_KEY: &'static str = "members";
 
     /// The override key that selects which release of the system a node runs: 1 for the old release
     /// or 2 for the new one.
-    pub const RELEASE: &'static str = "release";
+    pub const RELEASE_KEY: &'static str = "release";
 
     /// Returns the release of the system that the node should restart with, or `None` to keep its
     /// current release.
     #[must_use]
     pub fn target_release(&self) -> Option<u64> {
-        match self.get(ConfigOverrides::RELEASE) {
+        match self.get(ConfigOverrides::RELEASE_KEY) {
             Some(OptionValue::Int(release)) => Some(release),
             _ => None,
         }

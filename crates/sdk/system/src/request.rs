@@ -60,7 +60,7 @@ pub enum AdminRequest {
         /// The changes to apply atomically.
         changes: Vec<ConfChange>,
         /// Whether to force joint consensus.
-        transition: Transition,
+        transition: ConfTransition,
     },
     /// Transfers leadership to another node (*thesis §3.10*).
     Transfer {
@@ -82,7 +82,7 @@ pub enum ConfChange {
 
 /// The protocol used to move from one cluster configuration to the next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Transition {
+pub enum ConfTransition {
     /// Uses a single step for one change, and joint consensus for several.
     #[default]
     Auto,

@@ -42,7 +42,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::options::{INT_MAX, MILLI, OptionKind, OptionValue, Options};
+use crate::options::{INT_OPTION_MAX, MILLI, OptionKind, OptionValue, Options};
 use crate::{Nanos, ReadMode};
 
 crate::options! {
@@ -64,10 +64,10 @@ crate::options! {
         /// leader reject vote requests (*thesis §6.2, §4.2.3*).
         pub check_quorum: bool = true, OptionKind::Flag;
         /// Number of applied entries between snapshots. 0 disables snapshots.
-        pub snapshot_every: u64 = 500, OptionKind::Int(0, INT_MAX);
+        pub snapshot_every: u64 = 500, OptionKind::Int(0, INT_OPTION_MAX);
         /// Number of entries retained after log compaction, so that a slow follower can catch up
         /// without a snapshot.
-        pub catch_up_entries: u64 = 50, OptionKind::Int(0, INT_MAX);
+        pub catch_up_entries: u64 = 50, OptionKind::Int(0, INT_OPTION_MAX);
     }
 }
 
@@ -246,7 +246,7 @@ pub enum Support<T> {
 impl<T: PartialEq> Support<T> {
     /// Returns the value that the system actually uses if the scenario specifies `requested`, or
     /// `None` if that is unknown.
-    pub fn effective(self, requested: T) -> Option<T> {
+    pub fn effective_value(self, requested: T) -> Option<T> {
         match self {
             Support::Honored => Some(requested),
             Support::Fixed(value) => Some(value),
@@ -363,7 +363,8 @@ impl SettingsSupport {
         let requested = comparable(&settings.portable);
         let defaults = comparable(&PortableSettings::default());
         let portable = requested.into_iter().zip(defaults).filter_map(|((key, value), default)| {
-            (self.support_for(key).effective(value).unwrap_or(default.1) != value).then_some(key)
+            (self.support_for(key).effective_value(value).unwrap_or(default.1) != value)
+                .then_some(key)
         });
         let options = settings.options.iter().filter_map(|(key, value)| {
             self.option(key).is_none_or(|option| !option.kind.is_valid_value(value)).then_some(key)

@@ -146,7 +146,7 @@ impl Node {
     fn admin(&mut self, id: RequestId, admin: AdminRequest, effects: &Effects<Message>) {
         let changes = match admin {
             AdminRequest::Transfer { to } => {
-                self.replica.start_transfer(to, id, effects);
+                self.replica.start_leadership_transfer(to, id, effects);
                 return self.step(Event::TransferLeadership(to), effects);
             }
             AdminRequest::Reconfigure { changes, .. } => changes,

@@ -242,7 +242,7 @@ impl Node {
         }
         match request {
             Request::Admin(AdminRequest::Transfer { to }) => {
-                self.replica.start_transfer(to, id, effects);
+                self.replica.start_leadership_transfer(to, id, effects);
                 self.raft.transfer_leader(to);
                 return Ok(());
             }
@@ -419,7 +419,7 @@ impl Node {
         storage.wl().append(ready.entries()).expect("the entries are contiguous with the log");
         if let Some(state) = ready.hs() {
             storage.wl().set_hardstate(state.clone());
-            self.replica.persist_commit(state.commit);
+            self.replica.persist_commit_index(state.commit);
         }
         self.replica.save(self.raft_state(), kept, entries, effects);
     }
@@ -430,7 +430,7 @@ impl Node {
         let before = std::mem::replace(&mut self.raft.store().wl().mut_hard_state().commit, commit);
         if self.mode.has(Workaround::PersistCommit) && self.replica.last_conf_index(commit) > before
         {
-            self.replica.persist_commit(commit);
+            self.replica.persist_commit_index(commit);
             self.replica.save(self.raft_state(), self.replica.last_index(), Vec::new(), effects);
         }
     }

@@ -133,7 +133,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
 
 /// Moves the effects that match `is_early` ahead of the first disk effect.
 pub(crate) fn move_before_disk(effects: &mut Vec<Effect>, is_early: impl Fn(&Effect) -> bool) {
-    if let Some(first) = effects.iter().position(Effect::is_disk) {
+    if let Some(first) = effects.iter().position(Effect::is_disk_effect) {
         let (early, late): (Vec<_>, Vec<_>) = effects.drain(first..).partition(is_early);
         effects.extend(early);
         effects.extend(late);

@@ -80,7 +80,7 @@ fn first_seed_over_bounds(scenario: &Scenario, seeds: u64) -> Option<u64> {
         let report = squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {});
         assert_eq!(report.verdict, Verdict::Pass, "{:?} seed {seed}", scenario.injected_bug);
         all.merge(&report.recoveries);
-        !squall_sweep::recovery::check_bounds(scenario.recovery, &all).0.is_empty()
+        !squall_sweep::recovery::check_recovery_bounds(scenario.recovery, &all).0.is_empty()
     })
 }
 

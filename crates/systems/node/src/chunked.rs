@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType, Snapshot};
-use squall_kit::codec::{Reader, put_u64};
+use squall_kit::codec::{Reader, put_varint};
 use squall_kit::machine::ReplicatedState;
 use squall_kit::stream::{StateReader, StateWriter};
 use squall_system::{FileEffect, NodeId};
@@ -81,7 +81,7 @@ pub(crate) enum ChunkAck {
 impl ChunkHeader {
     pub(crate) fn encode(self) -> Bytes {
         let mut out = vec![u8::from(self.is_last)];
-        put_u64(&mut out, self.offset);
+        put_varint(&mut out, self.offset);
         out.into()
     }
 
@@ -99,7 +99,7 @@ impl ChunkAck {
             ChunkAck::Missing(offset) => (1, offset),
         };
         let mut context = vec![kind];
-        put_u64(&mut context, offset);
+        put_varint(&mut context, offset);
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgSnapStatus);
         (message.index, message.log_term, message.context) =

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
-use squall_system::{ConfChange, NodeId, NodeSet, RaftEvent, Refusal, Transition};
+use squall_system::{ConfChange, ConfTransition, NodeId, NodeSet, RaftEvent, Refusal};
 
 use crate::store::sort_members;
 use squall_kit::ClusterConfig;
-use squall_kit::codec::{Reader, put_u64};
+use squall_kit::codec::{Reader, put_varint};
 use squall_kit::command::ProposalId;
 
 /// A cluster membership, both as the Raft library's `ConfState` and as sets of node IDs.
@@ -119,7 +119,7 @@ impl Conf {
 
 /// Converts membership changes to the Raft library's type. If they require a joint configuration,
 /// the library will leave it automatically.
-pub(crate) fn conf_change(changes: &[ConfChange], transition: Transition) -> ConfChangeV2 {
+pub(crate) fn conf_change(changes: &[ConfChange], transition: ConfTransition) -> ConfChangeV2 {
     assert!(
         !changes.is_empty(),
         "the list of changes is empty, which the library would treat as leaving a joint \
@@ -127,8 +127,8 @@ pub(crate) fn conf_change(changes: &[ConfChange], transition: Transition) -> Con
     );
     let mut result = ConfChangeV2::default();
     result.set_transition(match transition {
-        Transition::Auto => ConfChangeTransition::Auto,
-        Transition::Joint => ConfChangeTransition::Implicit,
+        ConfTransition::Auto => ConfChangeTransition::Auto,
+        ConfTransition::Joint => ConfChangeTransition::Implicit,
     });
     for change in changes {
         result.changes.push(match *change {
@@ -162,8 +162,8 @@ impl ChangeContext {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(32);
         self.id.encode(&mut out);
-        put_u64(&mut out, self.voters.bits());
-        put_u64(&mut out, self.learners.bits());
+        put_varint(&mut out, self.voters.bits());
+        put_varint(&mut out, self.learners.bits());
         out
     }
 

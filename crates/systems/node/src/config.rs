@@ -1,6 +1,6 @@
 //! The settings of the reference node.
 
-use squall_system::options::{INT_MAX, OptionKind, OptionValue};
+use squall_system::options::{INT_OPTION_MAX, OptionKind, OptionValue};
 use squall_system::{
     ConfigOverrides, Nanos, NodeSet, NodeSettings, PortableSettings, ReadMode, SettingsSupport,
     SystemOptions as _, system_options,
@@ -19,12 +19,12 @@ system_options! {
     /// setting must match across nodes for safety, its documentation says so.
     pub struct Config {
         /// The size in bytes at which the write-ahead log starts a new segment.
-        pub segment_bytes: u64 = 64 << 10, OptionKind::Int(512, INT_MAX), per node;
+        pub segment_bytes: u64 = 64 << 10, OptionKind::Int(512, INT_OPTION_MAX), per node;
         /// The total size in bytes of uncommitted entries above which the leader rejects proposals.
-        pub uncommitted_bytes_max: u64 = 1 << 20, OptionKind::Int(1, INT_MAX), per node;
+        pub uncommitted_bytes_max: u64 = 1 << 20, OptionKind::Int(1, INT_OPTION_MAX), per node;
         /// The maximum number of client sessions. The least recently used session is evicted first.
         /// Must be the same on all nodes, because the session table is replicated.
-        pub sessions_max: u64 = 1_000, OptionKind::Int(1, INT_MAX);
+        pub sessions_max: u64 = 1_000, OptionKind::Int(1, INT_OPTION_MAX);
         /// Whether followers forward proposals to the leader instead of redirecting the client.
         /// Leaders accept forwarded proposals regardless of this setting.
         pub forward: bool = true, OptionKind::Flag, per node;
@@ -33,7 +33,7 @@ system_options! {
         pub async_persist: bool = false, OptionKind::Flag;
         /// The chunk size for snapshots, in bytes. A larger state is written and sent in chunks in
         /// the background.
-        pub snapshot_chunk_bytes: u64 = INT_MAX, OptionKind::Int(64, INT_MAX);
+        pub snapshot_chunk_bytes: u64 = INT_OPTION_MAX, OptionKind::Int(64, INT_OPTION_MAX);
         /// The format in which the node writes commands and snapshots. Format 1 imitates an older
         /// release and doesn't support chunked snapshots. Every node reads both formats.
         pub format: u64 = 2, OptionKind::Int(1, 2), per node;
@@ -162,7 +162,7 @@ impl Config {
         overrides.apply(&mut portable);
         let mut config = self.with_portable(portable);
         overrides.apply(&mut config);
-        if let Some(OptionValue::Int(bits)) = overrides.get(ConfigOverrides::MEMBERS) {
+        if let Some(OptionValue::Int(bits)) = overrides.get(ConfigOverrides::MEMBERS_KEY) {
             config.forced_members = NodeSet::from_bits(bits);
         }
         config

@@ -46,4 +46,4 @@ pub use config::Config;
 pub use raft_node::RaftNode;
 pub use replicated::Replicated;
 pub use semantics::Semantics;
-pub use squall_kit::state_machine::{Records, StateMachine};
+pub use squall_kit::state_machine::{SnapshotRecords, StateMachine};

@@ -12,14 +12,14 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{Error, Raft, RawNode, SnapshotStatus, StateRole, Storage};
 use slog::{Discard, Logger, o};
 use squall_kit::command::{Command, CommandAction, ProposalId};
-use squall_kit::machine::{ReplicatedState, check_size};
+use squall_kit::machine::{ReplicatedState, check_op_size};
 use squall_kit::state_machine::StateMachineFactory;
 use squall_system::{
-    AdminRequest, Boot, CallSupport, Capabilities, ConfChange, ConfigOverrides, Contract,
+    AdminRequest, Boot, Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract,
     DiskFailure, Effect, EntryFingerprint, FilePrefixes, Halt, HaltReason, Input, Key,
-    LinkContract, MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output,
-    RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response,
-    RestartContract, Role, StartMode, System, Timer, Transition, Value,
+    LinkContract, MemoryUsage, MessageSummary, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus,
+    Op, Output, RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId,
+    Response, RestartContract, Role, StartMode, System, Timer, Value,
 };
 
 use crate::chunked::{BACKGROUND_TOKEN_BIT, ChunkedSnapshots};
@@ -121,14 +121,14 @@ impl System for RaftNode {
             restart: RestartContract::Durable,
             min_voters: 1,
             files: FilePrefixes::DEFAULT,
-            overrides: &[ConfigOverrides::MEMBERS],
+            overrides: &[ConfigOverrides::MEMBERS_KEY],
             settings: Config::SUPPORT,
             segment_entries_max: config.segment_entries_max(),
             capabilities: Capabilities {
                 delete: true,
                 cas: true,
                 append: true,
-                calls: CallSupport::All,
+                calls: ModelSupport::All,
                 sessions: true,
                 membership: true,
                 joint: true,
@@ -378,7 +378,7 @@ impl RaftNode {
                 self.read(now, pending, read, effects);
                 Ok(())
             }
-            Request::Op { op, session, .. } => check_size(&op).and_then(|()| {
+            Request::Op { op, session, .. } => check_op_size(&op).and_then(|()| {
                 let proposal = self.proposals.next_id();
                 let command = Command { id: proposal, session, action: CommandAction::Op(op) };
                 self.propose(id, &command, effects)
@@ -547,7 +547,7 @@ impl RaftNode {
         &mut self,
         request: RequestId,
         changes: &[ConfChange],
-        transition: Transition,
+        transition: ConfTransition,
         effects: &Effects,
     ) -> Result<(), Refusal> {
         if !self.is_leader() {

@@ -5,8 +5,8 @@ use std::marker::PhantomData;
 use raft::eraftpb::Message;
 use squall_kit::state_machine::StateMachine;
 use squall_system::{
-    Boot, CallSupport, ConfigOverrides, Contract, EntryFingerprint, Halt, Input, MemoryUsage,
-    MessageSummary, Nanos, NodeStatus, System,
+    Boot, ConfigOverrides, Contract, EntryFingerprint, Halt, Input, MemoryUsage, MessageSummary,
+    ModelSupport, Nanos, NodeStatus, System,
 };
 
 use crate::config::Config;
@@ -30,7 +30,7 @@ impl<M: StateMachine + Default> System for Replicated<M> {
         let mut contract = RaftNode::contract(config);
         let offers = &mut contract.capabilities;
         offers.calls = M::calls();
-        if let CallSupport::Only(_) = offers.calls {
+        if let ModelSupport::Only(_) = offers.calls {
             (offers.delete, offers.cas, offers.append) = (false, false, false);
         }
         contract

@@ -2,21 +2,21 @@
 
 use squall_node::store::Effects;
 use squall_node::{Config, RaftNode, Replicated, StateMachine};
-use squall_system::{Boot, CallSupport, Halt, OpKind, System};
+use squall_system::{Boot, Halt, ModelSupport, OpKind, System};
 
 /// A type-erased description of a state machine.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Service {
     /// The name of a custom state machine, or `None` for the key-value store.
     pub(crate) custom: Option<&'static str>,
-    pub(crate) calls: CallSupport,
+    pub(crate) calls: ModelSupport,
     pub(crate) boot: fn(&Config, Boot, &Effects) -> Result<RaftNode, Halt>,
 }
 
 impl Service {
     /// The built-in key-value store.
     pub(crate) const STORE: Service =
-        Service { custom: None, calls: CallSupport::None, boot: RaftNode::boot };
+        Service { custom: None, calls: ModelSupport::None, boot: RaftNode::boot };
 
     pub(crate) fn custom<M: StateMachine + Default>(name: &'static str) -> Service {
         Service {
@@ -31,9 +31,9 @@ impl Service {
     /// Returns whether the state machine supports operations of this kind.
     pub(crate) fn offers(&self, kind: OpKind) -> bool {
         match self.calls {
-            CallSupport::None => kind != OpKind::Call,
-            CallSupport::All => true,
-            CallSupport::Only(_) => matches!(kind, OpKind::Call | OpKind::Get),
+            ModelSupport::None => kind != OpKind::Call,
+            ModelSupport::All => true,
+            ModelSupport::Only(_) => matches!(kind, OpKind::Call | OpKind::Get),
         }
     }
 
@@ -44,8 +44,8 @@ impl Service {
     ///
     /// Returns a message that lists the valid calls.
     pub(crate) fn check_call(&self, call: &[u8]) -> Result<(), String> {
-        let CallSupport::Only(name) = self.calls else { return Ok(()) };
-        let Some(model) = squall_system::model::find_built_in(name) else { return Ok(()) };
+        let ModelSupport::Only(name) = self.calls else { return Ok(()) };
+        let Some(model) = squall_system::model::find_built_in_model(name) else { return Ok(()) };
         if squall_system::model::ModelCall::parse(call).is_some_and(|call| call.model == model) {
             return Ok(());
         }

@@ -125,14 +125,14 @@ pub fn render(found: &RunDiff<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -> S
     let mut out = String::new();
     let _ = write!(out, "    same  {} events", found.common_prefix_len);
     if let Some(last) = found.common_prefix_len.checked_sub(1).and_then(|last| a.get(last)) {
-        let _ = write!(out, ", up to {}", text::exact_time(last.at));
+        let _ = write!(out, ", up to {}", text::format_exact_time(last.at));
     }
     let _ = writeln!(out, "  (A has {}, B has {})", a.len(), b.len());
     if found.is_identical() {
         return out;
     }
     let line = |event: Option<&Event>| match event {
-        Some(event) => text::event_line(event),
+        Some(event) => text::format_event_line(event),
         None => "the run has ended".to_owned(),
     };
     let [first, second] = found.first_difference.map(line);

@@ -77,7 +77,7 @@ fn run_fields(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
 
 /// Returns the text form of an event without its timestamp.
 fn event_text(event: &Event) -> String {
-    format!("{:<3} {}", text::actor(&event.kind), text::describe(&event.kind))
+    format!("{:<3} {}", text::actor_name(&event.kind), text::describe(&event.kind))
 }
 
 /// Returns the metadata for the report's header and side panel.
@@ -180,7 +180,9 @@ impl Comparison {
             None => input.verdict.clone(),
         };
         let first = |position: usize| match found.first_difference[position] {
-            Some(event) => format!("{} {}", text::actor(&event.kind), text::describe(&event.kind)),
+            Some(event) => {
+                format!("{} {}", text::actor_name(&event.kind), text::describe(&event.kind))
+            }
             None => "the run has ended".to_owned(),
         };
         let at = found.first_difference.iter().flatten().map(|event| event.at).min();

@@ -2,10 +2,10 @@
 
 use squall_history::formats::ImportedHistory;
 use squall_history::linearizability::ExplainedVerdict;
-use squall_history::operation::UNTIMED;
+use squall_history::operation::UNTIMED_FLAG;
 use squall_history::{Outcome, Violation};
 use squall_system::Nanos;
-use squall_trace::{Event, EventKind, Recording, TraceHeader};
+use squall_trace::{Event, EventKind, LoadedTrace, TraceHeader};
 
 use crate::curve::FailureCurve;
 
@@ -47,8 +47,8 @@ pub struct ReportInput {
 impl ReportInput {
     /// Creates the input for a report on a recorded trace.
     #[must_use]
-    pub fn from_trace(recording: Recording, commands: SuggestedCommands) -> ReportInput {
-        let Recording { header, events, footer } = recording;
+    pub fn from_trace(recording: LoadedTrace, commands: SuggestedCommands) -> ReportInput {
+        let LoadedTrace { header, events, footer } = recording;
         let violations =
             events.iter().filter_map(|event| event.kind.violation()).cloned().collect();
         let cut = "the trace is truncated, so its verdict is missing";
@@ -104,7 +104,7 @@ impl ReportInput {
 /// Converts a history timestamp to the time at which it is drawn. In a history without timestamps,
 /// events are drawn one millisecond apart.
 fn display_time(at: Nanos) -> Nanos {
-    if at & UNTIMED == 0 { at } else { (at ^ UNTIMED) * 1_000_000 }
+    if at & UNTIMED_FLAG == 0 { at } else { (at ^ UNTIMED_FLAG) * 1_000_000 }
 }
 
 /// Converts a history to invocation and completion events, in order.

@@ -165,7 +165,8 @@ impl Lanes {
             self.arrow(*message, &mut lanes);
         }
         let lanes: String = lanes.into_iter().collect();
-        let description = format!("{} {}", text::actor(&event.kind), text::describe(&event.kind));
+        let description =
+            format!("{} {}", text::actor_name(&event.kind), text::describe(&event.kind));
         let mark = if is_evidence { '!' } else { ' ' };
         let row = format!("{:>9}{mark}{lanes} ", text::time(event.at));
         let room = ROW_WIDTH.saturating_sub(row.len()).max(MIN_TEXT_WIDTH);

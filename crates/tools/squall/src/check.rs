@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use squall_report::SuggestedCommands;
-use squall_scenario::{Expect, signature_matches};
-use squall_trace::text::event_line;
+use squall_scenario::{SweepExpectation, signature_matches};
+use squall_trace::text::format_event_line;
 
 use crate::recording::{self, BUFFERED_EVENTS_MAX, REPORT_FILE, TRACE_FILE};
 use crate::scenario::ScenarioSource;
@@ -68,8 +68,8 @@ impl Simulation {
         }
         let scenario = simulation.scenario().map_err(|error| error.to_string())?;
         let mut missing = match &scenario.expect {
-            Expect::Pass => Vec::new(),
-            Expect::Fail { signatures, .. } => signatures.clone(),
+            SweepExpectation::Pass => Vec::new(),
+            SweepExpectation::Fail { signatures, .. } => signatures.clone(),
         };
         for seed in (0..selection.count).map_while(|n| selection.first.checked_add(n)) {
             let report = simulation.run_scenario(&scenario, seed);
@@ -154,7 +154,7 @@ fn describe_nondeterminism(report: &SimulationReport) -> String {
                     events.\n  Check for real clocks, unseeded randomness and hash map iteration.\n"
         .to_owned();
     if let Some((first, second)) = first.iter().zip(&second).find(|(a, b)| a != b) {
-        let (first, second) = (event_line(first), event_line(second));
+        let (first, second) = (format_event_line(first), format_event_line(second));
         text += &format!("\n  one run    {first}\n  another    {second}\n");
     }
     text

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use crate::system::{
-    Boot, CallSupport, Capabilities, Contract, Effects, Halt, Input, Key, MessageKind,
-    MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal,
+    Boot, Capabilities, Contract, Effects, Halt, Input, Key, MessageKind, MessageSummary,
+    ModelSupport, Nanos, NodeId, NodeSet, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal,
     Reply, Request, Response, Role, System, Value,
 };
 use crate::{InjectedBug, Sut};
@@ -56,7 +56,7 @@ impl System for Node {
     type Message = ();
 
     fn contract(_: &Config) -> Contract {
-        let calls = CallSupport::All;
+        let calls = ModelSupport::All;
         let capabilities =
             Capabilities { delete: true, cas: true, append: true, calls, ..Capabilities::NONE };
         Contract { capabilities, ..Contract::MINIMAL }

@@ -56,5 +56,5 @@ fn cause_lines(events: &[Event], violation: &Violation) -> Option<Vec<String>> {
 fn evidence_lines(events: &[Event], violation: &Violation) -> Vec<String> {
     let cited = &violation.core[violation.core.len().saturating_sub(EVENTS_SHOWN)..];
     let events = events.iter().filter(|event| cited.contains(&event.seq));
-    events.map(text::event_line).collect()
+    events.map(text::format_event_line).collect()
 }

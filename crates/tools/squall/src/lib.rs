@@ -211,14 +211,14 @@ pub mod system {
     pub use squall_system::model::CallKind;
     pub use squall_system::options::OptionKind;
     pub use squall_system::{
-        AdminRequest, Boot, CallSupport, Capabilities, ConfChange, ConfigOverrides, Contract,
+        AdminRequest, Boot, Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract,
         Digest, DiskError, DiskFailure, DiskHandle, Effect, Effects, EntryFingerprint, EntryKind,
         FilePath, FilePrefixes, Files, Halt, HaltReason, Input, Key, LinkContract, MemoryLimit,
-        MemoryUsage, MessageKind, MessageSummary, Model, ModelCall, Nanos, NodeId, NodeSet,
-        NodeSettings, NodeStatus, Op, OpKind, OptionSpec, OptionValues, Output, PortableSettings,
-        RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response,
-        RestartContract, Role, SessionSeq, SettingsSupport, StartMode, Support, System,
-        SystemOptions, Timer, Transition, Value, system_options,
+        MemoryUsage, MessageKind, MessageSummary, Model, ModelCall, ModelSupport, Nanos, NodeId,
+        NodeSet, NodeSettings, NodeStatus, Op, OpKind, OptionSpec, OptionValues, Output,
+        PortableSettings, RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request,
+        RequestId, Response, RestartContract, Role, SessionSeq, SettingsSupport, StartMode,
+        Support, System, SystemOptions, Timer, Value, system_options,
     };
 }
 

@@ -59,7 +59,7 @@ impl ScenarioFile {
 /// Returns the file name and contents of the scenario that a case is based on.
 pub(crate) fn read_base_scenario(name: &str) -> Result<(String, Vec<u8>), String> {
     let ScenarioFile { file, bytes, .. } = ScenarioFile::find(name).map_err(|e| e.to_string())?;
-    if squall_scenario::is_case(&file, &bytes) {
+    if squall_scenario::is_case_file(&file, &bytes) {
         return Err(format!("expected a scenario, but {file} is a case"));
     }
     Ok((file, bytes))

@@ -7,10 +7,10 @@
 use std::path::{Path, PathBuf};
 
 pub use squall_scenario::{
-    Budget, ClusterOptions, Delay, DiskOptions, Expect, Heal, KeyDistribution, Limits, Mix,
-    ModelRef, NetworkOptions, Pace, ScriptedOp, Workload,
+    ClusterOptions, Delay, DiskOptions, FaultBudget, HealScope, KeyDistribution, Limits, ModelRef,
+    NetworkOptions, OperationMix, Pace, ScriptedOp, SweepExpectation, Workload,
 };
-pub use squall_system::options::{MICRO, MILLI, SECOND};
+pub use squall_system::options::{MICROSECOND, MILLI, SECOND};
 
 use crate::lookup::{self, ScenarioFile};
 use crate::{Error, Scenario, Sut, stock};
@@ -79,7 +79,7 @@ impl ScenarioSource {
                 ScenarioFile { file: name.clone(), bytes: text.clone().into(), is_built_in: false }
             }
         };
-        let parsed = if squall_scenario::is_case(&file, &bytes) {
+        let parsed = if squall_scenario::is_case_file(&file, &bytes) {
             squall_scenario::parse_case_bytes(
                 &file,
                 &bytes,
@@ -130,7 +130,7 @@ impl From<Scenario> for ScenarioSource {
         if scenario.description.is_empty() {
             "A scenario built in Rust.".clone_into(&mut scenario.description);
         }
-        let text = format!("{:#}", scenario.to_document());
+        let text = format!("{:#}", scenario.to_json_document());
         ScenarioSource(Source::Text { name: format!("{}.json", scenario.name), text })
     }
 }

@@ -4,7 +4,7 @@
 //! These scenarios were tuned for the reference node, so their coverage and timing requirements are
 //! dropped for other systems.
 
-use squall_scenario::{Expect, RecoveryBounds, Scenario};
+use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
 
 /// The name and TOML source of each built-in scenario, sorted by name. The build script generates
 /// this list.
@@ -25,7 +25,7 @@ pub(crate) fn is_built_in_source(bytes: &[u8]) -> bool {
 pub(crate) fn relax_expectations(scenario: &mut Scenario) {
     scenario.required_coverage.clear();
     scenario.recovery = RecoveryBounds::default();
-    if let Expect::Fail { signatures, within } = &mut scenario.expect {
+    if let SweepExpectation::Fail { signatures, within } = &mut scenario.expect {
         *signatures = squall_testbed::checks().map(|(check, _)| format!("{check}/*")).collect();
         *within = u32::MAX.into();
     }

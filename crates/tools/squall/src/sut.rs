@@ -5,7 +5,7 @@ use std::fmt::{self, Debug};
 use std::sync::Arc;
 
 use squall_scenario::{ModelRef, Plan, Scenario};
-use squall_system::{CallSupport, Contract, Model, System, model};
+use squall_system::{Contract, Model, ModelSupport, System, model};
 use squall_testbed::{RunReport, Unsupported};
 use squall_trace::Event;
 
@@ -248,7 +248,8 @@ impl Sut {
         let workload = &mut plan.scenario.workload;
         for &model in &self.models {
             let is_selected = workload.model.as_ref().is_some_and(|m| m.name() == model.name());
-            if calls == CallSupport::Only(model.name()) || is_selected && calls == CallSupport::All
+            if calls == ModelSupport::Only(model.name())
+                || is_selected && calls == ModelSupport::All
             {
                 workload.model = Some(model.into());
             }

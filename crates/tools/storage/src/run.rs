@@ -77,12 +77,12 @@ impl StorageRun {
             // Discard anything that the storage wrote in its destructor, which a crash wouldn't
             // run.
             self.effects.clear();
-            self.disk.borrow_mut().take_injected();
+            self.disk.borrow_mut().take_injected_faults();
             match end {
                 Ok(()) => return Ok(counts),
                 Err(Interruption::Violation(message)) => return Err(message),
                 Err(Interruption::PowerFailure) => {
-                    self.disk.borrow_mut().power_loss();
+                    self.disk.borrow_mut().simulate_power_loss();
                     counts.power_failures += 1;
                     self.steps.push("restart after a power failure".to_owned());
                 }
@@ -143,7 +143,7 @@ impl StorageRun {
                 return Err(Interruption::DiskError);
             }
         }
-        result.map_err(|error| match self.disk.borrow_mut().take_injected().is_empty() {
+        result.map_err(|error| match self.disk.borrow_mut().take_injected_faults().is_empty() {
             true => Interruption::Violation(error.to_string()),
             false => Interruption::DiskError,
         })

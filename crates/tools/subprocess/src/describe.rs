@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use serde_json::Value;
-use squall_system::{CallSupport, Capabilities, Contract, LinkContract, RestartContract};
+use squall_system::{Capabilities, Contract, LinkContract, ModelSupport, RestartContract};
 
 use crate::child::Child;
 
@@ -61,7 +61,7 @@ fn parse(response: &Value) -> Result<SystemDescription, String> {
     for offered in response["offers"].as_array().into_iter().flatten() {
         let offered = offered.as_str().unwrap_or_default();
         if offered == "call" {
-            contract.capabilities.calls = CallSupport::All;
+            contract.capabilities.calls = ModelSupport::All;
             continue;
         }
         *capability(&mut contract.capabilities, offered).ok_or_else(|| {

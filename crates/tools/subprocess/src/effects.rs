@@ -60,7 +60,7 @@ fn convert_effect(json_effect: JsonEffect) -> Result<Effect<SubprocessMessage>, 
         JsonEffect::Submit { token, effects } => {
             let submitted = effects.into_iter().flatten().map(convert_effect);
             let submitted = submitted.collect::<Result<Vec<_>, _>>()?;
-            if let Some(other) = submitted.iter().find(|effect| !effect.is_disk()) {
+            if let Some(other) = submitted.iter().find(|effect| !effect.is_disk_effect()) {
                 return Err(format!("`submit` only accepts file effects, not `{}`", other.name()));
             }
             Effect::Submit {

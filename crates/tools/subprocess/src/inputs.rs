@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use squall_system::{
-    AdminRequest, ConfChange, DiskError, DiskFailure, Effects, Halt, HaltReason, Input, Nanos,
-    NodeId, NodeSet, Op, ReadMode, Request, Transition, files::parent_dir,
+    AdminRequest, ConfChange, ConfTransition, DiskError, DiskFailure, Effects, Halt, HaltReason,
+    Input, Nanos, NodeId, NodeSet, Op, ReadMode, Request, files::parent_dir,
 };
 
 use crate::SubprocessMessage;
@@ -95,7 +95,7 @@ fn request_to_json(id: u64, request: &Request) -> Value {
                 changes.map(|change| change.node()).collect::<Vec<_>>()
             };
             json!({
-                "id": id, "op": "reconfigure", "joint": *transition == Transition::Joint,
+                "id": id, "op": "reconfigure", "joint": *transition == ConfTransition::Joint,
                 "voters": of(ConfChange::AddVoter), "learners": of(ConfChange::AddLearner),
                 "remove": of(ConfChange::Remove),
             })

@@ -14,7 +14,7 @@
 
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
-use squall_system::options::{INT_MAX, OptionKind, OptionValue, Options as _};
+use squall_system::options::{INT_OPTION_MAX, OptionKind, OptionValue, Options as _};
 use squall_system::{
     NodeSettings, OptionSpec, PortableSettings, ReadMode, SettingsSupport, Support,
 };
@@ -106,7 +106,7 @@ impl DeclaredOption {
         if PortableSettings::FIELDS.iter().any(|field| field.key == key) {
             return Err(format!("declares the option `{key}`, which is a portable setting"));
         }
-        let (min, max) = (min.unwrap_or(0), max.unwrap_or(INT_MAX));
+        let (min, max) = (min.unwrap_or(0), max.unwrap_or(INT_OPTION_MAX));
         let (kind, value) = match kind {
             DeclaredType::Boolean => (OptionKind::Flag, default.as_bool().map(OptionValue::Flag)),
             DeclaredType::Integer => {

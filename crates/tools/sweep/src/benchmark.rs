@@ -99,15 +99,15 @@ impl MedianRange {
 impl BugTrials {
     /// Returns the number of trials that detected the bug.
     #[must_use]
-    pub fn detections(&self) -> usize {
+    pub fn detection_count(&self) -> usize {
         self.trials.iter().filter(|trial| trial.found.is_some()).count()
     }
 
     /// Returns the number of trials that detected the bug with an expected signature.
     #[must_use]
-    pub fn expected_detections(&self) -> usize {
+    pub fn expected_detection_count(&self) -> usize {
         let found = self.trials.iter().filter_map(|trial| trial.found.as_ref());
-        found.filter(|found| is_expected(&self.expected, &found.sig)).count()
+        found.filter(|found| is_expected_signature(&self.expected, &found.sig)).count()
     }
 
     /// Returns the minimum, median and maximum number of seeds that the trials needed to detect the
@@ -122,7 +122,7 @@ impl BugTrials {
     /// Returns the minimum, median and maximum CPU time that the trials needed to detect the bug,
     /// in microseconds.
     #[must_use]
-    pub fn cpu_us(&self) -> MedianRange {
+    pub fn cpu_us_to_detect(&self) -> MedianRange {
         MedianRange::from_values(
             self.trials.iter().map(|trial| trial.found.as_ref().map(|_| trial.cpu_us)),
         )
@@ -147,7 +147,8 @@ impl BenchmarkResults {
     /// Returns the bugs that no trial detected in any scenario, in row order.
     #[must_use]
     pub fn undetected_bugs(&self) -> Vec<&str> {
-        let found = |bug: &str| self.rows.iter().any(|row| row.bug == bug && row.detections() > 0);
+        let found =
+            |bug: &str| self.rows.iter().any(|row| row.bug == bug && row.detection_count() > 0);
         let mut bugs: Vec<&str> = Vec::new();
         for row in &self.rows {
             if !bugs.contains(&row.bug.as_str()) && !found(&row.bug) {
@@ -162,8 +163,9 @@ impl BenchmarkResults {
     pub fn misidentified_bugs(&self) -> Vec<&str> {
         let rows = || self.rows.iter();
         let mut bugs: Vec<&str> = Vec::new();
-        for row in rows().filter(|row| row.detections() > 0) {
-            let named = rows().any(|other| other.bug == row.bug && other.expected_detections() > 0);
+        for row in rows().filter(|row| row.detection_count() > 0) {
+            let named =
+                rows().any(|other| other.bug == row.bug && other.expected_detection_count() > 0);
             if !named && !bugs.contains(&row.bug.as_str()) {
                 bugs.push(&row.bug);
             }
@@ -174,11 +176,13 @@ impl BenchmarkResults {
     /// For each bug, returns the results of the scenario that detects it in the lowest median CPU
     /// time. Scenarios whose median trial missed the bug are ignored.
     #[must_use]
-    pub fn fastest_rows(&self) -> Vec<&BugTrials> {
+    pub fn fastest_scenario_per_bug(&self) -> Vec<&BugTrials> {
         let mut best: Vec<&BugTrials> = Vec::new();
-        for row in self.rows.iter().filter(|row| row.cpu_us().median.is_some()) {
+        for row in self.rows.iter().filter(|row| row.cpu_us_to_detect().median.is_some()) {
             match best.iter_mut().find(|other| other.bug == row.bug) {
-                Some(other) if row.cpu_us().median < other.cpu_us().median => *other = row,
+                Some(other) if row.cpu_us_to_detect().median < other.cpu_us_to_detect().median => {
+                    *other = row
+                }
                 Some(_) => {}
                 None => best.push(row),
             }
@@ -231,7 +235,7 @@ impl BenchmarkResults {
 /// The pattern `check/kind` also matches `check/kind#detail`, and `check` or `check/*` matches
 /// every signature of that check.
 #[must_use]
-pub fn is_expected(expected: &[String], sig: &str) -> bool {
+pub fn is_expected_signature(expected: &[String], sig: &str) -> bool {
     expected.iter().any(|expected| {
         let check = expected.strip_suffix("/*").unwrap_or(expected);
         match sig.strip_prefix(check) {
@@ -245,7 +249,7 @@ pub fn is_expected(expected: &[String], sig: &str) -> bool {
 
 /// How the detection of a bug changed between two benchmark results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangeKind {
+pub enum DetectionChangeKind {
     /// Detection takes significantly more seeds than before.
     Harder,
     /// Detection takes significantly fewer seeds than before.
@@ -264,7 +268,7 @@ pub struct DetectionChange {
     /// The name of the scenario.
     pub scenario: String,
     /// The kind of change.
-    pub change: ChangeKind,
+    pub change: DetectionChangeKind,
     /// The old median number of seeds until detection, or `None` if the median trial missed the
     /// bug.
     pub before: Option<u64>,
@@ -281,9 +285,9 @@ pub fn compare(before: &BenchmarkResults, now: &BenchmarkResults) -> Vec<Detecti
         let same = |new: &&BugTrials| new.bug == old.bug && new.scenario == old.scenario;
         let new = now.rows.iter().find(same);
         let change = match new {
-            None => Some(ChangeKind::Missing),
-            Some(new) if new.detections() == 0 && old.detections() > 0 => {
-                Some(ChangeKind::NoLongerDetected)
+            None => Some(DetectionChangeKind::Missing),
+            Some(new) if new.detection_count() == 0 && old.detection_count() > 0 => {
+                Some(DetectionChangeKind::NoLongerDetected)
             }
             Some(new) => compare_by_rank(old, new),
         };
@@ -298,7 +302,7 @@ pub fn compare(before: &BenchmarkResults, now: &BenchmarkResults) -> Vec<Detecti
     before.rows.iter().filter_map(change).collect()
 }
 
-fn compare_by_rank(old: &BugTrials, new: &BugTrials) -> Option<ChangeKind> {
+fn compare_by_rank(old: &BugTrials, new: &BugTrials) -> Option<DetectionChangeKind> {
     if old.trials.len() < MIN_TRIALS || new.trials.len() < MIN_TRIALS {
         return None;
     }
@@ -311,9 +315,9 @@ fn compare_by_rank(old: &BugTrials, new: &BugTrials) -> Option<ChangeKind> {
     let score = |a: u64, b: u64| u64::from(b > a) + u64::from(b >= a);
     let more: u64 = old.iter().map(|&a| new.iter().map(|&b| score(a, b)).sum::<u64>()).sum();
     if more * 100 > pairs * CHANGED_PERCENT {
-        Some(ChangeKind::Harder)
+        Some(DetectionChangeKind::Harder)
     } else if more * 100 < pairs * (100 - CHANGED_PERCENT) {
-        Some(ChangeKind::Easier)
+        Some(DetectionChangeKind::Easier)
     } else {
         None
     }
@@ -352,18 +356,18 @@ fn cells(row: &BugTrials) -> [String; 4] {
     [
         row.bug.clone(),
         if trials == 1 {
-            yes_or_no(row.detections())
+            yes_or_no(row.detection_count())
         } else {
-            format!("{}/{trials}", row.detections())
+            format!("{}/{trials}", row.detection_count())
         },
         spread(row.seeds(), trials, |seeds| seeds.to_string()),
-        spread(row.cpu_us(), trials, format_seconds),
+        spread(row.cpu_us_to_detect(), trials, format_seconds),
     ]
 }
 
 /// Formats a row's scenario and the signature that it detected.
 fn describe_detection(row: &BugTrials) -> String {
-    let odd = match row.detections() - row.expected_detections() {
+    let odd = match row.detection_count() - row.expected_detection_count() {
         0 => String::new(),
         odd => format!(", {odd} with an unexpected signature"),
     };
@@ -379,7 +383,7 @@ fn signature(row: &BugTrials) -> String {
     match row.signatures()[..] {
         [] => String::new(),
         [(sig, _)] => sig.to_owned(),
-        [(sig, count), .., _] => format!("{sig} {count}/{}", row.detections()),
+        [(sig, count), .., _] => format!("{sig} {count}/{}", row.detection_count()),
     }
 }
 
@@ -413,7 +417,7 @@ pub fn render_markdown(
         "| Bug | Description | Origin | Scenario | Seeds | CPU time | Most frequent \
              signature |\n|---|---|---|---|---|---|---|\n",
     );
-    let best = table.fastest_rows();
+    let best = table.fastest_scenario_per_bug();
     for row in &best {
         let (what, origin) = about(&row.bug);
         let trials = row.trials.len();
@@ -422,7 +426,7 @@ pub fn render_markdown(
             row.bug,
             row.scenario,
             spread(row.seeds(), trials, |seeds| seeds.to_string()),
-            spread(row.cpu_us(), trials, format_seconds),
+            spread(row.cpu_us_to_detect(), trials, format_seconds),
             row.signatures().first().map_or("", |(sig, _)| sig),
         ));
     }
@@ -442,10 +446,10 @@ pub fn render_changes(changes: &[DetectionChange]) -> String {
         let DetectionChange { bug, scenario, before, now, .. } = changed;
         let (before, now) = (word(*before), word(*now));
         let what = match changed.change {
-            ChangeKind::Harder => "harder to find",
-            ChangeKind::Easier => "easier to find",
-            ChangeKind::NoLongerDetected => "no longer found",
-            ChangeKind::Missing => "missing from the new results",
+            DetectionChangeKind::Harder => "harder to find",
+            DetectionChangeKind::Easier => "easier to find",
+            DetectionChangeKind::NoLongerDetected => "no longer found",
+            DetectionChangeKind::Missing => "missing from the new results",
         };
         text.push_str(&format!("  {bug} in {scenario}: {what}, median seeds {before} -> {now}\n"));
     }
@@ -481,12 +485,12 @@ mod tests {
     #[test]
     fn missed_trial_counts_as_infinite() {
         let row = row("no-fsync", &[3, 0, 7, 1, 0]);
-        assert_eq!(row.detections(), 3);
+        assert_eq!(row.detection_count(), 3);
         assert_eq!(row.seeds(), MedianRange { min: Some(1), median: Some(7), max: None });
-        assert_eq!(row.cpu_us().median, Some(7_000));
+        assert_eq!(row.cpu_us_to_detect().median, Some(7_000));
         let mostly = self::row("x", &[3, 0, 0]);
         assert_eq!(mostly.seeds().median, None);
-        assert!(table(vec![mostly]).fastest_rows().is_empty());
+        assert!(table(vec![mostly]).fastest_scenario_per_bug().is_empty());
     }
 
     #[test]
@@ -494,10 +498,14 @@ mod tests {
         let mut other = row("a", &[2, 2, 2]);
         other.scenario = "crashes".into();
         let table = table(vec![row("a", &[9, 9, 9]), other, row("b", &[0])]);
-        let best: Vec<_> = table.fastest_rows().iter().map(|row| row.scenario.as_str()).collect();
+        let best: Vec<_> =
+            table.fastest_scenario_per_bug().iter().map(|row| row.scenario.as_str()).collect();
         assert_eq!(best, ["crashes"]);
         assert_eq!(table.undetected_bugs(), ["b"]);
-        assert_eq!(BenchmarkResults::geometric_mean_us(table.fastest_rows().into_iter()), 2_000);
+        assert_eq!(
+            BenchmarkResults::geometric_mean_us(table.fastest_scenario_per_bug().into_iter()),
+            2_000
+        );
         assert_eq!(
             BenchmarkResults::geometric_mean_us([row("a", &[1]), row("b", &[4])].iter()),
             2_000
@@ -507,7 +515,7 @@ mod tests {
     #[test]
     fn signature_patterns_match_by_check_or_kind() {
         let expected = |list: &[&str], sig| {
-            is_expected(&list.iter().map(ToString::to_string).collect::<Vec<_>>(), sig)
+            is_expected_signature(&list.iter().map(ToString::to_string).collect::<Vec<_>>(), sig)
         };
         assert!(expected(&["linearizable"], "linearizable/stale-read"));
         assert!(expected(&["linearizable/*"], "linearizable/stale-read"));
@@ -523,7 +531,7 @@ mod tests {
     fn unexpected_signature_is_reported() {
         let mut odd = row("a", &[1, 2]);
         odd.expected = vec!["election-safety".into()];
-        assert_eq!(odd.expected_detections(), 0);
+        assert_eq!(odd.expected_detection_count(), 0);
         assert_eq!(table(vec![odd.clone()]).misidentified_bugs(), ["a"]);
         assert!(table(vec![odd, row("a", &[1])]).misidentified_bugs().is_empty());
     }
@@ -537,7 +545,7 @@ mod tests {
         assert!(BenchmarkResults::from_json("{").unwrap_err().contains("line 1"));
     }
 
-    fn change(before: &[u64], now: &[u64]) -> Option<ChangeKind> {
+    fn change(before: &[u64], now: &[u64]) -> Option<DetectionChangeKind> {
         let found = compare(&table(vec![row("a", before)]), &table(vec![row("a", now)]));
         found.first().map(|found| found.change)
     }
@@ -555,18 +563,18 @@ mod tests {
     fn tenfold_difference_is_reported_in_both_directions() {
         let few = [1, 4, 2, 9, 30, 3, 5, 7, 2, 12];
         let many = [20, 14, 25, 90, 31, 33, 52, 70, 28, 0];
-        assert_eq!(change(&few, &many), Some(ChangeKind::Harder));
-        assert_eq!(change(&many, &few), Some(ChangeKind::Easier));
+        assert_eq!(change(&few, &many), Some(DetectionChangeKind::Harder));
+        assert_eq!(change(&many, &few), Some(DetectionChangeKind::Easier));
         assert_eq!(change(&few[..7], &many), None, "seven trials are too few to compare");
     }
 
     #[test]
     fn lost_detection_is_reported_regardless_of_sample_size() {
-        assert_eq!(change(&[3], &[0]), Some(ChangeKind::NoLongerDetected));
+        assert_eq!(change(&[3], &[0]), Some(DetectionChangeKind::NoLongerDetected));
         let found = compare(&table(vec![row("a", &[3])]), &table(vec![row("b", &[3])]));
         assert_eq!(
             (found[0].change, found[0].before, found[0].now),
-            (ChangeKind::Missing, Some(3), None)
+            (DetectionChangeKind::Missing, Some(3), None)
         );
     }
 

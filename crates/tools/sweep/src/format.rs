@@ -20,7 +20,7 @@ pub fn shell_quote(argument: &str) -> String {
 
 /// Formats a number with thousands separators, such as `41,377`.
 #[must_use]
-pub fn thousands(number: u64) -> String {
+pub fn format_thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
     for (position, digit) in digits.char_indices() {

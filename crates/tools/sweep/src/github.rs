@@ -4,7 +4,7 @@
 //! GitHub shows at most ten errors per step and silently drops the rest, so the tenth annotation
 //! reports how many were omitted.
 
-use crate::format::thousands;
+use crate::format::format_thousands;
 use crate::summary::{SweepSummary, SweepVerdict};
 
 /// The maximum number of problems to annotate. GitHub shows ten annotations, and the last one
@@ -24,11 +24,11 @@ pub fn annotations(
         found.push(("nondeterminism".to_owned(), one.run.scenario.clone(), message));
     }
     for signature in summary.failures() {
-        let seeds = thousands(signature.seeds);
+        let seeds = format_thousands(signature.seeds);
         let message = format!("{}\n{seeds} seeds; {}", signature.message, signature.reproduce);
         found.push((signature.sig.clone(), signature.earliest.scenario.clone(), message));
     }
-    for (scenario, sentence) in summary.missed_failures() {
+    for (scenario, sentence) in summary.missed_expected_failures() {
         let title = "expected failure not found".to_owned();
         found.push((title, scenario.name.clone(), sentence.to_owned()));
     }
@@ -41,7 +41,8 @@ pub fn annotations(
     }
     if summary.conclusion == SweepVerdict::Vacuous {
         for (scenario, name) in summary.missed_coverage() {
-            let message = format!("{name} was not reached in {} runs", thousands(scenario.run));
+            let message =
+                format!("{name} was not reached in {} runs", format_thousands(scenario.run));
             found.push(("coverage point not reached".to_owned(), scenario.name.clone(), message));
         }
         if let Some(canary) = summary.canary.as_ref().filter(|canary| !canary.caught) {

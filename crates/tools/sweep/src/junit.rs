@@ -6,7 +6,7 @@
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 use squall_scenario::RecoveryBounds;
 
-use crate::format::thousands;
+use crate::format::format_thousands;
 use crate::plan::Seeds;
 use crate::summary::{self, FailureGroup, ScenarioSummary, SweepSummary};
 
@@ -53,7 +53,7 @@ fn scenario_suite(
             found.map(|signature| failure_description(signature, scenario)).collect();
         let kind = failures.iter().find(|signature| check_name(signature) == name);
         let kind = kind.map_or("", |signature| &signature.sig);
-        let skipped = scenario.not_exercised(name).filter(|_| found.is_empty());
+        let skipped = scenario.unexercised_check_message(name).filter(|_| found.is_empty());
         suite.add_test_case(match skipped {
             Some(reason) => skipped_case(name, &scenario.name, &reason),
             None => test_case(name, &scenario.name, kind, &found),
@@ -80,7 +80,7 @@ fn scenario_suite(
         let missing = (!scenario.coverage.contains_key(name)).then(|| {
             let needs = scenario.unreachable.get(name);
             let needs = needs.map_or(String::new(), |need| format!("; it needs {need}"));
-            format!("{name} was not reached in {} runs{needs}", thousands(scenario.run))
+            format!("{name} was not reached in {} runs{needs}", format_thousands(scenario.run))
         });
         let found: Vec<String> = missing.into_iter().collect();
         let name = format!("coverage {name}");
@@ -174,7 +174,8 @@ fn check_name(signature: &FailureGroup) -> &str {
 /// Formats a failure's description, ending with the command that reproduces it.
 fn failure_description(signature: &FailureGroup, scenario: &ScenarioSummary) -> String {
     let seeds = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
-    let head = format!("{}\n{}: {} seeds", signature.message, signature.sig, thousands(seeds));
+    let head =
+        format!("{}\n{}: {} seeds", signature.message, signature.sig, format_thousands(seeds));
     let mut lines = vec![head];
     lines.extend(signature.explanation.iter().cloned());
     lines.push(signature.reproduce.clone());

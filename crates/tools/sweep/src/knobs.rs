@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use squall_scenario::{Plan, fault_document};
+use squall_scenario::{Plan, fault_to_json};
 
 /// Fault parameters that name a node. They are omitted, because node IDs aren't comparable across
 /// runs.
@@ -19,7 +19,7 @@ const NODE_PARAMETERS: [&str; 2] = ["node", "to"];
 pub fn knobs(plan: &Plan) -> BTreeSet<String> {
     let mut knobs = sampled_knobs(plan);
     for fault in &plan.faults {
-        let Value::Object(document) = fault_document(fault) else { continue };
+        let Value::Object(document) = fault_to_json(fault) else { continue };
         for (kind, fields) in document.iter().filter(|(key, _)| *key != "id") {
             for (key, value) in fields.as_object().into_iter().flatten() {
                 let word = value.as_str().filter(|word| is_word(word));
@@ -40,7 +40,7 @@ fn sampled_knobs(plan: &Plan) -> BTreeSet<String> {
     let settled = plan.knobs.iter().filter(|(name, _)| name.contains('='));
     let mut knobs: BTreeSet<String> = settled.map(|(name, _)| name.clone()).collect();
     for (entry, swarm) in plan.scenario.swarm.iter().enumerate() {
-        let name = plan.scenario.knob_name(entry);
+        let name = plan.scenario.swarm_entry_name(entry);
         if sampled.get(&*name) != Some(&1) {
             continue;
         }

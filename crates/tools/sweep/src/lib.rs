@@ -53,7 +53,7 @@ pub use junit::junit;
 pub use knobs::knobs;
 pub use markdown::markdown;
 pub use merge::merge;
-pub use plan::{BinaryInfo, ChunkWork, Expectations, PlannedScenario, SweepPlan, SweepPlanError};
+pub use plan::{BinaryInfo, ChunkSpec, Expectations, PlannedScenario, SweepPlan, SweepPlanError};
 pub use plan::{Seeds, VerifyPolicy};
 pub use record::{
     ChunkFooter, ChunkRecord, CoverageHits, CoverageTotals, Distribution, Divergence,

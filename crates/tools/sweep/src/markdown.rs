@@ -6,13 +6,13 @@ use std::fmt::Write as _;
 
 use squall_trace::text::time;
 
-use crate::format::thousands;
+use crate::format::format_thousands;
 use crate::plan::Seeds;
 use crate::record::Distribution;
-use crate::summary::{BUCKET_MILLIS, FailureGroup, SweepSummary, SweepVerdict};
+use crate::summary::{FAILURE_TIME_BUCKET_MILLIS, FailureGroup, SweepSummary, SweepVerdict};
 use crate::text::reproduce_lines;
 use crate::view;
-use crate::view::{CoverageRow, percent};
+use crate::view::{CoverageRow, format_percent};
 
 /// The size limit of the report. GitHub rejects a job summary larger than 1 MiB.
 const BYTES_MAX: usize = 900 << 10;
@@ -52,7 +52,7 @@ pub fn markdown(summary: &SweepSummary) -> String {
 /// Appends the checks that no run exercised, and the faults and operations that the system doesn't
 /// support.
 fn unexercised(text: &mut String, summary: &SweepSummary) {
-    let (unexpected, exempted) = view::not_exercised(summary);
+    let (unexpected, exempted) = view::unexercised_check_lists(summary);
     if !unexpected.is_empty() {
         text.push_str(&format!("\nNot exercised: {}.\n", unexpected.join(", ")));
     }
@@ -107,12 +107,12 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
         "## squall sweep: {word}\n\n**{word}** ·{signatures}{missing} {} of {} runs: {} \
              passed, {} failed{}, {} unknown · {scenarios} · squall {squall} ({build}) · \
              {system} {system_version}\n\n",
-        thousands(summary.run),
-        thousands(summary.planned),
-        thousands(summary.pass),
-        thousands(summary.fail),
+        format_thousands(summary.run),
+        format_thousands(summary.planned),
+        format_thousands(summary.pass),
+        format_thousands(summary.fail),
         crate::text::expected_suffix(summary),
-        thousands(summary.unknown),
+        format_thousands(summary.unknown),
     ));
     match &summary.canary {
         Some(canary) if canary.caught => {
@@ -128,14 +128,14 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
     .expect("writing to a String cannot fail");
     let repeated = match summary.differed {
         0 => "all identical".to_owned(),
-        n => format!("**{} differed**", thousands(n)),
+        n => format!("**{} differed**", format_thousands(n)),
     };
     text.push_str(&format!(
         "{} runs were repeated to check determinism, {repeated}.\n",
-        thousands(summary.repeated)
+        format_thousands(summary.repeated)
     ));
     slow_recoveries(text, summary);
-    for (_, message) in summary.missed_failures() {
+    for (_, message) in summary.missed_expected_failures() {
         text.push_str(&format!("\n**Expected failure not found**: {}.\n", escape_cell(message)));
     }
     if let Some(stopped) = &summary.stopped {
@@ -162,8 +162,8 @@ fn signatures(text: &mut String, summary: &SweepSummary) {
         text.push_str(&format!(
             "| `{}`{expected} | {} | {} | {} | {} | {} |\n",
             signature.sig,
-            thousands(signature.seeds),
-            percent((signature.seeds, summary.run)),
+            format_thousands(signature.seeds),
+            format_percent((signature.seeds, summary.run)),
             scenarios.join(", "),
             signature.t.map_or("?".to_owned(), |t| format!("sim {}", squall_trace::text::time(t))),
             signature.earliest.seed,
@@ -228,9 +228,9 @@ fn failure_times(text: &mut String, summary: &SweepSummary) {
         let mut lines = String::new();
         for (millis, seeds) in &signature.times {
             let from = squall_trace::text::time(millis * 1_000_000);
-            let to = squall_trace::text::time((millis + BUCKET_MILLIS) * 1_000_000);
+            let to = squall_trace::text::time((millis + FAILURE_TIME_BUCKET_MILLIS) * 1_000_000);
             let bar = view::bar(*seeds, max, HISTOGRAM_WIDTH);
-            lines.push_str(&format!("{from:>8}-{to:<8} {:>7}  {bar}\n", thousands(*seeds)));
+            lines.push_str(&format!("{from:>8}-{to:<8} {:>7}  {bar}\n", format_thousands(*seeds)));
         }
         text.push_str(&format!("\n`{}`\n\n", signature.sig));
         code_block(text, "text", lines.trim_end());
@@ -243,7 +243,7 @@ fn unknowns(text: &mut String, summary: &SweepSummary) {
     }
     text.push_str("\n### Inconclusive runs\n\n| runs | reason | example |\n|---:|---|---|\n");
     for unknown in &summary.unknowns {
-        let (seeds, reason) = (thousands(unknown.seeds), escape_cell(&unknown.reason));
+        let (seeds, reason) = (format_thousands(unknown.seeds), escape_cell(&unknown.reason));
         text.push_str(&format!("| {seeds} | {reason} | `{}` |\n", escape_cell(&unknown.reproduce)));
     }
 }
@@ -318,11 +318,11 @@ fn coverage(text: &mut String, summary: &SweepSummary) {
         let first = first.map_or(String::new(), |at| format!("{} seed {}", at.scenario, at.seed));
         text.push_str(&format!(
             "| {name} | {} | {} | {} | {} | {} | {first} |\n",
-            view::required_by(summary, row),
-            thousands(row.seeds),
-            percent((row.seeds, summary.run)),
+            view::format_required_by(summary, row),
+            format_thousands(row.seeds),
+            format_percent((row.seeds, summary.run)),
             view::bar(row.seeds, summary.run, COVERAGE_BAR_WIDTH),
-            thousands(row.hits),
+            format_thousands(row.hits),
         ));
     }
     let name = |row: &CoverageRow| format!("`{}`", row.name);
@@ -364,7 +364,7 @@ fn coverage_by_fault(text: &mut String, summary: &SweepSummary) {
         text.push_str(&format!("| `{point}` |"));
         for fault in &faults {
             match seeds.get(fault) {
-                Some(seeds) => write!(text, " {} |", thousands(*seeds)),
+                Some(seeds) => write!(text, " {} |", format_thousands(*seeds)),
                 None => write!(text, " · |"),
             }
             .expect("writing to a String cannot fail");
@@ -375,7 +375,7 @@ fn coverage_by_fault(text: &mut String, summary: &SweepSummary) {
 
 /// Appends a table of the random choices, such as enabled faults, that correlate with failures.
 fn correlations(text: &mut String, summary: &SweepSummary) {
-    let found = view::correlations(summary);
+    let found = view::knob_correlations(summary);
     if found.is_empty() {
         return;
     }
@@ -387,7 +387,12 @@ fn correlations(text: &mut String, summary: &SweepSummary) {
     text.push_str("|---|---|---|---:|---:|\n");
     for one in found.iter().take(MAX_CORRELATIONS) {
         let share = |(part, whole): (u64, u64)| {
-            format!("{} ({}/{})", percent((part, whole)), thousands(part), thousands(whole))
+            format!(
+                "{} ({}/{})",
+                format_percent((part, whole)),
+                format_thousands(part),
+                format_thousands(whole)
+            )
         };
         text.push_str(&format!(
             "| `{}` | {} | {} | {} | {} |\n",
@@ -415,7 +420,7 @@ fn recoveries(text: &mut String, summary: &SweepSummary) {
     text.push_str("| scenario | recoveries | p50 | p99 | max |\n|---|---:|---:|---:|---:|\n");
     for (name, found) in rows {
         let (p50, p99, max) = (time(found.p50), time(found.p99), time(found.max));
-        let count = thousands(found.count);
+        let count = format_thousands(found.count);
         text.push_str(&format!("| {name} | {count} | {p50} | {p99} | {max} |\n"));
     }
 }
@@ -433,7 +438,8 @@ fn counters(text: &mut String, summary: &SweepSummary) {
     text.push_str("| | min | mean | max |\n|---|---:|---:|---:|\n");
     for (name, spread) in sums {
         let mean = spread.sum / summary.run.max(1);
-        let (min, mean, max) = (thousands(spread.least), thousands(mean), thousands(spread.most));
+        let (min, mean, max) =
+            (format_thousands(spread.least), format_thousands(mean), format_thousands(spread.most));
         text.push_str(&format!("| {name} | {min} | {mean} | {max} |\n"));
     }
     text.push_str("\n</details>\n");

@@ -5,22 +5,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_scenario::{Expect, RecoveryBounds, Scenario};
+use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
 use squall_trace::{CoveragePoint, Histogram};
 
-use crate::format::thousands;
-use crate::plan::{ChunkWork, PlannedScenario, SweepPlan, VERSION};
+use crate::format::format_thousands;
+use crate::plan::{ChunkSpec, PlannedScenario, SWEEP_FORMAT_VERSION, SweepPlan};
 use crate::record::{ChunkRecord, FindingVerdict, SeedFinding, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
 use crate::recovery::RecoveryStats;
 use crate::summary::{
-    BUCKET_MILLIS, CanaryResult, ChunkStatus, EXAMPLES_MAX, FailureGroup, InconclusiveGroup,
-    KnobStats, NondeterministicRun, RunId, ScenarioSummary, SweepSummary, SweepVerdict,
+    CanaryResult, ChunkStatus, FAILURE_TIME_BUCKET_MILLIS, FailureGroup, InconclusiveGroup,
+    KnobStats, MAX_EXAMPLE_RUNS, NondeterministicRun, RunId, ScenarioSummary, SweepSummary,
+    SweepVerdict,
 };
 use crate::text::reproduce;
 
-const NANOS_PER_BUCKET: u64 = BUCKET_MILLIS * 1_000_000;
+const NANOS_PER_BUCKET: u64 = FAILURE_TIME_BUCKET_MILLIS * 1_000_000;
 
 /// Merges the records of the requested chunks into a summary. `resume` is the command line to
 /// suggest if any of them are missing.
@@ -39,8 +40,8 @@ pub fn merge(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> SweepSumma
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
     for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
         match plan.work(record.footer.chunk).expect("the chunk is in the plan") {
-            ChunkWork::Canary => canary = Some(summarize_canary(&record)),
-            ChunkWork::Seeds { scenario, .. } => sums[scenario].append(record),
+            ChunkSpec::Canary => canary = Some(summarize_canary(&record)),
+            ChunkSpec::Seeds { scenario, .. } => sums[scenario].append(record),
         }
     }
     let findings: Vec<&SeedFinding> = sums.iter().flat_map(|sum| &sum.findings).collect();
@@ -53,7 +54,7 @@ pub fn merge(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> SweepSumma
     let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
     let mut summary = SweepSummary {
         kind: "summary".to_owned(),
-        v: VERSION.to_owned(),
+        v: SWEEP_FORMAT_VERSION.to_owned(),
         plan: plan.plan.clone(),
         squall: plan.squall.clone(),
         build: plan.build.clone(),
@@ -147,13 +148,13 @@ fn summarize_scenario(
     let recoveries = Histogram::from_buckets(footer.recoveries.clone());
     let (slow, unchecked) = match footer.run {
         0 => (Vec::new(), Vec::new()),
-        _ => recovery::check_bounds(scenario.recovery, &recoveries),
+        _ => recovery::check_recovery_bounds(scenario.recovery, &recoveries),
     };
     let rerun = footer.slowest.filter(|_| !slow.is_empty());
     ScenarioSummary {
         name: planned.name.clone(),
         argument: planned.argument.clone(),
-        fails: scenario.expect != Expect::Pass,
+        fails: scenario.expect != SweepExpectation::Pass,
         run: footer.run,
         pass: footer.pass,
         fail: footer.fail - expected,
@@ -181,9 +182,14 @@ fn summarize_scenario(
 
 /// Returns a message if the scenario expects a failure, enough seeds were run, and none produced
 /// it.
-fn missed_failure(name: &str, run: u64, expected: u64, expect: &Expect) -> Option<String> {
-    let Expect::Fail { signatures, within } = expect else { return None };
-    let (names, runs) = (signatures.join(" or "), thousands(run));
+fn missed_failure(
+    name: &str,
+    run: u64,
+    expected: u64,
+    expect: &SweepExpectation,
+) -> Option<String> {
+    let SweepExpectation::Fail { signatures, within } = expect else { return None };
+    let (names, runs) = (signatures.join(" or "), format_thousands(run));
     (expected == 0 && run >= *within).then(|| {
         format!("{name} should fail with {names} within {within} seeds, but did not in {runs}")
     })
@@ -242,7 +248,7 @@ fn nondeterminism(
         let message = "a fresh process produced different events".to_owned();
         found(f.chunk, f.seed, &f.scenario, message, f.diverged.clone())
     });
-    let conflicting = set.conflicts().filter(|(chunk, _)| requested.contains(chunk));
+    let conflicting = set.conflicting_chunks().filter(|(chunk, _)| requested.contains(chunk));
     let conflicting = conflicting.map(|(chunk, texts)| {
         let footer = set.get(chunk).expect("a conflicting chunk has a record").footer;
         let (records, seeds, first) = (texts.len(), footer.run, footer.first);
@@ -298,7 +304,7 @@ fn failure_group(
     for finding in &group {
         *scenarios.entry(finding.scenario.clone()).or_default() += 1;
         if let Some(t) = finding.t {
-            *times.entry(t / NANOS_PER_BUCKET * BUCKET_MILLIS).or_default() += 1;
+            *times.entry(t / NANOS_PER_BUCKET * FAILURE_TIME_BUCKET_MILLIS).or_default() += 1;
         }
     }
     let timed = group.iter().filter_map(|finding| Some((finding.t?, finding)));
@@ -313,7 +319,7 @@ fn failure_group(
         first: run_id(group[0]),
         earliest: run_id(earliest),
         t: earliest.t,
-        examples: group.iter().take(EXAMPLES_MAX).map(|finding| run_id(finding)).collect(),
+        examples: group.iter().take(MAX_EXAMPLE_RUNS).map(|finding| run_id(finding)).collect(),
         message: earliest.message.clone(),
         explanation: earliest.explanation.clone(),
         times,
@@ -334,7 +340,11 @@ fn group_inconclusive(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<Inconc
             InconclusiveGroup {
                 reason: reason.to_owned(),
                 seeds: group.len() as u64,
-                examples: group.iter().take(EXAMPLES_MAX).map(|finding| run_id(finding)).collect(),
+                examples: group
+                    .iter()
+                    .take(MAX_EXAMPLE_RUNS)
+                    .map(|finding| run_id(finding))
+                    .collect(),
                 reproduce: reproduce(plan, &group[0].scenario, group[0].seed),
             }
         })

@@ -15,17 +15,17 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use squall_scenario::{Expect, Scenario};
+use squall_scenario::{Scenario, SweepExpectation};
 use squall_system::Digest;
 use squall_trace::BuildInfo;
 
 use crate::record::{ChunkRecord, FindingVerdict, SeedFinding};
 
-pub use crate::record::VERSION;
+pub use crate::record::SWEEP_FORMAT_VERSION;
 
 /// The maximum number of chunks (batches of seeds) in a plan. The number is limited because each
 /// chunk's results are saved in a separate file.
-pub const CHUNKS_MAX: u64 = 1_000_000;
+pub const MAX_CHUNKS: u64 = 1_000_000;
 
 /// Identifies the binary that runs a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub struct PlannedScenario {
     pub name: String,
     /// The name or path given on the command line, for use in reproduce commands.
     pub argument: String,
-    /// The full scenario, as serialized by [`Scenario::to_document`].
+    /// The full scenario, as serialized by [`Scenario::to_json_document`].
     pub scenario: Value,
     /// A textual form of the system's configuration for this scenario. It can depend on inputs
     /// outside the scenario, such as environment variables, so it is included in the plan's ID.
@@ -108,7 +108,7 @@ impl PlannedScenario {
         PlannedScenario {
             name: scenario.name.clone(),
             argument: argument.to_owned(),
-            scenario: scenario.to_document(),
+            scenario: scenario.to_json_document(),
             options: String::new(),
         }
     }
@@ -136,15 +136,15 @@ impl PlannedScenario {
     /// with a known bug that a sweep must detect.
     fn canary_seed_limit(&self) -> Result<u64, SweepPlanError> {
         match self.parse()?.expect {
-            Expect::Fail { within, .. } => Ok(within),
-            Expect::Pass => Ok(CANARY_SEEDS),
+            SweepExpectation::Fail { within, .. } => Ok(within),
+            SweepExpectation::Pass => Ok(CANARY_SEEDS),
         }
     }
 }
 
 /// The expected verdict of each scenario in a plan.
 #[derive(Clone, Debug)]
-pub struct Expectations(BTreeMap<String, Expect>);
+pub struct Expectations(BTreeMap<String, SweepExpectation>);
 
 impl Expectations {
     /// Returns whether the seed failed in a way that its scenario expects.
@@ -201,7 +201,7 @@ impl SweepPlan {
         let chunk = chunk.unwrap_or_else(|| seeds.default_chunk_size());
         let mut plan = SweepPlan {
             kind: "plan".to_owned(),
-            v: VERSION.to_owned(),
+            v: SWEEP_FORMAT_VERSION.to_owned(),
             plan: String::new(),
             program: program.command.clone(),
             squall: program.version.squall.clone(),
@@ -246,7 +246,8 @@ impl SweepPlan {
     pub fn from_json(text: &str) -> Result<SweepPlan, SweepPlanError> {
         let plan: SweepPlan = serde_json::from_str(text)
             .map_err(|error| SweepPlanError(format!("invalid sweep plan: {error}")))?;
-        if plan.kind != "plan" || plan.v.split('.').next() != VERSION.split('.').next() {
+        if plan.kind != "plan" || plan.v.split('.').next() != SWEEP_FORMAT_VERSION.split('.').next()
+        {
             let (kind, v) = (&plan.kind, &plan.v);
             return Err(SweepPlanError(format!(
                 "unsupported plan format: found type `{kind}`, version {v}; create a new plan \
@@ -296,9 +297,9 @@ impl SweepPlan {
             return problem("the chunk size must be at least 1".to_owned());
         }
         let chunks = self.chunks_per_scenario().checked_mul(self.scenarios.len() as u64);
-        if chunks.is_none_or(|chunks| chunks > CHUNKS_MAX) {
+        if chunks.is_none_or(|chunks| chunks > MAX_CHUNKS) {
             return problem(format!(
-                "the plan would have more than {CHUNKS_MAX} chunks; increase --chunk"
+                "the plan would have more than {MAX_CHUNKS} chunks; increase --chunk"
             ));
         }
         let mut names: Vec<&str> = self.scenarios.iter().map(|planned| &*planned.name).collect();
@@ -338,20 +339,20 @@ impl SweepPlan {
     /// Returns the scenario and seeds that a chunk runs, or `None` if the chunk number is out of
     /// range.
     #[must_use]
-    pub fn work(&self, chunk: u64) -> Option<ChunkWork> {
+    pub fn work(&self, chunk: u64) -> Option<ChunkSpec> {
         let seeds = self.seed_chunk_count();
         if chunk >= self.chunk_count() {
             return None;
         }
         if chunk == seeds {
-            return Some(ChunkWork::Canary);
+            return Some(ChunkSpec::Canary);
         }
         let block = chunk % self.chunks_per_scenario();
         let from = block * self.chunk;
         let to = self.seeds.count().min(from + self.chunk);
         let scenario = usize::try_from(chunk / self.chunks_per_scenario())
             .expect("the scenario index fits in usize");
-        Some(ChunkWork::Seeds { scenario, from, to })
+        Some(ChunkSpec::Seeds { scenario, from, to })
     }
 
     /// Returns a chunk's scenario and its maximum number of seeds.
@@ -360,10 +361,10 @@ impl SweepPlan {
     ///
     /// Panics if `work` doesn't belong to this plan.
     #[must_use]
-    pub fn scenario_of(&self, work: ChunkWork) -> (&PlannedScenario, u64) {
+    pub fn scenario_of(&self, work: ChunkSpec) -> (&PlannedScenario, u64) {
         match work {
-            ChunkWork::Seeds { scenario, from, to } => (&self.scenarios[scenario], to - from),
-            ChunkWork::Canary => {
+            ChunkSpec::Seeds { scenario, from, to } => (&self.scenarios[scenario], to - from),
+            ChunkSpec::Canary => {
                 (&self.canary, self.canary.canary_seed_limit().expect("the canary was validated"))
             }
         }
@@ -372,7 +373,7 @@ impl SweepPlan {
     /// Returns the chunk that runs `seed` for `scenario`, or `None` if the plan doesn't include
     /// that run.
     #[must_use]
-    pub fn chunk_of(&self, scenario: &str, seed: u64) -> Option<u64> {
+    pub fn chunk_containing(&self, scenario: &str, seed: u64) -> Option<u64> {
         let scenario = self.scenarios.iter().position(|planned| planned.name == scenario)?;
         let index = match &self.seeds {
             Seeds::Range { first, end } if seed < *end => seed.checked_sub(*first)?,
@@ -388,10 +389,10 @@ impl SweepPlan {
     ///
     /// Panics if `work` doesn't belong to this plan.
     #[must_use]
-    pub fn seed_indexes(&self, work: ChunkWork) -> (u64, u64) {
+    pub fn seed_index_range(&self, work: ChunkSpec) -> (u64, u64) {
         match work {
-            ChunkWork::Seeds { from, to, .. } => (from, to),
-            ChunkWork::Canary => (0, self.scenario_of(work).1),
+            ChunkSpec::Seeds { from, to, .. } => (from, to),
+            ChunkSpec::Canary => (0, self.scenario_of(work).1),
         }
     }
 
@@ -401,10 +402,10 @@ impl SweepPlan {
     ///
     /// Panics if the index is past the end of an explicit seed list.
     #[must_use]
-    pub fn seed(&self, work: ChunkWork, index: u64) -> u64 {
+    pub fn seed(&self, work: ChunkSpec, index: u64) -> u64 {
         match work {
-            ChunkWork::Seeds { .. } => self.seeds.at(index),
-            ChunkWork::Canary => index,
+            ChunkSpec::Seeds { .. } => self.seeds.at(index),
+            ChunkSpec::Canary => index,
         }
     }
 
@@ -434,7 +435,7 @@ impl SweepPlan {
 
 /// The runs that make up one chunk, the unit of work in a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChunkWork {
+pub enum ChunkSpec {
     /// A consecutive slice of the plan's seeds, for one scenario.
     Seeds {
         /// The index of the scenario in the plan.

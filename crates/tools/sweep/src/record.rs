@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use squall_scenario::Expect;
+use squall_scenario::SweepExpectation;
 use squall_system::Digest;
 use squall_trace::Histogram;
 
@@ -19,7 +19,7 @@ use crate::recovery::SlowestRecovery;
 
 /// The format version of plans, records and summaries. A plan with a different major version is
 /// rejected.
-pub const VERSION: &str = "2.0";
+pub const SWEEP_FORMAT_VERSION: &str = "2.0";
 
 /// Totals for one coverage point across many runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -146,7 +146,7 @@ impl ChunkRecord {
     pub fn new(plan: &str, chunk: u64, scenario: &str, first: u64) -> Self {
         let footer = ChunkFooter {
             kind: "chunk".to_owned(),
-            v: VERSION.to_owned(),
+            v: SWEEP_FORMAT_VERSION.to_owned(),
             plan: plan.to_owned(),
             chunk,
             scenario: scenario.to_owned(),
@@ -351,7 +351,7 @@ impl SeedFinding {
     /// Returns whether the run failed with a signature that `expect` allows. Any of its violations
     /// can match, because one bug often trips several checks in an arbitrary order.
     #[must_use]
-    pub fn is_expected(&self, expect: &Expect) -> bool {
+    pub fn is_expected(&self, expect: &SweepExpectation) -> bool {
         let mut signatures = std::iter::once(&self.sig).chain(&self.also);
         self.verdict == FindingVerdict::Fail && signatures.any(|signature| expect.allows(signature))
     }

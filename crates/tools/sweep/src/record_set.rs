@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, BufRead};
 
-use crate::plan::{ChunkWork, SweepPlan};
+use crate::plan::{ChunkSpec, SweepPlan};
 use crate::record::{ChunkRecord, RecordAssembler, RecordLine};
 
 /// The chunk records collected for a plan, along with any conflicting or invalid ones.
@@ -19,7 +19,7 @@ pub struct RecordSet<'a> {
     /// thousands of them.
     records: BTreeMap<u64, Box<[u8]>>,
     /// All versions of each chunk that has conflicting records.
-    conflicts: BTreeMap<u64, BTreeSet<String>>,
+    conflicting_chunks: BTreeMap<u64, BTreeSet<String>>,
     rejected: Vec<RejectedRecord>,
 }
 
@@ -63,7 +63,7 @@ impl<'a> RecordSet<'a> {
         RecordSet {
             plan,
             records: BTreeMap::new(),
-            conflicts: BTreeMap::new(),
+            conflicting_chunks: BTreeMap::new(),
             rejected: Vec::new(),
         }
     }
@@ -121,8 +121,8 @@ impl<'a> RecordSet<'a> {
         let (planned, seeds) = self.plan.scenario_of(work);
         let run = record.footer.run;
         let fits = match work {
-            ChunkWork::Seeds { .. } => run == seeds,
-            ChunkWork::Canary => run <= seeds,
+            ChunkSpec::Seeds { .. } => run == seeds,
+            ChunkSpec::Canary => run <= seeds,
         };
         if fits && record.footer.scenario == planned.name {
             return Ok(());
@@ -149,7 +149,7 @@ impl<'a> RecordSet<'a> {
             self.records.insert(chunk, compress(&new));
         }
         if let Some(old) = old {
-            self.conflicts.entry(chunk).or_default().extend([old, new]);
+            self.conflicting_chunks.entry(chunk).or_default().extend([old, new]);
         }
     }
 
@@ -172,8 +172,8 @@ impl<'a> RecordSet<'a> {
     }
 
     /// Returns each chunk that has conflicting records, with their serialized forms.
-    pub fn conflicts(&self) -> impl Iterator<Item = (u64, &BTreeSet<String>)> {
-        self.conflicts.iter().map(|(chunk, texts)| (*chunk, texts))
+    pub fn conflicting_chunks(&self) -> impl Iterator<Item = (u64, &BTreeSet<String>)> {
+        self.conflicting_chunks.iter().map(|(chunk, texts)| (*chunk, texts))
     }
 
     /// Returns the records that were rejected.

@@ -64,7 +64,10 @@ fn min_samples(part: u64) -> u64 {
 /// Checks recovery times against their bounds. Returns two lists of messages: the bounds that are
 /// definitely exceeded, and those with too few samples to check.
 #[must_use]
-pub fn check_bounds(bounds: RecoveryBounds, all: &Histogram) -> (Vec<String>, Vec<String>) {
+pub fn check_recovery_bounds(
+    bounds: RecoveryBounds,
+    all: &Histogram,
+) -> (Vec<String>, Vec<String>) {
     let (mut broken, mut open) = (Vec::new(), Vec::new());
     for (name, part, bound) in bounds.iter() {
         let (count, needed) = (all.count(), min_samples(part));
@@ -129,12 +132,12 @@ mod tests {
             p99: Some(millis * 1_000_000),
             ..RecoveryBounds::default()
         };
-        let (broken, open) = check_bounds(bound(300), &all(100, 400));
+        let (broken, open) = check_recovery_bounds(bound(300), &all(100, 400));
         assert_eq!(broken, ["p99 of 100 recoveries is 0.402s, above the limit of 0.300s"]);
         assert_eq!(open, [""; 0]);
         // A bound that falls inside the percentile's bucket isn't definitely exceeded.
-        assert_eq!(check_bounds(bound(399), &all(100, 400)).0, [""; 0]);
-        let (broken, open) = check_bounds(bound(1), &all(99, 400));
+        assert_eq!(check_recovery_bounds(bound(399), &all(100, 400)).0, [""; 0]);
+        let (broken, open) = check_recovery_bounds(bound(1), &all(99, 400));
         assert_eq!(broken, [""; 0]);
         let message =
             "p99 was not checked: it needs 100 recoveries, but there were 99; run more seeds";
@@ -142,9 +145,9 @@ mod tests {
         // One slow recovery in 200 affects the maximum but not the 99th percentile.
         let mut mixed = all(199, 10);
         mixed.merge(&all(1, 400));
-        assert_eq!(check_bounds(bound(300), &mixed).0, [""; 0]);
+        assert_eq!(check_recovery_bounds(bound(300), &mixed).0, [""; 0]);
         let max = RecoveryBounds { max: Some(300_000_000), ..RecoveryBounds::default() };
-        assert_eq!(check_bounds(max, &mixed).0.len(), 1);
+        assert_eq!(check_recovery_bounds(max, &mixed).0.len(), 1);
     }
 
     #[test]

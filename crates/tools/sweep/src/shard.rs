@@ -18,7 +18,7 @@ pub struct Shard {
 
 impl Shard {
     /// The single shard of an unsharded sweep.
-    pub const WHOLE: Shard = Shard { index: 0, count: 1 };
+    pub const UNSHARDED: Shard = Shard { index: 0, count: 1 };
 
     /// Creates the shard with zero-based `index`, out of `count` shards.
     ///

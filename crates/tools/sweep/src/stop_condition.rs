@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::format::thousands;
-use crate::{ChunkRecord, ChunkWork, Expectations, RecordSet, SweepPlan};
+use crate::format::format_thousands;
+use crate::{ChunkRecord, ChunkSpec, Expectations, RecordSet, SweepPlan};
 
 /// The reason a sweep stopped before running all of its seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,18 +53,18 @@ impl StopCondition {
             cutoff: None,
             stopped: None,
         };
-        condition.limit_reached(set);
+        condition.failure_limit_reached(set);
         condition
     }
 
     /// Examines newly completed chunks, and returns whether the sweep has found as many distinct
     /// failure signatures as `--max-fail` allows.
-    pub fn limit_reached(&mut self, set: &RecordSet<'_>) -> bool {
+    pub fn failure_limit_reached(&mut self, set: &RecordSet<'_>) -> bool {
         while self.cutoff.is_none()
             && let Some(record) = self.order.get(self.prefix).and_then(|chunk| set.get(*chunk))
         {
             self.prefix += 1;
-            if set.plan().work(record.footer.chunk) == Some(ChunkWork::Canary) {
+            if set.plan().work(record.footer.chunk) == Some(ChunkSpec::Canary) {
                 continue;
             }
             let failed = self.expectations.unexpected(&record);
@@ -94,7 +94,7 @@ impl StopCondition {
         &'a self,
         set: &'a RecordSet<'_>,
     ) -> impl Iterator<Item = ChunkRecord> + 'a {
-        let of_seeds = |chunk: &&u64| set.plan().work(**chunk) != Some(ChunkWork::Canary);
+        let of_seeds = |chunk: &&u64| set.plan().work(**chunk) != Some(ChunkSpec::Canary);
         self.order.iter().filter(of_seeds).filter_map(|chunk| set.get(*chunk))
     }
 
@@ -102,7 +102,7 @@ impl StopCondition {
     #[must_use]
     pub fn runs(&self, plan: &SweepPlan, set: &RecordSet<'_>) -> (u64, u64) {
         let seeds = |chunk: &u64| match plan.work(*chunk) {
-            Some(ChunkWork::Seeds { from, to, .. }) => to - from,
+            Some(ChunkSpec::Seeds { from, to, .. }) => to - from,
             _ => 0,
         };
         let total = self.order.iter().map(seeds).sum();
@@ -118,7 +118,7 @@ impl StopCondition {
             let noun = if self.signatures_max == 1 { "signature" } else { "signatures" };
             let reason = format!(
                 "after {} {noun} (--max-fail): {full} of {all} chunks",
-                thousands(self.signatures_max)
+                format_thousands(self.signatures_max)
             );
             let reason = (full < all).then_some(reason);
             return (self.order[..full].to_vec(), reason);

@@ -14,10 +14,10 @@ use crate::record::{CoverageTotals, Distribution, Divergence};
 use crate::recovery::{RecoveryStats, SlowestRecovery};
 
 /// The bucket width of the time-to-failure histogram, in simulated milliseconds.
-pub const BUCKET_MILLIS: u64 = 500;
+pub const FAILURE_TIME_BUCKET_MILLIS: u64 = 500;
 
 /// The maximum number of example runs listed for each signature or reason.
-pub const EXAMPLES_MAX: usize = 4;
+pub const MAX_EXAMPLE_RUNS: usize = 4;
 
 /// The failure signature reported when a scenario expects a failure, but no seed produced it.
 pub(crate) const MISSED: &str = "expected/missed";
@@ -305,7 +305,7 @@ impl ScenarioSummary {
     /// Returns a message if none of this scenario's runs exercised `check`. Returns `None` if one
     /// did, or if there were no runs.
     #[must_use]
-    pub fn not_exercised(&self, check: &str) -> Option<String> {
+    pub fn unexercised_check_message(&self, check: &str) -> Option<String> {
         if self.checks.get(check) != Some(&0) || self.run == 0 {
             return None;
         }
@@ -334,7 +334,7 @@ impl SweepSummary {
     }
 
     /// Returns each scenario whose expected failure didn't occur, with a message.
-    pub fn missed_failures(&self) -> impl Iterator<Item = (&ScenarioSummary, &str)> {
+    pub fn missed_expected_failures(&self) -> impl Iterator<Item = (&ScenarioSummary, &str)> {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.missed.as_deref()?)))
     }
 

@@ -2,7 +2,7 @@
 
 use squall_trace::text::time;
 
-use crate::format::{shell_quote, thousands, wrap};
+use crate::format::{format_thousands, shell_quote, wrap};
 use crate::plan::SweepPlan;
 use crate::recovery::RecoveryStats;
 use crate::summary::{SweepSummary, SweepVerdict};
@@ -19,7 +19,12 @@ const TEXT_COLUMN: usize = 10;
 
 /// Builds the shell command that runs one seed of a scenario with the given overrides.
 #[must_use]
-pub fn run_command(program: &str, scenario: &str, seed: u64, set: &[(String, String)]) -> String {
+pub fn format_run_command(
+    program: &str,
+    scenario: &str,
+    seed: u64,
+    set: &[(String, String)],
+) -> String {
     let mut command = format!("{program} run {} --seed {seed}", shell_quote(scenario));
     for (key, value) in set {
         let (flag, text) = match key.as_str() {
@@ -36,7 +41,7 @@ pub fn run_command(program: &str, scenario: &str, seed: u64, set: &[(String, Str
 pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
     let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
     let argument = planned.map_or(scenario, |planned| &planned.argument);
-    run_command(&plan.program, argument, seed, &plan.set)
+    format_run_command(&plan.program, argument, seed, &plan.set)
 }
 
 /// Renders the summary as plain text, wrapped to 80 columns.
@@ -44,17 +49,17 @@ pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
 pub fn render(summary: &SweepSummary) -> String {
     let runs = format!(
         "{} of {} runs: {} passed, {} failed{}, {} unknown; {} repeated{}",
-        thousands(summary.run),
-        thousands(summary.planned),
-        thousands(summary.pass),
-        thousands(summary.fail),
+        format_thousands(summary.run),
+        format_thousands(summary.planned),
+        format_thousands(summary.pass),
+        format_thousands(summary.fail),
         expected_suffix(summary),
-        thousands(summary.unknown),
-        thousands(summary.repeated),
+        format_thousands(summary.unknown),
+        format_thousands(summary.repeated),
         match summary.differed {
             0 if summary.repeated == 0 => String::new(),
             0 => ", all identical".to_owned(),
-            differed => format!(", {} DIFFERED", thousands(differed)),
+            differed => format!(", {} DIFFERED", format_thousands(differed)),
         },
     );
     let mut text = format!("   sweep  {}\n", wrap(&runs, TEXT_COLUMN, TEXT_COLUMN));
@@ -64,7 +69,7 @@ pub fn render(summary: &SweepSummary) -> String {
     }
     write_recovery(&mut text, summary);
     write_signatures(&mut text, summary);
-    for (_, message) in summary.missed_failures() {
+    for (_, message) in summary.missed_expected_failures() {
         write_line(&mut text, "! missed", message);
     }
     write_coverage(&mut text, summary);
@@ -82,7 +87,7 @@ pub fn render(summary: &SweepSummary) -> String {
 pub(crate) fn expected_suffix(summary: &SweepSummary) -> String {
     match summary.expected {
         0 => String::new(),
-        runs => format!(", {} failed as expected", thousands(runs)),
+        runs => format!(", {} failed as expected", format_thousands(runs)),
     }
 }
 
@@ -111,7 +116,7 @@ fn write_canary(text: &mut String, summary: &SweepSummary) {
 fn write_recovery(text: &mut String, summary: &SweepSummary) {
     let Some(all) = RecoveryStats::from_summary(summary) else { return };
     let (p50, p99, max) = (time(all.p50), time(all.p99), time(all.max));
-    let count = thousands(all.count);
+    let count = format_thousands(all.count);
     text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  ({count} recoveries)\n"));
     for scenario in &summary.scenarios {
         for message in &scenario.unchecked {
@@ -142,7 +147,7 @@ fn write_signatures(text: &mut String, summary: &SweepSummary) {
         let scenarios: Vec<&str> = signature.scenarios.keys().map(String::as_str).collect();
         let expected = if signature.expected { " (expected)" } else { "" };
         let of = format!("{}{expected}", scenarios.join(", "));
-        let seeds = thousands(signature.seeds);
+        let seeds = format_thousands(signature.seeds);
         text.push_str(&format!(
             "    {:<32} {seeds:>7} seeds  {}\n",
             signature.sig,
@@ -169,8 +174,9 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
     let (missing, there): (Vec<&CoverageRow>, Vec<&CoverageRow>) =
         required.iter().partition(|row| !row.missing_in.is_empty());
     for row in there.into_iter().chain(missing) {
-        let counts = format!("{:>9} / {:>9}", thousands(row.seeds), thousands(row.hits));
-        let by = view::required_by(summary, row);
+        let counts =
+            format!("{:>9} / {:>9}", format_thousands(row.seeds), format_thousands(row.hits));
+        let by = view::format_required_by(summary, row);
         let mark = if row.missing_in.is_empty() { ' ' } else { '!' };
         let by = wrap(&by, 58, 58);
         text.push_str(&format!("  {mark} {:<30} {counts}  {by}\n", row.name));
@@ -199,7 +205,7 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
 
 /// Appends the checks that no run exercised.
 fn write_unexercised(text: &mut String, summary: &SweepSummary) {
-    let (unexpected, exempted) = view::not_exercised(summary);
+    let (unexpected, exempted) = view::unexercised_check_lists(summary);
     if !unexpected.is_empty() {
         text.push_str(&format!("\n  not exercised: {}\n", wrap(&unexpected.join(", "), 17, 17)));
     }
@@ -220,7 +226,11 @@ fn write_skipped(text: &mut String, summary: &SweepSummary) {
 fn write_unknowns(text: &mut String, summary: &SweepSummary) {
     for unknown in &summary.unknowns {
         text.push('\n');
-        write_line(text, " unknown", &format!("{}: {}", thousands(unknown.seeds), unknown.reason));
+        write_line(
+            text,
+            " unknown",
+            &format!("{}: {}", format_thousands(unknown.seeds), unknown.reason),
+        );
         text.push_str(&format!("          {}\n", unknown.reproduce));
     }
 }

@@ -34,7 +34,7 @@ pub struct CoverageRow {
 /// Returns the checks that no run exercised, as two lists: the unexpected ones, and the exempted ones
 /// with their reasons.
 #[must_use]
-pub fn not_exercised(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
+pub fn unexercised_check_lists(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str, &str)>) {
     let scenarios = || summary.scenarios.iter().filter(|scenario| scenario.run > 0);
     let checks: BTreeSet<&str> =
         scenarios().flat_map(|scenario| scenario.checks.keys()).map(String::as_str).collect();
@@ -115,7 +115,7 @@ fn row(summary: &SweepSummary, name: String) -> CoverageRow {
 
 /// Formats the scenarios that require a coverage point, as `all` or a list of names.
 #[must_use]
-pub fn required_by(summary: &SweepSummary, row: &CoverageRow) -> String {
+pub fn format_required_by(summary: &SweepSummary, row: &CoverageRow) -> String {
     match row.required_by.len() {
         0 => String::new(),
         n if n == summary.scenarios.len() && n > 1 => "all".to_owned(),
@@ -160,7 +160,7 @@ pub struct KnobCorrelation {
 /// the largest difference in failure rate first. Signatures with fewer than 20 failures in a
 /// scenario are skipped.
 #[must_use]
-pub fn correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
+pub fn knob_correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
     let mut found = Vec::new();
     for signature in &summary.signatures {
         for scenario in &summary.scenarios {
@@ -198,7 +198,7 @@ pub fn ppm((part, whole): (u64, u64)) -> u64 {
 
 /// Formats a fraction as a percentage, such as `4.1 %`.
 #[must_use]
-pub fn percent(share: (u64, u64)) -> String {
+pub fn format_percent(share: (u64, u64)) -> String {
     let tenths = (ppm(share) + 500) / 1_000;
     match (tenths, share.0) {
         (0, 1..) => "<0.1 %".to_owned(),
@@ -221,10 +221,10 @@ mod tests {
 
     #[test]
     fn formats_percentages_and_bars() {
-        assert_eq!(percent((41, 1_000)), "4.1 %");
-        assert_eq!(percent((1, 100_000)), "<0.1 %");
-        assert_eq!(percent((0, 5)), "0.0 %");
-        assert_eq!(percent((5, 5)), "100.0 %");
+        assert_eq!(format_percent((41, 1_000)), "4.1 %");
+        assert_eq!(format_percent((1, 100_000)), "<0.1 %");
+        assert_eq!(format_percent((0, 5)), "0.0 %");
+        assert_eq!(format_percent((5, 5)), "100.0 %");
         assert_eq!(bar(1, 1_000_000, 10), "#");
         assert_eq!(bar(5, 10, 10), "#####");
         assert_eq!(bar(0, 0, 10), "");

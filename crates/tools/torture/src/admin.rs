@@ -155,14 +155,14 @@ fn joiners(admin: &AdminRequest) -> impl Iterator<Item = u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use squall_system::Transition;
+    use squall_system::ConfTransition;
 
     #[test]
     fn joint_change_is_split_with_additions_first() {
         use ConfChange::{AddLearner, AddVoter, Remove};
         let step = |changes: &[ConfChange]| AdminRequest::Reconfigure {
             changes: changes.to_vec(),
-            transition: Transition::Auto,
+            transition: ConfTransition::Auto,
         };
         let steps =
             [step(&[Remove(1), AddLearner(2), AddVoter(4)]), AdminRequest::Transfer { to: 3 }];

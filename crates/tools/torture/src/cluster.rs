@@ -14,8 +14,8 @@ use squall_scenario::Scenario;
 use squall_sim::KeyedRng;
 use squall_sim::partition::DirectedLink;
 use squall_system::{
-    AdminRequest, ConfChange, DiskFault, HaltReason, NodeId, NodeSet, Op, Output, ReadMode,
-    Transition, Value,
+    AdminRequest, ConfChange, ConfTransition, DiskFault, HaltReason, NodeId, NodeSet, Op, Output,
+    ReadMode, Value,
 };
 use squall_testbed::ClusterMembers;
 use squall_trace::{CrashKind, Event, EventKind, FaultId};
@@ -380,7 +380,7 @@ impl Cluster {
             return;
         };
         let admin =
-            AdminRequest::Reconfigure { changes: vec![change], transition: Transition::Auto };
+            AdminRequest::Reconfigure { changes: vec![change], transition: ConfTransition::Auto };
         let leader = self.process(roster.leader).url();
         self.api.change(&leader, &admin, |id| self.address(id), CHANGE_TIMEOUT);
     }

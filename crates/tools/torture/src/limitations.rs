@@ -2,10 +2,10 @@
 
 use crate::binary::RESTART_KEYS;
 use squall_scenario::{
-    Crash, CrashLoop, CrashMode, CrashPoint, DiskFaultKind, DiskOptions, Fault, Heal, LinkFault,
-    Links, MemberChangeKind, Membership, Plan, Reconfigure, Restart,
+    Crash, CrashLoop, CrashMode, CrashPoint, DiskFaultKind, DiskOptions, Fault, HealScope,
+    LinkFault, Links, MemberChangeKind, Membership, Plan, Reconfigure, Restart,
 };
-use squall_system::Transition;
+use squall_system::ConfTransition;
 
 use crate::links::ConditionsOverride;
 
@@ -56,7 +56,7 @@ pub fn limitations(plan: &Plan) -> Vec<String> {
         ),
         (scenario.cluster.learners > 0, "learners are not members until a fault adds them"),
         (
-            scenario.limits.heal == Heal::Quorum,
+            scenario.limits.heal == HealScope::Quorum,
             "healing restores all nodes and links, not only a quorum",
         ),
         (scenario.limits.stop_on_violation, "the history is checked only at the end of the run"),
@@ -107,7 +107,7 @@ fn is_joint(fault: &Fault) -> bool {
     use MemberChangeKind::{Grow, Replace, Reshape, Shrink};
     match fault {
         Fault::Reconfigure(Reconfigure { changes, transition }) => {
-            changes.len() > 1 || *transition == Transition::Joint
+            changes.len() > 1 || *transition == ConfTransition::Joint
         }
         Fault::Membership(Membership { change }) => {
             change.joint || matches!(change.kind, Grow | Replace | Reshape | Shrink)

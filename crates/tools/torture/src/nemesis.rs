@@ -11,8 +11,8 @@ use std::thread::Scope;
 use std::time::Duration;
 
 use squall_scenario::{
-    Clog, Crash, CrashLoop, CrashMode, Disk, Fault, Flap, LinkShape, Links, Membership, Partition,
-    Pause, Plan, Reconfigure, Restart, Target, Transfer,
+    Clog, Crash, CrashLoop, CrashMode, Disk, Fault, FaultTarget, Flap, LinkShape, Links,
+    Membership, Partition, Pause, Plan, Reconfigure, Restart, Transfer,
 };
 use squall_sim::partition::DirectedLink;
 use squall_sim::{KeyedRng, RngStream, StreamKey};
@@ -148,7 +148,7 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
     fn start_fault(&mut self, id: FaultId) -> Option<()> {
         let planned = &self.plan.faults[id as usize - 1];
         let (fault, duration) = (&planned.fault, planned.duration);
-        let stream = &mut self.rng.stream(StreamKey::Target(planned.stream_number(id)));
+        let stream = &mut self.rng.stream(StreamKey::Target(planned.rng_stream_id(id)));
         match fault {
             Fault::Partition(Partition { shape }) => {
                 self.links.cut(id, self.start_link_fault(id, shape, "partition", None, stream)?);
@@ -272,7 +272,7 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
     }
 
     /// Returns the nodes that currently match `target`.
-    fn targets(&self, target: Target, stream: &mut RngStream) -> NodeSet {
+    fn targets(&self, target: FaultTarget, stream: &mut RngStream) -> NodeSet {
         let cluster = self.cluster();
         squall_testbed::resolve_target(target, cluster.up(), || cluster.leader(), stream)
     }
@@ -373,7 +373,7 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
 
     /// Returns as many of the nodes that match `target` as the availability budget allows, or
     /// `None` if it allows none.
-    fn victims(&self, target: Target, stream: &mut RngStream) -> Option<NodeSet> {
+    fn victims(&self, target: FaultTarget, stream: &mut RngStream) -> Option<NodeSet> {
         let mut victims = NodeSet::EMPTY;
         for id in self.targets(target, stream).iter() {
             let more = victims.union([id].into_iter().collect());

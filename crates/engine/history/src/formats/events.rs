@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use squall_system::{Op, Output, ReadPath};
 
 use super::HistoryFileError;
-use crate::{History, HistoryBuilder, OpId, Outcome, UNTIMED};
+use crate::{History, HistoryBuilder, OpId, Outcome, UNTIMED_FLAG};
 
 /// The meaning of an event, corresponding to Jepsen's `:type`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Events {
         let seq = self.seq;
         self.seq += 1;
         self.timed |= at.is_some();
-        let at = at.unwrap_or(seq | UNTIMED);
+        let at = at.unwrap_or(seq | UNTIMED_FLAG);
         let is_open = self.open(process).is_some();
         let (id, since) =
             self.latest.entry(process).or_insert((OpId { client: process, number: 0 }, 0));

@@ -7,8 +7,8 @@ use squall_system::{Output, Value};
 
 use super::jepsen::{NIL_IS_ABSENCE, name_of};
 use super::objects;
-use crate::json::{FieldSink as _, ObjectWriter, quote};
-use crate::operation::{History, Operation, Outcome, UNTIMED};
+use crate::json::{FieldSink as _, JsonObjectWriter, write_quoted};
+use crate::operation::{History, Operation, Outcome, UNTIMED_FLAG};
 
 /// The invocation or the completion of an operation.
 #[derive(Clone, Copy)]
@@ -64,7 +64,7 @@ fn timeout_position(history: &History, operation: &Operation) -> (u64, u64) {
 /// Returns any I/O error from `out`.
 pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result<()> {
     let mut line = String::new();
-    let mut object = ObjectWriter::open(&mut line);
+    let mut object = JsonObjectWriter::open(&mut line);
     object.text("squall", "history");
     object.text("v", "1.0");
     match &history.initial {
@@ -76,9 +76,9 @@ pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result
     for event in events(history) {
         line.clear();
         let operation = event.operation;
-        let mut object = ObjectWriter::open(&mut line);
+        let mut object = JsonObjectWriter::open(&mut line);
         let at = if event.returns { operation.returned_at } else { operation.invoked_at };
-        if at & UNTIMED == 0 {
+        if at & UNTIMED_FLAG == 0 {
             object.number("t", at);
         }
         let kind = match (&operation.outcome, event.returns) {
@@ -122,7 +122,7 @@ pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()
         let at = if event.returns { operation.returned_at } else { operation.invoked_at };
         let process = operation.id.client;
         write!(line, "{{:index {index} ").expect("writing to a String cannot fail");
-        if at & UNTIMED == 0 {
+        if at & UNTIMED_FLAG == 0 {
             write!(line, ":time {at} ").expect("writing to a String cannot fail");
         }
         write!(line, ":type :{kind} :process {process} :f :{f} :key ")
@@ -166,8 +166,8 @@ fn optional_edn_text(line: &mut String, value: Option<&Value>) {
 /// Appends `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
 pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
-        Ok(text) => quote(line, text),
-        Err(_) => quote(line, &format!("<{}>", bytes.escape_ascii())),
+        Ok(text) => write_quoted(line, text),
+        Err(_) => write_quoted(line, &format!("<{}>", bytes.escape_ascii())),
     }
 }
 
@@ -192,9 +192,9 @@ pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Resul
         }
         text.clear();
         text.push_str(if std::mem::take(&mut first) { "\n" } else { ",\n" });
-        let mut object = ObjectWriter::open(&mut text);
+        let mut object = JsonObjectWriter::open(&mut text);
         object.number("ClientId", operation.id.client);
-        let mut input = ObjectWriter::open(object.key("Input"));
+        let mut input = JsonObjectWriter::open(object.key("Input"));
         input.text("Op", operation.op.name());
         input.bytes("Key", operation.op.key());
         if let Some(expect) = operation.op.expected() {
@@ -207,7 +207,7 @@ pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Resul
         object.number("Call", operation.invoked_seq);
         match &operation.outcome {
             Outcome::Ok { output, .. } => {
-                let mut response = ObjectWriter::open(object.key("Output"));
+                let mut response = JsonObjectWriter::open(object.key("Output"));
                 match output {
                     Output::Value(value) => response.optional_bytes("Value", value.as_ref()),
                     Output::Swapped(swapped) => response.flag("Swapped", *swapped),

@@ -78,7 +78,7 @@ pub(super) fn history(
     let model = translator.model();
     let initial = match (&hints.initial, format) {
         (Some(initial), _) => Some(Bytes::from(initial.clone())),
-        (None, _) if model == HistoryModel::Mutex => Some(Bytes::from_static(lock::FREE)),
+        (None, _) if model == HistoryModel::Mutex => Some(Bytes::from_static(lock::FREE_VALUE)),
         (None, HistoryFormat::PorcupineKv) => Some(Bytes::new()),
         (None, _) => None,
     };
@@ -206,7 +206,7 @@ impl Translator {
     ) -> Result<(Key, &'a EdnValue), String> {
         let value = form.get("value").unwrap_or(&EdnValue::Nil);
         match (self.keys, value, open) {
-            (Keys::One, _, _) => Ok((Bytes::from_static(lock::ONLY_KEY), value)),
+            (Keys::One, _, _) => Ok((Bytes::from_static(lock::PLACEHOLDER_KEY), value)),
             (Keys::Field, _, _) => match form.get("key").map(self::value) {
                 Some(Some(key)) => Ok((key, value)),
                 Some(None) => Err("`:key` is nil".to_owned()),
@@ -230,7 +230,7 @@ impl Translator {
             return objects::invoke(model, f, key, inner);
         }
         let op = match (f, kind_of(f)) {
-            ("acquire", _) => lock::acquire(key),
+            ("acquire", _) => lock::acquire_op(key),
             ("release", _) => lock::release(key),
             (_, Some(kind)) if kind.takes_expected() => {
                 let items = if let EdnValue::List(items) = inner { items.as_slice() } else { &[] };

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::json::JsonFields;
 use crate::line::{parse_op, parse_op_id_field};
-use crate::{History, HistoryBuilder, Outcome, UNTIMED};
+use crate::{History, HistoryBuilder, Outcome, UNTIMED_FLAG};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
     let mut initial: Option<Value> = None;
@@ -89,7 +89,7 @@ impl LineParser {
         self.seq += 1;
         let at = match line.get("t") {
             Some(_) => line.number("t")?,
-            None => seq | UNTIMED,
+            None => seq | UNTIMED_FLAG,
         };
         self.timed |= line.get("t").is_some();
         let id = parse_op_id_field(line)?;

@@ -22,7 +22,7 @@ pub(super) fn guess(forms: &[(u64, EdnValue)]) -> Option<&'static dyn Model> {
     let names = || forms.iter().filter_map(|(_, form)| name(form));
     let has = |wanted: &str| names().any(|name| name == wanted);
     if has("enqueue") || has("dequeue") {
-        return model::find_built_in("queue");
+        return model::find_built_in_model("queue");
     }
     if !has("add") {
         return None;
@@ -32,7 +32,7 @@ pub(super) fn guess(forms: &[(u64, EdnValue)]) -> Option<&'static dyn Model> {
     };
     let mut answers = forms.iter().map(|(_, form)| form).filter(is_response);
     let reads_numbers = answers.any(|form| matches!(form.get("value"), Some(EdnValue::Word(_))));
-    model::find_built_in(if reads_numbers { "counter" } else { "set" })
+    model::find_built_in_model(if reads_numbers { "counter" } else { "set" })
 }
 
 fn name(form: &EdnValue) -> Option<&str> {

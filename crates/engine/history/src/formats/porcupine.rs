@@ -4,7 +4,7 @@
 //! [{"ClientId":1,"Input":{"Op":"put","Key":"x","Value":"7"},"Call":10,"Output":{},"Return":20}]
 //! ```
 //!
-//! `Op` is `get`, `put`, `delete`, `append` or `cas`. A `cas` also has `Expect`, which is null for
+//! `Op` is `get`, `put`, `delete`, `append` or `cas`. A `cas` also has `SweepExpectation`, which is null for
 //! an absent key. `Output` holds the `Value` that a `get` returned (null for an absent key), or
 //! `Swapped` for a `cas`.
 //!
@@ -21,7 +21,7 @@ use super::{
     FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, unsupported,
 };
 use crate::json::JsonFields;
-use crate::operation::{History, OpId, Operation, Outcome, UNTIMED};
+use crate::operation::{History, OpId, Operation, Outcome, UNTIMED_FLAG};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
     let array: Vec<Map<String, Json>> = serde_json::from_str(text).map_err(|error| {
@@ -158,9 +158,9 @@ fn order(mut operations: Vec<Operation>) -> Vec<Operation> {
     for (seq, (_, returns, pos)) in (0..).zip(endpoints) {
         let operation = &mut operations[pos];
         if returns {
-            (operation.returned_seq, operation.returned_at) = (seq, seq | UNTIMED);
+            (operation.returned_seq, operation.returned_at) = (seq, seq | UNTIMED_FLAG);
         } else {
-            (operation.invoked_seq, operation.invoked_at) = (seq, seq | UNTIMED);
+            (operation.invoked_seq, operation.invoked_at) = (seq, seq | UNTIMED_FLAG);
         }
     }
     operations

@@ -1,7 +1,7 @@
 //! Tests for format detection, and for the errors that describe unsupported input.
 
 use super::{FormatHints, HistoryFormat, HistoryModel, detect_format, read};
-use crate::linearizability::{Decision, SearchLimits};
+use crate::linearizability::{SearchLimits, UnexplainedVerdict};
 
 #[track_caller]
 fn rejection(bytes: &[u8]) -> String {
@@ -163,7 +163,7 @@ fn check_edn(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'
         read(lines.collect::<String>().as_bytes(), &hints).expect("the history should parse");
     let decision =
         crate::linearizability::check_linearizable(&found.history, SearchLimits::new(100_000));
-    (found.model.name(), decision == Decision::Yes)
+    (found.model.name(), decision == UnexplainedVerdict::Yes)
 }
 
 #[test]

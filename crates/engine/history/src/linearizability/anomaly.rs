@@ -1,7 +1,7 @@
 //! Classifies a violation, and finds the operations that contradict the failing response.
 //!
 //! The input is a minimized subhistory that is already known to be non-linearizable, so nothing
-//! here affects the verdict. The goal is a [`Claim`] that a reader can verify by hand. For a
+//! here affects the verdict. The goal is a [`ViolationExplanation`] that a reader can verify by hand. For a
 //! response that observed a value `v`, the following explanations are tried in order:
 //!
 //! 1. No operation can have produced `v` in time: it was never written, written too late, or
@@ -14,12 +14,12 @@
 //!    after the other was observed.
 //!
 //! Locks, and compare-and-swaps that returned false, have their own rules. If no rule applies, the
-//! claim is [`Claim::NoOrder`].
+//! claim is [`ViolationExplanation::NoOrder`].
 
 use squall_system::{Output, ValueChange};
 
-use super::claim::{AnomalyKind, Claim};
-use super::describe::Vocabulary;
+use super::claim::{AnomalyKind, ViolationExplanation};
+use super::describe::OperationWording;
 use super::effects::{
     Content, WriteBound, appended, can_be_built, can_replace, confirms, contains, expected_by,
     failed, fewest_uses, observed, overused_suffixes, precedes, rules_out, seen_by, swapped_from,
@@ -41,9 +41,13 @@ const SUSPECTS_MAX: usize = 64;
 const HOLDERS_MAX: usize = 64;
 
 /// Builds the violation for the last response in `part`, which `claim` shows to be impossible.
-pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, vocabulary: Vocabulary) -> Violation {
+pub(super) fn violation(
+    part: &Subhistory<'_>,
+    claim: &ViolationExplanation,
+    vocabulary: OperationWording,
+) -> Violation {
     let last = part.last();
-    let mut operations: Vec<&Operation> = claim.witnesses();
+    let mut operations: Vec<&Operation> = claim.supporting_operations();
     operations.push(last);
     let mut others = part.operations.clone();
     others.retain(|other| operations.iter().all(|named| named.id != other.id));
@@ -58,22 +62,26 @@ pub(super) fn violation(part: &Subhistory<'_>, claim: &Claim, vocabulary: Vocabu
 
 /// Determines why the last response in `part` is impossible. `all` holds every operation on the
 /// key.
-pub(super) fn claim(part: &Subhistory<'_>, all: &[&Operation]) -> Claim {
+pub(super) fn claim(part: &Subhistory<'_>, all: &[&Operation]) -> ViolationExplanation {
     let last = part.last();
-    let found = match (Vocabulary::for_key(part.initial, all), observed(last)) {
+    let found = match (OperationWording::for_key(part.initial, all), observed(last)) {
         (_, None) => spurious_mismatch(last, part, all),
-        (Vocabulary::Lock, _) => lock_claim(last, &part.operations, all),
-        (Vocabulary::Store, Some(seen)) => store_claim(last, seen, part, all),
+        (OperationWording::Lock, _) => lock_claim(last, &part.operations, all),
+        (OperationWording::Store, Some(seen)) => store_claim(last, seen, part, all),
     };
     found.unwrap_or_else(|| {
         let others = part.operations.iter().filter(|o| o.id != last.id && !failed(o));
-        Claim::NoOrder(others.copied().cloned().collect())
+        ViolationExplanation::NoOrder(others.copied().cloned().collect())
     })
 }
 
 /// Diagnoses a compare-and-swap that returned false although the key must have held the expected
 /// value.
-fn spurious_mismatch(last: &Operation, part: &Subhistory<'_>, all: &[&Operation]) -> Option<Claim> {
+fn spurious_mismatch(
+    last: &Operation,
+    part: &Subhistory<'_>,
+    all: &[&Operation],
+) -> Option<ViolationExplanation> {
     let expected = expected_by(&last.op)?;
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let replacers = all.iter().filter(in_time).filter(|o| can_replace(o, expected));
@@ -81,7 +89,8 @@ fn spurious_mismatch(last: &Operation, part: &Subhistory<'_>, all: &[&Operation]
         let was_there = part.initial == expected;
         let writer = all.iter().filter(|o| precedes(o, last) && confirms(o, expected));
         let writer = writer.max_by_key(|o| o.returned_seq).copied().cloned();
-        return (was_there || writer.is_some()).then_some(Claim::SpuriousMismatch(writer));
+        return (was_there || writer.is_some())
+            .then_some(ViolationExplanation::SpuriousMismatch(writer));
     };
     let confirms =
         |o: &&&Operation| precedes(o, last) && o.invoked_seq > until && confirms(o, expected);
@@ -89,7 +98,7 @@ fn spurious_mismatch(last: &Operation, part: &Subhistory<'_>, all: &[&Operation]
         operations.iter().filter(confirms).max_by_key(|o| o.returned_seq).copied().cloned()
     };
     let by = latest(&part.operations).or_else(|| latest(all))?;
-    Some(Claim::SpuriousMismatch(Some(by)))
+    Some(ViolationExplanation::SpuriousMismatch(Some(by)))
 }
 
 fn store_claim(
@@ -97,7 +106,7 @@ fn store_claim(
     seen: Content<'_>,
     part: &Subhistory<'_>,
     all: &[&Operation],
-) -> Option<Claim> {
+) -> Option<ViolationExplanation> {
     let initial = part.initial;
     never_written(last, seen, initial, all).or_else(|| repeated(last, seen, initial, all)).or_else(
         || {
@@ -116,7 +125,7 @@ fn both_swapped(
     seen: Content<'_>,
     part: &Subhistory<'_>,
     bound: &WriteBound<'_>,
-) -> Option<Claim> {
+) -> Option<ViolationExplanation> {
     let swaps = |o: &Operation| swapped_from(o) == Some(seen) && written_value(o) != Some(seen);
     let is_late = |o: &Operation| bound.is_once || o.invoked_seq > bound.until;
     if !swaps(last) || !is_late(last) {
@@ -125,7 +134,7 @@ fn both_swapped(
     let is_other = |o: &&&Operation| o.id != last.id && swaps(o) && is_late(o);
     let other = part.operations.iter().find(is_other)?;
     let since = bound.observer.filter(|_| !bound.is_once).cloned();
-    Some(Claim::BothSwapped { other: (*other).clone(), since })
+    Some(ViolationExplanation::BothSwapped { other: (*other).clone(), since })
 }
 
 /// Diagnoses an operation that observed a value after it had been overwritten, and chooses the most
@@ -136,11 +145,15 @@ fn replaced(
     part: &Subhistory<'_>,
     all: &[&Operation],
     bound: &WriteBound<'_>,
-) -> Option<Claim> {
+) -> Option<ViolationExplanation> {
     let contradicts =
         |o: &&&Operation| precedes(o, last) && o.invoked_seq > bound.until && rules_out(o, seen);
     let claim = |by: &Operation, kind| {
-        Some(Claim::Overwritten { by: by.clone(), since: bound.observer.cloned(), kind })
+        Some(ViolationExplanation::Overwritten {
+            by: by.clone(),
+            since: bound.observer.cloned(),
+            kind,
+        })
     };
     let observes = |o: &&&Operation| observed(o).is_some_and(|value| value != seen);
     let latest = |operations: &[&'_ Operation], wanted: &dyn Fn(&&&Operation) -> bool| {
@@ -188,7 +201,7 @@ fn replaced_in_part(
     seen: Content<'_>,
     part: &Subhistory<'_>,
     all: &[&Operation],
-) -> Option<Claim> {
+) -> Option<ViolationExplanation> {
     let bound = write_bound(last, seen, part.initial, &part.operations);
     // A subhistory that omits the start of the history may omit earlier writes of the value.
     let is_once = bound.is_once && part.start == 0;
@@ -209,7 +222,7 @@ fn replaced_in_part(
         _ => AnomalyKind::StaleRead,
     };
     let observer = bound.observer.filter(|_| by.invoked_seq > bound.until);
-    Some(Claim::Overwritten { by: by.clone(), since: observer.cloned(), kind })
+    Some(ViolationExplanation::Overwritten { by: by.clone(), since: observer.cloned(), kind })
 }
 
 /// Diagnoses two operations that observed different values, although all writes of those values had
@@ -219,7 +232,7 @@ fn conflicting_reads(
     part: &Subhistory<'_>,
     all: &[&Operation],
     bound: &WriteBound<'_>,
-) -> Option<Claim> {
+) -> Option<ViolationExplanation> {
     let seen = observed(last)?;
     let conflicts = |o: &&&Operation| {
         let is_in_range = o.invoked_seq > bound.until && o.returned_seq < last.returned_seq;
@@ -227,7 +240,7 @@ fn conflicting_reads(
     };
     part.operations.iter().filter(conflicts).take(SUSPECTS_MAX).find_map(|other| {
         let of_other = write_bound(other, observed(other)?, part.initial, all);
-        (of_other.until < last.invoked_seq).then(|| Claim::ConflictingReads {
+        (of_other.until < last.invoked_seq).then(|| ViolationExplanation::ConflictingReads {
             other: (*other).clone(),
             since: bound.observer.into_iter().chain(of_other.observer).cloned().collect(),
         })
@@ -313,7 +326,7 @@ fn never_written<'a>(
     seen: Content<'_>,
     initial: Content<'a>,
     all: &[&'a Operation],
-) -> Option<Claim> {
+) -> Option<ViolationExplanation> {
     let Some(bytes) = seen else { return never_deleted(last, initial, all) };
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
@@ -335,20 +348,24 @@ fn never_written<'a>(
         let suspects = with_failed.clone().filter(|o| failed(o)).filter(related);
         let mut suspects = suspects.take(SUSPECTS_MAX);
         if let Some(write) = suspects.find(|o| is_enough(o) || is_needed(o)) {
-            return Some(Claim::FailedWrite(write.clone()));
+            return Some(ViolationExplanation::FailedWrite(write.clone()));
         }
     }
     let others = all.iter().copied().filter(|o| o.id != last.id && !failed(o));
     Some(match can_be_built(bytes, initial, others.clone()) {
-        true => Claim::NotYetWritten(first_needed(last, others, &|operations| {
+        true => ViolationExplanation::NotYetWritten(first_needed(last, others, &|operations| {
             can_be_built(bytes, initial, operations.iter().copied())
         })),
-        false => Claim::NeverWritten,
+        false => ViolationExplanation::NeverWritten,
     })
 }
 
 /// Diagnoses the observation of an absent key that existed initially and wasn't deleted in time.
-fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> Option<Claim> {
+fn never_deleted(
+    last: &Operation,
+    initial: Content<'_>,
+    all: &[&Operation],
+) -> Option<ViolationExplanation> {
     initial?;
     let mut deletes: Vec<&Operation> = all.to_vec();
     deletes.retain(|o| written_value(o) == Some(None));
@@ -357,10 +374,12 @@ fn never_deleted(last: &Operation, initial: Content<'_>, all: &[&Operation]) -> 
         return None;
     }
     if let Some(write) = deletes.iter().filter(in_time).find(|o| failed(o)) {
-        return Some(Claim::FailedWrite((*write).clone()));
+        return Some(ViolationExplanation::FailedWrite((*write).clone()));
     }
     let later = deletes.iter().filter(|o| !failed(o)).min_by_key(|o| o.invoked_seq);
-    Some(later.map_or(Claim::NeverWritten, |later| Claim::NotYetWritten((*later).clone())))
+    Some(later.map_or(ViolationExplanation::NeverWritten, |later| {
+        ViolationExplanation::NotYetWritten((*later).clone())
+    }))
 }
 
 /// Returns the last operation of the shortest prefix of `operations`, in invocation order, that
@@ -392,7 +411,7 @@ fn repeated(
     seen: Content<'_>,
     initial: Content<'_>,
     all: &[&Operation],
-) -> Option<Claim> {
+) -> Option<ViolationExplanation> {
     let bytes = seen?;
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
@@ -403,7 +422,7 @@ fn repeated(
             let appends_it =
                 |o: &&Operation| matches!(o.op.change(), ValueChange::Append(end) if end == value);
             let appends = happened.filter(appends_it).cloned().collect();
-            return Some(Claim::RepeatedAppend { appends, times });
+            return Some(ViolationExplanation::RepeatedAppend { appends, times });
         }
     }
     None
@@ -411,7 +430,11 @@ fn repeated(
 
 /// Diagnoses an impossible acquire or release of a lock. `known` holds the operations of the
 /// counterexample, and `all` holds every operation on the lock.
-fn lock_claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Option<Claim> {
+fn lock_claim(
+    last: &Operation,
+    known: &[&Operation],
+    all: &[&Operation],
+) -> Option<ViolationExplanation> {
     swapped_from(last)?;
     let is_same = |o: &&&Operation| {
         o.id != last.id
@@ -432,10 +455,10 @@ fn lock_claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Opt
     };
     let certain: Vec<&Operation> = all.iter().copied().filter(|o| is_certain(o)).collect();
     if is_release(&last.op) {
-        return Some(Claim::LockNotHeld(latest(&certain)));
+        return Some(ViolationExplanation::LockNotHeld(latest(&certain)));
     }
     if let Some(holder) = latest(&certain) {
-        return Some(Claim::LockHeld(holder));
+        return Some(ViolationExplanation::LockHeld(holder));
     }
     // Fall back to the most recent holder whose own client hasn't tried to release the lock.
     let keeps = |holder: &&Operation| {
@@ -448,5 +471,5 @@ fn lock_claim(last: &Operation, known: &[&Operation], all: &[&Operation]) -> Opt
     let mut holders: Vec<&Operation> = known.iter().filter(is_same).copied().collect();
     holders.sort_by_key(|o| o.returned_seq);
     let holder = holders.into_iter().rev().take(HOLDERS_MAX).find(keeps);
-    holder.cloned().map(Claim::LockHeld)
+    holder.cloned().map(ViolationExplanation::LockHeld)
 }

@@ -1,11 +1,11 @@
 //! The kinds of linearizability violation, and the messages that describe them.
 //!
-//! A message is generated from a [`Claim`] alone, so tests can verify the claim against the history
+//! A message is generated from a [`ViolationExplanation`] alone, so tests can verify the claim against the history
 //! instead of parsing text.
 
 use squall_system::{Output, Value};
 
-use super::describe::{Vocabulary, quoted, text, time};
+use super::describe::{OperationWording, quoted, text, time};
 use super::effects::{observed, swapped_from};
 use crate::{Operation, Outcome, check};
 
@@ -41,7 +41,7 @@ check! {
 /// An explanation of why the failing response in a [`Counterexample`](super::Counterexample) is
 /// impossible.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Claim {
+pub enum ViolationExplanation {
     /// No operation can have produced the observed value.
     NeverWritten,
     /// The observed value depends on this write, which was invoked after the response.
@@ -100,101 +100,118 @@ pub enum Claim {
     NoObjectOrder(Option<Value>),
 }
 
-impl Claim {
+impl ViolationExplanation {
     /// Returns the kind of anomaly, which becomes part of the violation's signature.
     #[must_use]
     pub fn kind(&self) -> AnomalyKind {
         match self {
-            Claim::NeverWritten | Claim::NotYetWritten(_) | Claim::SpuriousMismatch(None) => {
-                AnomalyKind::ValueNeverWritten
+            ViolationExplanation::NeverWritten
+            | ViolationExplanation::NotYetWritten(_)
+            | ViolationExplanation::SpuriousMismatch(None) => AnomalyKind::ValueNeverWritten,
+            ViolationExplanation::FailedWrite(_) => AnomalyKind::DirtyRead,
+            ViolationExplanation::RepeatedAppend { .. } => AnomalyKind::DuplicateApplication,
+            ViolationExplanation::BothSwapped { .. } => AnomalyKind::LostUpdate,
+            ViolationExplanation::Overwritten { kind, .. } => *kind,
+            ViolationExplanation::ConflictingReads { .. }
+            | ViolationExplanation::SpuriousMismatch(Some(_)) => AnomalyKind::StaleRead,
+            ViolationExplanation::LockHeld(_) => AnomalyKind::TwoHolders,
+            ViolationExplanation::LockNotHeld(_) => AnomalyKind::NotHeld,
+            ViolationExplanation::NoOrder(_) | ViolationExplanation::NoObjectOrder(_) => {
+                AnomalyKind::NotLinearizable
             }
-            Claim::FailedWrite(_) => AnomalyKind::DirtyRead,
-            Claim::RepeatedAppend { .. } => AnomalyKind::DuplicateApplication,
-            Claim::BothSwapped { .. } => AnomalyKind::LostUpdate,
-            Claim::Overwritten { kind, .. } => *kind,
-            Claim::ConflictingReads { .. } | Claim::SpuriousMismatch(Some(_)) => {
-                AnomalyKind::StaleRead
-            }
-            Claim::LockHeld(_) => AnomalyKind::TwoHolders,
-            Claim::LockNotHeld(_) => AnomalyKind::NotHeld,
-            Claim::NoOrder(_) | Claim::NoObjectOrder(_) => AnomalyKind::NotLinearizable,
         }
     }
 
     /// Returns the operations that support the claim, excluding the failing operation itself. The
     /// list is empty if there are too many for the message to name.
     #[must_use]
-    pub fn witnesses(&self) -> Vec<&Operation> {
+    pub fn supporting_operations(&self) -> Vec<&Operation> {
         match self {
-            Claim::NeverWritten
-            | Claim::SpuriousMismatch(None)
-            | Claim::LockNotHeld(None)
-            | Claim::NoObjectOrder(_) => Vec::new(),
-            Claim::NotYetWritten(one)
-            | Claim::FailedWrite(one)
-            | Claim::SpuriousMismatch(Some(one))
-            | Claim::LockHeld(one)
-            | Claim::LockNotHeld(Some(one)) => vec![one],
-            Claim::RepeatedAppend { appends, .. } if appends.len() > NAMED_MAX => Vec::new(),
-            Claim::RepeatedAppend { appends, .. } => appends.iter().collect(),
-            Claim::BothSwapped { other: one, since }
-            | Claim::Overwritten { by: one, since, .. } => since.iter().chain([one]).collect(),
-            Claim::ConflictingReads { other, since } => since.iter().chain([other]).collect(),
-            Claim::NoOrder(others) if others.len() > NAMED_MAX => Vec::new(),
-            Claim::NoOrder(others) => others.iter().collect(),
+            ViolationExplanation::NeverWritten
+            | ViolationExplanation::SpuriousMismatch(None)
+            | ViolationExplanation::LockNotHeld(None)
+            | ViolationExplanation::NoObjectOrder(_) => Vec::new(),
+            ViolationExplanation::NotYetWritten(one)
+            | ViolationExplanation::FailedWrite(one)
+            | ViolationExplanation::SpuriousMismatch(Some(one))
+            | ViolationExplanation::LockHeld(one)
+            | ViolationExplanation::LockNotHeld(Some(one)) => vec![one],
+            ViolationExplanation::RepeatedAppend { appends, .. } if appends.len() > NAMED_MAX => {
+                Vec::new()
+            }
+            ViolationExplanation::RepeatedAppend { appends, .. } => appends.iter().collect(),
+            ViolationExplanation::BothSwapped { other: one, since }
+            | ViolationExplanation::Overwritten { by: one, since, .. } => {
+                since.iter().chain([one]).collect()
+            }
+            ViolationExplanation::ConflictingReads { other, since } => {
+                since.iter().chain([other]).collect()
+            }
+            ViolationExplanation::NoOrder(others) if others.len() > NAMED_MAX => Vec::new(),
+            ViolationExplanation::NoOrder(others) => others.iter().collect(),
         }
     }
 
     /// Formats the message about the failing operation `last`, without a final period.
-    pub(super) fn message(&self, last: &Operation, vocabulary: Vocabulary) -> String {
+    pub(super) fn message(&self, last: &Operation, vocabulary: OperationWording) -> String {
         format!("{}{}", vocabulary.describe(last), self.contradiction(last, vocabulary))
     }
 
     /// Formats the second half of the message, which states the contradiction.
-    fn contradiction(&self, last: &Operation, vocabulary: Vocabulary) -> String {
+    fn contradiction(&self, last: &Operation, vocabulary: OperationWording) -> String {
         let describe = |one: &Operation| vocabulary.identify(one);
         match self {
-            Claim::NeverWritten => never_written(last),
-            Claim::NotYetWritten(write) => {
+            ViolationExplanation::NeverWritten => never_written(last),
+            ViolationExplanation::NotYetWritten(write) => {
                 format!(", before {} was invoked at {}", describe(write), time(write.invoked_at))
             }
-            Claim::FailedWrite(write) if write.returned_seq < last.returned_seq => {
+            ViolationExplanation::FailedWrite(write) if write.returned_seq < last.returned_seq => {
                 format!(", although {} had failed", describe(write))
             }
-            Claim::FailedWrite(write) => format!(", although {} failed", describe(write)),
-            Claim::RepeatedAppend { appends, times } => repeated(last, appends, *times, vocabulary),
-            Claim::BothSwapped { other, .. } => format!(", but so did {}", describe(other)),
-            Claim::Overwritten { by, kind, .. } => replaced(last, by, *kind, vocabulary),
-            Claim::ConflictingReads { other, .. } => {
+            ViolationExplanation::FailedWrite(write) => {
+                format!(", although {} failed", describe(write))
+            }
+            ViolationExplanation::RepeatedAppend { appends, times } => {
+                repeated(last, appends, *times, vocabulary)
+            }
+            ViolationExplanation::BothSwapped { other, .. } => {
+                format!(", but so did {}", describe(other))
+            }
+            ViolationExplanation::Overwritten { by, kind, .. } => {
+                replaced(last, by, *kind, vocabulary)
+            }
+            ViolationExplanation::ConflictingReads { other, .. } => {
                 format!(
                     ", but {} at {}",
                     vocabulary.describe_result(other),
                     time(other.returned_at)
                 )
             }
-            Claim::SpuriousMismatch(None) => ", but no client had changed the key".to_owned(),
-            Claim::SpuriousMismatch(Some(by)) => {
+            ViolationExplanation::SpuriousMismatch(None) => {
+                ", but no client had changed the key".to_owned()
+            }
+            ViolationExplanation::SpuriousMismatch(Some(by)) => {
                 replaced(last, by, AnomalyKind::StaleRead, vocabulary)
             }
-            Claim::LockHeld(holder) => {
+            ViolationExplanation::LockHeld(holder) => {
                 let who = holder.id;
                 format!(", but op {who} had held it since {}", time(holder.returned_at))
             }
-            Claim::LockNotHeld(None) => ", but no client held it".to_owned(),
-            Claim::LockNotHeld(Some(other)) => {
+            ViolationExplanation::LockNotHeld(None) => ", but no client held it".to_owned(),
+            ViolationExplanation::LockNotHeld(Some(other)) => {
                 let (who, at) = (other.id, time(other.returned_at));
                 format!(
                     ", but op {who} had released it at {at} and no client acquired it in between"
                 )
             }
-            Claim::NoObjectOrder(held) => {
+            ViolationExplanation::NoObjectOrder(held) => {
                 let held = held.as_deref().map_or("nothing".to_owned(), quoted);
                 format!(
                     ", which no order of the calls explains; after the longest valid order, the \
                      object holds {held}"
                 )
             }
-            Claim::NoOrder(others) => match others.as_slice() {
+            ViolationExplanation::NoOrder(others) => match others.as_slice() {
                 [] => ", which no order of the operations explains".to_owned(),
                 others if others.len() <= NAMED_MAX => {
                     let others: Vec<String> = others.iter().map(describe).collect();
@@ -222,7 +239,7 @@ fn repeated(
     last: &Operation,
     appends: &[Operation],
     times: usize,
-    vocabulary: Vocabulary,
+    vocabulary: OperationWording,
 ) -> String {
     let Some(first) = appends.first() else { return String::new() };
     let seen = observed(last).flatten().map_or(String::new(), quoted);
@@ -244,7 +261,12 @@ fn repeated(
     }
 }
 
-fn replaced(last: &Operation, by: &Operation, kind: AnomalyKind, vocabulary: Vocabulary) -> String {
+fn replaced(
+    last: &Operation,
+    by: &Operation,
+    kind: AnomalyKind,
+    vocabulary: OperationWording,
+) -> String {
     let seen = vocabulary.describe_result(by);
     let at = time(by.returned_at);
     let completed = matches!(by.outcome, Outcome::Ok { output: Output::Done, .. });

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use squall_system::Value;
 
 use super::anomaly;
-use super::claim::Claim;
-use super::describe::Vocabulary;
+use super::claim::ViolationExplanation;
+use super::describe::OperationWording;
 use super::effects::failed;
 use super::objects::LongestOrder;
 use super::subhistory::{self, Subhistory};
@@ -36,7 +36,7 @@ pub enum ExplainedVerdict {
 
 /// One step of a partial linearization.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OrderStep {
+pub struct LinearizationStep {
     /// The operation that takes effect.
     pub id: OpId,
     /// The key's value after the operation, or `None` if the key is absent.
@@ -50,9 +50,9 @@ pub struct Counterexample {
     /// operations of the counterexample, up to 64 in total.
     pub violation: Violation,
     /// The contradiction that the violation's message describes.
-    pub claim: Claim,
+    pub claim: ViolationExplanation,
     /// Whether to describe the operations as key-value operations or as lock operations.
-    pub vocabulary: Vocabulary,
+    pub vocabulary: OperationWording,
     /// The operations that prove the violation, in invocation order.
     ///
     /// For a key-value history, this set is minimized as far as the shrinking budget allows:
@@ -71,7 +71,7 @@ pub struct Counterexample {
     pub failing_op: OpId,
     /// An order of the counterexample's operations that explains every response except the failing
     /// one. Empty if the counterexample is too large or no order was found quickly.
-    pub order: Vec<OrderStep>,
+    pub order: Vec<LinearizationStep>,
 }
 
 /// Builds the counterexample from a minimized subhistory. `all` holds every operation on the key.
@@ -80,7 +80,7 @@ pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Coun
     let answers = all.iter().filter(is_response);
     let last = part.last();
     let claim = anomaly::claim(part, all);
-    let vocabulary = Vocabulary::for_key(part.initial, all);
+    let vocabulary = OperationWording::for_key(part.initial, all);
     Counterexample {
         violation: anomaly::violation(part, &claim, vocabulary),
         operations: part.operations.iter().filter(|o| !failed(o)).map(|o| o.id).collect(),
@@ -99,7 +99,7 @@ pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Coun
 
 /// Finds an order of `part` that explains every response but the last. Returns an empty list if it
 /// gives up.
-fn order(part: &Subhistory<'_>) -> Vec<OrderStep> {
+fn order(part: &Subhistory<'_>) -> Vec<LinearizationStep> {
     let horizon = part.last().returned_seq;
     let operations: Vec<&Operation> =
         part.operations.iter().filter(|o| !failed(o)).copied().collect();
@@ -130,7 +130,7 @@ struct OrderSearch<'a> {
     start: u64,
     horizon: u64,
     tried: BTreeSet<(u64, Option<Value>)>,
-    order: Vec<OrderStep>,
+    order: Vec<LinearizationStep>,
 }
 
 impl OrderSearch<'_> {
@@ -157,7 +157,8 @@ impl OrderSearch<'_> {
                 continue;
             }
             let Some(next) = operation.apply(held.as_ref(), is_known) else { continue };
-            self.order.push(OrderStep { id: operation.id, value: next.clone().map(Into::into) });
+            self.order
+                .push(LinearizationStep { id: operation.id, value: next.clone().map(Into::into) });
             if self.extend(done | 1 << pos, &next) {
                 return true;
             }
@@ -190,8 +191,8 @@ pub(super) fn from_object_order(
     let mut part: Vec<&Operation> = shown.iter().map(|(operation, _)| *operation).collect();
     part.push(next);
     part.sort_by_key(|operation| operation.invoked_seq);
-    let vocabulary = Vocabulary::Store;
-    let claim = Claim::NoObjectOrder(held);
+    let vocabulary = OperationWording::Store;
+    let claim = ViolationExplanation::NoObjectOrder(held);
     let mut violation =
         Violation::new(claim.kind(), claim.message(next, vocabulary)).with_operations(&part);
     violation.core.retain(|&seq| seq <= next.returned_seq);
@@ -209,7 +210,7 @@ pub(super) fn from_object_order(
         failing_op: next.id,
         order: shown
             .iter()
-            .map(|(operation, held)| OrderStep {
+            .map(|(operation, held)| LinearizationStep {
                 id: operation.id,
                 value: held.as_ref().map(|held| held.to_vec()),
             })

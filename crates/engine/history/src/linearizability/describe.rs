@@ -4,28 +4,28 @@ use squall_system::{Nanos, Output, ValueChange};
 
 use super::effects::seen_by;
 use crate::formats::lock;
-use crate::{Operation, Outcome, UNTIMED};
+use crate::{Operation, Outcome, UNTIMED_FLAG};
 
 /// Selects the wording that messages use for the operations on a key: key-value or lock
 /// terminology.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Vocabulary {
+pub enum OperationWording {
     /// Key-value terms: read, put, cas, append and delete.
     Store,
     /// Lock terms: acquire and release.
     Lock,
 }
 
-impl Vocabulary {
+impl OperationWording {
     /// Chooses the vocabulary for a key. The key is a lock if it is initially free and all its
     /// operations are acquires or releases.
     #[must_use]
-    pub fn for_key(initial: Option<&[u8]>, operations: &[&Operation]) -> Vocabulary {
+    pub fn for_key(initial: Option<&[u8]>, operations: &[&Operation]) -> OperationWording {
         let is_lock = |o: &&Operation| lock::is_acquire(&o.op) || lock::is_release(&o.op);
-        if initial == Some(lock::FREE) && operations.iter().all(is_lock) {
-            Vocabulary::Lock
+        if initial == Some(lock::FREE_VALUE) && operations.iter().all(is_lock) {
+            OperationWording::Lock
         } else {
-            Vocabulary::Store
+            OperationWording::Store
         }
     }
 
@@ -34,17 +34,17 @@ impl Vocabulary {
     pub fn describe_request(self, operation: &Operation) -> String {
         let op = &operation.op;
         let (name, key) = (op.name(), text(op.key()));
-        if self == Vocabulary::Lock {
+        if self == OperationWording::Lock {
             let verb = if lock::is_acquire(op) { "acquire" } else { "release" };
             return match op.key().as_ref() {
-                lock::ONLY_KEY => verb.to_owned(),
+                lock::PLACEHOLDER_KEY => verb.to_owned(),
                 _ => format!("{verb} {key}"),
             };
         }
         if let Some(call) = op.call() {
             let request = format!("{} {}", call.kind.name, call.argument);
             return match op.key().as_ref() {
-                lock::ONLY_KEY => request.trim_end().to_owned(),
+                lock::PLACEHOLDER_KEY => request.trim_end().to_owned(),
                 _ => format!("{} on {key}", request.trim_end()),
             };
         }
@@ -77,10 +77,10 @@ impl Vocabulary {
         let key = text(operation.op.key());
         let op = &operation.op;
         match &operation.outcome {
-            Outcome::Ok { output: Output::Swapped(true), .. } if self == Vocabulary::Lock => {
+            Outcome::Ok { output: Output::Swapped(true), .. } if self == OperationWording::Lock => {
                 let verb = if lock::is_acquire(op) { "acquired" } else { "released" };
                 match op.key().as_ref() {
-                    lock::ONLY_KEY => format!("{who} {verb} the lock"),
+                    lock::PLACEHOLDER_KEY => format!("{who} {verb} the lock"),
                     _ => format!("{who} {verb} lock {key}"),
                 }
             }
@@ -116,8 +116,8 @@ pub(super) fn text(bytes: &[u8]) -> String {
 
 /// Formats a time as `1.500s`, or as `event 5` if the history has no timestamps.
 pub(super) fn time(at: Nanos) -> String {
-    if at & UNTIMED != 0 {
-        return format!("event {}", at & !UNTIMED);
+    if at & UNTIMED_FLAG != 0 {
+        return format!("event {}", at & !UNTIMED_FLAG);
     }
     format!("{}.{:03}s", at / 1_000_000_000, at / 1_000_000 % 1000)
 }

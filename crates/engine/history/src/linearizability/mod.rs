@@ -63,14 +63,14 @@ use limits::{Budget, Progress, SearchResult};
 use model::KeyModel;
 use zones::KeyDecision;
 
-pub use claim::{AnomalyKind, Claim};
-pub use counterexample::{Counterexample, ExplainedVerdict, OrderStep};
-pub use describe::Vocabulary;
+pub use claim::{AnomalyKind, ViolationExplanation};
+pub use counterexample::{Counterexample, ExplainedVerdict, LinearizationStep};
+pub use describe::OperationWording;
 pub use limits::{DEFAULT_MEMORY_LIMIT, SearchLimits, SearchMethod};
 
 /// The verdict of [`linearizable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Linearizable {
+pub enum LinearizabilityVerdict {
     /// The history is linearizable.
     Yes,
     /// The history is not linearizable. The violation lists a small set of operations that proves
@@ -82,7 +82,7 @@ pub enum Linearizable {
 
 /// The verdict of [`decide`], which carries no counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub enum UnexplainedVerdict {
     /// The history is linearizable.
     Yes,
     /// The operations on this key are not linearizable. Other keys may have violations too.
@@ -96,12 +96,12 @@ pub enum Decision {
 /// A violation on one key is reported even if other keys remain undecided. If several keys have
 /// violations, the earliest one is reported.
 #[must_use]
-pub fn linearizable(history: &History, search_states_max: u64) -> Linearizable {
+pub fn linearizable(history: &History, search_states_max: u64) -> LinearizabilityVerdict {
     let limits = SearchLimits::new(search_states_max);
     match explain(history, limits, &mut |_, _| true) {
-        ExplainedVerdict::Yes => Linearizable::Yes,
-        ExplainedVerdict::No(proof) => Linearizable::No(proof.violation),
-        ExplainedVerdict::Unknown(reason) => Linearizable::Unknown(reason),
+        ExplainedVerdict::Yes => LinearizabilityVerdict::Yes,
+        ExplainedVerdict::No(proof) => LinearizabilityVerdict::No(proof.violation),
+        ExplainedVerdict::Unknown(reason) => LinearizabilityVerdict::Unknown(reason),
     }
 }
 
@@ -139,12 +139,12 @@ pub fn explain(
 /// This is faster than [`explain`] on histories with violations, because it stops at the first key
 /// that has one.
 #[must_use]
-pub fn check_linearizable(history: &History, limits: SearchLimits) -> Decision {
+pub fn check_linearizable(history: &History, limits: SearchLimits) -> UnexplainedVerdict {
     let (failed_keys, unknown) = check_keys(history, limits, true, &mut |_, _| true);
     match (failed_keys.first().and_then(|failed_keys| failed_keys.operations.first()), unknown) {
-        (Some(operation), _) => Decision::No(operation.op.key().to_vec()),
-        (None, Some(reason)) => Decision::Unknown(reason),
-        (None, None) => Decision::Yes,
+        (Some(operation), _) => UnexplainedVerdict::No(operation.op.key().to_vec()),
+        (None, Some(reason)) => UnexplainedVerdict::Unknown(reason),
+        (None, None) => UnexplainedVerdict::Yes,
     }
 }
 

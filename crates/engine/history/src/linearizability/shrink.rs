@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_system::{Output, ValueChange};
 
-use super::claim::Claim;
+use super::claim::ViolationExplanation;
 use super::effects::{contains, expected_by, written_value};
 use super::subhistory::{self, Subhistory};
 use super::{anomaly, zones};
@@ -87,11 +87,11 @@ pub(super) fn counterexample<'a>(
 /// `None` if `part` already contains them all, or if no such counterexample is found.
 fn with_witnesses<'a>(
     part: &Subhistory<'a>,
-    claim: &Claim,
+    claim: &ViolationExplanation,
     operations: &[&'a Operation],
 ) -> Option<Subhistory<'a>> {
     let holds_all = |part: &Subhistory<'_>| {
-        let mut witnesses = claim.witnesses().into_iter();
+        let mut witnesses = claim.supporting_operations().into_iter();
         witnesses.all(|o| matches!(o.outcome, Outcome::Failed(_)) || part.contains(o))
     };
     if holds_all(part) {
@@ -99,7 +99,7 @@ fn with_witnesses<'a>(
     }
     let mut whole = Subhistory { operations: operations.to_vec(), start: 0, ..*part };
     whole.operations.retain(|operation| operation.invoked_seq <= part.horizon);
-    let witnesses = claim.witnesses();
+    let witnesses = claim.supporting_operations();
     let named = |o: &&&Operation| witnesses.iter().any(|witness| witness.id == o.id);
     let seed = whole.operations.iter().filter(named).copied().chain([part.last()]).collect();
     let with_witnesses = with_dependencies(&whole, seed)?;

@@ -5,7 +5,9 @@ use crate::reference::{brute_force, corrupt_responses, wing_gong_lowe};
 use crate::scale;
 use crate::synthetic::{Mix, Shape, SplitMix64, generate};
 use bytes::Bytes;
-use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, check_linearizable};
+use squall_history::linearizability::{
+    SearchLimits, SearchMethod, UnexplainedVerdict, check_linearizable,
+};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
 
@@ -14,9 +16,9 @@ const BRUTE_MAX: usize = 7;
 
 fn verdict(history: &History, method: SearchMethod) -> Option<bool> {
     match check_linearizable(history, SearchLimits { method, ..SearchLimits::new(10_000_000) }) {
-        Decision::Yes => Some(true),
-        Decision::No(_) => Some(false),
-        Decision::Unknown(_) => None,
+        UnexplainedVerdict::Yes => Some(true),
+        UnexplainedVerdict::No(_) => Some(false),
+        UnexplainedVerdict::Unknown(_) => None,
     }
 }
 

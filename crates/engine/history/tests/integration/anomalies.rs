@@ -1,6 +1,6 @@
 //! Hand-written examples of each anomaly, with the exact message that the checker must report.
 
-use squall_history::{History, Linearizable, OpId, Operation, Outcome, linearizable};
+use squall_history::{History, LinearizabilityVerdict, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
 
 /// Builds a history from `(client, operation, invoked, returned)` rows. Times are in milliseconds,
@@ -54,7 +54,7 @@ fn parse(what: &str) -> (Op, Outcome) {
 #[track_caller]
 fn assert_violation(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usize, message: &str) {
     match linearizable(&history(lines), 100_000) {
-        Linearizable::No(violation) => {
+        LinearizabilityVerdict::No(violation) => {
             assert_eq!(violation.signature(), format!("linearizable/{kind}"));
             assert_eq!(violation.message, message);
             assert_eq!(violation.ops.len(), operations);
@@ -66,7 +66,7 @@ fn assert_violation(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usi
 
 #[track_caller]
 fn assert_linearizable(lines: &[(u64, &str, u64, u64)]) {
-    assert_eq!(linearizable(&history(lines), 100_000), Linearizable::Yes);
+    assert_eq!(linearizable(&history(lines), 100_000), LinearizabilityVerdict::Yes);
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn swap_of_value_never_written() {
     );
     let mut history = history(&[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)]);
     history.initial = Some("7".into());
-    let Linearizable::No(violation) = linearizable(&history, 100_000) else {
+    let LinearizabilityVerdict::No(violation) = linearizable(&history, 100_000) else {
         panic!("expected a violation")
     };
     // With 7 as the initial value, the anomaly is that it had been overwritten.
@@ -207,7 +207,7 @@ fn spurious_cas_failure() {
     assert_violation(&lines, "stale-read", 2, message);
     let mut history = history(&lines[1..]);
     history.initial = Some("1".into());
-    let Linearizable::No(found) = linearizable(&history, 100_000) else {
+    let LinearizabilityVerdict::No(found) = linearizable(&history, 100_000) else {
         panic!("expected a violation")
     };
     let message = "op c2.1 (cas x \"1\"->\"2\") found a different value at 0.040s, but no client \
@@ -220,7 +220,9 @@ fn double_acquire_and_double_release() {
     let locks = |lines: &[(u64, &str, u64, u64)], message: &str| {
         let mut history = history(lines);
         history.initial = Some("free".into());
-        let Linearizable::No(found) = linearizable(&history, 100_000) else { panic!("{message}") };
+        let LinearizabilityVerdict::No(found) = linearizable(&history, 100_000) else {
+            panic!("{message}")
+        };
         assert_eq!(found.message, message);
         (found.kind, found.ops.len())
     };
@@ -295,7 +297,7 @@ fn exhausted_budget_gives_unknown() {
         (3, "get 2", 70, 80),
         (3, "get 1", 90, 100),
     ];
-    assert!(matches!(linearizable(&history(&lines), 2), Linearizable::Unknown(_)));
+    assert!(matches!(linearizable(&history(&lines), 2), LinearizabilityVerdict::Unknown(_)));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use crate::reference::{Held, apply, brute_force};
 use crate::scale;
 use proptest::prelude::*;
-use squall_history::{History, Linearizable, OpId, Operation, Outcome, linearizable};
+use squall_history::{History, LinearizabilityVerdict, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
 
 /// The random parameters of one operation.
@@ -112,10 +112,10 @@ fn plausible(mut drawn: Vec<OpParams>, anomalies: u8, unknown: u8) -> History {
 fn assert_same_verdict(history: &History) -> Result<bool, TestCaseError> {
     let expected = brute_force(history);
     match linearizable(history, 1_000_000) {
-        Linearizable::Yes => {
+        LinearizabilityVerdict::Yes => {
             prop_assert!(expected, "the checker accepted a non-linearizable history")
         }
-        Linearizable::No(violation) => {
+        LinearizabilityVerdict::No(violation) => {
             prop_assert!(!expected, "the checker rejected a linearizable history");
             // The reported operations must be non-linearizable by themselves.
             let shown = &violation.ops;
@@ -123,7 +123,7 @@ fn assert_same_verdict(history: &History) -> Result<bool, TestCaseError> {
             let part = History { initial: None, operations: operations.cloned().collect() };
             prop_assert!(!brute_force(&part), "the counterexample is linearizable: {shown:?}");
         }
-        Linearizable::Unknown(reason) => prop_assert!(false, "{reason}"),
+        LinearizabilityVerdict::Unknown(reason) => prop_assert!(false, "{reason}"),
     }
     Ok(expected)
 }

@@ -15,7 +15,9 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map, Value};
 use squall_history::formats::{self, FormatHints, HistoryFormat, HistoryModel};
 use squall_history::json::JsonFields;
-use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, check_linearizable};
+use squall_history::linearizability::{
+    SearchLimits, SearchMethod, UnexplainedVerdict, check_linearizable,
+};
 
 #[test]
 #[ignore = "needs a directory of third-party histories in SQUALL_HISTORIES"]
@@ -63,7 +65,7 @@ fn check(dir: &Path, entry: JsonFields<'_>) -> Result<(), Box<dyn Error>> {
     for method in [SearchMethod::All, SearchMethod::Searches] {
         let limits = SearchLimits { method, ..SearchLimits::new(50_000_000) };
         match (check_linearizable(&imported.history, limits), expected) {
-            (Decision::Yes, true) | (Decision::No(_), false) => {}
+            (UnexplainedVerdict::Yes, true) | (UnexplainedVerdict::No(_), false) => {}
             (verdict, _) => {
                 return Err(format!("expected {expected}, but {method:?} says {verdict:?}").into());
             }

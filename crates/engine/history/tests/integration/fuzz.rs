@@ -4,7 +4,9 @@ use std::io::{self, Write};
 use std::panic::catch_unwind;
 
 use squall_history::formats::{self, FormatHints};
-use squall_history::linearizability::{Decision, SearchLimits, SearchMethod, check_linearizable};
+use squall_history::linearizability::{
+    SearchLimits, SearchMethod, UnexplainedVerdict, check_linearizable,
+};
 use squall_history::{History, Operation, Outcome};
 use squall_system::{Op, Output};
 
@@ -35,8 +37,11 @@ fn parse_and_check(bytes: &[u8]) -> bool {
     let verdicts = [SearchMethod::All, SearchMethod::Searches].map(|method| {
         check_linearizable(&history, SearchLimits { method, ..SearchLimits::new(2_000_000) })
     });
-    let disagree =
-        matches!(verdicts, [Decision::Yes, Decision::No(_)] | [Decision::No(_), Decision::Yes]);
+    let disagree = matches!(
+        verdicts,
+        [UnexplainedVerdict::Yes, UnexplainedVerdict::No(_)]
+            | [UnexplainedVerdict::No(_), UnexplainedVerdict::Yes]
+    );
     assert!(!disagree, "the methods disagree: {verdicts:?}");
     true
 }

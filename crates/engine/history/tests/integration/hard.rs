@@ -4,7 +4,7 @@ use crate::scale;
 use crate::synthetic::{Mix, Shape, SplitMix64, generate};
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{
-    Decision, ExplainedVerdict, SearchLimits, SearchMethod, check_linearizable, explain,
+    ExplainedVerdict, SearchLimits, SearchMethod, UnexplainedVerdict, check_linearizable, explain,
 };
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath};
@@ -16,7 +16,7 @@ fn shape(operations: u64, unknown: u64, mix: Mix, values: u64, seed: u64) -> Sha
     Shape { operations, clients: 10, keys: 1, values, unknown, mix, seed }
 }
 
-fn by(method: SearchMethod, search_states_max: u64, history: &History) -> Decision {
+fn by(method: SearchMethod, search_states_max: u64, history: &History) -> UnexplainedVerdict {
     check_linearizable(history, SearchLimits { method, ..SearchLimits::new(search_states_max) })
 }
 
@@ -28,11 +28,11 @@ fn decides_register_with_many_unknown_outcomes() {
             let history = generate(&shape(operations, unknown, REGISTER, 5, seed));
             assert_eq!(
                 by(SearchMethod::All, 30_000_000, &history),
-                Decision::Yes,
+                UnexplainedVerdict::Yes,
                 "{operations} {seed}"
             );
             let frontier = by(SearchMethod::Frontier, 3_000_000, &history);
-            undecided += u64::from(matches!(frontier, Decision::Unknown(_)));
+            undecided += u64::from(matches!(frontier, UnexplainedVerdict::Unknown(_)));
         }
     }
     assert!(
@@ -44,15 +44,18 @@ fn decides_register_with_many_unknown_outcomes() {
 #[test]
 fn decides_store_with_many_unknown_outcomes() {
     let history = generate(&shape(10_000, 50_000, Mix::STORE, 3, 3));
-    assert_eq!(by(SearchMethod::All, 200_000_000, &history), Decision::Yes);
+    assert_eq!(by(SearchMethod::All, 200_000_000, &history), UnexplainedVerdict::Yes);
 }
 
 #[test]
 fn decides_history_that_defeats_depth_first_search() {
     let many = Shape { clients: 50, ..shape(3_000, 10_000, Mix::STORE, 0, 3) };
     let history = generate(&many);
-    assert!(matches!(by(SearchMethod::DepthFirst, 20_000_000, &history), Decision::Unknown(_)));
-    assert_eq!(by(SearchMethod::All, 100_000_000, &history), Decision::Yes);
+    assert!(matches!(
+        by(SearchMethod::DepthFirst, 20_000_000, &history),
+        UnexplainedVerdict::Unknown(_)
+    ));
+    assert_eq!(by(SearchMethod::All, 100_000_000, &history), UnexplainedVerdict::Yes);
 }
 
 /// Builds `count` writes that never return, followed by `count` reads. Read `i` returns `seen(i)`.
@@ -91,13 +94,17 @@ fn open_writes(count: u64, seen: impl Fn(u64) -> u64) -> History {
 fn open_operations_are_unlimited() {
     for count in [150, 200, 1_000] {
         let possible = open_writes(count, |read| read % 5);
-        assert_eq!(by(SearchMethod::All, 50_000_000, &possible), Decision::Yes, "{count}");
+        assert_eq!(
+            by(SearchMethod::All, 50_000_000, &possible),
+            UnexplainedVerdict::Yes,
+            "{count}"
+        );
         // Without the first write, there are too few writes of 0 to explain the reads.
         let mut impossible = open_writes(count, |read| read % 5);
         let pos = impossible.operations.iter().position(|o| o.id.client == 10);
         impossible.operations.remove(pos.expect("the first write exists"));
         let verdict = by(SearchMethod::All, 50_000_000, &impossible);
-        assert!(matches!(verdict, Decision::No(_)), "{count}: {verdict:?}");
+        assert!(matches!(verdict, UnexplainedVerdict::No(_)), "{count}: {verdict:?}");
     }
 }
 
@@ -136,12 +143,12 @@ fn explanation_terminates_with_many_optional_swaps() {
 #[test]
 fn exhausted_limits_give_unknown_with_reason() {
     let history = generate(&shape(1_000, 100_000, REGISTER, 5, 1));
-    let Decision::Unknown(why) = by(SearchMethod::All, 10_000, &history) else {
+    let UnexplainedVerdict::Unknown(why) = by(SearchMethod::All, 10_000, &history) else {
         panic!("expected an unknown result")
     };
     assert!(why.contains("undecided after exploring 10000 search states"), "{why}");
     let limits = SearchLimits { bytes_max: 1_000, ..SearchLimits::new(u64::MAX) };
-    let Decision::Unknown(why) = check_linearizable(&history, limits) else {
+    let UnexplainedVerdict::Unknown(why) = check_linearizable(&history, limits) else {
         panic!("expected an unknown result")
     };
     assert!(why.contains("of memory"), "{why}");

@@ -88,7 +88,7 @@ fn shown(history: &History) -> Option<History> {
     let is_shown = |o: &&Operation| proof.operations.contains(&o.id);
     let mut operations: Vec<Operation> =
         history.operations.iter().filter(is_shown).cloned().collect();
-    let witnesses = proof.claim.witnesses();
+    let witnesses = proof.claim.supporting_operations();
     for id in &violation.ops {
         let is_witness = witnesses.iter().any(|witness| witness.id == *id);
         assert!(

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{
-    Decision, ExplainedVerdict, SearchLimits, check_linearizable, explain,
+    ExplainedVerdict, SearchLimits, UnexplainedVerdict, check_linearizable, explain,
 };
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{ModelCall, Op, Output, Random, ReadPath, model};
@@ -189,8 +189,8 @@ fn every_model_agrees_with_the_definition() {
             let right =
                 has_order(&State::of(model.name()), &history.operations.iter().collect::<Vec<_>>());
             let found = check_linearizable(&history, SearchLimits::new(1_000_000));
-            let is_yes = found == Decision::Yes;
-            assert!(is_yes || matches!(found, Decision::No(_)), "{found:?}");
+            let is_yes = found == UnexplainedVerdict::Yes;
+            assert!(is_yes || matches!(found, UnexplainedVerdict::No(_)), "{found:?}");
             assert_eq!(is_yes, right, "{model:?}: {history:#?}");
             count[usize::from(right)] += 1;
         }

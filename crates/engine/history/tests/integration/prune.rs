@@ -2,12 +2,12 @@
 
 use crate::scale;
 use crate::synthetic::{Mix, Shape, SplitMix64, generate};
-use squall_history::linearizability::{Decision, SearchLimits, check_linearizable};
+use squall_history::linearizability::{SearchLimits, UnexplainedVerdict, check_linearizable};
 use squall_history::{History, HistoryBuilder, Outcome};
 use squall_system::Output;
 
 fn passes(history: &History) -> bool {
-    check_linearizable(history, SearchLimits::new(1_000_000)) == Decision::Yes
+    check_linearizable(history, SearchLimits::new(1_000_000)) == UnexplainedVerdict::Yes
 }
 
 /// Replays `whole`, pruning after every `every` events. Returns the remaining history and the peak

@@ -71,7 +71,7 @@ impl PerNodeRange for Distance {
 
 squall_system::named! {
     /// The direction in which a clock deviates from the true time.
-    pub enum Direction {
+    pub enum ClockSkewDirection {
         /// The clock runs fast or jumps forward.
         Ahead = "ahead",
         /// The clock runs slow or jumps backward.
@@ -79,13 +79,13 @@ squall_system::named! {
     }
 }
 
-const DIRECTION: Choice<Direction> = Choice::new("direction");
+const DIRECTION: Choice<ClockSkewDirection> = Choice::new("direction");
 
 /// The `direction` field of a clock fault. The plan keeps the whole list of directions, because
 /// each affected clock picks its own when the fault starts.
-impl FaultField for Vec<Direction> {
-    type Range = Vec<Direction>;
-    type One = Vec<Direction>;
+impl FaultField for Vec<ClockSkewDirection> {
+    type Range = Vec<ClockSkewDirection>;
+    type One = Vec<ClockSkewDirection>;
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let direction = one_or_more(DIRECTION.schema());
@@ -97,25 +97,25 @@ impl FaultField for Vec<Direction> {
         )]
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Direction>> {
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<ClockSkewDirection>> {
         let read = |r: &mut Reader, n: &_| r.nonempty_list(n, |r, n| DIRECTION.read(r, n));
         let found = reader.optional(table, "direction", read);
-        Some(found.unwrap_or_else(|| Direction::ALL.to_vec()))
+        Some(found.unwrap_or_else(|| ClockSkewDirection::ALL.to_vec()))
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Direction>> {
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Vec<ClockSkewDirection>> {
         Self::read_range(reader, table)
     }
 
-    fn write_range(directions: &Vec<Direction>, table: &mut Json) {
+    fn write_range(directions: &Vec<ClockSkewDirection>, table: &mut Json) {
         table["direction"] = directions.iter().map(|way| way.name()).collect();
     }
 
-    fn write(directions: &Vec<Direction>, table: &mut Json) {
+    fn write(directions: &Vec<ClockSkewDirection>, table: &mut Json) {
         Self::write_range(directions, table);
     }
 
-    fn draw(directions: &Vec<Direction>, _: &mut RngStream) -> Vec<Direction> {
+    fn draw(directions: &Vec<ClockSkewDirection>, _: &mut RngStream) -> Vec<ClockSkewDirection> {
         directions.clone()
     }
 }

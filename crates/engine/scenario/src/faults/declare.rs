@@ -5,7 +5,7 @@ use squall_system::Nanos;
 
 /// How a kind of fault interprets the duration given in its `for` key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Timing {
+pub enum DurationSemantics {
     /// `for` is the time during which the fault is active.
     Lasting,
     /// `for` is the time until the node restarts.
@@ -17,14 +17,14 @@ pub enum Timing {
     Deadline,
 }
 
-impl Timing {
+impl DurationSemantics {
     /// Returns the description of `for` that appears in the schema.
     pub(super) fn description(self) -> &'static str {
         match self {
-            Timing::Lasting => "How long the fault stays active.",
-            Timing::Downtime => "How long the node stays down before it restarts.",
-            Timing::Instant => "Ignored, because this fault is instantaneous.",
-            Timing::Deadline => {
+            DurationSemantics::Lasting => "How long the fault stays active.",
+            DurationSemantics::Downtime => "How long the node stays down before it restarts.",
+            DurationSemantics::Instant => "Ignored, because this fault is instantaneous.",
+            DurationSemantics::Deadline => {
                 "How long the change may take to complete. Default under [[fault]]: 3s."
             }
         }
@@ -33,16 +33,18 @@ impl Timing {
     /// Returns the default value of `for`, or `None` if the key is required.
     pub(super) fn default_duration(self, is_swarm: bool) -> Option<Nanos> {
         match self {
-            Timing::Lasting | Timing::Downtime => None,
-            Timing::Instant => Some(0),
-            Timing::Deadline => (!is_swarm).then_some(3 * squall_system::options::SECOND),
+            DurationSemantics::Lasting | DurationSemantics::Downtime => None,
+            DurationSemantics::Instant => Some(0),
+            DurationSemantics::Deadline => {
+                (!is_swarm).then_some(3 * squall_system::options::SECOND)
+            }
         }
     }
 }
 
 /// Declares all kinds of fault.
 ///
-/// Each entry consists of a one-line doc comment, the type name, the scenario key, the [`Timing`]
+/// Each entry consists of a one-line doc comment, the type name, the scenario key, the [`DurationSemantics`]
 /// and the fields. A field is written as `name: RangeType => ValueType`, followed by `= Parser` if
 /// the value type doesn't implement the field trait itself. A range type of
 /// [`std::convert::Infallible`] marks a fault that can only be scripted.

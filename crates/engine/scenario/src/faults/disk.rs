@@ -58,7 +58,7 @@ impl DiskFaultKind {
     /// Returns `true` if the fault stays active for its duration and affects the disk operations
     /// issued meanwhile. The other kinds damage the disk once, immediately.
     #[must_use]
-    pub fn is_lasting(self) -> bool {
+    pub fn has_duration(self) -> bool {
         use DiskFaultKind::{BitRot, Restore, Unreadable, Wipe};
         !matches!(self, BitRot | Unreadable | Wipe | Restore)
     }

@@ -21,7 +21,7 @@ use crate::schema::build::{
 
 /// A generator of random faults of one kind, as configured by a `[[swarm]]` table in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Swarm {
+pub struct RandomFaultGenerator {
     /// The probability that a given seed uses this fault generator at all.
     pub probability: Ppm,
     /// The minimum and maximum of the mean time between the end of one generated fault and the
@@ -64,13 +64,13 @@ impl ScriptedFault {
     /// Deriving the stream from the ID keeps a fault's random choices stable when the shrinker
     /// removes earlier faults.
     #[must_use]
-    pub fn stream_number(&self, index: u32) -> u64 {
+    pub fn rng_stream_id(&self, index: u32) -> u64 {
         let number = self.id.strip_prefix('f').and_then(|number| number.parse().ok());
         number.unwrap_or_else(|| index.into())
     }
 }
 
-impl Swarm {
+impl RandomFaultGenerator {
     /// Returns the name and inclusive range of each knob, that is, each parameter that is sampled
     /// once per seed.
     ///
@@ -83,7 +83,7 @@ impl Swarm {
 }
 
 /// Parses one `[[swarm]]` entry.
-pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<Swarm> {
+pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGenerator> {
     let kinds = FaultKind::names(true);
     let entry = reader.table_of(node, "[[swarm]]", &kinds, ("S012", "fault"));
     let kind = FaultKind::from_name(reader.exactly_one(entry, &kinds)?);
@@ -100,7 +100,13 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<Swarm> {
     let when =
         reader.optional(table, "when", |r, n| r.nonempty_list(n, When::read)).unwrap_or_default();
     let fault = (kind.read_range)(reader, table);
-    Some(Swarm { probability: on, every: every?, duration: duration?, when, fault: fault? })
+    Some(RandomFaultGenerator {
+        probability: on,
+        every: every?,
+        duration: duration?,
+        when,
+        fault: fault?,
+    })
 }
 
 /// Parses one `[[fault]]` table. `number` is the table's 1-based position in the file, which
@@ -150,7 +156,7 @@ fn kind_table<'a>(
 
 /// Serializes a fault as a JSON document that [`crate::parse_fault`] reads back.
 #[must_use]
-pub fn fault_document(fault: &ScriptedFault) -> Json {
+pub fn fault_to_json(fault: &ScriptedFault) -> Json {
     let mut fields = fault.fault.write();
     fields["at"] = format_duration(fault.at).into();
     fields["for"] = format_duration(fault.duration).into();
@@ -165,7 +171,7 @@ pub fn fault_document(fault: &ScriptedFault) -> Json {
 }
 
 /// Serializes a `[[swarm]]` entry.
-pub(crate) fn swarm_document(swarm: &Swarm) -> Json {
+pub(crate) fn swarm_document(swarm: &RandomFaultGenerator) -> Json {
     let durations =
         |range: (Nanos, Nanos)| json!([format_duration(range.0), format_duration(range.1)]);
     let mut fields = swarm.fault.write();

@@ -9,7 +9,7 @@ use squall_system::{MessageKind, Nanos};
 use super::shape::{
     ENDPOINT_KEYS, Shapes, endpoint_schemas, exclusive_selector_key, read_endpoints,
 };
-use super::{LinkShape, Target};
+use super::{FaultTarget, LinkShape};
 use crate::faults::field::{FaultField, KnobValues};
 use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{delay, format_duration, format_ppm, write_delay};
@@ -22,7 +22,7 @@ const KIND: Choice<MessageKind> = Choice::new("message type");
 /// The ranges from which a seed samples the conditions of a `links` fault. Conditions that are
 /// `None` stay unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LinkRange {
+pub struct LinkConditionsDistribution {
     /// The distribution of message delays.
     pub delay: Option<Delay>,
     /// The range of the probability that a message is lost.
@@ -43,8 +43,8 @@ pub struct LinkRange {
 const KEYS: [&str; 7] =
     ["delay", "loss", "duplicate", "reorder", "corrupt", "bandwidth", "in-order"];
 
-impl LinkRange {
-    fn read(reader: &mut Reader, table: Table<'_>, is_swarm: bool) -> LinkRange {
+impl LinkConditionsDistribution {
+    fn read(reader: &mut Reader, table: Table<'_>, is_swarm: bool) -> LinkConditionsDistribution {
         let mut chance = |key| {
             reader.optional(table, key, |r, n| match is_swarm {
                 true => r.range(n, Reader::ppm),
@@ -54,7 +54,7 @@ impl LinkRange {
         let [loss, duplicate, reorder, corrupt] =
             ["loss", "duplicate", "reorder", "corrupt"].map(&mut chance);
         let bytes = |r: &mut Reader, n: &_| r.int(n, 1..=BANDWIDTH_MAX);
-        LinkRange {
+        LinkConditionsDistribution {
             delay: reader.optional(table, "delay", delay),
             loss,
             duplicate,
@@ -93,11 +93,11 @@ impl LinkRange {
     }
 }
 
-impl From<LinkConditions> for LinkRange {
+impl From<LinkConditions> for LinkConditionsDistribution {
     /// Creates ranges that each contain a single value.
     fn from(conditions: LinkConditions) -> Self {
         let only = |value: Option<Ppm>| value.map(|value| (value, value));
-        LinkRange {
+        LinkConditionsDistribution {
             delay: conditions.delay,
             loss: only(conditions.loss),
             duplicate: only(conditions.duplicate),
@@ -111,7 +111,7 @@ impl From<LinkConditions> for LinkRange {
 
 /// The link conditions of a fault, written with the same keys as in `[net]`.
 impl FaultField for LinkConditions {
-    type Range = LinkRange;
+    type Range = LinkConditionsDistribution;
     type One = LinkConditions;
 
     fn variants() -> Vec<&'static str> {
@@ -134,15 +134,15 @@ impl FaultField for LinkConditions {
         options.map(key).collect()
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<LinkRange> {
-        Some(LinkRange::read(reader, table, true))
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<LinkConditionsDistribution> {
+        Some(LinkConditionsDistribution::read(reader, table, true))
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<LinkConditions> {
-        Some(LinkRange::read(reader, table, false).lower_bounds())
+        Some(LinkConditionsDistribution::read(reader, table, false).lower_bounds())
     }
 
-    fn write_range(links: &LinkRange, table: &mut Json) {
+    fn write_range(links: &LinkConditionsDistribution, table: &mut Json) {
         if let Some(delay) = links.delay {
             table["delay"] = write_delay(delay);
         }
@@ -164,10 +164,10 @@ impl FaultField for LinkConditions {
     }
 
     fn write(conditions: &LinkConditions, table: &mut Json) {
-        LinkConditions::write_range(&LinkRange::from(*conditions), table);
+        LinkConditions::write_range(&LinkConditionsDistribution::from(*conditions), table);
     }
 
-    fn knob_ranges(links: &LinkRange) -> Vec<(&'static str, (u64, u64))> {
+    fn knob_ranges(links: &LinkConditionsDistribution) -> Vec<(&'static str, (u64, u64))> {
         let chances = links.chances().into_iter().filter_map(|(name, range)| {
             let (min, max) = range?;
             Some((name, (min.into(), max.into())))
@@ -177,8 +177,12 @@ impl FaultField for LinkConditions {
 
     /// Samples each link condition for one seed. A random number is consumed even for absent
     /// conditions, so that adding or removing one doesn't change the values of the others.
-    fn sample_knobs(links: &mut LinkRange, knobs: &mut RngStream, knob_values: &mut KnobValues) {
-        let LinkRange { loss, duplicate, reorder, corrupt, bandwidth, .. } = links;
+    fn sample_knobs(
+        links: &mut LinkConditionsDistribution,
+        knobs: &mut RngStream,
+        knob_values: &mut KnobValues,
+    ) {
+        let LinkConditionsDistribution { loss, duplicate, reorder, corrupt, bandwidth, .. } = links;
         let chances =
             [("loss", loss), ("duplicate", duplicate), ("reorder", reorder), ("corrupt", corrupt)];
         for (name, range) in chances {
@@ -197,7 +201,7 @@ impl FaultField for LinkConditions {
         }
     }
 
-    fn draw(range: &LinkRange, _: &mut RngStream) -> LinkConditions {
+    fn draw(range: &LinkConditionsDistribution, _: &mut RngStream) -> LinkConditions {
         range.lower_bounds()
     }
 }
@@ -367,7 +371,10 @@ impl LinkOptions {
         let key = exclusive_selector_key(reader, table, &[])?;
         let shape = read_endpoints(reader, table, key)?;
         if let LinkShape::FromTo(from, to) = &shape
-            && from.iter().chain(to).any(|end| !matches!(end, Target::Node(_) | Target::All))
+            && from
+                .iter()
+                .chain(to)
+                .any(|end| !matches!(end, FaultTarget::Node(_) | FaultTarget::All))
         {
             let message = "[[net.link]] cannot select nodes by role";
             reader.error("S023", message, node.span, "expected node names or \"all\"");

@@ -7,7 +7,7 @@
 use serde_json::{Value as Json, json};
 use squall_sim::RngStream;
 use squall_system::options::Ppm;
-use squall_system::{ConfChange, NodeId, Transition};
+use squall_system::{ConfChange, ConfTransition, NodeId};
 
 use crate::faults::field::{FaultField, never_drawn};
 use crate::parse::codec::{Choice, ValueCodec};
@@ -74,7 +74,7 @@ impl Default for VoterBounds {
 
 /// The distribution from which random membership changes are sampled.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberRange {
+pub struct MemberChangeDistribution {
     /// The kinds of change, sampled uniformly. Must not be empty.
     pub kinds: Vec<MemberChangeKind>,
     /// The probability that a single-node change also uses joint consensus.
@@ -99,7 +99,7 @@ pub struct MemberChange {
 const KIND: Choice<MemberChangeKind> = Choice::new("change");
 
 impl FaultField for MemberChange {
-    type Range = MemberRange;
+    type Range = MemberChangeDistribution;
     type One = MemberChange;
     const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&[], &["kind"]];
 
@@ -146,9 +146,9 @@ impl FaultField for MemberChange {
         ]
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<MemberRange> {
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<MemberChangeDistribution> {
         let kinds = KIND.read_list(reader, table, "kind");
-        Some(MemberRange {
+        Some(MemberChangeDistribution {
             kinds: kinds.unwrap_or_else(|| MemberChangeKind::ALL.to_vec()),
             joint: reader.optional(table, "joint", Reader::ppm).unwrap_or(0),
             voters: reader.optional(table, "voters", voters).unwrap_or_default(),
@@ -163,7 +163,7 @@ impl FaultField for MemberChange {
         Some(MemberChange { kind: kind?, seed, joint, voters })
     }
 
-    fn write_range(swarm: &MemberRange, table: &mut Json) {
+    fn write_range(swarm: &MemberChangeDistribution, table: &mut Json) {
         table["kind"] = swarm.kinds.iter().map(|kind| kind.name()).collect();
         table["joint"] = format_ppm(swarm.joint).into();
         table["voters"] = json!([swarm.voters.min, swarm.voters.max]);
@@ -176,7 +176,7 @@ impl FaultField for MemberChange {
         table["voters"] = json!([change.voters.min, change.voters.max]);
     }
 
-    fn draw(swarm: &MemberRange, stream: &mut RngStream) -> MemberChange {
+    fn draw(swarm: &MemberChangeDistribution, stream: &mut RngStream) -> MemberChange {
         MemberChange {
             kind: *stream.pick(&swarm.kinds),
             seed: stream.next_u64() >> 16,
@@ -277,21 +277,21 @@ fn change(reader: &mut Reader, node: &Node) -> Option<ConfChange> {
     reader.node_id(&name).map(make)
 }
 
-impl FaultField for Transition {
-    type One = Transition;
+impl FaultField for ConfTransition {
+    type One = ConfTransition;
     never_drawn!();
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         vec![property("joint", flag(), JOINT)]
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Transition> {
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<ConfTransition> {
         let joint = reader.optional(table, "joint", Reader::flag).unwrap_or(false);
-        Some(if joint { Transition::Joint } else { Transition::Auto })
+        Some(if joint { ConfTransition::Joint } else { ConfTransition::Auto })
     }
 
-    fn write(transition: &Transition, table: &mut Json) {
-        table["joint"] = (*transition == Transition::Joint).into();
+    fn write(transition: &ConfTransition, table: &mut Json) {
+        table["joint"] = (*transition == ConfTransition::Joint).into();
     }
 }
 

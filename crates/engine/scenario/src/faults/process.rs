@@ -102,7 +102,7 @@ pub enum CrashPoint {
 
 /// The distribution from which crash points are sampled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CrashPointRange {
+pub struct CrashPointDistribution {
     /// The probability that a crash is timed to hit a write, sync or other effect instead of
     /// happening immediately. Ignored for graceful stops.
     pub chance: squall_system::options::Ppm,
@@ -145,7 +145,7 @@ const EFFECT: Choice<EffectClass> = Choice::new("effect");
 const PLACE: Choice<EffectStage> = Choice::new("place");
 
 impl FaultField for CrashPoint {
-    type Range = CrashPointRange;
+    type Range = CrashPointDistribution;
     type One = CrashPoint;
 
     fn variants() -> Vec<&'static str> {
@@ -184,10 +184,13 @@ impl FaultField for CrashPoint {
         ]
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<CrashPointRange> {
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<CrashPointDistribution> {
         let chance = reader.optional(table, "at-effect", Reader::ppm);
         let classes = EFFECT.read_list(reader, table, "of");
-        Some(CrashPointRange { chance: chance.unwrap_or(0), classes: classes.unwrap_or_default() })
+        Some(CrashPointDistribution {
+            chance: chance.unwrap_or(0),
+            classes: classes.unwrap_or_default(),
+        })
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<CrashPoint> {
@@ -216,7 +219,7 @@ impl FaultField for CrashPoint {
         })
     }
 
-    fn write_range(range: &CrashPointRange, table: &mut Json) {
+    fn write_range(range: &CrashPointDistribution, table: &mut Json) {
         table["at-effect"] = format_ppm(range.chance).into();
         if !range.classes.is_empty() {
             table["of"] = range.classes.iter().map(|class| class.name()).collect();
@@ -236,8 +239,8 @@ impl FaultField for CrashPoint {
         }
     }
 
-    fn draw(range: &CrashPointRange, stream: &mut RngStream) -> CrashPoint {
-        let CrashPointRange { chance, classes } = range;
+    fn draw(range: &CrashPointDistribution, stream: &mut RngStream) -> CrashPoint {
+        let CrashPointDistribution { chance, classes } = range;
         if !stream.chance(*chance) {
             return CrashPoint::Now;
         }

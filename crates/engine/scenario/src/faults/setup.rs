@@ -18,7 +18,7 @@ use crate::schema::build::{described, int, one_or_more, property, reference, tab
 /// The candidate values for each node setting that a `restart` fault changes. Each restart picks
 /// one value per setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SetupChoices(pub Vec<(Cow<'static, str>, Vec<OptionValue>)>);
+pub struct RestartSettingChoices(pub Vec<(Cow<'static, str>, Vec<OptionValue>)>);
 
 /// The order in which these keys are sampled and recorded; any others follow alphabetically. This is
 /// part of the trace format: changing it would change the run that an existing seed produces.
@@ -47,7 +47,7 @@ fn fields() -> impl Iterator<Item = &'static OptionField<PortableSettings>> {
     PortableSettings::FIELDS.iter().filter(|field| field.key != TICK)
 }
 
-impl SetupChoices {
+impl RestartSettingChoices {
     /// Picks one value per setting. `choose` receives the number of candidates and returns an
     /// index.
     pub fn choose(&self, mut choose: impl FnMut(usize) -> usize) -> ConfigOverrides {
@@ -84,15 +84,17 @@ impl SetupChoices {
     }
 }
 
-impl From<&ConfigOverrides> for SetupChoices {
+impl From<&ConfigOverrides> for RestartSettingChoices {
     /// Creates choices with a single candidate per setting.
     fn from(setup: &ConfigOverrides) -> Self {
-        SetupChoices(setup.0.iter().map(|(key, value)| (key.clone(), vec![*value])).collect())
+        RestartSettingChoices(
+            setup.0.iter().map(|(key, value)| (key.clone(), vec![*value])).collect(),
+        )
     }
 }
 
 impl FaultField for ConfigOverrides {
-    type Range = SetupChoices;
+    type Range = RestartSettingChoices;
     type One = ConfigOverrides;
     const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&["setup"], &["setup"]];
 
@@ -111,18 +113,20 @@ impl FaultField for ConfigOverrides {
             "The release to restart with, for a system that provides two: 1 for the old \
                  release or 2 for the new one.",
         );
-        let options = options
-            .chain([(ConfigOverrides::RELEASE, release), (ConfigOverrides::MEMBERS, members)]);
+        let options = options.chain([
+            (ConfigOverrides::RELEASE_KEY, release),
+            (ConfigOverrides::MEMBERS_KEY, members),
+        ]);
         let description = "The settings that apply after the restart. Given a list of values, one \
             is chosen at random.";
         vec![property("setup", table_of(&[], options), description)]
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<SetupChoices> {
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<RestartSettingChoices> {
         let node = reader.required(table, "setup", |_, node| Some(node.clone()))?;
         let known = fields()
             .map(|field| field.key)
-            .chain([ConfigOverrides::RELEASE, ConfigOverrides::MEMBERS]);
+            .chain([ConfigOverrides::RELEASE_KEY, ConfigOverrides::MEMBERS_KEY]);
         let (table, others) = open_table(reader, &node, "`setup`", &known.collect::<Vec<_>>());
         let choices = fields().filter_map(|field| {
             let values = |r: &mut Reader, n: &_| r.nonempty_list(n, |r, n| field.kind.read(r, n));
@@ -140,17 +144,20 @@ impl FaultField for ConfigOverrides {
             SAMPLING_ORDER.iter().position(|known| known == key).unwrap_or(usize::MAX)
         });
         if let Some(release) =
-            reader.optional(table, ConfigOverrides::RELEASE, |r, n| r.int(n, 1..=2))
+            reader.optional(table, ConfigOverrides::RELEASE_KEY, |r, n| r.int(n, 1..=2))
         {
-            choices.push((ConfigOverrides::RELEASE.into(), vec![OptionValue::Int(release)]));
+            choices.push((ConfigOverrides::RELEASE_KEY.into(), vec![OptionValue::Int(release)]));
         }
-        if let Some(ids) = reader
-            .optional(table, ConfigOverrides::MEMBERS, |r, n| r.nonempty_list(n, Reader::node_id))
-        {
+        if let Some(ids) = reader.optional(table, ConfigOverrides::MEMBERS_KEY, |r, n| {
+            r.nonempty_list(n, Reader::node_id)
+        }) {
             let members: NodeSet = ids.into_iter().collect();
-            choices.push((ConfigOverrides::MEMBERS.into(), vec![OptionValue::Int(members.bits())]));
+            choices.push((
+                ConfigOverrides::MEMBERS_KEY.into(),
+                vec![OptionValue::Int(members.bits())],
+            ));
         }
-        Some(SetupChoices(choices))
+        Some(RestartSettingChoices(choices))
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<ConfigOverrides> {
@@ -158,16 +165,17 @@ impl FaultField for ConfigOverrides {
         choices.0.iter().all(|(_, values)| !values.is_empty()).then(|| choices.choose(|_| 0))
     }
 
-    fn write_range(setup: &SetupChoices, table: &mut Json) {
+    fn write_range(setup: &RestartSettingChoices, table: &mut Json) {
         table["setup"] = json!({});
         for (key, values) in &setup.0 {
             let key = key.as_ref();
-            if let (ConfigOverrides::MEMBERS, [OptionValue::Int(bits)]) = (key, &values[..]) {
+            if let (ConfigOverrides::MEMBERS_KEY, [OptionValue::Int(bits)]) = (key, &values[..]) {
                 let members = NodeSet::from_bits(*bits);
                 table["setup"][key] = members.iter().map(|id| format!("n{id}")).collect();
                 continue;
             }
-            if let (ConfigOverrides::RELEASE, [OptionValue::Int(release)]) = (key, &values[..]) {
+            if let (ConfigOverrides::RELEASE_KEY, [OptionValue::Int(release)]) = (key, &values[..])
+            {
                 table["setup"][key] = (*release).into();
                 continue;
             }
@@ -176,10 +184,10 @@ impl FaultField for ConfigOverrides {
     }
 
     fn write(setup: &ConfigOverrides, table: &mut Json) {
-        ConfigOverrides::write_range(&SetupChoices::from(setup), table);
+        ConfigOverrides::write_range(&RestartSettingChoices::from(setup), table);
     }
 
-    fn draw(setup: &SetupChoices, stream: &mut RngStream) -> ConfigOverrides {
+    fn draw(setup: &RestartSettingChoices, stream: &mut RngStream) -> ConfigOverrides {
         setup.choose(|count| stream.below(count as u64) as usize)
     }
 }

@@ -26,15 +26,15 @@ pub enum LinkShape {
     /// The nodes are split randomly into two groups, the smaller of which is not a majority.
     Halves,
     /// The target can neither send nor receive.
-    Isolate(Target),
+    Isolate(FaultTarget),
     /// Every node can reach a majority, but no two nodes reach the same majority.
     MajorityRing,
     /// The nodes are split into two groups, and one random node can still reach both.
     Bridge,
     /// The target can receive but not send.
-    Mute(Target),
+    Mute(FaultTarget),
     /// The target can send but not receive.
-    Deaf(Target),
+    Deaf(FaultTarget),
     /// Two random nodes cannot reach each other.
     Pair,
     /// One random link is cut in one direction.
@@ -42,7 +42,7 @@ pub enum LinkShape {
     /// The two nodes of each pair cannot reach each other.
     Pairs(Vec<(NodeId, NodeId)>),
     /// Nodes in the first list cannot send to nodes in the second.
-    FromTo(Vec<Target>, Vec<Target>),
+    FromTo(Vec<FaultTarget>, Vec<FaultTarget>),
 }
 
 /// The shapes that take no parameters.
@@ -55,7 +55,7 @@ const PLAIN: [LinkShape; 5] = [
 ];
 
 /// The shapes that take a target, written as a suffix: `isolate-leader`, `mute-n2`.
-const TARGETED: [fn(Target) -> LinkShape; 3] =
+const TARGETED: [fn(FaultTarget) -> LinkShape; 3] =
     [LinkShape::Isolate, LinkShape::Mute, LinkShape::Deaf];
 
 impl LinkShape {
@@ -80,12 +80,12 @@ impl LinkShape {
     fn defaults() -> Vec<LinkShape> {
         vec![
             LinkShape::Halves,
-            LinkShape::Isolate(Target::Leader),
-            LinkShape::Isolate(Target::Any),
+            LinkShape::Isolate(FaultTarget::Leader),
+            LinkShape::Isolate(FaultTarget::Any),
             LinkShape::MajorityRing,
             LinkShape::Bridge,
-            LinkShape::Mute(Target::Leader),
-            LinkShape::Deaf(Target::Leader),
+            LinkShape::Mute(FaultTarget::Leader),
+            LinkShape::Deaf(FaultTarget::Leader),
             LinkShape::Pair,
         ]
     }
@@ -103,9 +103,9 @@ impl LinkShape {
             return Some(shape);
         }
         for targeted in TARGETED {
-            let rest = text.strip_prefix(targeted(Target::Any).name());
+            let rest = text.strip_prefix(targeted(FaultTarget::Any).name());
             if let Some(target) = rest.and_then(|rest| rest.strip_prefix('-')) {
-                return Target::parse(reader, target, node.span).map(targeted);
+                return FaultTarget::parse(reader, target, node.span).map(targeted);
             }
         }
         let names = PLAIN.iter().map(LinkShape::name).chain(["isolate-leader", "isolate-any"]);
@@ -150,7 +150,7 @@ impl LinkShape {
     pub(super) fn pin_target(&mut self, node: NodeId) {
         if let LinkShape::Isolate(target) | LinkShape::Mute(target) | LinkShape::Deaf(target) = self
         {
-            *target = Target::Node(node);
+            *target = FaultTarget::Node(node);
         }
     }
 }
@@ -168,7 +168,7 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
     /// Returns the names of all shapes for partitions, and nothing for other faults. Sweeps report
     /// the coverage of each shape only for partitions.
     fn variants() -> Vec<&'static str> {
-        let targeted = TARGETED.map(|targeted| targeted(Target::Any));
+        let targeted = TARGETED.map(|targeted| targeted(FaultTarget::Any));
         let named = [
             LinkShape::Groups(vec![]),
             LinkShape::Pairs(vec![]),
@@ -253,8 +253,8 @@ pub(super) fn read_endpoints(
         "pairs" => reader.optional(table, "pairs", pairs),
         _ => {
             let mut ends = |key| match table.get(key) {
-                Some(node) => reader.nonempty_list(node, Target::read_one),
-                None => Some(vec![Target::All]),
+                Some(node) => reader.nonempty_list(node, FaultTarget::read_one),
+                None => Some(vec![FaultTarget::All]),
             };
             let (from, to) = (ends("from"), ends("to"));
             Some(LinkShape::FromTo(from?, to?))
@@ -275,8 +275,8 @@ pub(super) fn write_endpoints(shape: &LinkShape, table: &mut Json) -> bool {
             table["pairs"] = pairs.iter().map(|(a, b)| json!([name(a), name(b)])).collect();
         }
         LinkShape::FromTo(from, to) => {
-            table["from"] = from.iter().map(Target::to_string).collect();
-            table["to"] = to.iter().map(Target::to_string).collect();
+            table["from"] = from.iter().map(FaultTarget::to_string).collect();
+            table["to"] = to.iter().map(FaultTarget::to_string).collect();
         }
         _ => return false,
     }
@@ -337,7 +337,7 @@ fn pairs(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
 
 /// The node or nodes that a fault affects, resolved when the fault starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum FaultTarget {
     /// A specific node.
     Node(NodeId),
     /// The leader with the highest term, or a random running node if there is no leader.
@@ -350,25 +350,26 @@ pub enum Target {
     All,
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for FaultTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Target::Node(id) => return write!(f, "n{id}"),
-            Target::Leader => "leader",
-            Target::Follower => "follower",
-            Target::Any => "any",
-            Target::All => "all",
+            FaultTarget::Node(id) => return write!(f, "n{id}"),
+            FaultTarget::Leader => "leader",
+            FaultTarget::Follower => "follower",
+            FaultTarget::Any => "any",
+            FaultTarget::All => "all",
         })
     }
 }
 
-impl Target {
+impl FaultTarget {
     /// Parses a target from `text`, reporting errors at `span`.
-    pub(super) fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<Target> {
+    pub(super) fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<FaultTarget> {
         if let Some(id) = parse_node_name(text) {
-            return reader.known_node(id, span).map(Target::Node);
+            return reader.known_node(id, span).map(FaultTarget::Node);
         }
-        let roles = [Target::Leader, Target::Follower, Target::Any, Target::All];
+        let roles =
+            [FaultTarget::Leader, FaultTarget::Follower, FaultTarget::Any, FaultTarget::All];
         let found = roles.into_iter().find(|role| role.to_string() == text);
         if found.is_none() {
             let label =
@@ -378,17 +379,17 @@ impl Target {
         found
     }
 
-    pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<Target> {
+    pub(super) fn read_one(reader: &mut Reader, node: &Node) -> Option<FaultTarget> {
         let text = reader.text(node)?;
-        Target::parse(reader, &text, node.span)
+        FaultTarget::parse(reader, &text, node.span)
     }
 }
 
 /// Parses the node that a fault affects from the `target` key or, in a scripted fault,
 /// alternatively from the `node` key.
-impl FaultField for Target {
-    type Range = Vec<Target>;
-    type One = Target;
+impl FaultField for FaultTarget {
+    type Range = Vec<FaultTarget>;
+    type One = FaultTarget;
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         match is_swarm {
@@ -397,32 +398,33 @@ impl FaultField for Target {
         }
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<Target>> {
-        let targets = reader.optional(table, "target", |r, n| r.nonempty_list(n, Target::read_one));
-        Some(targets.unwrap_or_else(|| vec![Target::Any]))
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<FaultTarget>> {
+        let targets =
+            reader.optional(table, "target", |r, n| r.nonempty_list(n, FaultTarget::read_one));
+        Some(targets.unwrap_or_else(|| vec![FaultTarget::Any]))
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Target> {
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<FaultTarget> {
         match reader.exactly_one(table, &["node", "target"]) {
-            Some("node") => reader.optional(table, "node", Reader::node_id).map(Target::Node),
-            _ => reader.optional(table, "target", Target::read_one),
+            Some("node") => reader.optional(table, "node", Reader::node_id).map(FaultTarget::Node),
+            _ => reader.optional(table, "target", FaultTarget::read_one),
         }
     }
 
-    fn write_range(targets: &Vec<Target>, table: &mut Json) {
-        table["target"] = targets.iter().map(Target::to_string).collect();
+    fn write_range(targets: &Vec<FaultTarget>, table: &mut Json) {
+        table["target"] = targets.iter().map(FaultTarget::to_string).collect();
     }
 
-    fn write(target: &Target, table: &mut Json) {
-        let key = if matches!(target, Target::Node(_)) { "node" } else { "target" };
+    fn write(target: &FaultTarget, table: &mut Json) {
+        let key = if matches!(target, FaultTarget::Node(_)) { "node" } else { "target" };
         table[key] = target.to_string().into();
     }
 
-    fn draw(targets: &Vec<Target>, stream: &mut RngStream) -> Target {
+    fn draw(targets: &Vec<FaultTarget>, stream: &mut RngStream) -> FaultTarget {
         *stream.pick(targets)
     }
 
-    fn pin_target(target: &mut Target, node: NodeId) {
-        *target = Target::Node(node);
+    fn pin_target(target: &mut FaultTarget, node: NodeId) {
+        *target = FaultTarget::Node(node);
     }
 }

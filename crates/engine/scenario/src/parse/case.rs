@@ -5,7 +5,7 @@ use super::reader::Reader;
 use super::sections::{TOP_KEYS, scenario};
 use super::source::{Field, Node, Span, Value};
 use super::{decode_text, finish, parse_scenario_bytes, parse_tree, set};
-use crate::case::{CASE_VERSION, Case, CaseExpect, CaseOrigin, scenario_expect};
+use crate::case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, scenario_expect};
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
 
@@ -21,7 +21,7 @@ pub type ScenarioLoader<'a> = &'a mut dyn FnMut(&str) -> Result<(String, Vec<u8>
 /// Returns `true` if a file looks like a case: its name ends in `.case.toml` or `.case.json`, or
 /// its first 4 KiB contain a `squall-case` key.
 #[must_use]
-pub fn is_case(file_name: &str, bytes: &[u8]) -> bool {
+pub fn is_case_file(file_name: &str, bytes: &[u8]) -> bool {
     if file_name.ends_with(".case.toml") || file_name.ends_with(".case.json") {
         return true;
     }
@@ -189,15 +189,15 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
     Some(())
 }
 
-fn expect(reader: &mut Reader, node: &Node) -> Option<CaseExpect> {
+fn expect(reader: &mut Reader, node: &Node) -> Option<ExpectedCaseVerdict> {
     let table = reader.table(node, "`expect`", &["verdict", "sig"]);
     let verdicts = [("pass", false), ("fail", true)];
     let fails = reader.required(table, "verdict", |r, n| r.keyword(n, "verdict", &verdicts))?;
     if fails {
         let signature = reader.required(table, "sig", signature)?;
-        return Some(CaseExpect::Fail { signature });
+        return Some(ExpectedCaseVerdict::Fail { signature });
     }
-    Some(CaseExpect::Pass { former_signature: reader.optional(table, "sig", signature) })
+    Some(ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {

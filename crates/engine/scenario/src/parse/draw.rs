@@ -36,7 +36,7 @@ pub(super) fn draws(
         let choices: Vec<_> =
             (0..lines[0].1.len()).map(|nth| choice(reader, &lines, nth)).collect();
         let draw = Draw { keys, choices: choices.into_iter().collect::<Option<_>>()? };
-        if flags.iter().any(|(key, _)| draw.overlaps(&crate::aliases::current_key("", key))) {
+        if flags.iter().any(|(key, _)| draw.overlaps(&crate::aliases::canonical_key("", key))) {
             return None;
         }
         validate_choices(reader, root, stem, &lines);
@@ -138,7 +138,7 @@ fn json(value: &Value) -> Option<Json> {
 impl Scenario {
     /// Returns one scenario for each alternative of each `[[draw]]` table, with only that
     /// alternative applied.
-    pub fn draw_variants(&self) -> impl Iterator<Item = Scenario> {
+    pub fn draw_alternatives(&self) -> impl Iterator<Item = Scenario> {
         self.draws.iter().flat_map(|draw| {
             (0..draw.choices.len()).map(|choice| {
                 let alone = Scenario { draws: vec![draw.clone()], ..self.clone() };
@@ -163,7 +163,7 @@ impl Scenario {
             .map(|(entry, draw)| (draw, pick(entry, draw.choices.len())))
             .collect();
         let bare = Scenario { draws: Vec::new(), ..self.clone() };
-        let document = bare.to_document();
+        let document = bare.to_json_document();
         let with = |picked: &[(&Draw, usize)]| {
             let mut document = document.clone();
             for (draw, choice) in picked {

@@ -9,17 +9,17 @@ use super::quantity::format_duration;
 use super::reader::{Reader, Table};
 use super::source::{Node, Span, Value};
 use crate::faults::{
-    Clog, Crash, CrashLoop, CrashMode, CrashPoint, DataLoss, Disk, Drift, Fault, Flap, Jump,
-    LinkShape, Links, Partition, Pause, Restart, ScriptedFault, Target, TickStall,
+    Clog, Crash, CrashLoop, CrashMode, CrashPoint, DataLoss, Disk, Drift, Fault, FaultTarget, Flap,
+    Jump, LinkShape, Links, Partition, Pause, Restart, ScriptedFault, TickStall,
 };
-use crate::scenario::{Budget, LinkFault};
+use crate::scenario::{FaultBudget, LinkFault};
 
 /// The scenario settings that determine whether a fault can have an effect.
 pub(crate) struct FaultContext<'a> {
     /// The total number of voters, learners and spares.
     pub(crate) nodes: u64,
     pub(crate) fault_phase: u64,
-    pub(crate) budget: &'a Budget,
+    pub(crate) budget: &'a FaultBudget,
 }
 
 /// Reports every `[[fault]]` entry that cannot have an effect. All entries must have been parsed
@@ -56,7 +56,7 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
             format!("this fault starts at {at}, but the fault phase ends at {fault_phase}");
         return Some(("at", message, "expected a time before `limits.duration`"));
     }
-    if fault.duration == 0 && fault.fault.is_lasting() {
+    if fault.duration == 0 && fault.fault.has_duration() {
         let message = "this fault has a duration of zero".to_owned();
         return Some(("for", message, "expected a positive duration"));
     }
@@ -86,7 +86,9 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
     };
     let cuts_nothing = match shape {
         LinkShape::Groups(groups) => groups[..] == [NodeSet::first_n(context.nodes)],
-        LinkShape::FromTo(from, to) => matches!(from[0], Target::Node(_)) && from[..] == to[..],
+        LinkShape::FromTo(from, to) => {
+            matches!(from[0], FaultTarget::Node(_)) && from[..] == to[..]
+        }
         _ => context.nodes == 1,
     };
     let (key, label) = match shape {
@@ -131,11 +133,11 @@ fn required_node(fault: &Fault) -> Option<u64> {
         | Fault::Jump(Jump { target, .. })
         | Fault::Pause(Pause { target })
         | Fault::TickStall(TickStall { target }) => target,
-        Fault::Disk(Disk { target, fault }) if fault.kind.is_lasting() => target,
+        Fault::Disk(Disk { target, fault }) if fault.kind.has_duration() => target,
         _ => return None,
     };
     match target {
-        Target::Node(node) => Some(*node),
+        FaultTarget::Node(node) => Some(*node),
         _ => None,
     }
 }
@@ -147,7 +149,7 @@ fn keeps_node_down(fault: &Fault, node: u64) -> bool {
         Fault::Restart(Restart { target, how, .. }) => (target, how),
         _ => return false,
     };
-    *target == Target::Node(node) && *how != CrashMode::Stop
+    *target == FaultTarget::Node(node) && *how != CrashMode::Stop
 }
 
 /// Returns `true` if the fault's targets count against `budget.unavailable`.

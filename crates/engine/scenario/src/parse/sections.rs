@@ -12,7 +12,8 @@ use super::settings::{check_ticks, node_table};
 use super::source::{Node, Value};
 use crate::expect::expect;
 use crate::faults::{
-    Fault, FaultDistribution, LinkOptions, Restart, ScriptedFault, SetupChoices, scripted, swarm,
+    Fault, FaultDistribution, LinkOptions, Restart, RestartSettingChoices, ScriptedFault, scripted,
+    swarm,
 };
 use crate::scenario::{ClusterOptions, Limits, NetworkOptions, Profile, Scenario};
 use crate::workload::{Workload, scripted_op};
@@ -117,7 +118,7 @@ fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
     };
     for (entry, fault) in scenario.faults.iter().enumerate() {
         if let Fault::Restart(Restart { setup, .. }) = &fault.fault {
-            SetupChoices::from(setup).check(reader, scenario, span_of("fault", entry));
+            RestartSettingChoices::from(setup).check(reader, scenario, span_of("fault", entry));
         }
     }
     for (entry, swarm) in scenario.swarm.iter().enumerate() {
@@ -231,7 +232,7 @@ fn exemptions(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, Strin
 /// Parses the name of a coverage point.
 pub(crate) fn coverage_point(reader: &mut Reader, node: &Node) -> Option<CoveragePoint> {
     let text = reader.nonempty(node)?;
-    let found = CoveragePoint::from_name(&crate::aliases::current_name(&text));
+    let found = CoveragePoint::from_name(&crate::aliases::canonical_name(&text));
     if found.is_none() {
         let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
         let help = suggestion("coverage point", &text, &names)

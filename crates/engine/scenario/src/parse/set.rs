@@ -25,7 +25,7 @@ fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &(String, St
     let whole = Span { source, start: 0, end: key.len() };
     let mut at = 0;
     let mut segments = Vec::new();
-    let current = crate::aliases::current_key("", key);
+    let current = crate::aliases::canonical_key("", key);
     for (typed, name) in key.split('.').zip(current.split('.')) {
         segments.push((name, Span { source, start: at, end: at + typed.len() }));
         at += typed.len() + 1;

@@ -5,7 +5,7 @@
 //! system is known, [`check_settings`] validates those other keys.
 
 use serde_json::Value as Json;
-use squall_system::options::{INT_MAX, OptionKind, OptionValue as Plain};
+use squall_system::options::{INT_OPTION_MAX, OptionKind, OptionValue as Plain};
 use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, ReadMode, Support};
 
 use super::codec::{Section as _, ValueCodec};
@@ -54,7 +54,7 @@ pub(super) fn node_table<'a>(
 pub(crate) fn read_option(reader: &mut Reader, node: &Node) -> Option<Plain> {
     match &node.value {
         Value::Bool(flag) => Some(Plain::Flag(*flag)),
-        Value::Int(_) => reader.int(node, 0..=INT_MAX).map(Plain::Int),
+        Value::Int(_) => reader.int(node, 0..=INT_OPTION_MAX).map(Plain::Int),
         Value::String(text) if parse_duration(text).is_some() => {
             reader.duration(node).map(Plain::Duration)
         }
@@ -64,7 +64,7 @@ pub(crate) fn read_option(reader: &mut Reader, node: &Node) -> Option<Plain> {
 
 /// Writes a value so that [`read_option`] reads it back.
 pub(crate) fn write_option(value: Plain) -> Option<Json> {
-    OptionKind::Int(0, INT_MAX).write(&value)
+    OptionKind::Int(0, INT_OPTION_MAX).write(&value)
 }
 
 /// Validates the node settings of a scenario or case file against the contract of the system under
@@ -160,7 +160,7 @@ impl SettingsCheck<'_> {
     /// Validates one node setting that a `restart` fault changes.
     fn restart(&mut self, field: &Field) {
         let key = field.name.as_str();
-        if [ConfigOverrides::MEMBERS, ConfigOverrides::RELEASE].contains(&key) {
+        if [ConfigOverrides::MEMBERS_KEY, ConfigOverrides::RELEASE_KEY].contains(&key) {
             return;
         }
         if self.contract.settings.option(key).is_some_and(|option| !option.per_node) {

@@ -55,7 +55,7 @@ impl Node {
             Value::List(items) => items.iter_mut().for_each(|item| item.rename_old_keys(table)),
             Value::Table(fields) => {
                 for field in fields {
-                    field.name = crate::aliases::current_key(table, &field.name);
+                    field.name = crate::aliases::canonical_key(table, &field.name);
                     field.node.rename_old_keys(&field.name);
                 }
             }

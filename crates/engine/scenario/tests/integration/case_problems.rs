@@ -1,6 +1,8 @@
 //! Tests of case parsing: diagnostics, and how a case overrides its base scenario.
 
-use squall_scenario::{Case, CaseExpect, Crash, Diagnostics, Fault, Target, is_case, parse_case};
+use squall_scenario::{
+    Case, Crash, Diagnostics, ExpectedCaseVerdict, Fault, FaultTarget, is_case_file, parse_case,
+};
 
 const HEAD: &str = "squall-case = \"1.1\"\ntitle = \"A test.\"\nseed = 3\n";
 const PASS: &str = "expect = { verdict = \"pass\" }\n";
@@ -47,7 +49,7 @@ fn parses_standalone_case() {
     assert_eq!((case.seed, case.scenario.cluster.nodes), (3, 3));
     assert_eq!(case.scenario.name, "t");
     assert_eq!(case.scenario.description, case.title);
-    assert_eq!(case.expect, CaseExpect::Pass { former_signature: None });
+    assert_eq!(case.expect, ExpectedCaseVerdict::Pass { former_signature: None });
 }
 
 #[test]
@@ -64,7 +66,7 @@ fn case_overrides_base_scenario() {
     assert_eq!((scenario.swarm.len(), scenario.faults.len()), (1, 1), "faults should be inherited");
     assert_eq!(
         scenario.expect,
-        squall_scenario::Expect::Pass,
+        squall_scenario::SweepExpectation::Pass,
         "the case's expectation takes precedence"
     );
 }
@@ -74,7 +76,10 @@ fn pinned_faults_replace_base_faults_and_swarm() {
     let fault = "[[fault]]\ncrash = { at = \"2s\", for = \"1s\", target = \"leader\" }\n";
     let case = read(&format!("{HEAD}{PASS}scenario = \"base\"\n{fault}"), &[]).expect("valid case");
     let [only] = &case.scenario.faults[..] else { panic!("{case:?}") };
-    assert!(matches!(only.fault, Fault::Crash(Crash { target: Target::Leader, .. })), "{only:?}");
+    assert!(
+        matches!(only.fault, Fault::Crash(Crash { target: FaultTarget::Leader, .. })),
+        "{only:?}"
+    );
     assert!(case.scenario.swarm.is_empty(), "pinned faults should disable the swarm");
 }
 
@@ -130,9 +135,9 @@ fn invalid_override_points_at_flag() {
 
 #[test]
 fn is_case_distinguishes_cases_from_scenarios() {
-    assert!(is_case("x.case.toml", b""));
-    assert!(is_case("x.toml", b"# hello\nsquall-case = \"1.1\"\n"));
-    assert!(is_case("x.json", b"{ \"squall-case\": \"1.0\" }"));
-    assert!(!is_case("x.toml", b"about = \"no squall-case\"\n"));
-    assert!(!is_case("x.toml", b"squall-cases = 3\n"));
+    assert!(is_case_file("x.case.toml", b""));
+    assert!(is_case_file("x.toml", b"# hello\nsquall-case = \"1.1\"\n"));
+    assert!(is_case_file("x.json", b"{ \"squall-case\": \"1.0\" }"));
+    assert!(!is_case_file("x.toml", b"about = \"no squall-case\"\n"));
+    assert!(!is_case_file("x.toml", b"squall-cases = 3\n"));
 }

@@ -39,7 +39,7 @@ fn built_in_scenarios_round_trip() {
             let unmet = scenario.unmet_precondition(*point).map(|need| need.to_string());
             assert_eq!(unmet, None, "{name} requires {}", point.name());
         }
-        let document = scenario.to_document().to_string();
+        let document = scenario.to_json_document().to_string();
         assert_eq!(parse_scenario("x", &document, &[]).as_ref(), Ok(&scenario), "{name}");
     }
 }

@@ -44,7 +44,7 @@ proptest! {
     ) {
         let text = chaos();
         let mut bytes = if json {
-            parse_scenario("x", &text, &[]).unwrap().to_document().to_string().into_bytes()
+            parse_scenario("x", &text, &[]).unwrap().to_json_document().to_string().into_bytes()
         } else {
             text.into_bytes()
         };

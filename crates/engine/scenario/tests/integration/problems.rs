@@ -1,7 +1,7 @@
 //! Tests of the diagnostics for invalid scenarios.
 
 use squall_scenario::{
-    Crash, Diagnostics, Pace, SCENARIO_BYTES_MAX, Target, parse_scenario, parse_scenario_bytes,
+    Crash, Diagnostics, FaultTarget, Pace, SCENARIO_BYTES_MAX, parse_scenario, parse_scenario_bytes,
 };
 
 fn problems(text: &str) -> Diagnostics {
@@ -438,7 +438,7 @@ fn overrides_replace_file_values() {
     assert_eq!((scenario.cluster.nodes, scenario.node.pre_vote), (3, false));
     assert_eq!(parse_scenario("dir/base.toml", base, &[]).unwrap().name, "base");
     let target = squall_scenario::Fault::Crash(Crash {
-        target: Target::Node(1),
+        target: FaultTarget::Node(1),
         how: squall_scenario::CrashMode::Power,
         point: squall_scenario::CrashPoint::Now,
     });

@@ -64,7 +64,7 @@ fn schema_accepts_built_in_scenarios() {
         let written: Value = toml::from_str(&text).unwrap();
         assert!(accepts(&schema, &schema, &written), "{}", path.display());
         let scenario = parse_scenario("x.toml", &text, &[]).unwrap();
-        assert!(accepts(&schema, &schema, &scenario.to_document()), "{}", path.display());
+        assert!(accepts(&schema, &schema, &scenario.to_json_document()), "{}", path.display());
     }
 }
 

@@ -54,7 +54,7 @@ impl Disk {
     ///
     /// Panics in the same cases as [`Disk::perform`].
     pub fn call(&mut self, effect: &FileEffect) -> DiskOutcome {
-        assert!(effect.is_disk(), "{} is not a file operation", effect.name());
+        assert!(effect.is_disk_effect(), "{} is not a file operation", effect.name());
         let randomness = OpRandomness::draw(&mut self.outcomes);
         let mut lookahead = match self.calls.lookahead.take() {
             Some(lookahead) => lookahead,
@@ -66,7 +66,7 @@ impl Disk {
         let outcome =
             lookahead.decide_outcome(randomness, OperationKind::of(effect), effect.path(), false);
         let result = lookahead.execute(effect, randomness, outcome).map(|_| ());
-        let injected = lookahead.take_injected();
+        let injected = lookahead.take_injected_faults();
         self.calls.lookahead = Some(lookahead);
         self.calls.count += 1;
         let (number, limit) = (self.calls.count, self.limit);

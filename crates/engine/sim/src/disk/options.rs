@@ -1,7 +1,7 @@
 //! The configuration of a disk, and the report of a power failure.
 
 use squall_system::options;
-use squall_system::options::{Delay, MICRO, MILLI, OptionKind, Ppm};
+use squall_system::options::{Delay, MICROSECOND, MILLI, OptionKind, Ppm};
 
 use super::DiskFaultRates;
 
@@ -10,9 +10,9 @@ options! {
     pub struct DiskOptions {
         /// Latency of an operation that only changes the page cache: a write, truncation, rename or
         /// removal.
-        pub write: Delay = Delay::Fixed(20 * MICRO), OptionKind::Delay;
+        pub write: Delay = Delay::Fixed(20 * MICROSECOND), OptionKind::Delay;
         /// Latency of syncing a file or directory.
-        pub sync: Delay = Delay::Uniform { min: 200 * MICRO, max: 2 * MILLI }, OptionKind::Delay;
+        pub sync: Delay = Delay::Uniform { min: 200 * MICROSECOND, max: 2 * MILLI }, OptionKind::Delay;
         /// Sync throughput in bytes per second. The transfer time is added to the `sync` latency.
         /// Unlimited by default.
         pub bandwidth: Option<u64> = None, OptionKind::Limit(1_000, 1 << 40);
@@ -77,7 +77,7 @@ pub struct PowerLossReport {
     /// The number of changes that were partly or fully lost even though a faulty sync had reported
     /// them as durable.
     pub lost_after_sync: u32,
-    /// The number of outcomes that [`Disk::power_loss_with`](super::Disk::power_loss_with) can
+    /// The number of outcomes that [`Disk::simulate_power_loss_with`](super::Disk::power_loss_with) can
     /// choose from, or 0 if the outcome was random.
     pub outcomes: u64,
 }

@@ -2,7 +2,7 @@
 //! survives a power failure.
 
 use super::DiskOptions;
-use crate::rng::{RngStream, hits, mix, scale};
+use crate::rng::{RngStream, hits, mix, scale_to_bound};
 
 /// The four random numbers sampled for one disk operation. An unsynced change keeps them until it
 /// is synced or the power fails.
@@ -151,9 +151,11 @@ impl OpOutcome {
     #[inline]
     pub(super) fn prefix(self, len: usize) -> usize {
         let prefix = match self {
-            OpOutcome::Interrupted(bits) => scale(bits, len as u64 + 1) as usize,
+            OpOutcome::Interrupted(bits) => scale_to_bound(bits, len as u64 + 1) as usize,
             // One in four failed writes stores a prefix.
-            OpOutcome::Fails(bits) if bits & 3 == 0 => scale(mix(bits), len as u64) as usize,
+            OpOutcome::Fails(bits) if bits & 3 == 0 => {
+                scale_to_bound(mix(bits), len as u64) as usize
+            }
             OpOutcome::Fails(_) => 0,
             _ => len,
         };

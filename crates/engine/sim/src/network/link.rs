@@ -7,7 +7,7 @@ use crate::rng::{RngStream, between, hits};
 
 /// The maximum time that a message may wait for bandwidth: one second, in nanoseconds. A message
 /// that would wait longer is dropped, as if the send buffer were full.
-pub const BACKLOG_MAX: Nanos = 1_000_000_000;
+pub const BACKLOG_DELAY_MAX: Nanos = 1_000_000_000;
 
 const SECOND: u128 = 1_000_000_000;
 
@@ -86,14 +86,14 @@ impl Link {
         bandwidth: Option<u64>,
     ) -> Option<Nanos> {
         let Some(bandwidth) = bandwidth else { return Some(now) };
-        if self.free_at > now + BACKLOG_MAX {
+        if self.free_at > now + BACKLOG_DELAY_MAX {
             return None;
         }
         let takes = (u128::from(bytes) * SECOND).div_ceil(u128::from(bandwidth));
         let takes =
             Nanos::try_from(takes).expect("even 4 GiB at one byte per second fits in Nanos");
         self.free_at = now.max(self.free_at) + takes;
-        let (end, latest) = (self.free_at, now + BACKLOG_MAX + takes);
+        let (end, latest) = (self.free_at, now + BACKLOG_DELAY_MAX + takes);
         assert!(end <= latest, "a message departs at {end}, after the limit of {latest}");
         Some(self.free_at)
     }
@@ -148,7 +148,7 @@ pub fn corrupt_bytes(bytes: &mut [u8], random: u64) {
     let Ok(bits @ 1..) = u64::try_from(bytes.len() * 8) else { return };
     let mut seen = Vec::new();
     for flip in 0..1 + random % 3 {
-        let bit = crate::rng::scale(crate::rng::mix(random ^ flip), bits);
+        let bit = crate::rng::scale_to_bound(crate::rng::mix(random ^ flip), bits);
         // Flipping the same bit twice would undo the corruption.
         if !seen.contains(&bit) {
             seen.push(bit);

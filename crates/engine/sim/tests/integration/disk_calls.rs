@@ -54,7 +54,7 @@ fn always(disk: &SharedDisk, kind: DiskFault) {
 
 /// Cuts the power, and returns the remaining content of `path`.
 fn after_power_loss(disk: &SharedDisk, path: &str) -> Option<Vec<u8>> {
-    disk.borrow_mut().power_loss();
+    disk.borrow_mut().simulate_power_loss();
     disk.borrow_mut().clear_fault(7);
     disk.borrow_mut().read(path).expect("the file is readable")
 }
@@ -86,9 +86,9 @@ fn calls_return_injected_errors_immediately() {
         assert_eq!(answers, (of_write, of_sync), "{}", kind.name());
         // The recorded outcomes must apply even if the fault ends before the calls are performed.
         disk.borrow_mut().clear_fault(7);
-        assert!(disk.borrow().no_faults_injected());
+        assert!(disk.borrow().injected_faults_is_empty());
         perform_all(&disk, &effects);
-        let fired = disk.borrow_mut().take_injected();
+        let fired = disk.borrow_mut().take_injected_faults();
         assert!(fired.iter().all(|fault| (fault.kind, fault.fault) == (kind, 7)), "{fired:?}");
         assert!(!fired.is_empty(), "{}", kind.name());
         let (bytes, full) = (after_power_loss(&disk, "d/f").unwrap(), kind == DiskFault::Full);

@@ -77,7 +77,8 @@ impl goldenscript::Runner for Script {
 
     fn run(&mut self, command: &Command, context: &Context) -> Result<String, Box<dyn Error>> {
         let mut text = self.command(command, context)?;
-        for InjectedDiskFault { kind: what, fault, path, bytes } in self.disk.take_injected() {
+        for InjectedDiskFault { kind: what, fault, path, bytes } in self.disk.take_injected_faults()
+        {
             writeln!(text, "! {} f{fault} {path} {bytes} bytes", what.name())?;
         }
         if self.disk.has_silent_data_loss() && !self.has_lost {
@@ -102,7 +103,7 @@ impl Script {
             "show" => return self.show().map_err(|error| error.name().into()),
             "power-loss" => {
                 let PowerLossReport { lost_bytes, torn_writes, lost_names, .. } =
-                    self.disk.power_loss();
+                    self.disk.simulate_power_loss();
                 return Ok(format!("{lost_bytes} bytes, {torn_writes} torn, {lost_names} names\n"));
             }
             "fault" => {

@@ -178,13 +178,16 @@ fn partition_drops_messages_until_healed() {
     assert_eq!(network.send(0, 1, 2, 10).outcome.lost, Some(LossCause::Partition(5)));
     assert_eq!(network.send(0, 2, 1, 10).outcome.lost, Some(LossCause::Partition(6)));
     network.heal(5);
-    assert_eq!([network.partitioned_by(1, 2), network.partitioned_by(3, 2)], [Some(6), None]);
+    assert_eq!(
+        [network.partitioning_fault(1, 2), network.partitioning_fault(3, 2)],
+        [Some(6), None]
+    );
     network.heal(6);
     assert_eq!(network.send(0, 1, 2, 10).outcome.lost, None);
     network.partition(7, [(65, 1)]);
-    assert_eq!(network.partitioned_by(65, 1), Some(7));
+    assert_eq!(network.partitioning_fault(65, 1), Some(7));
     network.heal_all();
-    assert_eq!(network.partitioned_by(65, 1), None);
+    assert_eq!(network.partitioning_fault(65, 1), None);
 }
 
 #[test]

@@ -293,7 +293,7 @@ impl<S: System> SimNode<S> {
     /// Destroys the process and all its volatile state. The disk is not affected.
     pub(super) fn clear(&mut self) {
         self.effects.clear();
-        self.effects.set_submitting(false);
+        self.effects.set_batch_in_flight(false);
         // A killed process runs no destructors, so discard their effects and panics.
         let _ = guard(|| self.system = None);
         self.effects.clear();
@@ -463,7 +463,7 @@ impl<S: System> SimNode<S> {
             }
             while self.crash.is_none() && self.perform_fast_path(world) {}
             let Some(effect) = self.effects.pop() else { return true };
-            if self.submissions.is_busy() && effect.is_disk() {
+            if self.submissions.is_busy() && effect.is_disk_effect() {
                 self.effects.push_front(effect);
                 self.await_submissions();
                 return false;
@@ -634,7 +634,7 @@ impl<S: System> SimNode<S> {
         cause: u64,
     ) -> Result<(), DiskError> {
         let result = self.disk.borrow_mut().perform(effect);
-        if !self.disk.borrow().no_faults_injected() {
+        if !self.disk.borrow().injected_faults_is_empty() {
             self.record_disk_faults(world, 0);
         }
         let (bytes, error) = (result.unwrap_or(0), result.err());
@@ -654,7 +654,7 @@ impl<S: System> SimNode<S> {
         number: FaultId,
     ) {
         let cause = self.cause;
-        let injected = self.disk.borrow_mut().take_injected();
+        let injected = self.disk.borrow_mut().take_injected_faults();
         for squall_sim::InjectedDiskFault { kind: what, fault, path, bytes } in injected {
             let fault = if fault == 0 { number } else { fault };
             world.record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes });
@@ -698,7 +698,7 @@ impl<S: System> SimNode<S> {
         }
         let is_idle = !self.submissions.is_busy();
         self.submissions.waiting.push_back(submission);
-        self.effects.set_submitting(true);
+        self.effects.set_batch_in_flight(true);
         if is_idle {
             self.drive_submissions(world);
         }
@@ -740,7 +740,7 @@ impl<S: System> SimNode<S> {
                 self.post_completion(&ended, None);
             }
         }
-        self.effects.set_submitting(false);
+        self.effects.set_batch_in_flight(false);
         if std::mem::take(&mut self.submissions.is_awaited) {
             self.busy = false;
         }
@@ -812,7 +812,7 @@ impl<S: System> SimNode<S> {
     fn crashes_at<M>(&mut self, world: &mut World<'_, S::Message>, effect: &Effect<M>) -> bool {
         let Some(armed) = self.count_down(effect) else { return false };
         let mut next_is_immediate = false;
-        if effect.is_disk() {
+        if effect.is_disk_effect() {
             let mut disk = self.disk.borrow_mut();
             match armed.stage {
                 EffectStage::Before => {}
@@ -874,7 +874,7 @@ impl<S: System> SimNode<S> {
         if next_is_immediate && armed.outcome.is_some() {
             let is_submitting = self.submissions.is_busy();
             let next = self.effects.pop().filter(|next| {
-                is_in_class(EffectClass::Any, next) && !(is_submitting && next.is_disk())
+                is_in_class(EffectClass::Any, next) && !(is_submitting && next.is_disk_effect())
             });
             world.set_next_effect(next.map(|next| next.kind()));
         }
@@ -1053,8 +1053,8 @@ impl<S: System> SimNode<S> {
             CrashMode::Power => {
                 let mut disk = self.disk.borrow_mut();
                 let loss = match outcome {
-                    Some(outcome) => disk.power_loss_with(outcome),
-                    None => disk.power_loss(),
+                    Some(outcome) => disk.simulate_power_loss_with(outcome),
+                    None => disk.simulate_power_loss(),
                 };
                 (CrashKind::Power, loss)
             }
@@ -1287,7 +1287,7 @@ fn iteration_stream<M>(
     id: NodeId,
     iteration: u64,
 ) -> RngStream {
-    let number = plan::fault(world.plan, fault).stream_number(fault);
+    let number = plan::fault(world.plan, fault).rng_stream_id(fault);
     let mut stream = world.rng.for_source(RandomSource::Nemesis).stream(StreamKey::Target(number));
     stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);
     stream

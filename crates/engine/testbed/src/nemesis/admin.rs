@@ -177,12 +177,13 @@ impl<S: System> Injector<'_, '_, S> {
         };
         let last_refusal =
             op.last_refusal.map_or(String::new(), |reason| format!(" (last response: {reason})"));
-        let (what, since) = (describe_admin(&op.admin), squall_trace::text::time(op.started_at));
+        let (what, since) =
+            (describe_admin_request(&op.admin), squall_trace::text::time(op.started_at));
         let message =
             format!("the request \"{what}\" has been pending since {since}{last_refusal}");
         Some(
             LivenessFailure::new(kind, message)
-                .since(Some(op.cause))
+                .with_stall_event(Some(op.cause))
                 .with_op(OpId { client: 0, number }),
         )
     }
@@ -292,7 +293,7 @@ impl<S: System> Inject<S> for Membership {
 
 /// Describes an administrative request in words, such as `add voter n4, remove n1`.
 #[must_use]
-pub fn describe_admin(admin: &AdminRequest) -> String {
+pub fn describe_admin_request(admin: &AdminRequest) -> String {
     match admin {
         AdminRequest::Transfer { to } => format!("transfer leadership to n{to}"),
         AdminRequest::Reconfigure { changes, .. } => changes

@@ -1,6 +1,6 @@
 //! Injection of clock faults: drift, jumps and stalled timers.
 
-use squall_scenario::{Direction, Drift, Jump, TickStall};
+use squall_scenario::{ClockSkewDirection, Drift, Jump, TickStall};
 use squall_system::System;
 use squall_trace::{FaultDetail, FaultId};
 
@@ -72,10 +72,10 @@ impl<S: System> Inject<S> for TickStall {
     }
 }
 
-fn signed(amount: u64, direction: Direction) -> i64 {
+fn signed(amount: u64, direction: ClockSkewDirection) -> i64 {
     let amount = i64::try_from(amount).expect("the clock error fits in an i64");
     match direction {
-        Direction::Ahead => amount,
-        Direction::Behind => -amount,
+        ClockSkewDirection::Ahead => amount,
+        ClockSkewDirection::Behind => -amount,
     }
 }

@@ -83,9 +83,9 @@ impl Conditions {
             match trigger {
                 Trigger::Event(query) => waiting.seen += u32::from(counts && query.matches(event)),
                 Trigger::Coverage(point) if counts => {
-                    waiting.seen = coverage.hits(*point) - waiting.before;
+                    waiting.seen = coverage.hit_count(*point) - waiting.before;
                 }
-                Trigger::Coverage(point) => waiting.before = coverage.hits(*point),
+                Trigger::Coverage(point) => waiting.before = coverage.hit_count(*point),
             }
             if waiting.seen < *nth {
                 return true;

@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 
 use squall_scenario::{
-    CrashMode, DataLoss, Disk, DiskFaultKind, DiskFaultOptions, Fault, Plan, Target,
+    CrashMode, DataLoss, Disk, DiskFaultKind, DiskFaultOptions, Fault, FaultTarget, Plan,
 };
 use squall_sim::disk::DiskImage;
 use squall_sim::{DiskFaultRates, DiskFaultSpec, RngStream};
@@ -82,10 +82,10 @@ impl<S: System> Injector<'_, '_, S> {
     /// Returns the targeted node if it is named by ID, is currently down, and the fault is
     /// instantaneous (such as a bit flip). Such a fault can damage a disk while its node isn't
     /// running. Returns an empty set otherwise.
-    fn offline_target(&self, target: Target, kind: DiskFaultKind) -> NodeSet {
-        let Target::Node(named) = target else { return NodeSet::EMPTY };
+    fn offline_target(&self, target: FaultTarget, kind: DiskFaultKind) -> NodeSet {
+        let FaultTarget::Node(named) = target else { return NodeSet::EMPTY };
         let is_down = self.cluster[named].lifecycle == NodeLifecycle::Down;
-        (is_down && !kind.is_lasting()).then_some(named).into_iter().collect()
+        (is_down && !kind.has_duration()).then_some(named).into_iter().collect()
     }
 
     fn inject_disk_fault(
@@ -145,7 +145,7 @@ impl<S: System> Injector<'_, '_, S> {
     fn within_data_loss_budget(
         &mut self,
         wanted: NodeSet,
-        target: Target,
+        target: FaultTarget,
         loss: DataLoss,
         stream: &mut RngStream,
     ) -> NodeSet {
@@ -153,7 +153,7 @@ impl<S: System> Injector<'_, '_, S> {
             return wanted;
         }
         let mut victims: NodeSet = wanted.iter().filter(|&id| self.may_lose_data(id)).collect();
-        if victims.is_empty() && !matches!(target, Target::Node(_)) {
+        if victims.is_empty() && !matches!(target, FaultTarget::Node(_)) {
             // The budget is exhausted, so redirect the fault to a node that has already been
             // charged.
             let up = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data);
@@ -200,7 +200,7 @@ impl<S: System> Injector<'_, '_, S> {
             matches!(plan::fault(self.world.plan, number).fault, Fault::Disk(_)),
             "f{number} is not a disk fault"
         );
-        let copies = self.cluster.iter().map(|node| node.disk().image()).collect();
+        let copies = self.cluster.iter().map(|node| node.disk().capture_image()).collect();
         self.nemesis.backups.insert(number, copies);
     }
 
@@ -218,7 +218,7 @@ impl<S: System> Injector<'_, '_, S> {
         let from = fault.from.unwrap_or(id);
         let copy = match self.nemesis.backups.get(&number) {
             Some(copies) => copies[from as usize - 1].clone(),
-            None => self.cluster[from].disk().image(),
+            None => self.cluster[from].disk().capture_image(),
         };
         self.cluster[id].disk_mut().restore(&copy);
         self.cluster[id].record_disk_faults(self.world, number);

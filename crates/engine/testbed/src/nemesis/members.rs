@@ -6,7 +6,7 @@
 
 use squall_scenario::{MemberChange, MemberChangeKind};
 use squall_sim::{KeyedRng, RngStream, StreamKey};
-use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, Transition};
+use squall_system::{AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet};
 
 use super::{pick_many, pick_one};
 
@@ -39,14 +39,15 @@ pub fn steps(change: &MemberChange, members: ClusterMembers) -> Vec<AdminRequest
     let voter = pick_one(voters, stream);
     let single = |changes: &[ConfChange]| {
         let step = |one: &ConfChange| {
-            let transition = if change.joint { Transition::Joint } else { Transition::Auto };
+            let transition =
+                if change.joint { ConfTransition::Joint } else { ConfTransition::Auto };
             AdminRequest::Reconfigure { changes: vec![*one], transition }
         };
         Some(changes.iter().map(step).collect())
     };
     let together = |changes: Vec<ConfChange>| {
         (!changes.is_empty())
-            .then(|| vec![AdminRequest::Reconfigure { changes, transition: Transition::Auto }])
+            .then(|| vec![AdminRequest::Reconfigure { changes, transition: ConfTransition::Auto }])
     };
     let found = match change.kind {
         MemberChangeKind::Add if room > 0 => non_member.and_then(|id| single(&[AddVoter(id)])),

@@ -173,7 +173,7 @@ impl MissTracker {
 pub(crate) fn is_deferred(fault: &Fault) -> bool {
     match fault {
         Fault::Crash(crash) => crash.point != CrashPoint::Now,
-        Fault::Disk(disk) => disk.fault.kind.is_lasting(),
+        Fault::Disk(disk) => disk.fault.kind.has_duration(),
         _ => false,
     }
 }

@@ -17,7 +17,7 @@ pub(crate) mod missed;
 pub(crate) mod network;
 mod process;
 
-use squall_scenario::{Fault, RandomSource, Target, for_fault};
+use squall_scenario::{Fault, FaultTarget, RandomSource, for_fault};
 use squall_sim::partition::DirectedLink;
 use squall_sim::{RngStream, StreamKey};
 use squall_system::{Nanos, NodeId, NodeSet, System};
@@ -32,7 +32,7 @@ use disk::Backups;
 use missed::MissReason;
 use network::Cuts;
 
-pub use admin::describe_admin;
+pub use admin::describe_admin_request;
 pub(crate) use disk::backup_times;
 
 /// The state that the nemesis keeps between events.
@@ -72,7 +72,7 @@ pub(crate) trait Inject<S: System> {
     /// Starts the fault, or returns the reason why it has no effect.
     fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult;
 
-    /// Ends the fault. Only called if [`Fault::is_lasting`] is true.
+    /// Ends the fault. Only called if [`Fault::has_duration`] is true.
     fn end(&self, _injector: &mut Injector<'_, '_, S>, _number: FaultId) {}
 }
 
@@ -96,7 +96,7 @@ impl<S: System> Injector<'_, '_, S> {
         }
         let planned = plan::fault(self.world.plan, number);
         let (fault, duration) = (&planned.fault, planned.duration);
-        let name = StreamKey::Target(planned.stream_number(number));
+        let name = StreamKey::Target(planned.rng_stream_id(number));
         let stream = self.world.rng.for_source(RandomSource::Nemesis).stream(name);
         let mut injection = Injection { number, duration, stream };
         let started = match self.world.phases.is_fault_phase() {
@@ -106,7 +106,7 @@ impl<S: System> Injector<'_, '_, S> {
         if let Err(reason) = started {
             return self.world.misses_mut().record(number, reason);
         }
-        if fault.is_lasting() {
+        if fault.has_duration() {
             self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
         }
         if missed::is_deferred(fault) {
@@ -160,7 +160,7 @@ impl<S: System> Injector<'_, '_, S> {
     /// none.
     fn require_targets(
         &self,
-        target: Target,
+        target: FaultTarget,
         stream: &mut RngStream,
     ) -> Result<NodeSet, MissReason> {
         let targets = self.targets(target, stream);
@@ -168,8 +168,8 @@ impl<S: System> Injector<'_, '_, S> {
     }
 
     /// Returns why no running node matches `target`.
-    fn miss_reason(&self, target: Target) -> MissReason {
-        let Target::Node(node) = target else { return MissReason::NoRunningTarget };
+    fn miss_reason(&self, target: FaultTarget) -> MissReason {
+        let FaultTarget::Node(node) = target else { return MissReason::NoRunningTarget };
         match self.cluster[node].lifecycle {
             NodeLifecycle::Up | NodeLifecycle::Down => MissReason::Down(node),
             NodeLifecycle::Halted => MissReason::Halted(node),
@@ -178,7 +178,7 @@ impl<S: System> Injector<'_, '_, S> {
     }
 
     /// Resolves a target to a possibly empty set of running nodes.
-    fn targets(&self, target: Target, stream: &mut RngStream) -> NodeSet {
+    fn targets(&self, target: FaultTarget, stream: &mut RngStream) -> NodeSet {
         let up = self.cluster.ids(SimNode::is_up);
         resolve_target(target, up, || self.cluster.leader(), stream)
     }
@@ -232,17 +232,17 @@ impl<S: System> Injector<'_, '_, S> {
 /// Resolves a fault target, given the running nodes and the current leader. The result is empty if
 /// no running node matches.
 pub fn resolve_target(
-    target: Target,
+    target: FaultTarget,
     up: NodeSet,
     leader: impl FnOnce() -> Option<NodeId>,
     stream: &mut RngStream,
 ) -> NodeSet {
     let picked = match target {
-        Target::All => return up,
-        Target::Node(id) => return up.intersection([id].into_iter().collect()),
-        Target::Leader => leader().or_else(|| pick_one(up, stream)),
-        Target::Follower => pick_one(up.difference(leader().into_iter().collect()), stream),
-        Target::Any => pick_one(up, stream),
+        FaultTarget::All => return up,
+        FaultTarget::Node(id) => return up.intersection([id].into_iter().collect()),
+        FaultTarget::Leader => leader().or_else(|| pick_one(up, stream)),
+        FaultTarget::Follower => pick_one(up.difference(leader().into_iter().collect()), stream),
+        FaultTarget::Any => pick_one(up, stream),
     };
     picked.into_iter().collect()
 }

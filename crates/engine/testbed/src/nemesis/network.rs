@@ -1,6 +1,6 @@
 //! Injection of network faults: partitions, clogs, flapping partitions and changed link conditions.
 
-use squall_scenario::{Clog, Flap, LinkShape, Links, Partition, Target};
+use squall_scenario::{Clog, FaultTarget, Flap, LinkShape, Links, Partition};
 use squall_sim::network::MessageScope;
 use squall_sim::partition::DirectedLink;
 use squall_sim::{RngStream, partition};
@@ -158,7 +158,7 @@ impl<S: System> Injector<'_, '_, S> {
         }
         // An explicitly named node can be partitioned even while it is down.
         let victim = |target, stream: &mut RngStream| match target {
-            Target::Node(named) => Some(named),
+            FaultTarget::Node(named) => Some(named),
             _ => self.targets(target, stream).iter().next(),
         };
         let (pairs, detail) = resolve_shape(shape, all, victim, stream);
@@ -177,7 +177,7 @@ impl<S: System> Injector<'_, '_, S> {
 pub fn resolve_shape(
     shape: &LinkShape,
     all: NodeSet,
-    victim: impl Fn(Target, &mut RngStream) -> Option<NodeId>,
+    victim: impl Fn(FaultTarget, &mut RngStream) -> Option<NodeId>,
     stream: &mut RngStream,
 ) -> (Vec<DirectedLink>, FaultDetail) {
     let order = shuffled(all, stream);
@@ -210,14 +210,14 @@ pub fn resolve_shape(
         }
         LinkShape::OneWay => {
             let (from, to) = (order[0], order[order.len() - 1]);
-            (partition::one_way(from, to), FaultDetail::new("one-way"))
+            (partition::cut_one_way(from, to), FaultDetail::new("one-way"))
         }
         LinkShape::Bridge => {
             let middle = order.len() / 2;
             let (left, right) = (set(&order[..middle]), set(&order[middle + 1..]));
             let detail = affects("bridge", &[order[middle]]);
             let detail = FaultDetail { groups: vec![left, right], ..detail };
-            (partition::bridge(order[middle], left, right), detail)
+            (partition::cut_with_bridge(order[middle], left, right), detail)
         }
         LinkShape::Pairs(named) => {
             let pairs = named.iter().flat_map(|&(a, b)| partition::pair(a, b)).collect();
@@ -225,15 +225,15 @@ pub fn resolve_shape(
             (pairs, affects("pair", &ends))
         }
         LinkShape::FromTo(from, to) => {
-            let mut ends = |targets: &[Target]| {
-                let of = |&target: &Target| match target {
-                    Target::All => all,
+            let mut ends = |targets: &[FaultTarget]| {
+                let of = |&target: &FaultTarget| match target {
+                    FaultTarget::All => all,
                     one => set(&[victim(one, stream)]),
                 };
                 targets.iter().map(of).fold(NodeSet::EMPTY, NodeSet::union)
             };
             let (from, to) = (ends(from), ends(to));
-            (partition::from_to(from, to), FaultDetail::new("one-way"))
+            (partition::cut_from_to(from, to), FaultDetail::new("one-way"))
         }
         LinkShape::MajorityRing => (partition::majority_ring(&order), affects("ring", &order)),
     };

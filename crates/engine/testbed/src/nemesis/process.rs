@@ -2,8 +2,8 @@
 //! changes.
 
 use squall_scenario::{
-    Crash, CrashLoop, CrashMode, CrashPoint, EffectClass, Load, Pace, PaceOverride, Pause, Restart,
-    Target,
+    Crash, CrashLoop, CrashMode, CrashPoint, EffectClass, FaultTarget, Load, Pace, PaceOverride,
+    Pause, Restart,
 };
 use squall_sim::RngStream;
 use squall_system::options::OptionValue;
@@ -106,7 +106,7 @@ impl<S: System> Injector<'_, '_, S> {
     /// For a graceful stop, nodes that are already stopping are excluded.
     fn victims(
         &self,
-        target: Target,
+        target: FaultTarget,
         how: Option<CrashMode>,
         stream: &mut RngStream,
     ) -> Result<NodeSet, MissReason> {
@@ -134,7 +134,7 @@ fn crash_label(how: CrashMode) -> &'static str {
 /// Adds the overridden settings to a fault's description.
 fn with_setup(detail: FaultDetail, setup: &ConfigOverrides) -> FaultDetail {
     setup.0.iter().fold(detail, |detail, (name, value)| match value {
-        OptionValue::Int(bits) if *name == ConfigOverrides::MEMBERS => {
+        OptionValue::Int(bits) if *name == ConfigOverrides::MEMBERS_KEY => {
             detail.with_text(name.clone(), NodeSet::from_bits(*bits).to_string())
         }
         OptionValue::Int(number) | OptionValue::Duration(number) => {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use squall_scenario::parse_scenario;
 
-use super::{Candidate, Search};
+use super::{Search, ShrinkCandidate};
 
 /// Tries to remove each node, starting with the highest id.
 pub(super) fn fewer_nodes(search: &mut Search<'_>) {
@@ -43,7 +43,7 @@ pub(super) fn fewer_clients(search: &mut Search<'_>) {
 
 /// Removes a node and the faults that target it, and renumbers the nodes after it. Returns `None`
 /// if the result is not a valid scenario.
-pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
+pub(super) fn without_node(best: &ShrinkCandidate, gone: u64) -> Option<ShrinkCandidate> {
     let cluster = &best.scenario.cluster;
     let mut smaller = best.scenario.clone();
     if gone <= cluster.nodes {
@@ -58,7 +58,7 @@ pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
     } else {
         smaller.cluster.spares -= 1;
     }
-    let mut document = smaller.to_document();
+    let mut document = smaller.to_json_document();
     for list in ["fault", "op"] {
         let entries = document[list].as_array_mut()?;
         entries.retain_mut(|entry| {
@@ -73,7 +73,7 @@ pub(super) fn without_node(best: &Candidate, gone: u64) -> Option<Candidate> {
         });
     }
     let scenario = parse_scenario(&smaller.name, &document.to_string(), &[]).ok()?;
-    Some(Candidate { scenario, seed: best.seed })
+    Some(ShrinkCandidate { scenario, seed: best.seed })
 }
 
 /// Updates the node names in a JSON value after node `gone` has been removed: higher-numbered nodes
@@ -108,7 +108,7 @@ mod tests {
             let text = format!("about = 'x'\ncluster.nodes = {nodes}\nbudget.data-loss = {before}");
             let scenario = parse_scenario("s.toml", &text, &[]).expect("valid scenario");
             let smaller =
-                without_node(&Candidate { scenario, seed: 1 }, 1).expect("a voter remains");
+                without_node(&ShrinkCandidate { scenario, seed: 1 }, 1).expect("a voter remains");
             assert_eq!(smaller.scenario.budget.data_loss, after);
         }
     }
@@ -127,8 +127,8 @@ mod tests {
         "#;
         let scenario = parse_scenario("s.toml", text, &[]).expect("valid scenario");
         let smaller =
-            without_node(&Candidate { scenario, seed: 1 }, 2).expect("three nodes remain");
-        let document = smaller.scenario.to_document();
+            without_node(&ShrinkCandidate { scenario, seed: 1 }, 2).expect("three nodes remain");
+        let document = smaller.scenario.to_json_document();
         assert_eq!(document["cluster"]["nodes"], 3);
         let faults = document["fault"].as_array().expect("`fault` is an array");
         assert_eq!(faults.len(), 2, "the removed node's fault should be dropped");

@@ -2,7 +2,7 @@
 
 use squall_scenario::Scenario;
 
-use super::{Candidate, Search};
+use super::{Search, ShrinkCandidate};
 
 /// Removes the faults that the failure doesn't need, then tries to renumber the rest.
 pub(super) fn faults(search: &mut Search<'_>) {
@@ -49,7 +49,7 @@ fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
             let mut candidate = search.best.clone();
             list(&mut candidate.scenario).drain(start..end);
             // Don't empty the script, which would enable the random workload.
-            let is_drawn = |candidate: &Candidate| {
+            let is_drawn = |candidate: &ShrinkCandidate| {
                 let Scenario { workload, cluster, .. } = &candidate.scenario;
                 workload.script.is_empty() && cluster.clients > 0
             };
@@ -63,7 +63,7 @@ fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
     }
 }
 
-fn attempt(search: &mut Search<'_>, candidate: &Candidate, with_other_seeds: bool) {
+fn attempt(search: &mut Search<'_>, candidate: &ShrinkCandidate, with_other_seeds: bool) {
     if with_other_seeds {
         search.attempt_seeds(candidate);
     } else {

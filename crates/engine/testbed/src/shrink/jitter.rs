@@ -9,7 +9,7 @@ use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::Nanos;
 use squall_system::options::MILLI;
 
-use super::{Candidate, Search};
+use super::{Search, ShrinkCandidate};
 
 /// The jitter pass skips runs with more events than this, because they are too slow to retry
 /// hundreds of times.
@@ -48,7 +48,7 @@ pub(super) fn remove_with_jitter(search: &mut Search<'_>) {
 
 /// Removes one random fault or operation and jitters the rest. Returns `None` if nothing can be
 /// removed.
-fn jittered(best: &Candidate, rng: &mut RngStream) -> Option<Candidate> {
+fn jittered(best: &ShrinkCandidate, rng: &mut RngStream) -> Option<ShrinkCandidate> {
     let mut candidate = best.clone();
     if rng.below(2) == 0 {
         candidate.seed = rng.next_u64() >> 32;
@@ -106,7 +106,7 @@ mod tests {
                     [[fault]]\ncrash = { node = 'n1', at = '1s', for = '1s', effect = 9, how = 'kill' }\n";
         let scenario =
             squall_scenario::parse_scenario("x.toml", text, &[]).expect("valid scenario");
-        let best = Candidate { scenario, seed: 1 };
+        let best = ShrinkCandidate { scenario, seed: 1 };
         let mut rng = KeyedRng::new(1).stream(StreamKey::Other(1));
         let (mut moved, mut gone) = (0, [0; 2]);
         for _ in 0..100 {

@@ -9,7 +9,7 @@ use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::Nanos;
 use squall_system::options::MILLI;
 
-use super::{Candidate, Search};
+use super::{Search, ShrinkCandidate};
 use crate::shrink::cluster::without_node;
 
 /// Shorter runs are sampled only while the best run has more events than this.
@@ -49,7 +49,12 @@ pub(super) fn short_runs(search: &mut Search<'_>) {
 
 /// Samples a short run with a lighter workload and some of the faults of `long`, which ended at
 /// `end`.
-fn sample_short_run(long: &Candidate, end: Nanos, number: u64, rng: &mut RngStream) -> Candidate {
+fn sample_short_run(
+    long: &ShrinkCandidate,
+    end: Nanos,
+    number: u64,
+    rng: &mut RngStream,
+) -> ShrinkCandidate {
     let mut scenario = long.scenario.clone();
     scenario.faults = match number % 2 {
         0 => recent_faults(&long.scenario.faults, end, rng),
@@ -67,11 +72,11 @@ fn sample_short_run(long: &Candidate, end: Nanos, number: u64, rng: &mut RngStre
         let every = scenario.node.snapshot_every;
         scenario.node.snapshot_every = every.min(*rng.pick(&[every, 20, 5]));
     }
-    Candidate { scenario, seed: rng.next_u64() >> 32 }
+    ShrinkCandidate { scenario, seed: rng.next_u64() >> 32 }
 }
 
 /// Removes a random number of the highest-numbered nodes, as long as the scenario stays valid.
-fn with_fewer_nodes(mut small: Candidate, rng: &mut RngStream) -> Candidate {
+fn with_fewer_nodes(mut small: ShrinkCandidate, rng: &mut RngStream) -> ShrinkCandidate {
     let cluster = &small.scenario.cluster;
     let nodes = cluster.total_nodes();
     for gone in (1 + rng.below(nodes)..=nodes).rev() {
@@ -115,7 +120,7 @@ pub(super) fn other_schedules(search: &mut Search<'_>, plan: &Plan) {
             return;
         }
         let other = crate::plan(&plan.scenario, plan.seed.wrapping_add(number));
-        search.attempt_sooner(Candidate::from_plan(&other));
+        search.attempt_sooner(ShrinkCandidate::from_plan(&other));
     }
 }
 
@@ -128,7 +133,7 @@ pub(super) fn other_seeds(search: &mut Search<'_>) {
             return;
         }
         let seed = first.wrapping_add(number);
-        search.attempt_sooner(Candidate { seed, ..search.best.clone() });
+        search.attempt_sooner(ShrinkCandidate { seed, ..search.best.clone() });
     }
 }
 
@@ -140,7 +145,7 @@ mod tests {
     fn short_runs_use_few_or_recent_faults() {
         let text = include_str!("../../../../../scenarios/swarm.toml");
         let scenario = squall_scenario::parse_scenario("swarm", text, &[]).expect("valid scenario");
-        let long = Candidate::from_plan(&crate::plan(&scenario, 1));
+        let long = ShrinkCandidate::from_plan(&crate::plan(&scenario, 1));
         let end = 3_000 * MILLI;
         let mut rng = KeyedRng::new(1).stream(StreamKey::Other(1));
         for _ in 0..20 {

@@ -6,9 +6,9 @@
 use squall_scenario::Scenario;
 use squall_system::Nanos;
 use squall_system::options::MILLI;
-use squall_trace::text::exact_time;
+use squall_trace::text::format_exact_time;
 
-use super::{Candidate, Search};
+use super::{Search, ShrinkCandidate};
 
 /// The number of other seeds to try.
 const SEEDS: u64 = 20;
@@ -38,7 +38,7 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
     }
     let seeds = (1..=SEEDS).filter(|&other| {
         let seed = best.seed.wrapping_add(other);
-        search.evaluate(&Candidate { seed, ..best.clone() }).is_some()
+        search.evaluate(&ShrinkCandidate { seed, ..best.clone() }).is_some()
     });
     let seeds = seeds.count();
     if !search.is_stopped {
@@ -49,8 +49,10 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
 
 fn sentence(name: &str, verb: &str, (min, max): (Nanos, Nanos)) -> String {
     match min == max {
-        true => format!("{name} must {verb} {}", exact_time(min)),
-        false => format!("{name} can {verb} {} to {}", exact_time(min), exact_time(max)),
+        true => format!("{name} must {verb} {}", format_exact_time(min)),
+        false => {
+            format!("{name} can {verb} {} to {}", format_exact_time(min), format_exact_time(max))
+        }
     }
 }
 

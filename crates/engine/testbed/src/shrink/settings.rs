@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 use squall_scenario::{Scenario, parse_scenario};
-use squall_system::options::{Delay, MICRO, MILLI};
+use squall_system::options::{Delay, MICROSECOND, MILLI};
 
-use super::{Candidate, Search};
+use super::{Search, ShrinkCandidate};
 
 /// The sections whose options are reset to their defaults.
 const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];
@@ -36,7 +36,7 @@ fn set_unless_default<T: Copy + PartialEq>(option: &mut T, default: T, value: T)
 /// time. Afterward, tries fixed latencies and longer ticks.
 pub(super) fn simplify(search: &mut Search<'_>) {
     search.pass = "options";
-    let defaults = Scenario::default().to_document();
+    let defaults = Scenario::default().to_json_document();
     for section in SECTIONS {
         let whole = |document: &mut Value| document[section] = defaults[section].clone();
         if attempt(search, whole) {
@@ -56,7 +56,7 @@ pub(super) fn simplify(search: &mut Search<'_>) {
     let steady = |scenario: &mut Scenario| {
         scenario.net.delay = Delay::Fixed(5 * MILLI);
         scenario.disk.sync = Delay::Fixed(MILLI);
-        scenario.disk.write = Delay::Fixed(20 * MICRO);
+        scenario.disk.write = Delay::Fixed(20 * MICROSECOND);
     };
     search.attempt_change(steady);
     // Keep the election timeout but use fewer, longer ticks, which produces fewer events.
@@ -87,7 +87,7 @@ pub(super) fn try_aggressive_values(search: &mut Search<'_>) {
 /// still valid.
 fn attempt(search: &mut Search<'_>, change: impl FnOnce(&mut Value)) -> bool {
     let best = &search.best;
-    let mut document = best.scenario.to_document();
+    let mut document = best.scenario.to_json_document();
     let before = document.clone();
     change(&mut document);
     if document == before {
@@ -95,7 +95,7 @@ fn attempt(search: &mut Search<'_>, change: impl FnOnce(&mut Value)) -> bool {
     }
     let name = &best.scenario.name;
     match parse_scenario(name, &document.to_string(), &[]) {
-        Ok(scenario) => search.attempt(Candidate { scenario, seed: search.best.seed }),
+        Ok(scenario) => search.attempt(ShrinkCandidate { scenario, seed: search.best.seed }),
         Err(_) => false,
     }
 }

@@ -1,6 +1,6 @@
 //! The transport layer: the simulated network plus the connection state of each link.
 
-use squall_scenario::{LinkOptions, Scenario, Target};
+use squall_scenario::{FaultTarget, LinkOptions, Scenario};
 use squall_sim::network::MessageScope;
 use squall_sim::{KeyedRng, Network, RngStream, StreamKey};
 use squall_system::{LinkContract, MessageKind, NodeId, NodeSet};
@@ -41,7 +41,7 @@ impl<M> Transport<M> {
         let network = network(scenario, NodeSet::first_n(nodes), rng);
         let ends = nodes as usize + 1;
         Transport {
-            network: if link.loss { network } else { network.with_held_partitions() },
+            network: if link.loss { network } else { network.with_caller_managed_partitions() },
             nodes,
             arrived: vec![0; ends * ends],
             known_down: vec![NodeSet::EMPTY; ends],
@@ -60,7 +60,7 @@ impl<M> Transport<M> {
 
     /// Returns the fault that is cutting the link, if any.
     pub(crate) fn cut_by(&self, from: NodeId, to: NodeId) -> Option<FaultId> {
-        self.network.partitioned_by(from, to)
+        self.network.partitioning_fault(from, to)
     }
 
     /// Records an arrival, and returns `true` if a later message on the same link has already
@@ -103,7 +103,7 @@ fn network(scenario: &Scenario, all: NodeSet, rng: &KeyedRng) -> Network {
     let mut unused = rng.stream(StreamKey::Target(0));
     for LinkOptions { shape, kinds, quality: conditions } in &scenario.links {
         let named = |target, _: &mut RngStream| match target {
-            Target::Node(id) => Some(id),
+            FaultTarget::Node(id) => Some(id),
             _ => None,
         };
         let (links, _) = resolve_shape(shape, all, named, &mut unused);

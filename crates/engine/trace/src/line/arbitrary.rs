@@ -10,8 +10,9 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use squall_history::{CowStr, OpId, Outcome, Violation};
 use squall_system::{
-    AdminRequest, ConfChange, DiskError, DiskFault, EffectKind, EntryKind, HaltReason, MessageKind,
-    MessageSummary, NodeSet, Op, OpKind, Output, RaftEvent, ReadPath, Role, Transition,
+    AdminRequest, ConfChange, ConfTransition, DiskError, DiskFault, EffectKind, EntryKind,
+    HaltReason, MessageKind, MessageSummary, NodeSet, Op, OpKind, Output, RaftEvent, ReadPath,
+    Role,
 };
 
 use crate::codec::DISK_KINDS;
@@ -125,7 +126,7 @@ fn admin() -> BoxedStrategy<AdminRequest> {
         node().prop_map(ConfChange::AddLearner),
         node().prop_map(ConfChange::Remove),
     ];
-    let transition = select(vec![Transition::Auto, Transition::Joint]);
+    let transition = select(vec![ConfTransition::Auto, ConfTransition::Joint]);
     prop_oneof![
         node().prop_map(|to| AdminRequest::Transfer { to }),
         (vec(change, 0..4), transition)

@@ -155,7 +155,7 @@ impl<M: 'static> Host<M> {
         push(effects);
         let token = self.0.submissions.get();
         self.0.submissions.set(token + 1);
-        if !effects.submit_since(from, token) {
+        if !effects.submit_queued_from(from, token) {
             return Ok(());
         }
         let (sender, mut ended) = channel();
@@ -205,7 +205,7 @@ impl<P: AsyncSystem> AsyncNode<P> {
     fn run_tasks(&mut self, now: Nanos) -> Option<Halt> {
         let AsyncNode { disk, runtime, host, clock, .. } = self;
         disk.enter(|| runtime.run(now));
-        let wake = runtime.next_wake();
+        let wake = runtime.next_wake_time();
         if let Some(at) = wake.filter(|_| wake != clock.wake) {
             host.0.effects.set_timer(WAKE, at.saturating_sub(now), false);
         }

@@ -75,7 +75,7 @@ fn long_tail(random: u64, min: Nanos, median: Nanos, max: Nanos) -> Nanos {
 /// Maps 64 random bits to an integer in `0..bound`.
 #[inline]
 #[must_use]
-pub fn scale(bits: u64, bound: u64) -> u64 {
+pub fn scale_to_bound(bits: u64, bound: u64) -> u64 {
     ((u128::from(bits) * u128::from(bound)) >> 64) as u64
 }
 
@@ -90,7 +90,7 @@ pub fn between(bits: u64, min: u64, max: u64) -> u64 {
     assert!(min <= max, "min {min} is greater than max {max}");
     let count = u128::from(max - min) + 1;
     // `count` only overflows if the range covers every `u64`, and then `bits` is the answer.
-    u64::try_from(count).map_or(bits, |count| min + scale(bits, count))
+    u64::try_from(count).map_or(bits, |count| min + scale_to_bound(bits, count))
 }
 
 #[cfg(test)]

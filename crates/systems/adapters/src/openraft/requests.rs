@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, LogId};
 use squall_kit::command::{Command, CommandAction, ProposalId};
-use squall_kit::machine::check_size;
+use squall_kit::machine::check_op_size;
 use squall_kit::runtime::{sleep, timeout};
 use squall_system::{
     AdminRequest, ConfChange, Key, NodeId, Output, RaftEvent, ReadMode, ReadPath, Refusal, Reply,
@@ -48,7 +48,7 @@ impl Handler {
                 self.read(op.key()).await
             }
             Request::Op { op, session, .. } => {
-                check_size(&op).map_err(Reply::Failed)?;
+                check_op_size(&op).map_err(Reply::Failed)?;
                 self.write(session, CommandAction::Op(op)).await
             }
             Request::OpenSession => self.write(None, CommandAction::OpenSession).await,

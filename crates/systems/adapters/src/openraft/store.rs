@@ -338,7 +338,7 @@ pub(super) fn write_snapshot(snapshot: &Snapshot, effects: &Effects<Message>) {
     put_members(&mut file, meta.last_membership.membership());
     put_bytes(&mut file, meta.snapshot_id.as_bytes());
     put_bytes(&mut file, data);
-    frame::seal(&mut file, FRAME_POSITION);
+    frame::finish_frame(&mut file, FRAME_POSITION);
     effects.push(Effect::Remove { path: NEXT.into() });
     effects.push(Effect::Append { path: NEXT.into(), data: file });
     effects.push(Effect::Sync { path: NEXT.into() });

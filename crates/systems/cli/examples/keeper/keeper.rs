@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
 
 use squall_system::{
-    Boot, CallSupport, Capabilities, Contract, Effects, Halt, Input, Key, LinkContract,
-    MessageKind, MessageSummary, NodeId, NodeStatus, Op, OpKind, Output, RaftEvent, ReadPath,
+    Boot, Capabilities, Contract, Effects, Halt, Input, Key, LinkContract, MessageKind,
+    MessageSummary, ModelSupport, NodeId, NodeStatus, Op, OpKind, Output, RaftEvent, ReadPath,
     Refusal, Reply, Request, Response, Role, System, Timer, Value,
 };
 
@@ -38,7 +38,7 @@ impl System for Keeper {
                 delete: true,
                 cas: true,
                 append: true,
-                calls: CallSupport::All,
+                calls: ModelSupport::All,
                 ..Capabilities::NONE
             },
             ..Contract::MINIMAL

@@ -13,7 +13,7 @@ use squall::system::{
     MessageSummary, NodeId, Op, Output, ReadPath, Refusal, Reply, Request, Response,
     RestartContract, StartMode, Value,
 };
-use squall_kit::codec::{Reader, put_bytes, put_u64};
+use squall_kit::codec::{Reader, put_bytes, put_varint};
 use squall_kit::runtime::program::{self, AsyncSystem, Host};
 use squall_kit::runtime::{Receiver, Sender, channel, spawn, timeout};
 use squall_kit::{Wal, WalEntry};
@@ -237,7 +237,7 @@ async fn next(answers: &mut Receiver<(NodeId, Versioned)>) -> Option<(NodeId, Ve
 fn encode_record(key: &Key, (stamp, value): &Versioned) -> Vec<u8> {
     let mut data = Vec::new();
     put_bytes(&mut data, key);
-    [stamp.0, stamp.1, stamp.2].into_iter().for_each(|number| put_u64(&mut data, number));
+    [stamp.0, stamp.1, stamp.2].into_iter().for_each(|number| put_varint(&mut data, number));
     if let Some(value) = value {
         put_bytes(&mut data, value);
     }

@@ -15,7 +15,7 @@ use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType};
 use raft::storage::MemStorage;
 use slog::{Discard, Logger, o};
-use squall_system::{ConfChange, NodeId, NodeSet, Transition};
+use squall_system::{ConfChange, ConfTransition, NodeId, NodeSet};
 
 use super::RaftNode;
 use crate::conf::{ChangeContext, conf_change};
@@ -101,7 +101,7 @@ impl RaftNode {
         }
         let step =
             steps_to(self.config.forced_members, self.conf.voters, self.conf.learners).next()?;
-        Some(conf_change(&[step], Transition::Auto))
+        Some(conf_change(&[step], ConfTransition::Auto))
     }
 
     /// Makes `forced` the library's only voters, without changing the log.
@@ -113,7 +113,7 @@ impl RaftNode {
         }
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
         for step in steps_to(forced, set(&state.voters), set(&state.learners)) {
-            let change = conf_change(&[step], Transition::Auto);
+            let change = conf_change(&[step], ConfTransition::Auto);
             self.raw.apply_conf_change(&change).expect("every step leaves at least one voter");
         }
     }

@@ -231,7 +231,7 @@ impl RaftNode {
             let cleanup_from =
                 store.install(ready.snapshot(), temp_file, entries, hard_state.as_ref());
             if is_large {
-                effects.submit_since(cleanup_from, self.next_background_token());
+                effects.submit_queued_from(cleanup_from, self.next_background_token());
             }
         }
         if must_sync {
@@ -335,7 +335,7 @@ impl RaftNode {
             let store = self.raw.mut_store();
             store.save(entries, hard_state.as_ref(), ready.must_sync());
         }
-        let is_submitted = effects.submit_since(from, number);
+        let is_submitted = effects.submit_queued_from(from, number);
         self.assert_saved();
         let pending = PendingReady {
             number,

@@ -97,7 +97,7 @@ impl RaftNode {
         assert!(!self.conf.is_empty(), "n{} is the leader but has an empty configuration", self.id);
         let mut snapshot = Snapshot::default();
         if self.uses_chunked_snapshots() {
-            self.chunked.offered = Some(self.machine.writer(self.conf.index));
+            self.chunked.offered = Some(self.machine.snapshot_writer(self.conf.index));
         } else {
             snapshot.data = self.state();
         }
@@ -184,7 +184,7 @@ impl RaftNode {
             store.index_after_prefix(COMPACTION_STEP_BYTES).min(self.chunked.compact_to);
         let from = effects.len();
         store.compact(first_index);
-        effects.submit_since(from, self.next_background_token());
+        effects.submit_queued_from(from, self.next_background_token());
         effects.emit(RaftEvent::Compact { first_index });
     }
 
@@ -240,7 +240,8 @@ impl RaftNode {
     /// Starts writing a snapshot of the current state in chunks.
     fn start_snapshot_write(&mut self, temp_file: TempSnapshot, effects: &Effects) {
         assert!(self.chunked.writer.is_none(), "a local snapshot is already being written");
-        let (state, digest) = (self.machine.writer(self.conf.index), self.machine.digest());
+        let (state, digest) =
+            (self.machine.snapshot_writer(self.conf.index), self.machine.digest());
         self.write_next_chunk(
             SnapshotWriter { file: temp_file, state, is_sealed: false, digest, token: 0 },
             effects,
@@ -284,7 +285,7 @@ impl RaftNode {
             "snapshot index {index} is not committed"
         );
         let cleanup_from = self.raw.mut_store().publish_snapshot(&temp_file);
-        effects.submit_since(cleanup_from, self.next_background_token());
+        effects.submit_queued_from(cleanup_from, self.next_background_token());
         effects.emit(RaftEvent::SnapshotTaken { index, term, digest });
         self.compact(index, effects);
     }

@@ -239,7 +239,7 @@ mod tests {
             let offset = bytes.len() as u64;
             offsets.push(bytes.len());
             let at = frame::FramePosition { sequence: 1, offset, watermark: offset, chain };
-            chain = frame::seal(&mut record, at);
+            chain = frame::finish_frame(&mut record, at);
             bytes.extend(record);
         }
         (bytes, offsets)

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 
 use super::log::LogPosition;
-use squall_kit::codec::{Reader, put_bytes, put_u64};
+use squall_kit::codec::{Reader, put_bytes, put_varint};
 
 /// The format version, stored in every segment header.
 pub(super) const VERSION: u64 = 2;
@@ -44,16 +44,16 @@ pub(super) enum WalItem {
 pub(super) fn put_header(out: &mut Vec<u8>, sequence: u64, last: LogPosition) {
     assert!(sequence > 0, "segment numbers start at 1");
     out.push(HEADER);
-    put_u64(out, VERSION);
-    put_u64(out, sequence);
+    put_varint(out, VERSION);
+    put_varint(out, sequence);
     put_position(out, last);
 }
 
 pub(super) fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
     out.push(HARD_STATE);
-    put_u64(out, state.term);
-    put_u64(out, state.vote);
-    put_u64(out, state.commit);
+    put_varint(out, state.term);
+    put_varint(out, state.vote);
+    put_varint(out, state.commit);
 }
 
 pub(super) fn put_mark(out: &mut Vec<u8>, position: LogPosition) {
@@ -76,7 +76,7 @@ pub(super) fn put_bootstrap(out: &mut Vec<u8>, conf_state: &ConfState) {
 pub(super) fn put_next(out: &mut Vec<u8>, sequence: u64) {
     assert!(sequence > 1, "segment {sequence} has no predecessor");
     out.push(NEXT);
-    put_u64(out, sequence);
+    put_varint(out, sequence);
 }
 
 /// Encodes contiguous entries. Writes nothing if the slice is empty.
@@ -87,12 +87,12 @@ pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     assert!(is_contiguous, "entries are not contiguous from {} to {last}", first.index);
     let start = out.len();
     out.push(ENTRIES);
-    put_u64(out, entries.len() as u64);
-    put_u64(out, first.index);
+    put_varint(out, entries.len() as u64);
+    put_varint(out, first.index);
     for entry in entries {
         let sync_log = if entry.sync_log { 0x80 } else { 0 };
         out.push(entry.entry_type as u8 | sync_log);
-        put_u64(out, entry.term);
+        put_varint(out, entry.term);
         put_bytes(out, &entry.data);
         put_bytes(out, &entry.context);
     }
@@ -116,8 +116,8 @@ pub(super) fn put_conf_state(out: &mut Vec<u8>, conf_state: &ConfState) {
     for ids in members {
         // Equal configurations must have identical encodings.
         assert!(ids.is_sorted(), "member list {ids:?} is not sorted");
-        put_u64(out, ids.len() as u64);
-        ids.iter().for_each(|&id| put_u64(out, id));
+        put_varint(out, ids.len() as u64);
+        ids.iter().for_each(|&id| put_varint(out, id));
     }
     out.push(u8::from(conf_state.auto_leave));
 }
@@ -132,8 +132,8 @@ pub(crate) fn sort_members(mut conf_state: ConfState) -> ConfState {
 }
 
 fn put_position(out: &mut Vec<u8>, position: LogPosition) {
-    put_u64(out, position.index);
-    put_u64(out, position.term);
+    put_varint(out, position.index);
+    put_varint(out, position.term);
 }
 
 /// Decodes all items in a payload, or describes why it is malformed.

@@ -52,7 +52,10 @@ impl ClosedSegment {
         let ClosedSegment { sequence, position: offset, chain } = self;
         let mut data = frame::begin(16);
         item::put_next(&mut data, sequence + 1);
-        frame::seal(&mut data, FramePosition { sequence, offset, watermark: offset, chain });
+        frame::finish_frame(
+            &mut data,
+            FramePosition { sequence, offset, watermark: offset, chain },
+        );
         effects.push(Effect::Append { path: path(sequence), data });
         effects.push(Effect::Sync { path: path(sequence) });
     }
@@ -117,7 +120,7 @@ impl SegmentedWal {
         let sequence = self.segments.back().expect("there is an active segment").sequence;
         let (offset, watermark) = (self.position, self.synced);
         let at = FramePosition { sequence, offset, watermark, chain: self.chain };
-        self.chain = frame::seal(&mut data, at);
+        self.chain = frame::finish_frame(&mut data, at);
         self.position += data.len() as u64;
         effects.push(Effect::Append { path: self.path.clone(), data });
     }

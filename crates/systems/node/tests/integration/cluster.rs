@@ -12,8 +12,8 @@ use goldenscript::{ArgumentConsumer, Command, Context};
 use squall_node::Config;
 use squall_node::semantics::{AckMode, ApplyMode, ReadWait};
 use squall_system::{
-    AdminRequest, ConfChange, NodeId, NodeSet, OpKind, ReadMode, Request, SessionSeq, StartMode,
-    System as _, Transition, Value,
+    AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, OpKind, ReadMode, Request,
+    SessionSeq, StartMode, System as _, Value,
 };
 
 #[test]
@@ -178,7 +178,7 @@ impl Runner {
     fn conf(&mut self, args: &mut ArgumentConsumer<'_>) -> Result<(), Box<dyn Error>> {
         let recipient = next_id(args)?;
         let joint = args.take_key("joint") == Some("true");
-        let transition = if joint { Transition::Joint } else { Transition::Auto };
+        let transition = if joint { ConfTransition::Joint } else { ConfTransition::Auto };
         let mut changes = Vec::new();
         while let Some((name, id)) = args.next_key() {
             let id = node_id(id)?;

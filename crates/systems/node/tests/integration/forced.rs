@@ -4,7 +4,7 @@
 use squall_node::Config;
 use squall_system::ConfChange::{AddLearner, AddVoter, Remove};
 use squall_system::{
-    AdminRequest, ConfChange, NodeSet, Reply, Request, Role, StartMode, Transition,
+    AdminRequest, ConfChange, ConfTransition, NodeSet, Reply, Request, Role, StartMode,
 };
 
 use crate::cluster_support::TestCluster;
@@ -18,7 +18,7 @@ fn run(world: &mut TestCluster, ticks: u32) {
 
 fn reconfigure(world: &mut TestCluster, changes: &[ConfChange]) {
     let admin =
-        AdminRequest::Reconfigure { changes: changes.to_vec(), transition: Transition::Auto };
+        AdminRequest::Reconfigure { changes: changes.to_vec(), transition: ConfTransition::Auto };
     world.request(1, Request::Admin(admin));
 }
 

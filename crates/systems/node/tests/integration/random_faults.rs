@@ -8,8 +8,8 @@ use crate::cluster_support::TestCluster;
 use squall_node::Config;
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{
-    AdminRequest, ConfChange, NodeSet, NodeStatus, Op, ReadMode, Request, SessionSeq, StartMode,
-    Transition,
+    AdminRequest, ConfChange, ConfTransition, NodeSet, NodeStatus, Op, ReadMode, Request,
+    SessionSeq, StartMode,
 };
 
 const NODES: u64 = 5;
@@ -151,7 +151,8 @@ fn request(rng: &mut RngStream) -> Request {
             if rng.below(2) == 0 {
                 changes.push(change(other, rng.below(5)));
             }
-            let transition = if rng.below(2) == 0 { Transition::Auto } else { Transition::Joint };
+            let transition =
+                if rng.below(2) == 0 { ConfTransition::Auto } else { ConfTransition::Joint };
             Request::Admin(AdminRequest::Reconfigure { changes, transition })
         }
         _ => {

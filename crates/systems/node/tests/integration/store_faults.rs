@@ -134,7 +134,7 @@ fn count_disk_failures(rates: DiskFaultRates, full: bool, seeds: u64) -> u64 {
                 harness.disk.borrow_mut().clear_fault(1);
                 failed += u64::from(end == End::DiskFailed);
                 if end == End::Power || harness.stream.chance(300_000) {
-                    harness.disk.borrow_mut().power_loss();
+                    harness.disk.borrow_mut().simulate_power_loss();
                 }
             }
         }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use squall_node::{Records, StateMachine};
-use squall_system::{CallSupport, Digest, Key, Op, Output, Value};
+use squall_node::{SnapshotRecords, StateMachine};
+use squall_system::{Digest, Key, ModelSupport, Op, Output, Value};
 
 /// A set of named counters.
 #[derive(Default)]
@@ -35,8 +35,8 @@ impl Counters {
 }
 
 impl StateMachine for Counters {
-    fn calls() -> CallSupport {
-        CallSupport::Only("counter")
+    fn calls() -> ModelSupport {
+        ModelSupport::Only("counter")
     }
 
     fn apply(&mut self, op: &Op) -> Output {
@@ -67,14 +67,14 @@ impl StateMachine for Counters {
         self.bytes
     }
 
-    fn write_snapshot(&self) -> Records {
+    fn write_snapshot(&self) -> SnapshotRecords {
         let (counts, mut after) = (Arc::clone(&self.counts), Unbounded::<Key>);
         let next = move || {
             let (name, count) = counts.range((after.clone(), Unbounded)).next()?;
             after = Excluded(name.clone());
             Some((name.clone(), Value::copy_from_slice(&count.to_le_bytes())))
         };
-        Records::new(self.counts.len() as u64, std::iter::from_fn(next))
+        SnapshotRecords::new(self.counts.len() as u64, std::iter::from_fn(next))
     }
 
     fn read_record(&mut self, name: &[u8], count: &[u8]) -> bool {

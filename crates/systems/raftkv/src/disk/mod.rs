@@ -329,7 +329,7 @@ mod tests {
                 node.handle(number, input, &effects);
                 node.flush(number, &effects);
                 while let Some(effect) = effects.pop() {
-                    if effect.is_disk() {
+                    if effect.is_disk_effect() {
                         perform(&effect);
                     }
                 }

@@ -15,8 +15,8 @@ use hyper::header::HeaderMap;
 use hyper::{Request as HttpRequest, StatusCode};
 use serde_json::{Value, json};
 use squall_system::{
-    AdminRequest, ConfChange, NodeId, NodeSet, NodeStatus, Op, OpKind, ReadMode, Refusal, Reply,
-    Request, SessionSeq, Transition,
+    AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, NodeStatus, Op, OpKind, ReadMode,
+    Refusal, Reply, Request, SessionSeq,
 };
 use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::timeout;
@@ -254,7 +254,7 @@ async fn propose_change(shared: &Shared, change: ConfChange, url: Option<Url>) -
     if is_already_applied(&shared.view(), change) {
         return response::empty(StatusCode::NO_CONTENT);
     }
-    let (changes, transition) = (vec![change], Transition::Auto);
+    let (changes, transition) = (vec![change], ConfTransition::Auto);
     respond(shared, Request::Admin(AdminRequest::Reconfigure { changes, transition })).await
 }
 

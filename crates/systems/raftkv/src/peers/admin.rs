@@ -2,7 +2,7 @@
 //! from the leader.
 
 use squall_system::{
-    AdminRequest, ConfChange, NodeId, NodeSet, ReadPath, Refusal, Reply, Response, Transition,
+    AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, ReadPath, Refusal, Reply, Response,
 };
 
 const TRANSFER: u8 = 1;
@@ -28,7 +28,7 @@ pub(super) fn encode(admin: &AdminRequest, out: &mut Vec<u8>) {
     match admin {
         AdminRequest::Transfer { to } => out.extend_from_slice(&[TRANSFER, node_byte(*to)]),
         AdminRequest::Reconfigure { changes, transition } => {
-            out.extend_from_slice(&[RECONFIGURE, u8::from(*transition == Transition::Joint)]);
+            out.extend_from_slice(&[RECONFIGURE, u8::from(*transition == ConfTransition::Joint)]);
             for change in changes {
                 let kind = match change {
                     ConfChange::AddVoter(_) => 0,
@@ -51,8 +51,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<AdminRequest> {
         [TRANSFER, to] => Some(AdminRequest::Transfer { to: node(to)? }),
         [RECONFIGURE, transition, ref changes @ ..] => {
             let transition = match transition {
-                0 => Transition::Auto,
-                1 => Transition::Joint,
+                0 => ConfTransition::Auto,
+                1 => ConfTransition::Joint,
                 _ => return None,
             };
             let (pairs, []) = changes.as_chunks::<2>() else { return None };
@@ -118,8 +118,11 @@ mod tests {
             vec![ConfChange::AddVoter(4), ConfChange::AddLearner(63), ConfChange::Remove(1)];
         for admin in [
             AdminRequest::Transfer { to: 63 },
-            AdminRequest::Reconfigure { changes: changes.clone(), transition: Transition::Auto },
-            AdminRequest::Reconfigure { changes, transition: Transition::Joint },
+            AdminRequest::Reconfigure {
+                changes: changes.clone(),
+                transition: ConfTransition::Auto,
+            },
+            AdminRequest::Reconfigure { changes, transition: ConfTransition::Joint },
         ] {
             let mut bytes = Vec::new();
             encode(&admin, &mut bytes);

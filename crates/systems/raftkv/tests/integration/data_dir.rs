@@ -171,7 +171,7 @@ impl Simulated {
 
     fn perform(&mut self) {
         while let Some(effect) = self.effects.pop() {
-            if effect.is_disk() {
+            if effect.is_disk_effect() {
                 self.disk.borrow_mut().perform(&effect).unwrap();
             } else if let Effect::Reply { reply, .. } = effect {
                 self.replies.push(reply);

@@ -7,8 +7,8 @@
 mod guard;
 
 use guard::{ContractMonitor, Declared, Restricted};
-use squall_scenario::{Expect, Scenario};
-use squall_system::{CallSupport, Capabilities, Contract, LinkContract, RestartContract};
+use squall_scenario::{Scenario, SweepExpectation};
+use squall_system::{Capabilities, Contract, LinkContract, ModelSupport, RestartContract};
 use squall_testbed::RunReport;
 use squall_trace::Verdict;
 
@@ -17,7 +17,7 @@ const ALL: Capabilities = Capabilities {
     delete: true,
     cas: true,
     append: true,
-    calls: CallSupport::All,
+    calls: ModelSupport::All,
     sessions: true,
     membership: true,
     joint: true,
@@ -113,7 +113,7 @@ fn failures(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
     let mut failures = Vec::new();
     for mut scenario in built_in() {
         // Skip scenarios that are expected to fail.
-        if scenario.expect != Expect::Pass {
+        if scenario.expect != SweepExpectation::Pass {
             continue;
         }
         if let Some(storm) = storm {
@@ -171,7 +171,7 @@ fn unsupported_model_falls_back_to_supported_operations() {
     let text = "about = 'A queue.'\nworkload.model = 'queue'\nlimits.duration = '1s'";
     let scenario = squall_scenario::parse_scenario("queue.toml", text, &[]).unwrap();
     let capabilities =
-        Capabilities { calls: CallSupport::None, cas: false, append: false, delete: false, ..ALL };
+        Capabilities { calls: ModelSupport::None, cas: false, append: false, delete: false, ..ALL };
     let get_and_put = Contract { capabilities, ..FULL };
     let (report, breach) = run(&scenario, get_and_put, get_and_put, true, 0);
     assert_eq!((report.verdict, breach), (Verdict::Pass, None));

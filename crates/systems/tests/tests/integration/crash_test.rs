@@ -7,11 +7,11 @@ use std::path::Path;
 
 use squall_scenario::Plan;
 use squall_testbed::crash_test::{
-    CrashTestOptions, CrashTestReport, ScriptError, crash_test, shortened_plan,
+    CrashTestOptions, CrashTestPlanError, CrashTestReport, crash_test, shortened_plan,
 };
 
 /// Builds a short plan from the `crash-points` scenario with the given overrides.
-fn short(operations: usize, overrides: &[(&str, &str)]) -> Result<Plan, ScriptError> {
+fn short(operations: usize, overrides: &[(&str, &str)]) -> Result<Plan, CrashTestPlanError> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     let text =
         std::fs::read_to_string(root.join("crash-points.toml")).expect("the scenario file exists");
@@ -104,8 +104,8 @@ fn finds_crash_timing_bugs() {
 #[test]
 fn failing_or_idle_plan_is_rejected() {
     let fails = short(24, &[("inject-bug", "no-fsync")]);
-    assert!(matches!(fails, Err(ScriptError::AlreadyFails(_))), "{fails:?}");
-    assert_eq!(short(0, &[]), Err(ScriptError::NoOperations));
+    assert!(matches!(fails, Err(CrashTestPlanError::AlreadyFails(_))), "{fails:?}");
+    assert_eq!(short(0, &[]), Err(CrashTestPlanError::NoOperations));
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn scenario() -> Scenario {
 #[test]
 fn system_without_raft_is_checked() {
     let plan = squall_testbed::plan(&scenario(), 7);
-    let report = squall_testbed::run_twice::<Keeper>(&plan, &Options::default())
+    let report = squall_testbed::check_determinism::<Keeper>(&plan, &Options::default())
         .expect("the system is deterministic");
     assert_eq!(report.verdict, squall_trace::Verdict::Pass, "{:?}", report.counters);
     assert!(report.counters.ok > 50, "{:?}", report.counters);
@@ -27,7 +27,7 @@ fn system_without_raft_is_checked() {
 fn double_run_finds_first_nondeterministic_event() {
     let plan = squall_testbed::plan(&scenario(), 7);
     let divergence =
-        squall_testbed::run_twice::<Keeper>(&plan, &Options { leak: true, forget: false })
+        squall_testbed::check_determinism::<Keeper>(&plan, &Options { leak: true, forget: false })
             .unwrap_err();
     let (first, second) = (divergence.first.unwrap(), divergence.second.unwrap());
     assert_eq!(first.seq, second.seq);

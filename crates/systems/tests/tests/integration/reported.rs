@@ -34,7 +34,7 @@ fn problems(name: &str, file: &str) -> Vec<String> {
         for query in never.iter().filter(|query| query.matches(event)) {
             problems.push(format!(
                 "{name}: the event {} matches the forbidden filter {}",
-                text::event_line(event),
+                text::format_event_line(event),
                 query.text()
             ));
         }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use squall_scenario::{Expect, Scenario};
+use squall_scenario::{Scenario, SweepExpectation};
 use squall_testbed::Counters;
 use squall_trace::Verdict;
 
@@ -31,14 +31,14 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
 fn every_scenario_has_expected_verdict() {
     for scenario in scenarios() {
         match &scenario.expect {
-            Expect::Pass => {
+            SweepExpectation::Pass => {
                 for seed in 0..5 {
                     let report =
                         squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {});
                     assert_eq!(report.verdict, Verdict::Pass, "{} seed {seed}", scenario.name);
                 }
             }
-            Expect::Fail { signatures, within } => fails(&scenario, signatures, *within),
+            SweepExpectation::Fail { signatures, within } => fails(&scenario, signatures, *within),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Explains liveness violations by finding out what the nodes are waiting for.
 
-use squall_history::line::{parse_op_id, parse_tagged};
+use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_history::{OpId, Violation};
 use squall_system::{
     EntryKind, HaltReason, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent, Role,
@@ -45,7 +45,7 @@ fn involved(violation: &Violation) -> Vec<NodeId> {
         return violation.nodes.clone();
     }
     let words = violation.message.split(|c: char| !c.is_ascii_alphanumeric());
-    words.filter_map(|word| parse_tagged(word, 'n')).collect()
+    words.filter_map(|word| parse_prefixed_number(word, 'n')).collect()
 }
 
 impl ClusterState<'_, '_> {

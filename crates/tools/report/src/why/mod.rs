@@ -31,7 +31,7 @@ use squall_history::violation::without_location;
 use squall_trace::Event;
 
 use index::TraceIndex;
-pub use reason::LINES_MAX;
+pub use reason::DEFAULT_MAX_LINES;
 pub(crate) use reason::truncate;
 pub use reason::{Explanation, Reason};
 pub use target::ExplainTarget;
@@ -52,7 +52,7 @@ pub fn why(events: &[Event], target: &ExplainTarget) -> Result<Explanation, Stri
         }
         ExplainTarget::Event(seq) => {
             let event = trace.event(*seq);
-            let about = event.map_or(String::new(), squall_trace::text::event_line);
+            let about = event.map_or(String::new(), squall_trace::text::format_event_line);
             (about, event.map(|event| walk::event(&trace, event)))
         }
         ExplainTarget::Fault(fault) => (target.to_string(), walk::fault(&trace, *fault)),

@@ -4,7 +4,7 @@ use squall_system::{Nanos, NodeId};
 use squall_trace::{Event, text};
 
 /// The default limit on the number of events in a formatted explanation.
-pub const LINES_MAX: usize = 30;
+pub const DEFAULT_MAX_LINES: usize = 30;
 
 /// The maximum width of an event's description, in characters.
 const MAX_DESCRIPTION_WIDTH: usize = 84;
@@ -126,7 +126,7 @@ impl Reason {
         Reason {
             seq: Some(event.seq),
             at: Some(event.at),
-            actor: text::actor(&event.kind),
+            actor: text::actor_name(&event.kind),
             description: abbreviate(&what.into()),
             ..Reason::default()
         }

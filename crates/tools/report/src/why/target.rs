@@ -3,7 +3,7 @@
 use std::fmt;
 
 use squall_history::OpId;
-use squall_history::line::{parse_canonical_number, parse_op_id, parse_tagged};
+use squall_history::line::{parse_canonical_number, parse_op_id, parse_prefixed_number};
 use squall_system::NodeId;
 use squall_trace::{FaultId, MessageId};
 
@@ -40,9 +40,12 @@ impl ExplainTarget {
     /// Returns a message that lists the accepted forms if `text` matches none of them.
     pub fn parse(text: &str) -> Result<ExplainTarget, String> {
         let entry = |(node, index)| {
-            Some(ExplainTarget::Entry(parse_tagged(node, 'n')?, parse_canonical_number(index)?))
+            Some(ExplainTarget::Entry(
+                parse_prefixed_number(node, 'n')?,
+                parse_canonical_number(index)?,
+            ))
         };
-        let fault = |text| FaultId::try_from(parse_tagged(text, 'f')?).ok();
+        let fault = |text| FaultId::try_from(parse_prefixed_number(text, 'f')?).ok();
         let found = match text {
             "violation" => Some(ExplainTarget::Violation(None)),
             _ if text.contains('/') => Some(ExplainTarget::Violation(Some(text.to_owned()))),
@@ -51,7 +54,7 @@ impl ExplainTarget {
         found
             .or_else(|| parse_canonical_number(text).map(ExplainTarget::Event))
             .or_else(|| fault(text).map(ExplainTarget::Fault))
-            .or_else(|| parse_tagged(text, 'n').map(ExplainTarget::Node))
+            .or_else(|| parse_prefixed_number(text, 'n').map(ExplainTarget::Node))
             .or_else(|| MessageId::parse(text).map(ExplainTarget::Message))
             .or_else(|| text.split_once('@').and_then(entry))
             .or_else(|| parse_op_id(text).map(ExplainTarget::Operation))

@@ -16,10 +16,10 @@ use serde_json::json;
 use squall_report::curve::{CurvePoint, FailureCurve, ProbabilityJump};
 use squall_report::{ReportInput, SuggestedCommands, write_comparison, write_report};
 use squall_system::Op;
-use squall_trace::{Event, EventKind, Query, Recording, StateTable};
+use squall_trace::{Event, EventKind, LoadedTrace, Query, StateTable};
 
 /// Loads one of the repository's golden traces.
-fn golden(name: &str) -> Recording {
+fn golden(name: &str) -> LoadedTrace {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces/golden").join(name);
     let file = File::open(path).expect("the golden trace exists");
     squall_trace::reader(file)
@@ -231,7 +231,7 @@ fn comparison_draws_both_runs() {
         .expect("written");
     browser.open(&path, "");
     let text = browser.evaluate("document.querySelector('#compared pre').textContent");
-    let first = squall_trace::text::exact_time(lost.at);
+    let first = squall_trace::text::format_exact_time(lost.at);
     assert!(text.as_str().is_some_and(|text| text.contains(&first)), "{first} in {text}");
     let sizes =
         "['#lanes', '#other-lanes'].map((name) => document.querySelector(name).height > 100)";

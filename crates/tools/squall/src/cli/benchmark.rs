@@ -14,7 +14,7 @@ use clap::Args as ClapArgs;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_scenario::{RecoveryBounds, Scenario};
 use squall_sweep::benchmark::{
-    BenchmarkResults, BugTrials, ChangeKind, Detection, TRIAL_SEED_STRIDE, Trial,
+    BenchmarkResults, BugTrials, Detection, DetectionChangeKind, TRIAL_SEED_STRIDE, Trial,
 };
 use squall_sweep::{benchmark, recovery};
 use squall_testbed::RunReport;
@@ -92,7 +92,7 @@ fn run_benchmark(
     if args.scenario.is_empty() && !signals.received() {
         let missed = |bug: &InjectedBug| {
             let row = rows.iter().find(|row| row.bug == bug.id);
-            args.both || row.is_some_and(|row| row.detections() < row.trials.len())
+            args.both || row.is_some_and(|row| row.detection_count() < row.trials.len())
         };
         let second: Vec<(&InjectedBug, &str)> = bugs
             .iter()
@@ -221,7 +221,7 @@ fn print(
     color: Color,
 ) -> Result<u8, CommandError> {
     let changes = before.map(|before| benchmark::compare(before, table)).unwrap_or_default();
-    let worse = changes.iter().any(|changed| changed.change != ChangeKind::Easier);
+    let worse = changes.iter().any(|changed| changed.change != DetectionChangeKind::Easier);
     let missed = table.undetected_bugs();
     let code = match (missed.is_empty(), worse) {
         (false, _) => exit::VACUOUS,
@@ -233,7 +233,7 @@ fn print(
         return Ok(code);
     }
     let mut text = benchmark::render_text(table);
-    let best = table.fastest_rows();
+    let best = table.fastest_scenario_per_bug();
     let mean = BenchmarkResults::geometric_mean_us(best.iter().copied());
     let style = if code == exit::PASS { Style::Success } else { Style::Failure };
     let bugs = best.len() + missed.len();
@@ -359,7 +359,7 @@ impl Detector {
             },
             Detector::Recovery(bounds, all) => {
                 all.merge(&report.recoveries);
-                let (broken, _) = recovery::check_bounds(*bounds, all);
+                let (broken, _) = recovery::check_recovery_bounds(*bounds, all);
                 (!broken.is_empty()).then(|| RecoveryBounds::FAILURE_SIGNATURE.to_owned())
             }
         }

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use squall_history::Violation;
-use squall_scenario::{Case, CaseExpect, CaseOrigin, Scenario, signature_matches};
+use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Scenario, signature_matches};
 use squall_testbed::RunReport;
 use squall_trace::Verdict;
 
@@ -90,12 +90,12 @@ pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError>
 
 /// Compares a verdict with the expected one. A run can have several violations, and any of them may
 /// match the expected signature.
-pub(crate) fn compare_verdict(expect: &CaseExpect, verdict: &Verdict) -> CaseOutcome {
+pub(crate) fn compare_verdict(expect: &ExpectedCaseVerdict, verdict: &Verdict) -> CaseOutcome {
     match (expect, verdict) {
         (_, Verdict::Unknown(_)) => CaseOutcome::Unknown,
-        (CaseExpect::Pass { .. }, Verdict::Pass) => CaseOutcome::AsExpected,
-        (CaseExpect::Pass { .. }, Verdict::Fail(_)) => CaseOutcome::Failed,
-        (CaseExpect::Fail { signature }, Verdict::Fail(violations)) => {
+        (ExpectedCaseVerdict::Pass { .. }, Verdict::Pass) => CaseOutcome::AsExpected,
+        (ExpectedCaseVerdict::Pass { .. }, Verdict::Fail(_)) => CaseOutcome::Failed,
+        (ExpectedCaseVerdict::Fail { signature }, Verdict::Fail(violations)) => {
             let found =
                 |violation: &Violation| signature_matches(signature, &violation.signature());
             if violations.iter().any(found) {
@@ -104,7 +104,7 @@ pub(crate) fn compare_verdict(expect: &CaseExpect, verdict: &Verdict) -> CaseOut
                 CaseOutcome::NotReproduced
             }
         }
-        (CaseExpect::Fail { .. }, Verdict::Pass) => CaseOutcome::NotReproduced,
+        (ExpectedCaseVerdict::Fail { .. }, Verdict::Pass) => CaseOutcome::NotReproduced,
     }
 }
 
@@ -126,10 +126,10 @@ pub(crate) fn title(message: &str) -> String {
 }
 
 /// Formats an expected verdict, such as `pass` or `fail linearizable/stale-read`.
-pub(crate) fn format_expectation(expect: &CaseExpect) -> String {
+pub(crate) fn format_expectation(expect: &ExpectedCaseVerdict) -> String {
     match expect {
-        CaseExpect::Pass { .. } => "pass".to_owned(),
-        CaseExpect::Fail { signature } => format!("fail {signature}"),
+        ExpectedCaseVerdict::Pass { .. } => "pass".to_owned(),
+        ExpectedCaseVerdict::Fail { signature } => format!("fail {signature}"),
     }
 }
 
@@ -166,8 +166,8 @@ mod tests {
 
     #[test]
     fn verdict_is_compared_with_expectation() {
-        let fail = |signature: &str| CaseExpect::Fail { signature: signature.to_owned() };
-        let pass = CaseExpect::Pass { former_signature: None };
+        let fail = |signature: &str| ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
+        let pass = ExpectedCaseVerdict::Pass { former_signature: None };
         let stale = fail("linearizable/stale-read");
         assert_eq!(
             compare_verdict(&stale, &failure(&["lost-update", "stale-read"])),

@@ -19,10 +19,10 @@ use squall_history::formats::{
     FormatHints, HISTORY_BYTES_MAX, HistoryFormat as FileFormat, HistoryModel, ImportedHistory,
 };
 use squall_history::linearizability::{
-    Counterexample, ExplainedVerdict, SearchLimits, Vocabulary, explain,
+    Counterexample, ExplainedVerdict, OperationWording, SearchLimits, explain,
 };
 use squall_history::{
-    History, HistoryBuilder, OpId, Operation, Outcome, UNTIMED, Violation, formats,
+    History, HistoryBuilder, OpId, Operation, Outcome, UNTIMED_FLAG, Violation, formats,
 };
 use squall_report::export;
 use squall_system::NodeSet;
@@ -355,7 +355,7 @@ pub(crate) struct CheckResult<'a> {
 fn banner(path: &Path, found: &ImportedHistory, color: bool) -> String {
     let label = output::label("check", Style::Plain, color);
     let (format, model) = (found.format.name(), found.model.name());
-    let keyed = match (found.format.may_lack_keys(), found.keyed) {
+    let keyed = match (found.format.keys_are_optional(), found.keyed) {
         (true, true) => "keyed, ",
         (true, false) => "plain, ",
         (false, _) => "",
@@ -380,7 +380,7 @@ fn describe_history_size(found: &ImportedHistory) -> String {
         "{} on {}, {} with unknown outcome",
         format::count(operations, "operation", "operations"),
         format::count(distinct_key_count(found), "key", "keys"),
-        format::thousands(unknown_outcome_count(found)),
+        format::format_thousands(unknown_outcome_count(found)),
     )
 }
 
@@ -442,7 +442,7 @@ impl CheckResult<'_> {
         }
         let more = proof.operations.iter().filter(|id| !listed.contains(id)).count() as u64;
         if more > 0 {
-            out += &format!("    and {} more\n", format::thousands(more));
+            out += &format!("    and {} more\n", format::format_thousands(more));
         }
         let placed = proof
             .order
@@ -456,7 +456,7 @@ impl CheckResult<'_> {
         let prefix = format!(
             "the first {} of {} on key {} are linearizable; adding the response to {} makes \
                  the history invalid",
-            format::thousands(proof.explained_response_count as u64),
+            format::format_thousands(proof.explained_response_count as u64),
             format::count(proof.response_count as u64, "response", "responses"),
             format::bytes(&proof.key),
             proof.failing_op,
@@ -541,7 +541,7 @@ impl CheckResult<'_> {
 /// Returns the operations that conflict with the first non-linearizable response, such as the write
 /// that a stale read missed.
 fn witnesses(proof: &Counterexample) -> impl Iterator<Item = OpId> {
-    proof.claim.witnesses().into_iter().map(|operation| operation.id)
+    proof.claim.supporting_operations().into_iter().map(|operation| operation.id)
 }
 
 /// Selects the operations of a counterexample to print, in invocation order. If there are too many,
@@ -561,10 +561,10 @@ fn operations_to_list(proof: &Counterexample) -> Vec<OpId> {
 }
 
 /// Formats an operation, such as `c3.4  put x=7   invoked 1.395s  ok 1.433s`.
-fn format_operation_line(operation: &Operation, vocabulary: Vocabulary) -> String {
+fn format_operation_line(operation: &Operation, vocabulary: OperationWording) -> String {
     let request = vocabulary.describe_request(operation);
     let at = |at: u64| match at {
-        at if at & UNTIMED != 0 => format!("#{}", at & !UNTIMED),
+        at if at & UNTIMED_FLAG != 0 => format!("#{}", at & !UNTIMED_FLAG),
         at => text::time(at),
     };
     let invoked = at(operation.invoked_at);
@@ -574,7 +574,7 @@ fn format_operation_line(operation: &Operation, vocabulary: Vocabulary) -> Strin
                 squall_system::Output::Value(value) => {
                     format!(" -> {}", format::optional(value.as_deref()))
                 }
-                squall_system::Output::Swapped(true) if vocabulary == Vocabulary::Lock => {
+                squall_system::Output::Swapped(true) if vocabulary == OperationWording::Lock => {
                     String::new()
                 }
                 squall_system::Output::Swapped(swapped) => format!(" -> {swapped}"),

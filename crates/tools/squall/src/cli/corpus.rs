@@ -17,7 +17,7 @@ use std::time::Instant;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde_json::json;
-use squall_scenario::{Case, CaseExpect};
+use squall_scenario::{Case, ExpectedCaseVerdict};
 use squall_testbed::RunReport;
 
 use super::{case, exit, find, format, output, program, progress, replay, runs};
@@ -161,7 +161,9 @@ pub(crate) fn add(
         false => case_from_trace(args, &source)?,
     };
     let (outcome, report) = round_trip(&case, color)?;
-    if let (CaseExpect::Fail { signature }, CaseOutcome::NotReproduced) = (&case.expect, outcome) {
+    if let (ExpectedCaseVerdict::Fail { signature }, CaseOutcome::NotReproduced) =
+        (&case.expect, outcome)
+    {
         let now = case::verdict_label(&report);
         let message = format!(
             "{name} does not reproduce: expected {signature}, but the verdict is now \
@@ -239,12 +241,12 @@ fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Cas
 fn expectation(
     args: &CorpusAddArgs,
     signature: Option<String>,
-) -> Result<CaseExpect, CommandError> {
+) -> Result<ExpectedCaseVerdict, CommandError> {
     match (args.expect, signature) {
         (Some(ExpectedVerdict::Pass), was) | (None, was @ None) => {
-            Ok(CaseExpect::Pass { former_signature: was })
+            Ok(ExpectedCaseVerdict::Pass { former_signature: was })
         }
-        (_, Some(signature)) => Ok(CaseExpect::Fail { signature }),
+        (_, Some(signature)) => Ok(ExpectedCaseVerdict::Fail { signature }),
         (Some(ExpectedVerdict::Fail), None) => Err(CommandError::bad_input(
             "cannot use --expect fail: the run did not fail, so it has no signature",
         )),
@@ -270,8 +272,8 @@ fn round_trip(case: &Case, color: Color) -> Result<(CaseOutcome, RunReport), Com
 /// `known-bugs/raftexample-stale-read-d90420.case.toml`.
 fn case_path(case: &Case, report: &RunReport) -> PathBuf {
     let folder = match case.expect {
-        CaseExpect::Pass { .. } => REGRESSIONS,
-        CaseExpect::Fail { .. } => KNOWN_BUGS,
+        ExpectedCaseVerdict::Pass { .. } => REGRESSIONS,
+        ExpectedCaseVerdict::Fail { .. } => KNOWN_BUGS,
     };
     let kind = case.expect.signature().and_then(|signature| signature.split_once('/'));
     let kind = match kind {
@@ -288,8 +290,8 @@ fn case_path(case: &Case, report: &RunReport) -> PathBuf {
 /// verdict changes, so that the case moves between `known-bugs` and `regressions`.
 fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
     let old = match case.expect {
-        CaseExpect::Pass { .. } => KNOWN_BUGS,
-        CaseExpect::Fail { .. } => REGRESSIONS,
+        ExpectedCaseVerdict::Pass { .. } => KNOWN_BUGS,
+        ExpectedCaseVerdict::Fail { .. } => REGRESSIONS,
     };
     let real = |path: &Path| path.canonicalize().ok();
     let parent = source.parent().and_then(real);

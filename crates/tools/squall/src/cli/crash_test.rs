@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
-use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, Plan, Target};
-use squall_testbed::crash_test::{CrashTestOptions, CrashTestReport, ScriptError};
+use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, FaultTarget, Plan};
+use squall_testbed::crash_test::{CrashTestOptions, CrashTestPlanError, CrashTestReport};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
 use crate::cli::find::LoadedScenario;
@@ -97,7 +97,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
     let started = Instant::now();
     let mut line = StatusLine::new(args.print.quiet);
     let mut keep_going = |runs: u64| {
-        line.draw(|| format!("{} crash points", format::thousands(runs)));
+        line.draw(|| format!("{} crash points", format::format_thousands(runs)));
         !signals.received()
     };
     let found = squall_testbed::crash_test::crash_test(&plan, extent, &mut run, &mut keep_going);
@@ -120,13 +120,13 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
 
 /// Builds the error for a scenario that can't be crash-tested.
 fn unsuitable_scenario(
-    error: ScriptError,
+    error: CrashTestPlanError,
     scenario: &str,
     seed: u64,
     overrides: &[(String, String)],
 ) -> CommandError {
     match error {
-        ScriptError::AlreadyFails(signature) => {
+        CrashTestPlanError::AlreadyFails(signature) => {
             let command = program::reproduce_command(scenario, seed, overrides);
             let message = format!(
                 "the scenario fails even without an added crash: {signature}\n  \
@@ -134,7 +134,7 @@ fn unsuitable_scenario(
             );
             CommandError::new(exit::FAIL, message)
         }
-        ScriptError::NoOperations => CommandError::bad_input(format!(
+        CrashTestPlanError::NoOperations => CommandError::bad_input(format!(
             "cannot crash-test `{scenario}`: its clients send no requests"
         )),
     }
@@ -177,7 +177,7 @@ fn save_failure(signature: &str, count: u64, plan: &Plan) -> Result<SavedFailure
 
 /// Describes a crash, such as `n1 loses power inside effect 15, disk state 1`.
 fn describe_crash(fault: &Fault) -> String {
-    let Fault::Crash(Crash { target: Target::Node(node), how, point }) = fault else {
+    let Fault::Crash(Crash { target: FaultTarget::Node(node), how, point }) = fault else {
         return fault.kind().to_owned();
     };
     let CrashPoint::Effect { n, stage, outcome, .. } = point else {
@@ -195,7 +195,7 @@ fn render_text(
     color: bool,
 ) -> String {
     let runs = found.points_covered();
-    let points = format!("{} crash points", format::thousands(runs));
+    let points = format!("{} crash points", format::format_thousands(runs));
     let mut text = match kept {
         [] if found.is_cancelled => {
             format!("{}  {points} passed so far\n", label("stopped", Style::Warning, color))
@@ -205,7 +205,7 @@ fn render_text(
             let label = label("UNKNOWN", Style::Warning, color);
             format!(
                 "{label}  {} of {points} were inconclusive: {reason}\n",
-                format::thousands(*count)
+                format::format_thousands(*count)
             )
         }
         [] => format!("{}  all {points} passed\n", label("PASS", Style::Success, color)),
@@ -218,22 +218,24 @@ fn render_text(
         text.push_str(&format!(
             "{label}  {signature}  at {} of {points}\n          first: {crash}\n          \
              {program} report {id}\n          {program} shrink {id}\n",
-            format::thousands(*count),
+            format::format_thousands(*count),
         ));
     }
     let effects: Vec<String> =
         found.effects.iter().map(|(node, effects)| format!("n{node}: {effects}")).collect();
     text.push_str(&output::detail("effects", &effects.join(", ")));
-    let kinds =
-        found.points.iter().map(|(kind, points)| format!("{kind}: {}", format::thousands(*points)));
+    let kinds = found
+        .points
+        .iter()
+        .map(|(kind, points)| format!("{kind}: {}", format::format_thousands(*points)));
     let kinds = kinds.collect::<Vec<_>>().join(", ");
     text.push_str(&output::detail("points", &format::wrap(&kinds, 13, 13)));
     if found.pairs > 0 {
-        text.push_str(&output::detail("pairs", &format::thousands(found.pairs)));
+        text.push_str(&output::detail("pairs", &format::format_thousands(found.pairs)));
     }
     let left = format!(
         "{} disk states; raise --disk-states to test them",
-        format::thousands(found.skipped_outcomes)
+        format::format_thousands(found.skipped_outcomes)
     );
     if found.skipped_outcomes > 0 {
         text.push_str(&output::detail("skipped", &left));

@@ -40,7 +40,7 @@ fn render_text(plan: &Plan) -> String {
     for (fault, number) in plan.faults.iter().zip(1..) {
         let from = squall_trace::text::time(fault.at);
         let to = squall_trace::text::time(fault.at + fault.duration);
-        let what = format::fault_or_operation(&squall_scenario::fault_document(fault));
+        let what = format::fault_or_operation(&squall_scenario::fault_to_json(fault));
         let skipped = scope.skip_reason(number).map_or("", |_| "  (unsupported)");
         text.push_str(&format!("\n  {from}-{to}  {what}{skipped}"));
     }

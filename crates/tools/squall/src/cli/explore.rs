@@ -103,7 +103,7 @@ fn curve(found: &Exploration, events: &[Event]) -> Curve {
         percent: share.percent(),
         interval: share.confidence_interval(),
     };
-    let jumps = found.jumps().map(|[from, to]| {
+    let jumps = found.failure_rate_jumps().map(|[from, to]| {
         let first = events.partition_point(|event| event.at < from.0);
         let inside = &events[first..events.partition_point(|event| event.at < to.0)];
         ProbabilityJump {
@@ -124,7 +124,7 @@ fn curve(found: &Exploration, events: &[Event]) -> Curve {
 fn describe_last_event(events: &[Event]) -> String {
     let Some(last) = events.last() else { return "only heartbeats and timers".to_owned() };
     let last = format::truncate(
-        &format!("{} {}", text::actor(&last.kind), text::describe(&last.kind)),
+        &format!("{} {}", text::actor_name(&last.kind), text::describe(&last.kind)),
         60,
     );
     match events.len() {
@@ -140,7 +140,7 @@ fn render_text(found: &Curve, fails_at: Nanos, color: bool) -> String {
             out.push_str(&format!("{:29}^ {}\n", "", jump.text));
         }
         let bar = "#".repeat(BAR_WIDTH * *percent as usize / 100);
-        let time = text::exact_time(*at);
+        let time = text::format_exact_time(*at);
         out.push_str(&format!("  {time:<9}  {percent:>4}%    {low:>3}-{high:<3}   |{bar}\n"));
     }
     out.push_str(
@@ -159,7 +159,7 @@ fn to_json(failure: &Failure, found: &Exploration, events: &[Event]) -> Value {
         json!({ "failed": share.failed, "of": share.total, "percent": share.percent(), "interval": [low, high] })
     };
     let moments = found.by_time.iter().map(|(at, of)| json!({ "t": at, "share": share(of) }));
-    let jumps = found.jumps().map(|[from, to]| {
+    let jumps = found.failure_rate_jumps().map(|[from, to]| {
         json!({ "from": from.0, "to": to.0, "events": events
             .iter()
             .filter(|event| event.at >= from.0 && event.at < to.0)

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use squall_scenario::{Expect, Scenario};
+use squall_scenario::{Scenario, SweepExpectation};
 
 use crate::cli::output::{Color, CommandError};
 use crate::cli::{case, explain, program, stock};
@@ -44,7 +44,7 @@ pub(crate) fn load_scenario_or_case(
     color: Color,
 ) -> Result<LoadedScenario, CommandError> {
     let ScenarioFile { file, bytes, is_built_in } = ScenarioFile::find(name)?;
-    if squall_scenario::is_case(&file, &bytes) {
+    if squall_scenario::is_case_file(&file, &bytes) {
         let case = case::parse(&file, &bytes, overrides, color)?;
         return Ok(LoadedScenario { scenario: case.scenario, seed: Some(case.seed), is_built_in });
     }
@@ -104,8 +104,8 @@ pub(crate) fn check_settings(
 /// misspelled name would otherwise be ignored silently.
 fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
     let expected: &[String] = match &scenario.expect {
-        Expect::Fail { signatures, .. } => signatures,
-        Expect::Pass => &[],
+        SweepExpectation::Fail { signatures, .. } => signatures,
+        SweepExpectation::Pass => &[],
     };
     let is_check = |name: &str| squall_testbed::checks().any(|(check, _)| check == name);
     let mut wrong = expected.iter().filter(|signature| !explain::is_signature(signature));
@@ -121,7 +121,10 @@ fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result
 
 /// Returns whether the file at `path` is a case, judging by its name and its first 4 KiB.
 pub(crate) fn is_case(path: &Path) -> Result<bool, CommandError> {
-    Ok(squall_scenario::is_case(&path.display().to_string(), &lookup::read_prefix(path, 4096)?))
+    Ok(squall_scenario::is_case_file(
+        &path.display().to_string(),
+        &lookup::read_prefix(path, 4096)?,
+    ))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use squall_testbed::Unsupported;
 
-pub(crate) use squall_sweep::format::{shell_quote, thousands, width, wrap};
+pub(crate) use squall_sweep::format::{format_thousands, shell_quote, width, wrap};
 
 /// Maximum number of characters shown of a key or value.
 const VALUE_SHOWN_MAX: usize = 16;
@@ -18,7 +18,7 @@ pub(crate) fn wall_time(elapsed: std::time::Duration) -> String {
 
 /// Formats a count with a singular or plural noun, such as `1 crash` or `2 crashes`.
 pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
-    format!("{} {}", thousands(number), if number == 1 { one } else { many })
+    format!("{} {}", format_thousands(number), if number == 1 { one } else { many })
 }
 
 /// Formats a key or value, eliding the middle of a long one.
@@ -170,9 +170,9 @@ mod tests {
 
     #[test]
     fn formats_numbers_and_counts() {
-        assert_eq!(thousands(41_377), "41,377");
-        assert_eq!(thousands(999), "999");
-        assert_eq!(thousands(1_000_000), "1,000,000");
+        assert_eq!(format_thousands(41_377), "41,377");
+        assert_eq!(format_thousands(999), "999");
+        assert_eq!(format_thousands(1_000_000), "1,000,000");
         assert_eq!(count(1, "crash", "crashes"), "1 crash");
     }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
 use squall_report::lanes::DEFAULT_MAX_ROWS;
-use squall_report::why::{ExplainTarget, Explanation, LINES_MAX, Reason};
+use squall_report::why::{DEFAULT_MAX_LINES, ExplainTarget, Explanation, Reason};
 use squall_system::Nanos;
 use squall_trace::{Event, Query, StateTable};
 
@@ -72,7 +72,8 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     match (at, target) {
         (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
         (None, Some(target)) => {
-            let lines = args.limit.unwrap_or(if args.full { usize::MAX } else { LINES_MAX });
+            let lines =
+                args.limit.unwrap_or(if args.full { usize::MAX } else { DEFAULT_MAX_LINES });
             let reason =
                 squall_report::why::why(&events, &target).map_err(CommandError::bad_input)?;
             output::print_result(&format_explanation(&reason, lines, args.format))?;
@@ -113,7 +114,7 @@ fn list<'a>(events: impl Iterator<Item = &'a Event>, format: Format) -> Result<(
 
 fn line(event: &Event, format: Format, text: &mut String) {
     match format {
-        Format::Human => text.push_str(&squall_trace::text::event_line(event)),
+        Format::Human => text.push_str(&squall_trace::text::format_event_line(event)),
         Format::Json => squall_trace::write_line(event, text),
     }
     text.push('\n');

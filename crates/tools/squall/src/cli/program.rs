@@ -154,7 +154,7 @@ pub(crate) fn reproduce_command(
     seed: u64,
     overrides: &[(String, String)],
 ) -> String {
-    squall_sweep::text::run_command(&command_name(), scenario, seed, overrides)
+    squall_sweep::text::format_run_command(&command_name(), scenario, seed, overrides)
 }
 
 /// Returns the path of the running executable. On Linux, this is `/proc/self/exe`, which still

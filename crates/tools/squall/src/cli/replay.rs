@@ -15,7 +15,7 @@ use std::path::Path;
 
 use clap::Args as ClapArgs;
 use serde_json::json;
-use squall_scenario::{Case, CaseExpect, Plan};
+use squall_scenario::{Case, ExpectedCaseVerdict, Plan};
 use squall_testbed::RunReport;
 use squall_trace::{TraceFooter, TraceHeader, Verdict};
 
@@ -253,10 +253,10 @@ fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: boo
         _ => format!("hash {hash}{moved}"),
     };
     let (word, style, text) = match (outcome, &case.expect) {
-        (CaseOutcome::AsExpected, CaseExpect::Pass { .. }) => {
+        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Pass { .. }) => {
             ("PASS", Style::Success, format!("as expected, {same}"))
         }
-        (CaseOutcome::AsExpected, CaseExpect::Fail { signature }) => {
+        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { signature }) => {
             ("FAIL", Style::Failure, format!("{signature}  as expected, {same}"))
         }
         (CaseOutcome::NotReproduced, _) => {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args as ClapArgs;
 use squall_history::formats::{FormatHints, HistoryFormat, detect_format};
 use squall_report::{FailureCurve, ReportInput, SuggestedCommands};
-use squall_trace::{Recording, TraceHeader};
+use squall_trace::{LoadedTrace, TraceHeader};
 
 use crate::cli::check::{self, CheckLimits};
 use crate::cli::output::{self, Color, CommandError};
@@ -36,7 +36,7 @@ pub(crate) struct ReportArgs {
 pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError> {
     let (path, bytes) = check::read(&args.target)?;
     let name = path.display().to_string();
-    let subject = if squall_scenario::is_case(&name, &bytes) {
+    let subject = if squall_scenario::is_case_file(&name, &bytes) {
         from_case(&path, &bytes, color)?
     } else if detect_format(&bytes) == Ok(HistoryFormat::Trace) {
         from_trace(&*bytes, &path)?
@@ -138,7 +138,7 @@ fn from_case(path: &Path, bytes: &[u8], color: Color) -> Result<ReportInput, Com
     Ok(ReportInput::from_trace(recording(&*trace, path)?, commands))
 }
 
-fn recording(input: impl Read, path: &Path) -> Result<Recording, CommandError> {
+fn recording(input: impl Read, path: &Path) -> Result<LoadedTrace, CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: {problem}", path.display()));
     squall_trace::reader(input).map_err(bad)?.read_all().map_err(bad)
 }

@@ -122,16 +122,18 @@ fn rename_old_arguments(mut typed: impl Iterator<Item = OsString>) -> Vec<OsStri
             }
             Some(word) if word.starts_with("--") => {
                 let (flag, value) = word.split_at(word.find('=').unwrap_or(word.len()));
-                renamed.push(format!("--{}{value}", aliases::current_flag(&flag[2..])).into());
+                renamed.push(format!("--{}{value}", aliases::canonical_flag(&flag[2..])).into());
             }
             Some(word) if command.is_none() => {
-                renamed.extend(aliases::current_command(word).split(' ').map(OsString::from));
+                renamed.extend(aliases::canonical_command(word).split(' ').map(OsString::from));
                 command = Some(word.to_owned());
             }
             Some(word) if matches!(command.as_deref(), Some("list" | "explain")) => {
-                let word = aliases::current_key("", word);
-                let names: Vec<String> =
-                    aliases::current_name(&word).split('/').map(aliases::current_name).collect();
+                let word = aliases::canonical_key("", word);
+                let names: Vec<String> = aliases::canonical_name(&word)
+                    .split('/')
+                    .map(aliases::canonical_name)
+                    .collect();
                 renamed.push(names.join("/").into());
             }
             _ => renamed.push(argument),
@@ -371,7 +373,7 @@ fn setting(
     table_name: &str,
     names: &BTreeSet<String>,
 ) -> Result<Setting, String> {
-    let key = aliases::current_flag(key);
+    let key = aliases::canonical_flag(key);
     if !names.contains(key) || key == "profile" {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let hint = squall_trace::closest_match(key, &names);

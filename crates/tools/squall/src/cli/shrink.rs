@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
-use squall_scenario::{Case, CaseExpect, Plan, fault_document};
-use squall_testbed::shrink::{Candidate, RunSize, ShrinkProgress, ShrinkResult};
+use squall_scenario::{Case, ExpectedCaseVerdict, Plan, fault_to_json};
+use squall_testbed::shrink::{RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult};
 
 use super::{case, exit, find, format, output, program, replay, report, runs};
 use crate::cli::args::{OutputArgs, parse_duration};
@@ -185,7 +185,7 @@ pub(crate) fn load_failure(source: &Path, color: Color) -> Result<Failure, Comma
     let name = source.display().to_string();
     if find::is_case(source)? {
         let Case { title, expect, scenario, seed, .. } = case::load(source, &[], color)?;
-        let CaseExpect::Fail { signature } = expect else {
+        let ExpectedCaseVerdict::Fail { signature } = expect else {
             return Err(CommandError::bad_input(format!(
                 "cannot use {name}: the case expects to pass, and this command needs a \
                      failure"
@@ -212,8 +212,13 @@ pub(crate) fn load_failure(source: &Path, color: Color) -> Result<Failure, Comma
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so its
 /// trace hash is a placeholder.
-fn candidate_case(title: &str, signature: &str, candidate: &Candidate, size: RunSize) -> Case {
-    let expect = CaseExpect::Fail { signature: signature.to_owned() };
+fn candidate_case(
+    title: &str,
+    signature: &str,
+    candidate: &ShrinkCandidate,
+    size: RunSize,
+) -> Case {
+    let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
     let plan = squall_testbed::plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
     let recorded = case::origin(&candidate.scenario, 0, size.events);
@@ -352,7 +357,7 @@ fn render_text(result: &ShrinkOutput, color: bool) -> String {
         true => "nothing more can be removed",
         false => "stopped early, so a longer --budget may remove more",
     };
-    let runs = format::thousands(result.shrunk.runs);
+    let runs = format::format_thousands(result.shrunk.runs);
     let mut text = format!(
         "{}  {}\n          from {}\n          {}\n",
         output::label("done", Style::Success, color),
@@ -362,8 +367,8 @@ fn render_text(result: &ShrinkOutput, color: bool) -> String {
     );
     let scenario = &result.case.scenario;
     let faults =
-        scenario.faults.iter().map(fault_document).map(|fault| format::fault_or_operation(&fault));
-    let document = scenario.to_document();
+        scenario.faults.iter().map(fault_to_json).map(|fault| format::fault_or_operation(&fault));
+    let document = scenario.to_json_document();
     let ops = document["op"].as_array().into_iter().flatten().map(format::fault_or_operation);
     for list in [faults.collect::<Vec<_>>(), ops.collect()] {
         text.extend(list.iter().take(MAX_LISTED).map(|line| format!("          {line}\n")));

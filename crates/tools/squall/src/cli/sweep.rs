@@ -20,7 +20,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use squall_sweep::stop_condition::{StopCondition, StopReason};
-use squall_sweep::{ChunkRecord, ChunkWork, RecordSet, Shard, SweepPlan};
+use squall_sweep::{ChunkRecord, ChunkSpec, RecordSet, Shard, SweepPlan};
 
 pub(crate) use args::{MergeArgs, PlanArgs, StatusArgs, SweepArgs};
 pub(crate) use merge::{merge, status};
@@ -153,7 +153,7 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
                          run every seed; pass --shard auto to divide the seeds between them",
                 );
             }
-            Ok(Shard::WHOLE)
+            Ok(Shard::UNSHARDED)
         }
     }
 }
@@ -166,7 +166,7 @@ fn jobs(args: &SweepArgs) -> usize {
 }
 
 fn banner(plan: &SweepPlan, words: &str, shard: Shard, jobs: usize, color: Color) -> String {
-    let share = if shard == Shard::WHOLE { String::new() } else { format!("  shard {shard}") };
+    let share = if shard == Shard::UNSHARDED { String::new() } else { format!("  shard {shard}") };
     let about = format!(
         "{words}{share}  {}  squall {}  {} {}",
         format::count(jobs as u64, "job", "jobs"),
@@ -263,7 +263,7 @@ fn run(
                 if broken.is_none() {
                     pool.mark_saved(chunk);
                     progress
-                        .on_chunk_complete(&record, plan.work(chunk) == Some(ChunkWork::Canary));
+                        .on_chunk_complete(&record, plan.work(chunk) == Some(ChunkSpec::Canary));
                     result::print_findings_json(args, plan, &record)?;
                     set.insert(*record);
                 }
@@ -282,17 +282,17 @@ fn run(
         }
         progress.tick(&pool.activity());
         pool.kill_hung(args.wall_limit);
-        if stop.limit_reached(set) || broken.is_some() {
+        if stop.failure_limit_reached(set) || broken.is_some() {
             pool.kill();
         } else if signals.received() {
             stop.stop(StopReason::Signal);
-            pool.close();
+            pool.stop_starting_chunks();
             if deadline.get_or_insert_with(Instant::now).elapsed() > GRACE {
                 pool.kill();
             }
         } else if args.budget.is_some_and(|budget| started.elapsed() >= budget) {
             stop.stop(StopReason::Budget);
-            pool.close();
+            pool.stop_starting_chunks();
         }
     }
     let used = pool.join();

@@ -528,13 +528,13 @@ impl TortureResult<'_> {
         text += &format!(
             "          {} ok, {} failed, {} unknown; {}, {}, {made} of {} completed; {} of \
                  {} broken\n",
-            format::thousands(counts.ok),
-            format::thousands(counts.failed),
-            format::thousands(counts.unknown),
+            format::format_thousands(counts.ok),
+            format::format_thousands(counts.failed),
+            format::format_thousands(counts.unknown),
             format::count(counts.kills, "kill", "kills"),
             format::count(counts.starts, "start", "starts"),
             format::count(made + not_made, "membership change", "membership changes"),
-            format::thousands(broken),
+            format::format_thousands(broken),
             format::count(connections + broken, "connection", "connections"),
         );
         if let Some(violation) = self.violation() {

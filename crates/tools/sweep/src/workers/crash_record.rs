@@ -107,7 +107,7 @@ mod tests {
     fn repeated_crashes_isolate_then_skip_a_seed() {
         let directory = std::env::temp_dir().join(format!("squall-journal-{}", std::process::id()));
         fs::create_dir_all(&directory).expect("cannot create directory");
-        let open = || CrashRecord::open(&directory, Shard::WHOLE);
+        let open = || CrashRecord::open(&directory, Shard::UNSHARDED);
         let alone: Vec<bool> = (0..4).map(|_| open().begin(7)).collect();
         assert_eq!(alone, [false, false, true, true]);
         let never: Vec<bool> = (0..6).map(|_| open().begin_isolated(7, 3)).collect();

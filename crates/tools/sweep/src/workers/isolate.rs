@@ -12,7 +12,7 @@ use std::io;
 use std::process::ExitStatus;
 
 use crate::record::RunRecord;
-use crate::{ChunkRecord, ChunkWork, FindingVerdict, SeedFinding, SweepPlan};
+use crate::{ChunkRecord, ChunkSpec, FindingVerdict, SeedFinding, SweepPlan};
 
 use crate::workers::WorkerLauncher;
 use crate::workers::crash_record::CrashRecord;
@@ -49,7 +49,7 @@ pub fn run(
     on_seed: &mut dyn FnMut(u64, SharedChild),
 ) -> io::Result<Option<ChunkRecord>> {
     let work = plan.work(chunk).expect("the chunk is in the plan");
-    let (from, to) = plan.seed_indexes(work);
+    let (from, to) = plan.seed_index_range(work);
     let mut record = plan.empty_record(chunk, from);
     for index in from..to {
         let seed = plan.seed(work, index);
@@ -69,7 +69,7 @@ pub fn run(
             SeedResult::Canceled => return Ok(None),
         }
         context.journal.end_isolated(chunk, index);
-        if work == ChunkWork::Canary && record.first_failure().is_some() {
+        if work == ChunkSpec::Canary && record.first_failure().is_some() {
             break;
         }
     }

@@ -107,13 +107,13 @@ impl WorkerPool {
     }
 
     /// Stops starting new chunks of seeds, and lets those already running finish.
-    pub fn close(&self) {
+    pub fn stop_starting_chunks(&self) {
         self.shared.closing.store(true, Ordering::Relaxed);
     }
 
     /// Stops starting new chunks, and kills the workers to abandon those in flight.
     pub fn kill(&self) {
-        self.close();
+        self.stop_starting_chunks();
         self.shared.killed.store(true, Ordering::SeqCst);
         for busy in self.shared.activity().iter() {
             if let Some(child) = &busy.child {
@@ -224,7 +224,7 @@ impl Shared {
             };
             let child = worker.child();
             self.activity()[number].child = Some(child.clone());
-            let places = self.plan.seed_indexes(work);
+            let places = self.plan.seed_index_range(work);
             let answer = worker.run_seeds(chunk, places, &mut |seed| begun(seed, child.clone()))?;
             if let WorkerReply::Record(record) = answer {
                 return Ok(Some(*record));

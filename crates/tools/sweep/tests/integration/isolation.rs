@@ -77,7 +77,7 @@ fn run_isolated(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -
         record.push(RunRecord::new(seed, BTreeSet::new()));
         write(&format!("record-{seed}"), &record.to_json_lines());
     }
-    let crash_record = CrashRecord::open(&directory, Shard::WHOLE);
+    let crash_record = CrashRecord::open(&directory, Shard::UNSHARDED);
     let context = IsolationContext { journal: &crash_record, stopped: &|| false, hung: &|_| false };
     let file = directory.join("inflight-0-1");
     let mut begun = |seed, _| watch(seed, read(&file));

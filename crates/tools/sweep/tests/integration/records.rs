@@ -4,17 +4,17 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use squall_scenario::{Expect, Scenario};
+use squall_scenario::{Scenario, SweepExpectation};
 use squall_sweep::record::RunRecord;
 use squall_sweep::record_set::RecordError;
 use squall_sweep::summary::SweepVerdict;
 use squall_sweep::{
-    BinaryInfo, ChunkRecord, ChunkWork, CoverageHits, FindingVerdict, PlannedScenario, RecordSet,
+    BinaryInfo, ChunkRecord, ChunkSpec, CoverageHits, FindingVerdict, PlannedScenario, RecordSet,
     SeedFinding, Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
 };
 use squall_trace::{BuildInfo, Histogram};
 
-fn planned(name: &str, expect: Expect) -> PlannedScenario {
+fn planned(name: &str, expect: SweepExpectation) -> PlannedScenario {
     let name = name.to_owned();
     let scenario = Scenario {
         name: name.clone(),
@@ -31,9 +31,9 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
         version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
         build: "0123456789abcdef".to_owned(),
     };
-    let scenarios = scenarios.iter().map(|name| planned(name, Expect::Pass)).collect();
+    let scenarios = scenarios.iter().map(|name| planned(name, SweepExpectation::Pass)).collect();
     let signatures = vec!["linearizable/*".to_owned()];
-    let canary = planned("canary", Expect::Fail { signatures, within: 9 });
+    let canary = planned("canary", SweepExpectation::Fail { signatures, within: 9 });
     SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample, canary)
         .expect("the plan is valid")
 }
@@ -88,18 +88,18 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
 fn record_split(plan: &SweepPlan, chunk: u64, cut: u64) -> ChunkRecord {
     let work = plan.work(chunk).expect("the chunk is in the plan");
     let name = plan.scenario_of(work).0.name.clone();
-    let (from, to) = plan.seed_indexes(work);
+    let (from, to) = plan.seed_index_range(work);
     let part = |from: u64, to: u64| {
         let mut record = ChunkRecord::new(&plan.plan, chunk, &name, plan.seed(work, from));
         for index in from..to {
             record.push(run(plan, chunk, &name, plan.seed(work, index)));
-            if work == ChunkWork::Canary && index == 3 {
+            if work == ChunkSpec::Canary && index == 3 {
                 break;
             }
         }
         record
     };
-    if work == ChunkWork::Canary || cut == 0 {
+    if work == ChunkSpec::Canary || cut == 0 {
         return part(from, to);
     }
     let mut whole = part(from, to.min(from + cut));
@@ -119,7 +119,7 @@ fn summarize(plan: &SweepPlan, texts: &[String]) -> SweepSummary {
             .expect("reading from memory cannot fail");
     }
     assert_eq!(set.rejected(), []);
-    squall_sweep::merge(&set, &Shard::WHOLE.chunks(plan), "RESUME")
+    squall_sweep::merge(&set, &Shard::UNSHARDED.chunks(plan), "RESUME")
 }
 
 /// Returns the multiplier for randomized tests, from `SQUALL_TEST_SCALE` (default 1).
@@ -148,15 +148,15 @@ proptest! {
         let mut runs: Vec<(usize, u64)> = Vec::new();
         for chunk in owned {
             match plan.work(chunk).expect("the chunk is in the plan") {
-                ChunkWork::Seeds { scenario, from, to } => {
+                ChunkSpec::Seeds { scenario, from, to } => {
                     runs.extend((from..to).map(|place| (scenario, plan.seeds.at(place))));
                 }
-                ChunkWork::Canary => {}
+                ChunkSpec::Canary => {}
             }
         }
         runs.sort_unstable();
         let name = plan.scenarios[scenarios - 1].name.clone();
-        let last = plan.chunk_of(&name, first + count - 1);
+        let last = plan.chunk_containing(&name, first + count - 1);
         prop_assert_eq!(last, plan.chunk_count().checked_sub(2));
         let all = (0..scenarios).flat_map(|s| (first..first + count).map(move |seed| (s, seed)));
         prop_assert_eq!(runs, all.collect::<Vec<_>>());
@@ -269,7 +269,7 @@ fn failures_are_grouped_by_signature() {
 fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
     let whole = plan(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
     let signatures = vec![expected.to_owned()];
-    let scenario = planned("b", Expect::Fail { signatures, within });
+    let scenario = planned("b", SweepExpectation::Fail { signatures, within });
     let program = BinaryInfo {
         command: "squall".to_owned(),
         version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
@@ -298,14 +298,14 @@ fn expected_failures_are_counted_separately() {
     assert_eq!(one.failures().map(|s| s.sig.as_str()).collect::<Vec<_>>(), ["sut/halted"]);
     let halts = summarize_expecting("sut/halted", 10);
     assert_eq!((halts.fail, halts.expected), (2, 2));
-    assert!(halts.missed_failures().next().is_none());
+    assert!(halts.missed_expected_failures().next().is_none());
 }
 
 #[test]
 fn missing_expected_failure_fails_the_sweep() {
     let missed = summarize_expecting("durability/acked-write-lost", 22);
     let message = missed
-        .missed_failures()
+        .missed_expected_failures()
         .next()
         .expect("the expected failure should be reported as missed")
         .1
@@ -319,7 +319,10 @@ fn missing_expected_failure_fails_the_sweep() {
     assert!(squall_sweep::junit(&missed, &["sut"]).contains("expected/missed"));
     // With fewer runs than `within`, the failure isn't reported as missed.
     assert!(
-        summarize_expecting("durability/acked-write-lost", 23).missed_failures().next().is_none()
+        summarize_expecting("durability/acked-write-lost", 23)
+            .missed_expected_failures()
+            .next()
+            .is_none()
     );
 }
 
@@ -425,7 +428,8 @@ fn modified_or_invalid_plan_is_rejected() {
             version: BuildInfo::default(),
             build: String::new(),
         };
-        let (a, canary) = (planned("a", Expect::Pass), planned("c", Expect::Pass));
+        let (a, canary) =
+            (planned("a", SweepExpectation::Pass), planned("c", SweepExpectation::Pass));
         let made =
             SweepPlan::new(&program, vec![a], &[], seeds, Some(chunk), VerifyPolicy::All, canary);
         assert!(made.as_ref().is_err_and(|found| found.0.contains(problem)), "{made:?}");

@@ -1,7 +1,7 @@
 //! Tests for the check on responses to membership changes and leadership transfers.
 
 use squall_history::OpId;
-use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, RaftEvent, Transition};
+use squall_system::{AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, RaftEvent};
 use squall_trace::EventKind;
 
 use super::run::Run;
@@ -21,7 +21,7 @@ impl Run {
     }
 
     fn request_change(&mut self, changes: &[ConfChange]) -> &mut Self {
-        let (changes, transition) = (changes.to_vec(), Transition::Auto);
+        let (changes, transition) = (changes.to_vec(), ConfTransition::Auto);
         self.request_admin(1, AdminRequest::Reconfigure { changes, transition })
     }
 
@@ -140,7 +140,7 @@ fn old_configuration_does_not_satisfy_request() {
 #[test]
 fn response_is_matched_to_its_own_request() {
     let change = |change| {
-        let (changes, transition) = (vec![change], Transition::Auto);
+        let (changes, transition) = (vec![change], ConfTransition::Auto);
         AdminRequest::Reconfigure { changes, transition }
     };
     let mut run = configured();

@@ -1,7 +1,7 @@
-//! An independent definition of each [`Claim`], written as assertions on a history.
+//! An independent definition of each [`ViolationExplanation`], written as assertions on a history.
 
 use squall_history::formats::lock;
-use squall_history::linearizability::{AnomalyKind, Claim};
+use squall_history::linearizability::{AnomalyKind, ViolationExplanation};
 use squall_history::{Operation, Outcome};
 use squall_system::{Op, Output, Value};
 
@@ -390,21 +390,31 @@ impl Case<'_> {
         );
     }
 
-    pub(crate) fn verify(&self, claim: &Claim) {
+    pub(crate) fn verify(&self, claim: &ViolationExplanation) {
         match claim {
-            Claim::NeverWritten => self.never_written(),
-            Claim::NotYetWritten(write) => self.not_yet_written(write),
-            Claim::FailedWrite(write) => self.dirty(write),
-            Claim::RepeatedAppend { appends, times } => self.repeated(appends, *times),
-            Claim::BothSwapped { other, since } => self.both_swapped(other, since.as_ref()),
-            Claim::Overwritten { by, since, kind } => self.replaced(by, since.as_ref(), *kind),
-            Claim::ConflictingReads { other, since } => self.conflicting_reads(other, since),
-            Claim::SpuriousMismatch(by) => self.unchanged(by.as_ref()),
-            Claim::LockHeld(holder) => self.held(holder),
-            Claim::LockNotHeld(other) => self.not_held(other.as_ref()),
+            ViolationExplanation::NeverWritten => self.never_written(),
+            ViolationExplanation::NotYetWritten(write) => self.not_yet_written(write),
+            ViolationExplanation::FailedWrite(write) => self.dirty(write),
+            ViolationExplanation::RepeatedAppend { appends, times } => {
+                self.repeated(appends, *times)
+            }
+            ViolationExplanation::BothSwapped { other, since } => {
+                self.both_swapped(other, since.as_ref())
+            }
+            ViolationExplanation::Overwritten { by, since, kind } => {
+                self.replaced(by, since.as_ref(), *kind)
+            }
+            ViolationExplanation::ConflictingReads { other, since } => {
+                self.conflicting_reads(other, since)
+            }
+            ViolationExplanation::SpuriousMismatch(by) => self.unchanged(by.as_ref()),
+            ViolationExplanation::LockHeld(holder) => self.held(holder),
+            ViolationExplanation::LockNotHeld(other) => self.not_held(other.as_ref()),
             // The caller verifies separately that the counterexample has no linearization.
-            Claim::NoOrder(_) => {}
-            Claim::NoObjectOrder(_) => panic!("key-value histories have no object calls"),
+            ViolationExplanation::NoOrder(_) => {}
+            ViolationExplanation::NoObjectOrder(_) => {
+                panic!("key-value histories have no object calls")
+            }
         }
     }
 }

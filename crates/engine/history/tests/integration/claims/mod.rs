@@ -15,7 +15,7 @@ use squall_history::linearizability::{
     AnomalyKind, Counterexample, ExplainedVerdict, SearchLimits, explain,
 };
 use squall_history::violation::ViolationKind;
-use squall_history::{History, OpId, Operation, Outcome, UNTIMED};
+use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG};
 use squall_system::{Op, Output, Value};
 
 /// The number of histories that each test generates per unit of test scale.
@@ -95,7 +95,7 @@ fn verify(history: &History, what: &str) -> Option<AnomalyKind> {
     assert!(result.is_ok(), "{}", show());
     assert_eq!(violation.kind, proof.claim.kind().name());
     assert!(violation.message.starts_with(&format!("op {} ", last.id)), "{}", show());
-    for witness in proof.claim.witnesses() {
+    for witness in proof.claim.supporting_operations() {
         assert_eq!(witness, find(witness.id), "{}", show());
         assert!(
             violation.ops.contains(&witness.id),
@@ -106,7 +106,7 @@ fn verify(history: &History, what: &str) -> Option<AnomalyKind> {
     }
     assert!(violation.ops.contains(&last.id), "{}", show());
     // Messages use event numbers if and only if the history has no timestamps.
-    let is_timed = last.returned_at & UNTIMED == 0;
+    let is_timed = last.returned_at & UNTIMED_FLAG == 0;
     assert_eq!(violation.message.contains(" at event "), !is_timed, "{}", show());
     if part.len() <= PART_MAX {
         assert!(
@@ -129,7 +129,8 @@ fn verify_all(
         let mut history = draw_one(&mut SplitMix64::new(seed));
         if number % 2 == 0 {
             for o in &mut history.operations {
-                (o.invoked_at, o.returned_at) = (o.invoked_at | UNTIMED, o.returned_at | UNTIMED);
+                (o.invoked_at, o.returned_at) =
+                    (o.invoked_at | UNTIMED_FLAG, o.returned_at | UNTIMED_FLAG);
             }
         }
         if let Some(kind) = verify(&history, &format!("seed {seed}")) {
@@ -244,7 +245,8 @@ fn locks(draw: &mut SplitMix64) -> History {
     let wrong = [20_000, 100_000][draw.below(2) as usize];
     for number in 0..6 + draw.below(20) {
         let client = draw.below(clients);
-        let op = [lock::acquire, lock::release][draw.below(2) as usize](lock::ONLY_KEY.into());
+        let op =
+            [lock::acquire_op, lock::release][draw.below(2) as usize](lock::PLACEHOLDER_KEY.into());
         let works = lock::is_acquire(&op) != is_held || draw.chance(wrong);
         let is_unknown = draw.chance(50_000);
         if works {
@@ -275,7 +277,7 @@ fn locks(draw: &mut SplitMix64) -> History {
         });
     }
     operations.sort_by_key(|o| o.invoked_seq);
-    History { initial: Some(lock::FREE.into()), operations }
+    History { initial: Some(lock::FREE_VALUE.into()), operations }
 }
 
 #[test]

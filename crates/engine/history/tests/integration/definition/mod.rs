@@ -19,7 +19,7 @@ use order::{Event, is_linearizable, is_linearizable_by_all_orders};
 use record::{Params, Record, Rng, draw};
 use squall_history::formats::{self, FormatHints, HistoryModel};
 use squall_history::linearizability::{
-    Decision, Linearizable, SearchLimits, check_linearizable, linearizable,
+    LinearizabilityVerdict, SearchLimits, UnexplainedVerdict, check_linearizable, linearizable,
 };
 
 /// One in this many histories also goes through counterexample construction.
@@ -92,9 +92,9 @@ fn compare(test_case: TestCase, seed: u64, tallies: &mut BTreeMap<&str, Tally>) 
     };
     let limits = SearchLimits::new(CONFIGURATIONS_MAX);
     let answer = match check_linearizable(&found.history, limits) {
-        Decision::Yes => true,
-        Decision::No(_) => false,
-        Decision::Unknown(reason) => panic!("{dialect:?}, seed {seed}: {reason}\n{text}"),
+        UnexplainedVerdict::Yes => true,
+        UnexplainedVerdict::No(_) => false,
+        UnexplainedVerdict::Unknown(reason) => panic!("{dialect:?}, seed {seed}: {reason}\n{text}"),
     };
     let describe = |is_right| if is_right { "linearizable" } else { "not linearizable" };
     assert!(
@@ -106,7 +106,11 @@ fn compare(test_case: TestCase, seed: u64, tallies: &mut BTreeMap<&str, Tally>) 
     );
     if rng.once_in(EXPLAINED) {
         let explained = linearizable(&found.history, CONFIGURATIONS_MAX);
-        assert_eq!(explained == Linearizable::Yes, expected, "seed {seed}: {explained:?}\n{text}");
+        assert_eq!(
+            explained == LinearizabilityVerdict::Yes,
+            expected,
+            "seed {seed}: {explained:?}\n{text}"
+        );
     }
     let tally = tallies.entry(test_case.dialect.name()).or_default();
     *if expected { &mut tally.right } else { &mut tally.wrong } += 1;

@@ -5,27 +5,27 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use squall_scenario::{
-    Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointRange, Direction, Disk, DiskFaultKind,
-    DiskFaultOptions, Drift, EffectClass, EffectStage, Fault, FaultDistribution, Flap, Jump,
-    LinkFault, LinkOptions, LinkRange, LinkShape, Links, Load, LoadChange, MemberChange,
-    MemberChangeKind, MemberRange, Membership, Pace, PaceOverride, Partition, Pause, Reconfigure,
-    Restart, ScriptedFault, SetupChoices, Swarm, Target, TickStall, Transfer, Trigger, VoterBounds,
-    When,
+    ClockSkewDirection, Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointDistribution,
+    Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage, Fault,
+    FaultDistribution, FaultTarget, Flap, Jump, LinkConditionsDistribution, LinkFault, LinkOptions,
+    LinkShape, Links, Load, LoadChange, MemberChange, MemberChangeDistribution, MemberChangeKind,
+    Membership, Pace, PaceOverride, Partition, Pause, RandomFaultGenerator, Reconfigure, Restart,
+    RestartSettingChoices, ScriptedFault, TickStall, Transfer, Trigger, VoterBounds, When,
 };
 use squall_sim::PathPrefix;
 use squall_system::options::OptionValue;
-use squall_system::{ConfChange, ConfigOverrides, MessageKind, NodeSet, Transition};
+use squall_system::{ConfChange, ConfTransition, ConfigOverrides, MessageKind, NodeSet};
 use squall_trace::{CoveragePoint, Query};
 
 use crate::round_trip::{INT_MAX, NODES, delay, nanos, positive, ppm};
 
-fn target() -> impl Strategy<Value = Target> {
+fn target() -> impl Strategy<Value = FaultTarget> {
     prop_oneof![
-        (1..=NODES).prop_map(Target::Node),
-        Just(Target::Leader),
-        Just(Target::Follower),
-        Just(Target::Any),
-        Just(Target::All),
+        (1..=NODES).prop_map(FaultTarget::Node),
+        Just(FaultTarget::Leader),
+        Just(FaultTarget::Follower),
+        Just(FaultTarget::Any),
+        Just(FaultTarget::All),
     ]
 }
 
@@ -62,7 +62,7 @@ fn kinds() -> impl Strategy<Value = Vec<MessageKind>> {
 pub(crate) fn link_options() -> impl Strategy<Value = LinkOptions> {
     let conditions =
         (links(), ppm()).prop_map(|(links, loss)| LinkFault { loss: Some(loss), ..links });
-    let node = || (1..=NODES).prop_map(Target::Node);
+    let node = || (1..=NODES).prop_map(FaultTarget::Node);
     let shape = prop_oneof![
         groups(),
         (vec(node(), 1..3), vec(node(), 1..3)).prop_map(|(a, b)| LinkShape::FromTo(a, b)),
@@ -99,17 +99,18 @@ fn range<T: Ord + Copy + std::fmt::Debug>(
     (of.clone(), of).prop_map(|(a, b)| (a.min(b), a.max(b)))
 }
 
-fn link_ranges() -> impl Strategy<Value = LinkRange> {
-    (links(), option::of(range(0..=1_000_000_u32)), option::of(range(1..1_u64 << 40)))
-        .prop_map(|(links, loss, bandwidth)| LinkRange { loss, bandwidth, ..links.into() })
+fn link_ranges() -> impl Strategy<Value = LinkConditionsDistribution> {
+    (links(), option::of(range(0..=1_000_000_u32)), option::of(range(1..1_u64 << 40))).prop_map(
+        |(links, loss, bandwidth)| LinkConditionsDistribution { loss, bandwidth, ..links.into() },
+    )
 }
 
-fn directions() -> impl Strategy<Value = Vec<Direction>> {
-    vec(prop_oneof![Just(Direction::Ahead), Just(Direction::Behind)], 1..3)
+fn directions() -> impl Strategy<Value = Vec<ClockSkewDirection>> {
+    vec(prop_oneof![Just(ClockSkewDirection::Ahead), Just(ClockSkewDirection::Behind)], 1..3)
 }
 
 /// Generates restart settings, in the order in which the parser returns them.
-fn setup() -> impl Strategy<Value = SetupChoices> {
+fn setup() -> impl Strategy<Value = RestartSettingChoices> {
     let ints = || option::of(vec((512..=INT_MAX).prop_map(OptionValue::Int), 1..3));
     let flags = || option::of(vec(any::<bool>().prop_map(OptionValue::Flag), 1..3));
     let members =
@@ -121,9 +122,9 @@ fn setup() -> impl Strategy<Value = SetupChoices> {
             ("segment-bytes", segments),
             ("pre-vote", pre_vote),
             ("check-quorum", quorum),
-            (ConfigOverrides::MEMBERS, members),
+            (ConfigOverrides::MEMBERS_KEY, members),
         ];
-        SetupChoices(
+        RestartSettingChoices(
             lists.into_iter().filter_map(|(key, values)| Some((key.into(), values?))).collect(),
         )
     })
@@ -245,14 +246,14 @@ fn one(kind: DiskFaultKind, like: &DiskFaultOptions) -> DiskFaultOptions {
     }
 }
 
-pub(crate) fn swarm() -> impl Strategy<Value = Swarm> {
+pub(crate) fn swarm() -> impl Strategy<Value = RandomFaultGenerator> {
     let fault = prop_oneof![
         vec(shape(), 1..4).prop_map(|shape| FaultDistribution::Partition { shape }),
         ((vec(target(), 1..3), vec(crash_how(), 1..3), ppm()), vec(effect_class(), 0..3)).prop_map(
             |((target, how, chance), of)| FaultDistribution::Crash {
                 target,
                 how,
-                point: CrashPointRange { chance, classes: of },
+                point: CrashPointDistribution { chance, classes: of },
             }
         ),
         (vec(target(), 1..3), subsequence(DiskFaultKind::ALL.to_vec(), 1..5), disk_fault())
@@ -264,14 +265,16 @@ pub(crate) fn swarm() -> impl Strategy<Value = Swarm> {
             FaultDistribution::Links { quality: conditions, shape, kinds }
         }),
         (vec(member_kind(), 1..4), ppm(), voters()).prop_map(|(kinds, joint, voters)| {
-            FaultDistribution::Membership { change: MemberRange { kinds, joint, voters } }
+            FaultDistribution::Membership {
+                change: MemberChangeDistribution { kinds, joint, voters },
+            }
         }),
         random_process_or_clock_fault(),
     ];
     let every = (positive(), positive()).prop_map(|(a, b)| (a.min(b), a.max(b)));
     let duration = (nanos(), nanos());
     (ppm(), every, duration, vec(when(), 0..3), fault)
-        .prop_map(|(on, every, (a, b), when, fault)| Swarm {
+        .prop_map(|(on, every, (a, b), when, fault)| RandomFaultGenerator {
             probability: on,
             every,
             duration: (a.min(b), a.max(b)),
@@ -316,7 +319,7 @@ fn change() -> impl Strategy<Value = Fault> {
         (vec(change, 1..5), any::<bool>()).prop_map(|(changes, joint)| Fault::Reconfigure(
             Reconfigure {
                 changes,
-                transition: if joint { Transition::Joint } else { Transition::Auto },
+                transition: if joint { ConfTransition::Joint } else { ConfTransition::Auto },
             }
         )),
     ]

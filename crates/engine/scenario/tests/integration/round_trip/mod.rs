@@ -12,10 +12,10 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 use squall_scenario::{
-    Budget, Case, CaseExpect, CaseOrigin, ClusterOptions, Delay, DiskOptions, Draw, Expect, Heal,
-    KeyDistribution, LargeValues, Limits, Mix, NetworkOptions, Pace, Profile, RecoveryBounds,
-    Scenario, ScriptedFault, ScriptedOp, Workload, fault_document, parse_case, parse_fault,
-    parse_scenario,
+    Case, CaseOrigin, ClusterOptions, Delay, DiskOptions, Draw, ExpectedCaseVerdict, FaultBudget,
+    HealScope, KeyDistribution, LargeValues, Limits, NetworkOptions, OperationMix, Pace, Profile,
+    RecoveryBounds, Scenario, ScriptedFault, ScriptedOp, SweepExpectation, Workload, fault_to_json,
+    parse_case, parse_fault, parse_scenario,
 };
 use squall_system::options::OptionValue;
 use squall_system::{Op, ReadMode};
@@ -83,7 +83,7 @@ fn workload() -> impl Strategy<Value = Workload> {
         ppm().prop_map(KeyDistribution::Hot),
     ];
     let mix = (1..50_u32, 0..50_u32, 0..50_u32, 0..50_u32, 0..50_u32)
-        .prop_map(|(get, put, delete, cas, append)| Mix { get, put, delete, cas, append });
+        .prop_map(|(get, put, delete, cas, append)| OperationMix { get, put, delete, cas, append });
     let read = prop_oneof![
         Just(ReadMode::ReadIndex),
         Just(ReadMode::Lease),
@@ -186,8 +186,8 @@ fn world() -> impl Strategy<Value = (NetworkOptions, DiskOptions)> {
     (net, disk).boxed()
 }
 
-fn end() -> impl Strategy<Value = (Limits, Expect)> {
-    let heal = prop_oneof![Just(Heal::All), Just(Heal::Quorum)];
+fn end() -> impl Strategy<Value = (Limits, SweepExpectation)> {
+    let heal = prop_oneof![Just(HealScope::All), Just(HealScope::Quorum)];
     let numbers = (1..=INT_MAX, 1..=INT_MAX, 1..=INT_MAX, ppm(), any::<bool>());
     let limits = (positive(), positive(), heal, nanos(), numbers).prop_map(
         |(fault_phase, settle, heal, available_within, numbers)| {
@@ -206,9 +206,9 @@ fn end() -> impl Strategy<Value = (Limits, Expect)> {
         },
     );
     let expect = prop_oneof![
-        Just(Expect::Pass),
+        Just(SweepExpectation::Pass),
         (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), 1..=INT_MAX)
-            .prop_map(|(signatures, within)| Expect::Fail { signatures, within }),
+            .prop_map(|(signatures, within)| SweepExpectation::Fail { signatures, within }),
     ];
     (limits, expect).boxed()
 }
@@ -234,7 +234,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
     );
     let faults = (vec(draw(), 0..3), vec(swarm(), 0..4), vec(fault(), 0..6));
     let budget = (option::of(0..=63_u64), 0..=63_u64, 0..=63_u64).prop_map(
-        |(unavailable, data_loss, silent_loss)| Budget { unavailable, data_loss, silent_loss },
+        |(unavailable, data_loss, silent_loss)| FaultBudget { unavailable, data_loss, silent_loss },
     );
     let end = (end(), budget);
     let world = (world(), vec(faults::link_options(), 0..3));
@@ -306,18 +306,18 @@ fn scenario() -> impl Strategy<Value = Scenario> {
 proptest! {
     #[test]
     fn scenario_round_trips_through_json(scenario in scenario()) {
-        let compact = scenario.to_document().to_string();
+        let compact = scenario.to_json_document().to_string();
         match parse_scenario("other.json", &compact, &[]) {
             Ok(read) => prop_assert_eq!(&read, &scenario),
             Err(diagnostics) => prop_assert!(false, "{}", diagnostics.render(false)),
         }
-        let pretty = serde_json::to_string_pretty(&scenario.to_document()).unwrap();
+        let pretty = serde_json::to_string_pretty(&scenario.to_json_document()).unwrap();
         prop_assert_eq!(parse_scenario("other.json", &pretty, &[]).ok(), Some(scenario));
     }
 
     #[test]
     fn scenario_round_trips_through_toml(scenario in scenario()) {
-        let text = toml::to_string(&scenario.to_document()).unwrap();
+        let text = toml::to_string(&scenario.to_json_document()).unwrap();
         prop_assert_eq!(parse_scenario("other.toml", &text, &[]).ok(), Some(scenario));
     }
 
@@ -332,7 +332,7 @@ proptest! {
             hash: "0123456789ab".to_owned(),
             events: seed >> 1,
         };
-        let expect = CaseExpect::Pass { former_signature: Some("a/b".to_owned()) };
+        let expect = ExpectedCaseVerdict::Pass { former_signature: Some("a/b".to_owned()) };
         // Add a fault that starts as the fault phase ends, as shrinking can produce.
         let last = |fault: &ScriptedFault| ScriptedFault {
             id: "last".to_owned(), at: scenario.limits.duration, optional: false, ..fault.clone()
@@ -348,6 +348,6 @@ proptest! {
     #[test]
     fn fault_round_trips(fault in fault()) {
         let fault = ScriptedFault { id: "f7".to_owned(), ..fault };
-        prop_assert_eq!(parse_fault(&fault_document(&fault)), Ok(fault));
+        prop_assert_eq!(parse_fault(&fault_to_json(&fault)), Ok(fault));
     }
 }

@@ -50,7 +50,7 @@ fn view(disk: &mut Disk) -> View {
             view.insert(path.to_string(), content);
         }
     }
-    disk.take_injected();
+    disk.take_injected_faults();
     view
 }
 
@@ -72,10 +72,10 @@ fn interrupted(model: &Model, op: &Op, written: u64) -> Vec<Model> {
 
 fn power_loss(disk: &mut Disk, model: &Model) -> Result<Model, TestCaseError> {
     let before = model.view();
-    let loss = disk.power_loss();
+    let loss = disk.simulate_power_loss();
     let after = view(disk);
     prop_assert!(model.may_leave(&after, SECTOR as usize), "{before:?} became {after:?}");
-    prop_assert_eq!(disk.dirty_bytes(), 0);
+    prop_assert_eq!(disk.unsynced_byte_count(), 0);
     if loss == squall_sim::PowerLossReport::default() && before != after {
         // An empty report allows only undone truncations, which don't affect names.
         prop_assert!(before.keys().eq(after.keys()), "{before:?} became {after:?}");
@@ -98,7 +98,7 @@ fn part(op: &Op, bytes: u64) -> Option<Op> {
 /// reports.
 fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseError> {
     let answer = disk.perform(&effect(op)).map(|_| ());
-    let injected = disk.take_injected();
+    let injected = disk.take_injected_faults();
     let Some(fault) = injected.first() else {
         prop_assert_eq!(answer, model.perform(op));
         return Ok(());
@@ -168,8 +168,8 @@ fn run_steps(mut disk: Disk, steps: &[Step]) -> Result<(), TestCaseError> {
     for dir in ["", "d", "e"] {
         prop_assert!(disk.perform(&effect(&Op::SyncDir(dir.to_owned()))).is_ok());
     }
-    prop_assert_eq!(disk.dirty_bytes(), 0);
-    disk.power_loss();
+    prop_assert_eq!(disk.unsynced_byte_count(), 0);
+    disk.simulate_power_loss();
     prop_assert_eq!(view(&mut disk), before);
     Ok(())
 }
@@ -250,7 +250,7 @@ fn survival_is_independent_of_previous_operation() {
             }
             let _ = disk.perform(&effect(&other));
             disk.perform(&effect(&append("d/a"))).expect("no fault is active");
-            disk.power_loss();
+            disk.simulate_power_loss();
             outcomes.push(disk.read("d/a").expect("the file is readable"));
         }
         assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]), "{seed}: {outcomes:?}");
@@ -265,7 +265,7 @@ fn new_file_reaches_every_crash_state() {
         let mut disk = disk(seed, 300_000, 500_000);
         let op = Op::Append("a".to_owned(), b"1234567".to_vec());
         disk.perform(&effect(&op)).expect("no fault is active");
-        disk.power_loss();
+        disk.simulate_power_loss();
         found.insert(disk.read("a").expect("the file is readable"));
     }
     let remainders: [&[u8]; 4] = [b"", b"\0\0\0\x00567", b"1234", b"1234567"];
@@ -285,11 +285,11 @@ fn enumerated_outcomes_match_sampled_outcomes() {
         });
         (cut(&mut disk), view(&mut disk))
     };
-    let (outcomes, nothing) = after(&|disk| disk.power_loss_with(0).outcomes, 0);
+    let (outcomes, nothing) = after(&|disk| disk.simulate_power_loss_with(0).outcomes, 0);
     assert_eq!((outcomes, nothing), (2 * 2 * 4 * 2, View::new()));
-    let chosen =
-        (0..outcomes).map(|number| after(&|disk| disk.power_loss_with(number).outcomes, 0).1);
-    let drawn = (0..2_000).map(|seed| after(&|disk| disk.power_loss().outcomes, seed).1);
+    let chosen = (0..outcomes)
+        .map(|number| after(&|disk| disk.simulate_power_loss_with(number).outcomes, 0).1);
+    let drawn = (0..2_000).map(|seed| after(&|disk| disk.simulate_power_loss().outcomes, seed).1);
     let [chosen, drawn] = [chosen.collect(), drawn.collect::<std::collections::BTreeSet<_>>()];
     assert_eq!(chosen, drawn);
 }
@@ -303,7 +303,7 @@ fn survival_and_tear_rates_match_options() {
         for op in [Op::Append("a".to_owned(), b"12345678".to_vec()), Op::SyncDir(String::new())] {
             disk.perform(&effect(&op)).expect("no fault is active");
         }
-        let loss = disk.power_loss();
+        let loss = disk.simulate_power_loss();
         whole += u32::from(loss.lost_bytes == 0);
         torn += loss.torn_writes;
         for op in [Op::Remove("a".to_owned()), Op::SyncDir(String::new())] {

@@ -145,7 +145,7 @@ impl TestCluster {
         host.effects.clear();
         host.submitted.clear();
         if power {
-            host.disk.borrow_mut().power_loss();
+            host.disk.borrow_mut().simulate_power_loss();
         }
         self.links.retain(|&(from, to), _| from != id && to != id);
     }
@@ -259,7 +259,7 @@ impl TestCluster {
             let host = self.hosts.get_mut(&id).expect("the node exists");
             let Some(effect) = host.effects.pop() else { break };
             describe(&mut self.transcript, id, &effect, self.verbose);
-            if effect.is_disk() {
+            if effect.is_disk_effect() {
                 // Earlier submissions must execute first, except for background ones. The node is
                 // told of their completion later.
                 let mut before = host.submitted.iter_mut();
@@ -316,7 +316,7 @@ fn describe(transcript: &mut String, id: NodeId, effect: &Effect<Box<Message>>, 
         Effect::Submit { effects, .. } if all => {
             format!("submits {}", effects.iter().map(Effect::name).collect::<Vec<_>>().join(", "))
         }
-        effect if all && effect.is_disk() => effect.name().to_owned(),
+        effect if all && effect.is_disk_effect() => effect.name().to_owned(),
         _ => return,
     };
     let _ = writeln!(transcript, "n{id} {line}");

@@ -3,9 +3,9 @@
 
 use squall_node::{Config, RaftNode};
 use squall_system::{
-    AdminRequest, Boot, Capabilities, ConfChange, ConfigOverrides, Contract, Effect,
-    EntryFingerprint, Halt, MessageSummary, Nanos, NodeStatus, ReadMode, Request, RestartContract,
-    System, Transition,
+    AdminRequest, Boot, Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract,
+    Effect, EntryFingerprint, Halt, MessageSummary, Nanos, NodeStatus, ReadMode, Request,
+    RestartContract, System,
 };
 use squall_trace::{DropReason, Event, EventKind, MessageId};
 
@@ -105,7 +105,7 @@ impl ContractMonitor {
 
     pub(crate) fn observe(&mut self, event: &Event) {
         if self.breaks(&event.kind) {
-            self.breach.get_or_insert_with(|| squall_trace::text::event_line(event));
+            self.breach.get_or_insert_with(|| squall_trace::text::format_event_line(event));
         }
     }
 
@@ -142,7 +142,7 @@ fn is_supported(admin: &AdminRequest, capabilities: &Capabilities) -> bool {
     let AdminRequest::Reconfigure { changes, transition } = admin else {
         return capabilities.transfer;
     };
-    let is_joint = changes.len() > 1 || *transition == Transition::Joint;
+    let is_joint = changes.len() > 1 || *transition == ConfTransition::Joint;
     let learns = changes.iter().any(|change| matches!(change, ConfChange::AddLearner(_)));
     capabilities.membership
         && (capabilities.joint || !is_joint)

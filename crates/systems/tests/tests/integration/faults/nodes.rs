@@ -209,7 +209,7 @@ fn knobs_stay_within_declared_ranges() {
         for (entry, swarm) in chaos.swarm.iter().enumerate() {
             let ranges = swarm.knob_ranges().into_iter();
             drawn_ranges.extend(
-                ranges.map(|(n, range)| (format!("{}.{n}", chaos.knob_name(entry)), range)),
+                ranges.map(|(n, range)| (format!("{}.{n}", chaos.swarm_entry_name(entry)), range)),
             );
         }
         assert!(

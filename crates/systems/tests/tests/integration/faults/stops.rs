@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use squall_history::Outcome;
 use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, Plan, Scenario};
 use squall_system::{EffectKind, HaltReason, RaftEvent, Role};
-use squall_trace::{BuildInfo, CrashKind, Event, EventKind, Phase, Recording, Verdict, fault};
+use squall_trace::{BuildInfo, CrashKind, Event, EventKind, LoadedTrace, Phase, Verdict, fault};
 
 const MS: u64 = 1_000_000;
 
@@ -269,7 +269,7 @@ fn a_run_with_stops_is_replayed_from_its_header() {
         squall_trace::write_line(event, &mut trace);
     }
     let read = squall_trace::reader(trace.as_bytes()).and_then(|reader| reader.read_all());
-    let Recording { header, events: read, .. } = read.expect("the trace can be read back");
+    let LoadedTrace { header, events: read, .. } = read.expect("the trace can be read back");
     assert_eq!(read, events);
     let again = Plan::from_header(&header).expect("the header contains a valid plan");
     assert_eq!(again, plan);

@@ -14,7 +14,7 @@ use squall_system::Nanos;
 use squall_testbed::{MissedFault, RunReport, Unsupported};
 use squall_trace::Verdict;
 
-use crate::cli::format::{count, thousands, wrap};
+use crate::cli::format::{count, format_thousands, wrap};
 use crate::cli::output::detail;
 use crate::cli::record::TraceDifference;
 use crate::cli::{exit, format, output, program};
@@ -134,7 +134,7 @@ impl RunResult<'_> {
             count(counters.power_losses + counters.kills, "crash", "crashes"),
             count(counters.torn_writes, "torn write", "torn writes"),
             count(dropped, "message", "messages"),
-            thousands(counters.duplicated),
+            format_thousands(counters.duplicated),
             count(counters.snapshots_installed, "snapshot", "snapshots"),
             self.format_coverage(),
             self.format_unexercised_checks(),
@@ -368,7 +368,7 @@ fn other_violations(violations: &[Violation]) -> Option<String> {
         violations.iter().map(Violation::signature).filter(|other| *other != first).collect();
     signatures.dedup();
     signatures.truncate(3);
-    let more = thousands(violations.len() as u64 - 1);
+    let more = format_thousands(violations.len() as u64 - 1);
     match (violations.len(), signatures.is_empty()) {
         (1, _) => None,
         (_, true) => {

@@ -19,7 +19,7 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     for refused in set.rejected() {
         output::eprint_line(&format!("warning: {refused}; ignoring it"));
     }
-    let order = Shard::WHOLE.chunks(&plan);
+    let order = Shard::UNSHARDED.chunks(&plan);
     let all = order.len();
     let counted: Vec<u64> = match args.allow_partial {
         true => order.into_iter().filter(|chunk| set.contains(*chunk)).collect(),
@@ -48,15 +48,15 @@ pub(crate) fn status(args: &StatusArgs) -> Result<u8, CommandError> {
         let (plan, path) = plan(args.plan.as_deref(), from)?;
         let set = read(&plan, from)?;
         let resume = result::resume_command(&plan, &path, &from[0]);
-        let summary = squall_sweep::merge(&set, &Shard::WHOLE.chunks(&plan), &resume);
+        let summary = squall_sweep::merge(&set, &Shard::UNSHARDED.chunks(&plan), &resume);
         let chunks = &summary.chunks;
         let mut text = format!(
             "  status  plan {}  {} of {} chunks, {} of {} runs, {} in {}\n",
             plan.plan,
-            format::thousands(chunks.found),
-            format::thousands(chunks.planned),
-            format::thousands(summary.run),
-            format::thousands(summary.planned),
+            format::format_thousands(chunks.found),
+            format::format_thousands(chunks.planned),
+            format::format_thousands(summary.run),
+            format::format_thousands(summary.planned),
             format::count(summary.failures().count() as u64, "signature", "signatures"),
             format::count(summary.fail, "seed", "seeds"),
         );

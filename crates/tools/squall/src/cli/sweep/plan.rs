@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::Path;
 
 use squall_scenario::Scenario;
-use squall_sweep::{BinaryInfo, ChunkWork, PlannedScenario, Seeds, Shard, SweepPlan};
+use squall_sweep::{BinaryInfo, ChunkSpec, PlannedScenario, Seeds, Shard, SweepPlan};
 use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
@@ -149,7 +149,7 @@ pub(super) fn list_seeds(plan: &SweepPlan, shard: Shard) -> String {
     let mut listed: Vec<Vec<u64>> = vec![Vec::new(); plan.scenarios.len()];
     for chunk in shard.chunks(plan) {
         let work = plan.work(chunk).expect("the chunk is in the plan");
-        if let ChunkWork::Seeds { scenario, from, to } = work {
+        if let ChunkSpec::Seeds { scenario, from, to } = work {
             listed[scenario].extend((from..to).map(|index| plan.seed(work, index)));
         }
     }

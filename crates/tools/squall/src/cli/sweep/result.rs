@@ -7,7 +7,7 @@ use serde_json::json;
 use squall_sweep::summary::SweepVerdict;
 use squall_sweep::workers::WorkerUsage;
 use squall_sweep::{
-    ChunkRecord, ChunkWork, RecordSet, Shard, StopCondition, SweepPlan, SweepSummary,
+    ChunkRecord, ChunkSpec, RecordSet, Shard, StopCondition, SweepPlan, SweepSummary,
 };
 
 use super::args::{NoSeeds, SweepArgs};
@@ -20,7 +20,7 @@ pub(crate) fn start_json_line(plan: &SweepPlan, shard: Shard, jobs: usize) -> St
     let scenarios: Vec<&str> = plan.scenarios.iter().map(|planned| &*planned.name).collect();
     let line = json!({
         "type": "sweep_start",
-        "v": squall_sweep::plan::VERSION,
+        "v": squall_sweep::plan::SWEEP_FORMAT_VERSION,
         "squall": plan.squall,
         "plan": plan.plan,
         "system": { "name": plan.system, "version": plan.system_version },
@@ -39,7 +39,7 @@ pub(crate) fn print_findings_json(
     plan: &SweepPlan,
     record: &ChunkRecord,
 ) -> Result<(), CommandError> {
-    let canary = plan.work(record.footer.chunk) == Some(ChunkWork::Canary);
+    let canary = plan.work(record.footer.chunk) == Some(ChunkSpec::Canary);
     if args.result.format == Format::Human || canary {
         return Ok(());
     }

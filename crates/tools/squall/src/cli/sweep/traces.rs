@@ -89,7 +89,7 @@ fn report_file_name(scenario: &str, seed: u64) -> String {
 /// Returns the trace hash of a failed run, or `None` if the run killed its worker and is therefore
 /// unsafe to repeat in this process.
 fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<String> {
-    let record = set.get(set.plan().chunk_of(scenario, seed)?)?;
+    let record = set.get(set.plan().chunk_containing(scenario, seed)?)?;
     let found = record.findings.into_iter().find(|found| found.seed == seed)?;
     Some(found.hash).filter(|hash| !hash.is_empty())
 }

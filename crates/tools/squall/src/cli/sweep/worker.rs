@@ -16,7 +16,7 @@ use squall_history::Violation;
 use squall_scenario::Scenario;
 use squall_sweep::record::RunRecord;
 use squall_sweep::{
-    ChunkRecord, ChunkWork, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
+    ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
 };
 use squall_testbed::RunReport;
 
@@ -112,12 +112,12 @@ impl Worker<'_> {
             let seed = self.plan.seed(work, index);
             send(&format!("seed {seed}\n"));
             record.push(match work {
-                ChunkWork::Seeds { scenario, .. } => {
+                ChunkSpec::Seeds { scenario, .. } => {
                     self.run(chunk, &self.scenarios[scenario], index, seed)?
                 }
-                ChunkWork::Canary => self.run_canary(chunk, seed),
+                ChunkSpec::Canary => self.run_canary(chunk, seed),
             });
-            if work == ChunkWork::Canary && record.first_failure().is_some() {
+            if work == ChunkSpec::Canary && record.first_failure().is_some() {
                 break;
             }
         }

@@ -148,7 +148,7 @@ fn slow_recovery_appears_in_every_report() {
 #[test]
 fn one_scenario_suffices_to_exercise_a_check() {
     let mut summary = passing();
-    let idle = |summary: &SweepSummary| view::not_exercised(summary).0.join(" ");
+    let idle = |summary: &SweepSummary| view::unexercised_check_lists(summary).0.join(" ");
     assert_eq!(idle(&summary), "election-safety");
     summary.scenarios[1].checks.insert("election-safety".to_owned(), 1);
     assert_eq!(idle(&summary), "");
@@ -171,7 +171,7 @@ fn required_coverage_determines_the_verdict() {
 
 #[test]
 fn failures_are_correlated_with_knobs() {
-    let found = view::correlations(&failing());
+    let found = view::knob_correlations(&failing());
     let strongest = &found[0];
     assert_eq!(strongest.knob, "partition shape=isolate-leader");
     assert_eq!((strongest.with, strongest.without), ((30, 400), (1, 9_600)));

@@ -45,7 +45,7 @@ jobs:
           name: squall
           path: .squall
           include-hidden-files: true
-      - name: How to run it again
+      - name: Extract the reproduction command
         id: again
         if: ${{ failure() && github.event_name == 'pull_request' }}
         run: |
@@ -64,7 +64,7 @@ jobs:
     permissions:
       pull-requests: write
     steps:
-      - name: Say how to run it again
+      - name: Post the reproduction command
         env:
           GH_TOKEN: ${{ github.token }}
           PULL_REQUEST: ${{ github.event.pull_request.html_url }}
