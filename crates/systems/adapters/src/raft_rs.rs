@@ -130,7 +130,7 @@ impl System for Node {
             random,
             timeout: 0,
             ticks_since_removal: 0,
-            unpersisted: unpersisted,
+            unpersisted,
         };
         node.report_snapshot_membership(effects);
         node.report_commit_index(effects);

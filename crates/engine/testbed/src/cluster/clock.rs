@@ -31,7 +31,7 @@ impl Clock {
 
     /// Converts a local duration to virtual time, rounding up.
     #[inline]
-    pub(crate) fn to_virtual(&self, span: Nanos) -> Nanos {
+    pub(crate) fn to_virtual(self, span: Nanos) -> Nanos {
         if self.rate == 0 {
             return span;
         }

@@ -1,5 +1,6 @@
 //! Tests that merging is independent of chunking and record order, and that invalid records are
 //! rejected.
+#![allow(clippy::disallowed_methods, reason = "the number of cases comes from the environment")]
 
 use std::collections::BTreeSet;
 
