@@ -128,7 +128,7 @@ pub(crate) fn sample_swarm(
     swarm: &RandomFaultGenerator,
     kind: u64,
     rng: &KeyedRng,
-    storm: Nanos,
+    fault_phase: Nanos,
 ) -> Option<(KnobValues, Vec<ScriptedFault>)> {
     let mut stream = rng.stream(StreamKey::Nemesis(kind));
     if !stream.chance(swarm.probability) {
@@ -143,7 +143,7 @@ pub(crate) fn sample_swarm(
     loop {
         at += stream.between(every / 2, every + every / 2).max(1);
         let duration = stream.between(swarm.duration.0, swarm.duration.1);
-        if at >= storm {
+        if at >= fault_phase {
             return Some((values, faults));
         }
         let fault = sample_occurrence(&fault, &mut stream);

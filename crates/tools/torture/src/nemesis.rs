@@ -81,7 +81,7 @@ enum Action {
     PollStop(Stopping),
     /// Restart a process, unless it has been restarted since the given incarnation.
     Restart(NodeId, u64),
-    /// Crash a process that is in a crash loop again.
+    /// Perform the next crash of a crash loop.
     CrashAgain(NodeId, FaultId),
     Maintenance,
 }

@@ -881,7 +881,8 @@ struct OpenOperation {
     /// The operation's index in [`KeyModel::steps`].
     step: u32,
     action: Action,
-    /// The position of the return, or `u32::MAX` if the operation is optional.
+    /// The position in the history by which the operation must take effect, which is where it
+    /// returns. `u32::MAX` if it doesn't have to take effect at all.
     deadline: u32,
 }
 

@@ -238,7 +238,8 @@ pub(super) struct ContentChange {
 pub(super) enum Durability {
     /// The change is only in the cache. A sync will make it durable.
     Dirty,
-    /// The change is durable, but stays in the log because an earlier change may need to be undone.
+    /// The change is durable. Its undo record is kept, because a crash may undo an earlier change
+    /// to the same file.
     Durable,
     /// A failed sync marked the change clean without writing it. It is still visible, but no later
     /// sync will make it durable.

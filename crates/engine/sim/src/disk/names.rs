@@ -27,7 +27,7 @@ pub(super) struct Namespace {
 #[derive(Clone, Debug)]
 struct NameChange {
     randomness: OpRandomness,
-    /// Whether an interrupted sync made the change durable.
+    /// Whether a sync persisted this change before it was interrupted, leaving others pending.
     durable: bool,
     /// Whether a faulty sync reported the change as durable without writing it.
     reported_durable: bool,

@@ -30,9 +30,9 @@ pub(super) fn shorten(search: &mut Search<'_>) {
             by /= 2;
         }
     }
-    let storm = search.best.scenario.limits.duration;
+    let fault_phase = search.best.scenario.limits.duration;
     let busy = start_times(&search.best.scenario).last().copied().unwrap_or(0);
-    let idle = storm.saturating_sub(busy);
+    let idle = fault_phase.saturating_sub(busy);
     minimize(search, idle, |scenario, idle| scenario.limits.duration = (busy + idle).max(MILLI));
 }
 

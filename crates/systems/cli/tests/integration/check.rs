@@ -259,9 +259,9 @@ fn export_preserves_verdict_and_round_trips() {
             let (once, twice) = (format!("{trace}.{format}"), format!("{trace}-2.{format}"));
             let result = tmp.run(&["export", &lines, "--to", format, "--out", &once]);
             assert_eq!(result.code, 0, "{result:?}");
-            let judged = tmp.run(&["check", &once, "--format", "json"]);
-            assert_eq!(judged.code, code, "{judged:?}");
-            let output = judged.json();
+            let checked = tmp.run(&["check", &once, "--format", "json"]);
+            assert_eq!(checked.code, code, "{checked:?}");
+            let output = checked.json();
             assert_eq!(output["format"], format);
             for field in ["operations", "unknown", "keys", "verdict"] {
                 assert_eq!(output[field], own[field], "{format}: {field}");

@@ -178,18 +178,18 @@ fn history_workflow_checks_every_history() {
     let workflow = yaml_rust2::YamlLoader::load_from_str(&text).expect("YAML").remove(0);
     assert_eq!(workflow["env"]["SQUALL_GIT"].as_str(), Some(&*address));
     let steps = workflow["jobs"]["check"]["steps"].as_vec().expect("steps");
-    let judge = steps
+    let check_step = steps
         .iter()
         .filter_map(|step| step["run"].as_str())
         .next_back()
         .expect("the workflow has a script step");
-    let judged = || CompletedProcess::from_output(tmp.shell(judge).output().expect("sh"));
-    let result = judged();
+    let checked = || CompletedProcess::from_output(tmp.shell(check_step).output().expect("sh"));
+    let result = checked();
     assert!(result.code == 0 && result.stdout.contains("PASS"), "{result:?}");
     let example = fs::read_to_string(tmp.path("histories/example.jsonl"))
         .expect("cannot read the example history");
     tmp.write("histories/bad.jsonl", example.replace("\"out\":\"7\"", "\"out\":\"9\""));
-    let result = judged();
+    let result = checked();
     assert!(result.code == 100 && result.stdout.contains("value-never-written"), "{result:?}");
 }
 

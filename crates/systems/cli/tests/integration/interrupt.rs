@@ -14,10 +14,10 @@ const LONG: [&str; 8] =
     ["run", "steady", "--seed", "1", "--set", "limits.duration=500m", "--trace", "t.jsonl"];
 
 /// Returns a case whose fault phase has the given duration.
-fn case(storm: &str) -> String {
+fn case(fault_phase: &str) -> String {
     format!(
         "squall-case = '1.0'\ntitle = 'x'\nseed = 1\nname = 's'\nexpect = {{ verdict = 'pass' }}\n\
-         [limits]\nduration = '{storm}'\n"
+         [limits]\nduration = '{fault_phase}'\n"
     )
 }
 

@@ -26,9 +26,9 @@ fn reconfigure(world: &mut TestCluster, changes: &[ConfChange]) {
 /// `messages` messages have been delivered. Then forces `survivor` to be the only member.
 fn force(voters: u64, changes: &[&[ConfChange]], messages: u64, survivor: u64, config: Config) {
     let mut world = TestCluster::new(config);
-    let founder =
+    let bootstrap =
         StartMode::Bootstrap { voters: NodeSet::first_n(voters), learners: NodeSet::EMPTY };
-    (1..=4).for_each(|id| world.add(id, if id <= voters { founder } else { StartMode::Join }));
+    (1..=4).for_each(|id| world.add(id, if id <= voters { bootstrap } else { StartMode::Join }));
     for change in changes {
         run(&mut world, 15);
         reconfigure(&mut world, change);

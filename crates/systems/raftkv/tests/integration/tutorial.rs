@@ -1,4 +1,4 @@
-//! The steps of the tutorial for etcd's raftexample.
+//! Tests that raftkv behaves as documented in the tutorial of etcd's raftexample.
 
 use crate::support::{Cluster, Node, eventually, free_port};
 

@@ -21,14 +21,14 @@ fn scenario(name: &str) -> Scenario {
 fn async_node_survives_crashes_during_submissions() {
     let mut injected = BTreeSet::new();
     for name in ["swarm.toml", "crashes.toml", "disk-storm.toml", "membership-storm.toml"] {
-        let storm = scenario(name);
+        let faulty = scenario(name);
         for seed in 0..25 {
             let mut observer = |event: &Event| {
                 if let EventKind::Crash { during: Some(effect), .. } = event.kind {
                     injected.insert(effect.name());
                 }
             };
-            let report = squall_bugs::run(&squall_testbed::plan(&storm, seed), &mut observer);
+            let report = squall_bugs::run(&squall_testbed::plan(&faulty, seed), &mut observer);
             assert_eq!(report.verdict, Verdict::Pass, "{name} seed {seed}");
         }
     }

@@ -109,17 +109,17 @@ fn run(
 
 /// Runs every built-in scenario under every contract, with and without Raft events. Returns all
 /// failures and contract breaches.
-fn failures(seeds: std::ops::Range<u64>, storm: Option<u64>) -> Vec<String> {
+fn failures(seeds: std::ops::Range<u64>, fault_phase: Option<u64>) -> Vec<String> {
     let mut failures = Vec::new();
     for mut scenario in built_in() {
         // Skip scenarios that are expected to fail.
         if scenario.expect != SweepExpectation::Pass {
             continue;
         }
-        if let Some(storm) = storm {
-            scenario.limits.duration = storm;
+        if let Some(fault_phase) = fault_phase {
+            scenario.limits.duration = fault_phase;
             // Triggers may not fire in the shortened run.
-            scenario.faults.retain(|fault| fault.at < storm && fault.when.is_none());
+            scenario.faults.retain(|fault| fault.at < fault_phase && fault.when.is_none());
         }
         for (name, contract) in CONTRACTS {
             for (seed, notes) in seeds.clone().flat_map(|seed| [(seed, true), (seed, false)]) {

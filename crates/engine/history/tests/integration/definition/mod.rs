@@ -1,6 +1,7 @@
 //! End-to-end tests of the parsers and the checker against the definition of linearizability.
 //!
-//! The reference shares no code with the crate. [`object`] specifies registers, stores and locks,
+//! The expected verdicts come from a reference implementation that shares no code with the crate.
+//! [`object`] specifies registers, stores and locks,
 //! [`order`] implements the definition, [`record`] generates histories, and [`dialects`] writes
 //! them in each file format. The crate then parses and checks each file, and must reach the same
 //! verdict.

@@ -196,7 +196,7 @@ fn a_restart_may_begin_with_a_stop() {
     assert_eq!(snapshots.into_iter().collect::<Vec<_>>(), [2]);
 }
 
-const STORM: &str = "[limits]\nduration = '6s'\n[budget]\nunavailable = 2\n\
+const FAULTY: &str = "[limits]\nduration = '6s'\n[budget]\nunavailable = 2\n\
     [[swarm]]\ncrash = { every = '300ms', for = ['50ms', '400ms'], target = ['leader', 'any'], \
     how = ['stop', 'kill', 'power'], at-effect = 0.5 }\n\
     [[swarm]]\npause = { every = '500ms', for = ['50ms', '600ms'], target = 'any' }\n";
@@ -205,7 +205,7 @@ const STORM: &str = "[limits]\nduration = '6s'\n[budget]\nunavailable = 2\n\
 /// stopping count toward `budget.unavailable`.
 #[test]
 fn random_stops_respect_budget() {
-    let plan = squall_testbed::plan(&scenario(STORM), 3);
+    let plan = squall_testbed::plan(&scenario(FAULTY), 3);
     let points = plan.faults.iter().filter_map(|fault| match fault.fault {
         Fault::Crash(Crash { how: CrashMode::Stop, point, .. }) => Some(point),
         _ => None,
@@ -258,7 +258,7 @@ fn stopping_node_counts_as_unavailable() {
 /// The trace header must contain everything that is needed to replay graceful stops.
 #[test]
 fn a_run_with_stops_is_replayed_from_its_header() {
-    let plan = squall_testbed::plan(&scenario(STORM), 5);
+    let plan = squall_testbed::plan(&scenario(FAULTY), 5);
     let (events, hash) = run(&plan);
     assert!(!stops(&events).is_empty());
     let header = plan.header(&[], BuildInfo::default());

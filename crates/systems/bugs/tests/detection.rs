@@ -141,14 +141,14 @@ fn send_before_persist_is_detected_without_a_crash() {
 
 #[test]
 fn chunked_snapshots_fit_in_small_frames() {
-    let mut storm = scenario("snapshot-storm");
-    storm.injected_bug = Some("snapshot-above-frame".to_owned());
-    storm
+    let mut faulty = scenario("snapshot-storm");
+    faulty.injected_bug = Some("snapshot-above-frame".to_owned());
+    faulty
         .system_options
         .set("snapshot-chunk-bytes", squall_system::options::OptionValue::Int(1_000));
     let mut sent = 0;
     for seed in 0..40 {
-        let report = squall_bugs::run(&squall_testbed::plan(&storm, seed), &mut |event| {
+        let report = squall_bugs::run(&squall_testbed::plan(&faulty, seed), &mut |event| {
             sent += u64::from(matches!(
                 event.kind,
                 squall_trace::EventKind::Note {
