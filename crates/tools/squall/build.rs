@@ -25,8 +25,8 @@ fn main() {
     toolchain();
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     println!("cargo::rerun-if-changed={SCENARIOS}");
-    let stock = stock(&revision::package().join(SCENARIOS));
-    fs::write(out.join("stock.rs"), stock).expect("cannot write to OUT_DIR");
+    let built_in = built_in(&revision::package().join(SCENARIOS));
+    fs::write(out.join("built_in.rs"), built_in).expect("cannot write to OUT_DIR");
 }
 
 /// Exports the target, the compiler version and a hash of `Cargo.lock`. Together with the source
@@ -53,7 +53,7 @@ fn toolchain() {
 
 /// Generates a Rust slice with the name and source of each scenario. The paths are relative to
 /// `CARGO_MANIFEST_DIR`, so that output cached from another checkout remains valid.
-fn stock(directory: &Path) -> String {
+fn built_in(directory: &Path) -> String {
     let entries = fs::read_dir(directory).expect("cannot read the scenarios directory");
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));

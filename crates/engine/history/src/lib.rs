@@ -10,7 +10,7 @@
 //! A client reads a key after a write has completed, but doesn't see the write:
 //!
 //! ```
-//! use squall_history::{HistoryBuilder, Linearizable, OpId, Outcome, linearizable};
+//! use squall_history::{HistoryBuilder, LinearizabilityVerdict, OpId, Outcome, linearizable};
 //! use squall_system::{Op, Output, ReadPath};
 //!
 //! let ok = |output| Outcome::Ok { output, path: ReadPath::Log, index: 0 };
@@ -23,7 +23,7 @@
 //! builder.invoke(get, &Op::Get { key: "x".into() }, 3, 3_000);
 //! builder.end(get, &ok(Output::Value(None)), 4, 4_000);
 //!
-//! let Linearizable::No(violation) = linearizable(&builder.finish(), 100_000) else {
+//! let LinearizabilityVerdict::No(violation) = linearizable(&builder.finish(), 100_000) else {
 //!     panic!("the read is stale");
 //! };
 //! assert_eq!(violation.signature(), "linearizable/stale-read");

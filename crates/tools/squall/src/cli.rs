@@ -47,7 +47,7 @@ mod torture;
 
 use std::process::ExitCode;
 
-use crate::{Sut, seed, stock};
+use crate::{Sut, built_in, seed};
 
 /// The output of `--version`: the Squall version, compiler, target and `Cargo.lock` hash. A seed is
 /// only guaranteed to produce the same run if all of these match.

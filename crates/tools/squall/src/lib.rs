@@ -179,6 +179,7 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, clippy::float_arithmetic)]
 
 mod bug;
+mod built_in;
 mod check;
 #[cfg(feature = "cli")]
 pub mod cli;
@@ -191,7 +192,6 @@ mod report;
 pub mod scenario;
 mod seed;
 mod simulation;
-mod stock;
 mod sut;
 
 pub use bug::InjectedBug;

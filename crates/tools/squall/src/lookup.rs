@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use squall_scenario::SCENARIO_BYTES_MAX;
 
-use crate::{Error, stock};
+use crate::{Error, built_in};
 
 /// The directories that are searched for a scenario given by its file stem.
 const DIRECTORIES: [&str; 2] = ["scenarios", "scenarios/known"];
@@ -35,9 +35,9 @@ impl ScenarioFile {
         if let Some(path) = path_of(name) {
             return ScenarioFile::open(&path);
         }
-        if let Some(text) = stock::source_text(name) {
+        if let Some(text) = built_in::source_text(name) {
             return Ok(ScenarioFile {
-                file: stock::display_file_name(name),
+                file: built_in::display_file_name(name),
                 bytes: text.into(),
                 is_built_in: true,
             });
@@ -46,7 +46,7 @@ impl ScenarioFile {
             return Err(Error::ScenarioIsDirectory { name: name.to_owned() });
         }
         let mut stems: Vec<String> = local_scenario_files().iter().map(|path| stem(path)).collect();
-        stems.extend(stock::ALL.iter().map(|(stem, _)| (*stem).to_owned()));
+        stems.extend(built_in::ALL.iter().map(|(stem, _)| (*stem).to_owned()));
         let stems: Vec<&str> = stems.iter().map(String::as_str).collect();
         let hint = match squall_trace::closest_match(name, &stems) {
             Some(near) => format!("; did you mean `{near}`?"),

@@ -13,11 +13,11 @@ pub use squall_scenario::{
 pub use squall_system::options::{MICROSECOND, MILLI, SECOND};
 
 use crate::lookup::{self, ScenarioFile};
-use crate::{Error, Scenario, Sut, stock};
+use crate::{Error, Scenario, Sut, built_in};
 
 /// Returns the names of the built-in scenarios, such as `steady`, `chaos` and `swarm`.
 pub fn built_in_names() -> impl Iterator<Item = &'static str> {
-    stock::ALL.iter().map(|(name, _)| *name)
+    built_in::ALL.iter().map(|(name, _)| *name)
 }
 
 /// Specifies where a [`Simulation`](crate::Simulation) loads its scenario from.
@@ -95,8 +95,8 @@ impl ScenarioSource {
         let contract = sut.contract(&scenario);
         squall_scenario::check_settings(&file, &bytes, overrides, &scenario, &contract)
             .map_err(Error::invalid_scenario)?;
-        if !sut.meets_built_in_expectations() && stock::is_built_in_source(&bytes) {
-            stock::relax_expectations(&mut scenario);
+        if !sut.meets_built_in_expectations() && built_in::is_built_in_source(&bytes) {
+            built_in::relax_expectations(&mut scenario);
         }
         Ok(scenario)
     }

@@ -31,7 +31,7 @@ const DEFAULT_SCENARIO: &str = "swarm";
 
 /// Runs the benchmark, prints the results, and returns the exit code.
 pub(crate) fn bench_detection(args: &BenchmarkArgs, color: Color) -> Result<u8, CommandError> {
-    let sut = program::sut_for(&find::stock(DEFAULT_SCENARIO, &args.keys.set, color)?);
+    let sut = program::sut_for(&find::built_in(DEFAULT_SCENARIO, &args.keys.set, color)?);
     let bugs = selected_bugs(sut, &args.bugs)?;
     let before = args.against.as_deref().map(read_results).transpose()?;
     let signals = Signals::listen().map_err(CommandError::environment)?;

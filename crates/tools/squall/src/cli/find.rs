@@ -5,7 +5,7 @@ use std::path::Path;
 use squall_scenario::{Scenario, SweepExpectation};
 
 use crate::cli::output::{Color, CommandError};
-use crate::cli::{case, explain, program, stock};
+use crate::cli::{built_in, case, explain, program};
 use crate::lookup::{self, ScenarioFile};
 
 /// Parses a `--set` argument of the form `key=value`.
@@ -50,9 +50,9 @@ pub(crate) fn load_scenario_or_case(
     }
     let mut scenario = parse(&file, &bytes, overrides, color)?;
     if !program::sut_for(&scenario).meets_built_in_expectations()
-        && stock::is_built_in_source(&bytes)
+        && built_in::is_built_in_source(&bytes)
     {
-        stock::relax_expectations(&mut scenario);
+        built_in::relax_expectations(&mut scenario);
     }
     Ok(LoadedScenario { scenario, seed: None, is_built_in })
 }
@@ -62,13 +62,13 @@ pub(crate) fn load_scenario_or_case(
 /// # Panics
 ///
 /// Panics if there is no built-in scenario named `stem`.
-pub(crate) fn stock(
+pub(crate) fn built_in(
     stem: &str,
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Scenario, CommandError> {
-    let text = stock::source_text(stem).expect("the built-in scenario exists");
-    parse(&stock::display_file_name(stem), text.as_bytes(), overrides, color)
+    let text = built_in::source_text(stem).expect("the built-in scenario exists");
+    parse(&built_in::display_file_name(stem), text.as_bytes(), overrides, color)
 }
 
 /// Parses a scenario and checks that this binary can run it. `file` is the name to use in error

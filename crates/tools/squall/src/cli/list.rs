@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use squall_trace::{CoveragePoint, EventKind};
 
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{exit, explain, find, format, program, settings, stock};
+use crate::cli::{built_in, exit, explain, find, format, program, settings};
 use crate::lookup;
 
 /// The topics of `squall list`.
@@ -153,14 +153,14 @@ const SCENARIO_TOPICS: [(&str, &str); 8] = [
 fn scenarios(color: Color) -> String {
     let mut local = lookup::local_scenario_files();
     local.retain(|file| {
-        let built_in = stock::source_text(&lookup::stem(file)).map(str::as_bytes);
+        let built_in = built_in::source_text(&lookup::stem(file)).map(str::as_bytes);
         built_in.is_none() || lookup::read(file).ok().as_deref() != built_in
     });
     let row = |name: &str, about: &str| format!("  {name:<18} {}\n", format::one_line(about));
     let built_in_row = |name: &str| {
         let about = match local.iter().find(|file| lookup::stem(file) == name) {
             Some(file) => format!("(shadowed by {})", file.display()),
-            None => find::stock(name, &[], color)
+            None => find::built_in(name, &[], color)
                 .map_or_else(|_| "not supported by this binary".to_owned(), |s| s.description),
         };
         row(name, &about)
@@ -171,7 +171,7 @@ fn scenarios(color: Color) -> String {
         .collect();
     let has_topic =
         |name: &&str| SCENARIO_TOPICS.iter().any(|t| t.1.split(' ').any(|n| n == *name));
-    let others = stock::ALL.iter().map(|(name, _)| *name).filter(|name| !has_topic(name));
+    let others = built_in::ALL.iter().map(|(name, _)| *name).filter(|name| !has_topic(name));
     sections.push(("Other", others.map(built_in_row).collect()));
     let local_rows = local.iter().map(|file| {
         let about = match find::scenario(&file.display().to_string(), &[], color) {

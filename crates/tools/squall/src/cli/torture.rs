@@ -120,14 +120,14 @@ fn check_in_background(
     effort: CheckLimits,
     signals: &Signals,
 ) -> ExplainedVerdict {
-    let (sender, judged) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let (history, asked) = (found.clone(), signals.clone());
     std::thread::spawn(move || {
         sender.send(check::check_history_until(asked.flag(), &history, effort))
     });
     let mut looks = 0;
     let explained = loop {
-        match judged.recv_timeout(POLL_INTERVAL) {
+        match receiver.recv_timeout(POLL_INTERVAL) {
             Ok(explained) => break Some(explained),
             Err(RecvTimeoutError::Disconnected) => panic!("the checker thread panicked"),
             Err(RecvTimeoutError::Timeout) => looks += u32::from(signals.received()),
@@ -151,7 +151,7 @@ fn scenario(
 ) -> Result<Scenario, CommandError> {
     match &args.scenario {
         Some(name) => find::scenario(name, overrides, color),
-        None => find::stock(SCENARIO, overrides, color),
+        None => find::built_in(SCENARIO, overrides, color),
     }
 }
 

@@ -97,7 +97,7 @@ fn canary(what: &PlanContentArgs, color: Color) -> Result<PlannedScenario, Comma
     let scenario: Scenario = match &what.canary {
         Some(argument) => find::scenario(argument, &[], color)?,
         None if program::default().meets_built_in_expectations() => {
-            find::stock(CANARY, &[], color)?
+            find::built_in(CANARY, &[], color)?
         }
         None => find::parse("lost-writes.toml", DEMO_CANARY.as_bytes(), &[], color)?,
     };

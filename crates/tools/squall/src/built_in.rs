@@ -8,7 +8,7 @@ use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
 
 /// The name and TOML source of each built-in scenario, sorted by name. The build script generates
 /// this list.
-pub(crate) const ALL: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/stock.rs"));
+pub(crate) const ALL: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/built_in.rs"));
 
 /// Returns the TOML source of a built-in scenario.
 pub(crate) fn source_text(stem: &str) -> Option<&'static str> {
