@@ -117,6 +117,7 @@ impl Engine for Redb {
 ///   on them. A later power failure then destroys every root.
 /// * Reads don't verify checksums, so bit rot and misdirected writes return wrong data.
 #[test]
+#[ignore = "slow; run by cargo xtask nightly"]
 fn redb_tolerates_expected_disk_faults() {
     let not_tolerated = [DiskFaultKind::SyncDrops, DiskFaultKind::BitRot, DiskFaultKind::Misdirect];
     assert_tolerates_faults::<Redb>(0..20, (64, 12_000), &not_tolerated);
