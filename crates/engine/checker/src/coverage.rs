@@ -46,7 +46,7 @@ pub const NO_FAULT: &str = "none";
 
 /// Counts the coverage points that one run reaches.
 ///
-/// Call [`observe`](Self::observe) for every event in order, and then [`reached`](Self::reached).
+/// Call [`observe`](Self::observe) for every event in order, and then [`reached_points`](Self::reached_points).
 #[derive(Debug)]
 pub struct CoverageTracker {
     nodes: PerNode<NodeCoverage>,

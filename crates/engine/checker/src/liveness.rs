@@ -294,7 +294,7 @@ impl LivenessMonitor {
     }
 
     /// Returns a failure if no client has received a response within `bound`, or if either reads or
-    /// writes have stalled. Call this only if [`quorum_expected_to_progress`](Self::due_quorum) returned a quorum.
+    /// writes have stalled. Call this only if [`quorum_expected_to_progress`](Self::quorum_expected_to_progress) returned a quorum.
     #[must_use]
     pub fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
         if self.answered.last_progress_at + bound > now {

@@ -1,6 +1,6 @@
 //! Reads and writes history files in Squall, Jepsen and Porcupine formats.
 //!
-//! [`read`] parses a file, and uses [`detect`] to identify its format unless the caller specifies
+//! [`read`] parses a file, and uses [`detect_format`] to identify its format unless the caller specifies
 //! one.
 //!
 //! | Format | Content |
@@ -14,7 +14,7 @@
 //! | [`HistoryFormat::PorcupineJson`] | A JSON array of Porcupine operations |
 //!
 //! If a file has no timestamps, each event's position serves as its time; see
-//! [`UNTIMED_FLAG`](crate::UNTIMED). In Jepsen's formats, a process may have only one operation open at
+//! [`UNTIMED_FLAG`](crate::UNTIMED_FLAG). In Jepsen's formats, a process may have only one operation open at
 //! a time.
 
 mod edn;

@@ -947,7 +947,7 @@ impl Disk {
     }
 
     /// Durably replaces all files with those in the image. If that changes anything, it counts as
-    /// [silent data loss](Disk::has_lost_silently).
+    /// [silent data loss](Disk::has_silent_data_loss).
     pub fn restore(&mut self, copy: &DiskImage) {
         self.lost_silently |= self.capture_image() != *copy;
         self.clear();

@@ -5,7 +5,7 @@
 //! enumerates the windows instead, in the manner of ALICE (Pillai et al., *All File Systems Are Not
 //! Created Equal*, OSDI 2014).
 //!
-//! [`script`] turns a plan into a short run with a fixed list of operations. [`crash_test`] reruns
+//! [`shortened_plan`] turns a plan into a short run with a fixed list of operations. [`crash_test`] reruns
 //! it once for every *crash point*, which consists of a node, one of its effects, a stage of that
 //! effect, and a power failure *outcome* that selects which unsynced data survives. Each rerun is
 //! identical to the original up to the crash, and goes through all the usual checks.
@@ -161,7 +161,7 @@ pub fn shortened_plan(
 }
 
 /// Reruns `plan` with a crash at each crash point, and collects the failures. The plan should be
-/// short; see [`script`].
+/// short; see [`shortened_plan`].
 ///
 /// The progress callback is called after every run with the number of crash points covered so far.
 /// Return `false` from it to cancel the test.

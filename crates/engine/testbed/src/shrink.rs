@@ -1,7 +1,7 @@
 //! Minimization of failing runs.
 //!
 //! A failing run typically has dozens of faults and thousands of operations, of which only a few
-//! matter. The shrinker repeatedly proposes a simpler [`Candidate`] and runs it. The candidate
+//! matter. The shrinker repeatedly proposes a simpler [`ShrinkCandidate`] and runs it. The candidate
 //! replaces the current best run only if it fails with the same signature and is not significantly
 //! longer, so the best run is a valid reproduction at all times.
 //!

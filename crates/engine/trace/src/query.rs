@@ -16,7 +16,7 @@
 //! | `type:Append` | message events of this message type |
 //! | `term:2`, `index:>=9`, `seq:1..5` | events that have this field, with a value in the range |
 //! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
-//! | `word`, `"some text"` | events whose [text form](crate::text::event_line) contains the text, ignoring case |
+//! | `word`, `"some text"` | events whose [text form](crate::text::format_event_line) contains the text, ignoring case |
 //!
 //! Ranges of the form `a..b` include both ends, and either end may be omitted.
 

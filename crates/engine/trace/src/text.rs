@@ -34,7 +34,7 @@ pub fn bytes(bytes: &[u8]) -> String {
     text
 }
 
-/// Formats an event as a single line with its time, [`actor`] and [description](describe).
+/// Formats an event as a single line with its time, [`actor_name`] and [description](describe).
 #[must_use]
 pub fn format_event_line(event: &Event) -> String {
     format!(

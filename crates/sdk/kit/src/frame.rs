@@ -81,7 +81,7 @@ struct FrameHeader {
 }
 
 /// Allocates a frame with a blank header and capacity for the payload. Append the payload, then
-/// call [`seal`].
+/// call [`finish_frame`].
 pub fn begin(payload_bytes: usize) -> Vec<u8> {
     let mut frame = Vec::with_capacity(HEADER_BYTES + payload_bytes + ALIGNMENT);
     frame.resize(HEADER_BYTES, 0);

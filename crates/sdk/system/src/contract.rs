@@ -35,7 +35,7 @@ pub struct Contract {
     /// The path prefixes of the system's log and snapshot files.
     pub files: FilePrefixes,
     /// The special keys that the system accepts in the `setup` of a `restart` fault, in addition to
-    /// ordinary node settings. The possible keys are [`crate::ConfigOverrides::MEMBERS`] and
+    /// ordinary node settings. The possible keys are [`crate::ConfigOverrides::MEMBERS_KEY`] and
     /// [`crate::ConfigOverrides::RELEASE_KEY`].
     pub overrides: &'static [&'static str],
     /// The node settings that the system honors, and its system-specific options.

@@ -51,7 +51,7 @@ pub struct BugTrials {
     pub bug: String,
     /// The name of the scenario.
     pub scenario: String,
-    /// The signature patterns that the bug is expected to produce; see [`is_expected`].
+    /// The signature patterns that the bug is expected to produce.
     pub expected: Vec<String>,
     /// The trials, in order of their numbers.
     pub trials: Vec<Trial>,

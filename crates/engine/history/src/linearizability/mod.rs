@@ -11,7 +11,7 @@
 //! is checked separately (Herlihy and Wing, "Linearizability: A Correctness Condition for
 //! Concurrent Objects", 1990, Theorem 1).
 //!
-//! [`decide`] returns only the verdict. [`linearizable`] adds a [`Violation`] that names the
+//! [`check_linearizable`] returns only the verdict. [`linearizable`] adds a [`Violation`] that names the
 //! anomaly, and [`explain`] returns the full [`Counterexample`]. The problem is NP-complete, so all
 //! three take a budget, and report an unknown result if it runs out. The [crate
 //! documentation](crate) has an example.
@@ -80,7 +80,7 @@ pub enum LinearizabilityVerdict {
     Unknown(String),
 }
 
-/// The verdict of [`decide`], which carries no counterexample.
+/// The verdict of [`check_linearizable`], which carries no counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UnexplainedVerdict {
     /// The history is linearizable.
