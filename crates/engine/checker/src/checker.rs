@@ -424,16 +424,24 @@ impl Checker {
             self.stopped || durability.pruned_writes_are_durable(configuration, committed, states);
         let unknown_reason = match self.violations().first() {
             Some(violation) => violation.signature(),
-            None if !self.can_still_pass() => "a node reported a pruned log index".to_owned(),
-            None if !is_durable => "pruned writes may be missing from the disks".to_owned(),
+            None if !self.can_still_pass() => {
+                "a node referred to a log index that the checker had already discarded".to_owned()
+            }
+            None if !is_durable => {
+                "writes that the checker had already discarded may be missing from the disks"
+                    .to_owned()
+            }
             None if has_success(history)
                 && check_linearizable(history, limits) == UnexplainedVerdict::Yes =>
             {
                 return Verdict::Pass;
             }
-            None => "the remaining history was not shown to be linearizable".to_owned(),
+            None => "the checker could not establish that the rest of the history is linearizable"
+                .to_owned(),
         };
-        Verdict::Unknown(format!("the run could not be verified after pruning ({unknown_reason})"))
+        Verdict::Unknown(format!(
+            "the run could not be verified, because the checker discarded old history to save memory ({unknown_reason})"
+        ))
     }
 
     fn tables(&self) -> [&dyn Prunable; 3] {

@@ -41,7 +41,7 @@ const LEARNERS: &str = "it does not support learners";
 const MEMBERS: &str = "it does not support membership changes";
 const JOINT: &str = "it does not support joint consensus";
 const FORCE: &str = "it does not support forced membership changes";
-const RELEASES: &str = "it has only one release";
+const RELEASES: &str = "it does not provide two releases to upgrade between";
 const TRANSFER: &str = "it does not support leadership transfer";
 
 /// A setting or kind of fault that was skipped because the system under test doesn't support it.

@@ -48,7 +48,7 @@ fn install_hook() {
 
 /// Describes a panic that bypassed the hook, as `resume_unwind` does. Its location is unknown.
 fn without_location(payload: Box<dyn Any + Send>) -> PanicInfo {
-    let message = payload.downcast().map_or("a panic without a message".to_owned(), |text| *text);
+    let message = payload.downcast().map_or("the panic had no message".to_owned(), |text| *text);
     PanicInfo { place: String::new(), message }
 }
 

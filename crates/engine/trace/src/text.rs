@@ -94,10 +94,10 @@ pub fn describe(kind: &EventKind) -> String {
             format!("{name} to n{} dropped: {why}{fault} [{message}]", message.to)
         }
         EventKind::Duplicate { message, kind } => {
-            format!("{} to n{} duplicated [{message}]", kind.name(), message.to)
+            format!("{} to n{} is duplicated [{message}]", kind.name(), message.to)
         }
         EventKind::Corrupt { message, kind } => {
-            format!("{} to n{} corrupted [{message}]", kind.name(), message.to)
+            format!("{} to n{} is corrupted [{message}]", kind.name(), message.to)
         }
         EventKind::Disk { act, path, bytes, error, .. } => {
             let error = error.map_or(String::new(), |error| format!(" failed: {}", error.name()));
@@ -250,7 +250,7 @@ fn raft_event(event: &RaftEvent) -> String {
             format!("leadership transfer to n{to} {}", if moved { "succeeds" } else { "fails" })
         }
         RaftEvent::LeaseRefused { request } => {
-            format!("has no lease for op {}", OpId::from_request_id(request))
+            format!("has no valid lease to serve op {}", OpId::from_request_id(request))
         }
     }
 }

@@ -221,7 +221,7 @@ impl Node {
                 let (held, all) = (entry.snapshot.0.len(), entry.trimmed_idx);
                 if held != all {
                     let detail =
-                        format!("a snapshot that should cover {all} entries contains {held}");
+                        format!("a snapshot should cover {all} entries, but contains {held}");
                     return effects.halt(Halt::library(&detail));
                 }
                 for Proposal(data) in entry.snapshot.0.into_iter().skip(done) {

@@ -16,7 +16,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         about: "writes are acknowledged on commit, and reads are served without waiting for \
              committed entries to be applied",
         origin: "etcd raftexample before 2021; a pitfall of applying entries on a separate thread",
-        trigger: "applying entries lags behind committing them",
+        trigger: "a node applies entries some time after committing them",
         expected: &["read-freshness", "linearizable"],
         scenario: "steady",
         max_seeds: 10,
@@ -33,7 +33,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         id: "read-before-applied",
         about: "a read is served as soon as its read index is confirmed, before that index has \
              been applied",
-        origin: "a commonly omitted step of ReadIndex (Raft thesis 6.4, step 4)",
+        origin: "a commonly omitted step of the ReadIndex protocol (Raft thesis §6.4, step 4)",
         trigger: "a lagging follower serves a read",
         expected: &["read-freshness", "linearizable"],
         scenario: "follower-reads",

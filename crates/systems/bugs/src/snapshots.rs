@@ -23,7 +23,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         id: "hardstate-before-snapshot",
         about: "the hard state is written before the snapshot and the entries that it refers to",
         origin: "etcd raftexample 3152dc817 (2022); etcd #10219",
-        trigger: "the power fails while a Ready is being persisted",
+        trigger: "the power fails while the node is writing a snapshot, entries and its hard state",
         expected: &["durability", "log-persistence", "sut"],
         scenario: "snapshot-storm",
         max_seeds: 200,

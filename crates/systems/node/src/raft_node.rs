@@ -857,8 +857,7 @@ fn report_recovered(
     let hard_state = store.hard_state();
     if hard_state.commit < applied || hard_state.commit > last_index {
         let detail = format!(
-            "commit {} is outside {applied}..={last_index}, the range from the snapshot to \
-                 the end of the log",
+            "commit index {} is not between the snapshot index {applied} and the last log index {last_index}",
             hard_state.commit
         );
         return Err(Halt { reason: HaltReason::Inconsistent, detail });

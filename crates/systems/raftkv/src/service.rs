@@ -51,7 +51,7 @@ impl Service {
         }
         let calls = model.calls().iter().map(|call| format!("{name}.{}", call.name));
         Err(format!(
-            "unknown call; expected {} or {name}.read",
+            "unknown operation; expected {} or {name}.read",
             calls.collect::<Vec<_>>().join(", ")
         ))
     }

@@ -196,5 +196,5 @@ fn block_on<T>(call: impl Future<Output = T>) -> Result<T, Error> {
             return Ok(result);
         }
     }
-    Err("the call never completed, or its callback was never invoked".into())
+    Err("the storage call never completed, or its callback was never invoked".into())
 }

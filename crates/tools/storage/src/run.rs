@@ -94,7 +94,7 @@ impl StorageRun {
             starts = if self.calls == calls { starts + 1 } else { 0 };
         }
         Err(format!(
-            "faults interrupted {MAX_FAILED_STARTS} restarts in a row; lower the fault probabilities"
+            "{MAX_FAILED_STARTS} restarts in a row were interrupted by faults; lower the fault probabilities"
         ))
     }
 

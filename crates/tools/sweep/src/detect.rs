@@ -119,7 +119,7 @@ fn from_index_and_count(
     let base = engine.base;
     let index = index
         .checked_sub(base)
-        .ok_or_else(|| format!("{variable} is {index}, but {name} counts from {base}"))?;
+        .ok_or_else(|| format!("{variable} is {index}, but {name} numbers its jobs from {base}"))?;
     let shard = Shard::new(index, count).map_err(|reason| format!("{variable}: {reason}"))?;
     Ok(DetectedShard { scheduler: name, variable, shard })
 }
@@ -225,7 +225,7 @@ mod tests {
         assert_eq!(ask(&node, None), Ok(Some((0, 5))));
         assert_eq!(ask(&node[..2], None), Ok(None), "other CI systems use the same two variables");
         let zero = [("CI_NODE_INDEX", "0"), ("CI_NODE_TOTAL", "5"), ("GITLAB_CI", "true")];
-        assert!(ask(&zero, None).unwrap_err().contains("counts from 1"));
+        assert!(ask(&zero, None).unwrap_err().contains("numbers its jobs from 1"));
         let last = [("CI_NODE_INDEX", "5"), ("CI_NODE_TOTAL", "5"), ("GITLAB_CI", "true")];
         assert_eq!(ask(&last, None), Ok(Some((4, 5))));
         let six = [("CI_NODE_INDEX", "6"), ("CI_NODE_TOTAL", "5"), ("GITLAB_CI", "true")];

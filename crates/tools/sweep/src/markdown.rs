@@ -116,14 +116,18 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
     ));
     match &summary.canary {
         Some(canary) if canary.caught => {
-            write!(text, "Canary caught: `{}` in {}. ", canary.sig, canary.scenario)
+            write!(
+                text,
+                "The canary scenario failed as expected: `{}` in {}. ",
+                canary.sig, canary.scenario
+            )
         }
         Some(canary) => write!(
             text,
-            "**Canary not caught**: {} has a known bug, but passed all {} seeds. ",
+            "**The canary scenario did not fail**: {} has a known bug, but passed all {} seeds. ",
             canary.scenario, canary.seeds
         ),
-        None => write!(text, "No canary was run. "),
+        None => write!(text, "No canary scenario was run. "),
     }
     .expect("writing to a String cannot fail");
     let repeated = match summary.differed {
@@ -154,7 +158,9 @@ fn signatures(text: &mut String, summary: &SweepSummary) {
         return;
     }
     text.push_str("\n### Failures\n\n");
-    text.push_str("| signature | seeds | share | scenarios | earliest failure | its seed |\n");
+    text.push_str(
+        "| signature | seeds | share | scenarios | earliest failure | seed of earliest |\n",
+    );
     text.push_str("|---|---:|---:|---|---:|---:|\n");
     for signature in &summary.signatures {
         let scenarios: Vec<&str> = signature.scenarios.keys().map(String::as_str).collect();

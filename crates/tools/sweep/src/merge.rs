@@ -191,7 +191,9 @@ fn missed_failure(
     let SweepExpectation::Fail { signatures, within } = expect else { return None };
     let (names, runs) = (signatures.join(" or "), format_thousands(run));
     (expected == 0 && run >= *within).then(|| {
-        format!("{name} should fail with {names} within {within} seeds, but did not in {runs}")
+        format!(
+            "{name} is expected to fail with {names} within {within} seeds, but did not in {runs}"
+        )
     })
 }
 

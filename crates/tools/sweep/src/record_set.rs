@@ -117,7 +117,7 @@ impl<'a> RecordSet<'a> {
     /// Checks that a record's scenario and number of runs match its chunk in the plan.
     fn validate(&self, record: &ChunkRecord) -> Result<(), String> {
         let chunk = record.footer.chunk;
-        let work = self.plan.work(chunk).ok_or(format!("the plan has no chunk {chunk}"))?;
+        let work = self.plan.work(chunk).ok_or(format!("the sweep plan has no chunk {chunk}"))?;
         let (planned, seeds) = self.plan.scenario_of(work);
         let run = record.footer.run;
         let fits = match work {
@@ -129,7 +129,7 @@ impl<'a> RecordSet<'a> {
         }
         let found = &record.footer.scenario;
         Err(format!(
-            "chunk {chunk} should have {seeds} seeds of {}, but the record has {run} of {found}",
+            "chunk {chunk} should contain {seeds} seeds of scenario {}, but the record contains {run} seeds of scenario {found}",
             planned.name
         ))
     }

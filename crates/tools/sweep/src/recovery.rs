@@ -72,7 +72,9 @@ pub fn check_recovery_bounds(
     for (name, part, bound) in bounds.iter() {
         let (count, needed) = (all.count(), min_samples(part));
         if count < needed {
-            let reason = format!("it needs {needed} recoveries, but there were {count}");
+            let reason = format!(
+                "this percentile requires at least {needed} recoveries, but only {count} were measured"
+            );
             open.push(format!("{name} was not checked: {reason}; run more seeds"));
         } else if all.quantile_lower_bound(part).is_some_and(|min| min > bound) {
             let (found, bound) =
@@ -139,8 +141,7 @@ mod tests {
         assert_eq!(check_recovery_bounds(bound(399), &all(100, 400)).0, [""; 0]);
         let (broken, open) = check_recovery_bounds(bound(1), &all(99, 400));
         assert_eq!(broken, [""; 0]);
-        let message =
-            "p99 was not checked: it needs 100 recoveries, but there were 99; run more seeds";
+        let message = "p99 was not checked: this percentile requires at least 100 recoveries, but only 99 were measured; run more seeds";
         assert_eq!(open, [message]);
         // One slow recovery in 200 affects the maximum but not the 99th percentile.
         let mut mixed = all(199, 10);

@@ -312,7 +312,10 @@ impl ScenarioSummary {
         Some(match self.exempt.get(check) {
             Some(reason) => format!("not exercised: {reason}"),
             None => {
-                format!("not exercised: none of the {} runs gave this check any input", self.run)
+                format!(
+                    "not exercised: this check had nothing to verify in any of the {} runs",
+                    self.run
+                )
             }
         })
     }

@@ -48,7 +48,7 @@ pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
 #[must_use]
 pub fn render(summary: &SweepSummary) -> String {
     let runs = format!(
-        "{} of {} runs: {} passed, {} failed{}, {} unknown; {} repeated{}",
+        "{} of {} runs: {} passed, {} failed{}, {} unknown; {} rerun to check determinism{}",
         format_thousands(summary.run),
         format_thousands(summary.planned),
         format_thousands(summary.pass),

@@ -330,7 +330,8 @@ impl Run<'_> {
         for (key, value) in (0..count).map(filler_pair) {
             if self.execute_on_leader(&Op::Put { key, value })?.is_none() {
                 return Err(TortureError::Environment(
-                    "the cluster did not accept the filler data".into(),
+                    "the cluster did not accept the data that is loaded before the test starts"
+                        .into(),
                 ));
             }
         }
@@ -341,8 +342,10 @@ impl Run<'_> {
     /// unreadable.
     fn verify_filler(&self, count: u64) -> Result<Option<Violation>, TortureError> {
         for (key, value) in (0..count).map(filler_pair) {
-            let message =
-                format!("filler key {} is unreadable or has the wrong value", key.escape_ascii());
+            let message = format!(
+                "preloaded key {} is unreadable or has the wrong value",
+                key.escape_ascii()
+            );
             if self.execute_on_leader(&Op::Get { key })? != Some(Output::Value(Some(value))) {
                 return Ok(Some(self.finding(crate::FINAL_READ, message, Vec::new())));
             }

@@ -23,7 +23,10 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
             old.node, old.term, new.node, new.term
         )
     } else {
-        format!("n{} and n{} have different states after applying it", old.node, new.node)
+        format!(
+            "n{} and n{} have different states after applying the same entry",
+            old.node, new.node
+        )
     };
     findings.report(
         Kind::ApplyMismatch,

@@ -84,7 +84,7 @@ pub(super) fn history(
     };
     let (history, timed) = events.finish(initial);
     if history.operations.is_empty() && hints.model.is_none() {
-        return Err(HistoryFileError::new(0, "the history contains no operations by clients"));
+        return Err(HistoryFileError::new(0, "the history contains no client operations"));
     }
     Ok(ImportedHistory { history, format, model, timed, keyed: translator.keys != Keys::One })
 }

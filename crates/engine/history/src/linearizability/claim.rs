@@ -207,12 +207,11 @@ impl ViolationExplanation {
             ViolationExplanation::NoObjectOrder(held) => {
                 let held = held.as_deref().map_or("nothing".to_owned(), quoted);
                 format!(
-                    ", which no order of the calls explains; after the longest valid order, the \
-                     object holds {held}"
+                    ", which is impossible in any order of the calls; after the longest valid prefix, the object holds {held}"
                 )
             }
             ViolationExplanation::NoOrder(others) => match others.as_slice() {
-                [] => ", which no order of the operations explains".to_owned(),
+                [] => ", which is impossible in any order of the operations".to_owned(),
                 others if others.len() <= NAMED_MAX => {
                     let others: Vec<String> = others.iter().map(describe).collect();
                     format!(", which is impossible in any order with {}", others.join(", "))

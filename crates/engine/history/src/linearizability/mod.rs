@@ -230,17 +230,21 @@ fn check_keys<'a>(
             }
             SearchResult::OutOfBudget => {
                 let spent = limits.search_states_max;
-                unknown =
-                    Some(format!("key {}: undecided after exploring {spent} search states", key()));
+                unknown = Some(format!(
+                    "key {}: the search gave up after exploring {spent} states",
+                    key()
+                ));
             }
             SearchResult::Cancelled => {
-                unknown = Some(format!("key {}: undecided at the time limit", key()));
+                unknown = Some(format!("key {}: the search reached its time limit", key()));
                 break;
             }
             SearchResult::OutOfMemory | SearchResult::OutOfSlots => {
                 let mib = limits.bytes_max >> 20;
-                unknown =
-                    Some(format!("key {}: undecided at the limit of {mib} MiB of memory", key()));
+                unknown = Some(format!(
+                    "key {}: the search reached its memory limit of {mib} MiB",
+                    key()
+                ));
             }
         }
     }

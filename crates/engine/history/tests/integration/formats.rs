@@ -346,7 +346,7 @@ fn parse_errors_have_line_number_and_reason() {
         (&UNREAD.replacen("[nil 1]", "[nil 2]", 1), 2, "differs from the invocation: [nil 1]"),
         (&UNREAD.replacen("[1 2]", "2", 1), 3, "--keyed or --plain"),
         (&INDEPENDENT.replacen(":value", ":key 0 :value", 1), 2, "`:key` is missing"),
-        ("[{:process :nemesis :type :info :f :start}]", 0, "no operations by clients"),
+        ("[{:process :nemesis :type :info :f :start}]", 0, "no client operations"),
         ("hello", 1, "unrecognized history format"),
         ("{\"k\":\"op.ok\",\"op\":\"c1.1\"}", 1, "was not invoked"),
         ("{\"k\":\"op.invoke\",\"op\":\"c1.1\",\"f\":\"get\"}", 1, "`key` is missing"),

@@ -146,7 +146,7 @@ fn exhausted_limits_give_unknown_with_reason() {
     let UnexplainedVerdict::Unknown(why) = by(SearchMethod::All, 10_000, &history) else {
         panic!("expected an unknown result")
     };
-    assert!(why.contains("undecided after exploring 10000 search states"), "{why}");
+    assert!(why.contains("gave up after exploring 10000 states"), "{why}");
     let limits = SearchLimits { bytes_max: 1_000, ..SearchLimits::new(u64::MAX) };
     let UnexplainedVerdict::Unknown(why) = check_linearizable(&history, limits) else {
         panic!("expected an unknown result")

@@ -256,8 +256,7 @@ fn counterexample_shows_object_state() {
     };
     assert_eq!(
         proof.violation.message,
-        "op c1.3 (dequeue on q) returned \"2\" at 3.001s, which no order of the calls \
-         explains; after the longest valid order, the object holds \"1 2\""
+        "op c1.3 (dequeue on q) returned \"2\" at 3.001s, which is impossible in any order of the calls; after the longest valid prefix, the object holds \"1 2\""
     );
     assert_eq!(
         (proof.explained_response_count, proof.response_count, proof.failing_op.number),

@@ -39,7 +39,7 @@ const MEMBERS: &str = "Forces this set of voters for one start, overriding the l
     cluster that has permanently lost its quorum. Data held only by the other nodes is lost.";
 
 /// The key of the tick length. Among the settings common to all systems, it is the only one that
-/// must be equal on all nodes.
+/// this setting must be the same on all nodes.
 const TICK: &str = "tick";
 
 /// Returns the node settings that are common to all systems and that a restart can change.
@@ -79,7 +79,12 @@ impl RestartSettingChoices {
             && choices_for("election-ticks").next().is_some()
         {
             let message = "lease reads require the same `election-ticks` on all nodes";
-            reader.error("S018", message, span, "this restart changes it on some nodes");
+            reader.error(
+                "S018",
+                message,
+                span,
+                "this restart changes `election-ticks` on only some nodes",
+            );
         }
     }
 }

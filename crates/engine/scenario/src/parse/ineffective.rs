@@ -92,7 +92,7 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
         _ => context.nodes == 1,
     };
     let (key, label) = match shape {
-        LinkShape::FromTo(..) => ("to", "a node has no link to itself"),
+        LinkShape::FromTo(..) => ("to", "the sender and the receiver are the same node"),
         _ => ("groups", "all nodes are in one group"),
     };
     cuts_nothing.then(|| (key, "this fault affects no links".to_owned(), label))

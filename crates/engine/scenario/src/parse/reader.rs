@@ -190,7 +190,7 @@ impl Reader {
                     diagnostic.related =
                         Some((other.start..other.end, "first key given here".to_owned()));
                 }
-                diagnostic.help = Some(format!("keep only one of them in {}", table.name));
+                diagnostic.help = Some(format!("remove one of these two keys from {}", table.name));
                 Some(first)
             }
         }

@@ -82,7 +82,7 @@ pub(crate) fn write_option(value: Plain) -> Option<Json> {
 ///
 /// * an unknown key that resembles a known one, or was given with `--set`;
 /// * a system-specific option with the wrong type or a value that is out of range;
-/// * a restart that changes an option that must be equal on all nodes;
+/// * a restart that changes an option that this setting must be the same on all nodes;
 /// * an unsupported setting that was given with `--set`.
 pub fn check_settings(
     file_name: &str,
@@ -207,10 +207,10 @@ impl SettingsCheck<'_> {
     }
 }
 
-/// Reports a restart that changes a setting that must be equal on all nodes.
+/// Reports a restart that changes a setting that this setting must be the same on all nodes.
 pub(crate) fn cannot_change(reader: &mut Reader, field: &Field) {
     let message = format!("a restart cannot change `{}`", field.name);
-    reader.error("S010", message, field.span, "must be equal on all nodes").help =
+    reader.error("S010", message, field.span, "this setting must be the same on all nodes").help =
         Some("set it in [node] instead".to_owned());
 }
 

@@ -99,7 +99,7 @@ impl MissReason {
             MissReason::NotTriggered { seen: 0 } => "its `when` condition never matched".to_owned(),
             MissReason::NotTriggered { seen } => {
                 format!(
-                    "its `when` condition matched too few times to trigger it (matches: {seen})"
+                    "its `when` condition did not match often enough (number of matches: {seen})"
                 )
             }
             MissReason::FaultPhaseEnded => "the fault phase had ended".to_owned(),

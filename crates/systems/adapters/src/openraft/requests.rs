@@ -32,7 +32,7 @@ pub(super) struct Handler {
 impl Handler {
     pub(super) async fn serve(self, request: Request) {
         let (Ok(reply) | Err(reply)) = if self.store.workarounds >= Workarounds::Timeouts {
-            let silent = Err(Reply::Unknown("the library did not respond in time"));
+            let silent = Err(Reply::Unknown("openraft did not respond in time"));
             timeout(REQUEST_TIMEOUT, self.dispatch(request)).await.unwrap_or(silent)
         } else {
             self.dispatch(request).await
@@ -127,7 +127,7 @@ impl Handler {
                 Reply::Failed(Refusal::ChangePending)
             }
             Some(Change(_)) => Reply::Failed(Refusal::InvalidChange),
-            None => Reply::Unknown("the library has shut down"),
+            None => Reply::Unknown("openraft has shut down"),
         }
     }
 }

@@ -427,8 +427,9 @@ impl RaftLogStorage<Types> for Store {
         let entries = (first..).zip(entries).map(|(next, entry)| {
             let actual = index(Some(entry.log_id));
             if actual != next {
-                let detail =
-                    format!("the library appended entry {actual}, but the next index is {next}");
+                let detail = format!(
+                    "openraft appended entry {actual}, but the next index in the log is {next}"
+                );
                 self.host.effects().halt(Halt { reason: HaltReason::Inconsistent, detail });
             }
             to_disk(&entry)

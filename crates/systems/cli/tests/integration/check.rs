@@ -140,7 +140,7 @@ fn time_limit_gives_unknown_verdict() {
     let result = tmp.run(&["check", "good.jsonl", "--check-limit", "0ms"]);
     assert_eq!(result.code, 5, "{result:?}");
     assert!(result.stdout.starts_with(" UNKNOWN  "), "{result:?}");
-    assert!(result.stdout.contains("undecided at the time limit"), "{result:?}");
+    assert!(result.stdout.contains("the search reached its time limit"), "{result:?}");
     assert!(result.stdout.contains("hint       raise --check-limit"), "{result:?}");
 }
 
@@ -217,7 +217,7 @@ fn memory_limit_gives_unknown_verdict() {
     tmp.write("hard.jsonl", REGISTER);
     let result = tmp.run(&["check", "hard.jsonl", "--check-memory", "1KiB"]);
     assert_eq!(result.code, 5, "{result:?}");
-    assert!(result.stdout.contains("undecided at the limit of 0 MiB of memory"), "{result:?}");
+    assert!(result.stdout.contains("reached its memory limit of 0 MiB"), "{result:?}");
     let result = tmp.run(&["check", "hard.jsonl"]);
     assert_eq!(result.code, 0, "{result:?}");
 }

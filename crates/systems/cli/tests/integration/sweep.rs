@@ -88,7 +88,7 @@ fn expected_failures_pass_the_sweep() {
     let result = run(&tmp, "sweep other.toml -n 20 --seed 1 --progress none");
     assert_eq!(result.code, 100, "{result:?}");
     assert!(
-        result.stdout.contains("! missed  other should fail with election-safety/*"),
+        result.stdout.contains("! missed  other is expected to fail with election-safety/*"),
         "{result:?}"
     );
 }
@@ -270,7 +270,7 @@ fn repeatedly_killed_seed_is_inconclusive() {
     let counts = (&summary["pass"], &summary["fail"], &summary["unknown"]);
     assert_eq!(counts, (&11.into(), &0.into(), &1.into()), "{summary}");
     let reason = summary["unknowns"][0]["reason"].as_str().expect("expected a reason");
-    assert!(reason.contains("killed externally on every attempt: SIGKILL"), "{reason}");
+    assert!(reason.contains("killed by an external signal on every attempt: SIGKILL"), "{reason}");
     assert_eq!(summary["unknowns"][0]["examples"][0]["seed"], 7);
 }
 

@@ -92,7 +92,7 @@ fn fatal_chunk_is_isolated_and_fatal_seed_is_skipped() {
     let open = &found["unknowns"][0];
     assert_eq!((&open["seeds"], &open["examples"][0]["seed"]), (&1.into(), &7.into()));
     let reason = open["reason"].as_str().expect("expected a reason");
-    assert!(reason.contains("killed externally on every attempt"), "{reason}");
+    assert!(reason.contains("killed by an external signal on every attempt"), "{reason}");
     assert!(
         !tmp.path("out/inflight-0-1").exists(),
         "the crash record should be removed on completion"

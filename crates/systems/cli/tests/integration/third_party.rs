@@ -106,8 +106,7 @@ fn unexercised_checks_are_reported() {
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("\n  not exercised: "), "{result:?}");
     let junit = std::fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
-    let skipped =
-        "<skipped message=\"not exercised: none of the 3 runs gave this check any input\"/>";
+    let skipped = "<skipped message=\"not exercised: this check had nothing to verify in any of the 3 runs\"/>";
     assert!(junit.contains(skipped), "{junit}");
     assert!(junit.contains("<skipped message=\"not exercised: it has no leases\"/>"), "{junit}");
 }

@@ -103,7 +103,11 @@ impl WalInspector {
             }
             Err(reason) => {
                 self.chain = Some(frame.crc);
-                PartContent::Damage { reason: format!("valid checksum, but undecodable: {reason}") }
+                PartContent::Damage {
+                    reason: format!(
+                        "the checksum is valid, but the record cannot be decoded: {reason}"
+                    ),
+                }
             }
         }
     }

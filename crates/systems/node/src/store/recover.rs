@@ -179,7 +179,7 @@ fn choose_snapshot(
         let position = snapshot::path(recorded);
         return Err(corrupt(
             &position,
-            format!("the log begins after {base} and no snapshot reaches that index"),
+            format!("the log begins after index {base}, but no snapshot covers that index"),
         ));
     }
     let (newest, used) = (positions.last().copied(), chosen.as_ref().map(SnapshotFile::position));
@@ -364,7 +364,7 @@ impl WalReplay {
             }
             WalItem::Bootstrap(conf_state) => self.initial_conf = Some(conf_state),
             WalItem::Next(_) => {
-                return Err("the link to the next segment shares a record with other items");
+                return Err("the link to the next segment is not in a record of its own");
             }
         }
         Ok(())

@@ -66,7 +66,7 @@ fn node(text: &mut MetricsText, shared: &Shared) {
     let in_doubt = u64::from(shared.comparison().lacks_majority);
     gauge(
         "raftkv_inconsistent",
-        "Whether the state fails to match a majority of the voters.",
+        "Whether this node's state differs from that of a majority of the voters.",
         in_doubt,
     );
     gauge(

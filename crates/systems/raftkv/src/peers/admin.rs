@@ -103,7 +103,9 @@ pub(super) fn decode_reply(bytes: &[u8]) -> Option<Reply> {
             Refusal::NotLeader { .. } => Refusal::NotLeader { hint: NodeId::from(hint) },
             refusal => *refusal,
         })),
-        [UNKNOWN] => Some(Reply::Unknown("the leader does not know the outcome")),
+        [UNKNOWN] => {
+            Some(Reply::Unknown("the leader does not know whether the request took effect"))
+        }
         _ => None,
     }
 }
@@ -138,7 +140,12 @@ mod tests {
         let ok = Reply::Ok { response: Response::Changed, index: 9, path: ReadPath::Log };
         let failed = Reply::Failed(Refusal::NotLeader { hint: 2 });
         let pending = Reply::Failed(Refusal::ChangePending);
-        for reply in [ok, failed, pending, Reply::Unknown("the leader does not know the outcome")] {
+        for reply in [
+            ok,
+            failed,
+            pending,
+            Reply::Unknown("the leader does not know whether the request took effect"),
+        ] {
             let mut bytes = Vec::new();
             encode_reply(&reply, &mut bytes);
             assert_eq!(decode_reply(&bytes), Some(reply));

@@ -58,7 +58,7 @@ pub(super) enum HandshakeError {
     /// The peer no longer accepts this node as a member.
     #[error("rejected by the peer: {}", match .0 {
         Expulsion::Removed => "this node was removed from the cluster",
-        Expulsion::LostDisk => "it recorded a different disk id for this node",
+        Expulsion::LostDisk => "the peer has recorded a different disk id for this node",
     })]
     Expelled(Expulsion),
     /// The peer belongs to a different cluster. The message explains the remedy.
@@ -267,7 +267,7 @@ fn authenticate(
     }
     if hello.cluster != settings.cluster_name {
         let ours = &settings.cluster_name;
-        return Err(format!("this is cluster \"{ours}\", not \"{}\"", hello.cluster));
+        return Err(format!("this node belongs to cluster \"{ours}\", not \"{}\"", hello.cluster));
     }
     if hello.to != settings.id {
         return Err(format!("this is node {}, not {}", settings.id, hello.to));

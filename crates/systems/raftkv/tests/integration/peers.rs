@@ -49,7 +49,9 @@ fn peers_need_the_same_token_and_cluster_name() {
         &right,
     );
     let log = cluster.node(1).log();
-    for expected in ["wrong or missing token", "this is cluster \"raftkv\", not \"another\""] {
+    for expected in
+        ["wrong or missing token", "this node belongs to cluster \"raftkv\", not \"another\""]
+    {
         assert!(log.contains(expected), "{expected}");
     }
 }

@@ -118,6 +118,6 @@ fn release_change_is_skipped_without_second_release() {
     let report = squall_bugs::run(&squall_testbed::plan(&scenario, 1), &mut |_| {});
     assert_eq!(
         report.missed[0].reason,
-        "unsupported by this system, because it has only one release"
+        "unsupported by this system, because it does not provide two releases to upgrade between"
     );
 }

@@ -111,7 +111,7 @@ fn explain_snapshot_gap(
     start: u64,
     detail: &str,
 ) -> Option<Explanation> {
-    if !detail.contains("no snapshot reaches") {
+    if !detail.contains("no snapshot covers") {
         return None;
     }
     let end = trace.stop_event(node, start)?;
@@ -227,7 +227,7 @@ fn intact_disk_rejected(
         }
         _ => None,
     });
-    if let Some((event, index)) = taken.filter(|_| detail.contains("no snapshot reaches")) {
+    if let Some((event, index)) = taken.filter(|_| detail.contains("no snapshot covers")) {
         let sentence = format!(
             "n{node} ignores its own snapshot: the snapshot at index {index} is complete on \
              disk, but recovery reads the log as if it did not exist."

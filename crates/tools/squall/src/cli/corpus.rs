@@ -172,8 +172,10 @@ pub(crate) fn add(
         return Err(CommandError::new(exit::NOT_REPRODUCED, message));
     }
     if outcome == CaseOutcome::Unknown || outcome == CaseOutcome::Nondeterministic {
-        let message =
-            format!("cannot add {name}: the outcome of running it is `{}`", outcome.name());
+        let message = format!(
+            "cannot add {name} to the corpus: running it gave the result `{}`",
+            outcome.name()
+        );
         return Err(CommandError::new(outcome.exit_code(), message));
     }
     case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));

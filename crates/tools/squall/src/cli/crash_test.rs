@@ -234,7 +234,7 @@ fn render_text(
         text.push_str(&output::detail("pairs", &format::format_thousands(found.pairs)));
     }
     let left = format!(
-        "{} disk states; raise --disk-states to test them",
+        "{} disk states; increase --disk-states to test them",
         format::format_thousands(found.skipped_outcomes)
     );
     if found.skipped_outcomes > 0 {

@@ -57,11 +57,7 @@ pub(crate) const CODES: &[ExitCodeInfo] = &[
     code(BAD_INPUT, &[], "invalid arguments or input file"),
     code(NOTHING_TO_RUN, &["NOTHING"], "there was nothing to run"),
     code(UNKNOWN, &["UNKNOWN"], "inconclusive: a limit was reached, or there was nothing to check"),
-    code(
-        VACUOUS,
-        &["VACUOUS"],
-        "unreliable pass: a sweep missed its self-test bug or a coverage goal",
-    ),
+    code(VACUOUS, &["VACUOUS"], "unreliable pass: a sweep missed a known bug or a coverage goal"),
     code(NOT_REPRODUCED, &["NO-REPRO"], "the recorded failure no longer reproduces"),
     code(
         NONDETERMINISM,

@@ -130,8 +130,7 @@ impl TraceDifference {
         let label = output::label("NONDET", Style::Failure, color);
         if self.recorded.is_none() && self.now.is_none() {
             return format!(
-                "{label}  two runs of the same plan differed, but repeating the comparison \
-                 found no difference\n"
+                "{label}  two runs of the same seed differed, but the difference did not recur when they were repeated\n"
             );
         }
         let line = |line: &Option<String>| {

@@ -237,8 +237,10 @@ fn verified_case(
     let (outcome, report) = case::run(&case)?;
     if outcome != CaseOutcome::AsExpected {
         let code = outcome.exit_code();
-        let message =
-            format!("the shrunk case failed verification with outcome `{}`", outcome.name());
+        let message = format!(
+            "the shrunk case could not be verified: rerunning it gave the result `{}`",
+            outcome.name()
+        );
         return Err(CommandError::new(code, message));
     }
     // Use the shrunk run's message as the title, because node names and times may have changed.

@@ -94,7 +94,7 @@ fn check_same_build(plan: &SweepPlan) -> Result<(), CommandError> {
         return plan.scenarios.iter().try_for_each(check_same_options);
     }
     Err(CommandError::bad_input(format!(
-        "the plan was created by build {} of squall {}, but this is build {build}; use the \
+        "the plan was created by build {} of squall {}, but this binary is build {build}; use the \
              same binary for planning and for every shard",
         plan.build, plan.squall
     )))

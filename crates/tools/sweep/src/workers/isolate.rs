@@ -56,7 +56,7 @@ pub fn run(
         let result = match context.journal.begin_isolated(chunk, index) {
             true => SeedResult::Died(
                 None,
-                "the whole sweep was killed externally on every attempt to run this seed"
+                "the sweep was killed by an external signal on every attempt to run this seed"
                     .to_owned(),
             ),
             false => run_seed(program, plan, chunk, index, context, on_seed)?,
@@ -119,7 +119,9 @@ fn run_seed(
             return Ok(match was_killed_externally(status) {
                 true => SeedResult::Died(
                     None,
-                    format!("the worker process was killed externally on every attempt: {cause}"),
+                    format!(
+                        "the worker process was killed by an external signal on every attempt: {cause}"
+                    ),
                 ),
                 false => SeedResult::Died(
                     Some("sut/aborted"),

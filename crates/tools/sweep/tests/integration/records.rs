@@ -312,7 +312,7 @@ fn missing_expected_failure_fails_the_sweep() {
         .1
         .to_owned();
     assert!(
-        message.contains("should fail with durability/acked-write-lost within 22"),
+        message.contains("is expected to fail with durability/acked-write-lost within 22"),
         "{message}"
     );
     assert_eq!(missed.conclusion, SweepVerdict::Failure);

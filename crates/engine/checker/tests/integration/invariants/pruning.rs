@@ -82,7 +82,7 @@ fn lagging_node_is_still_checked_after_pruning() {
 fn report_of_pruned_index_prevents_pass() {
     let mut long = long_run(500);
     long.0.report(3, RaftEvent::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
-    assert!(unknown_reason(long, &snapshot()).contains("a pruned log index"));
+    assert!(unknown_reason(long, &snapshot()).contains("had already discarded"));
 }
 
 #[test]

@@ -138,7 +138,7 @@ fn explains_deletion_of_only_snapshot() {
     trace.disk(1, Append, "snap/2.tmp");
     trace.crash(1, CrashKind::Kill);
     trace.start(1, 1);
-    let detail = "the log begins behind 9 and no snapshot reaches it".into();
+    let detail = "the log begins behind 9 and no snapshot covers it".into();
     let halt = trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail });
     trace.violation("sut", "halt#corrupt", &[halt], &[]);
     let sentence = trace.sentence();

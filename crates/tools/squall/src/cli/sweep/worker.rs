@@ -103,10 +103,9 @@ impl Worker<'_> {
     /// Runs the seeds at indexes `from..to` of a chunk (a batch of seeds). The chunk that holds the
     /// sweep's self-test, the canary, stops at its first failure.
     fn run_chunk(&self, chunk: u64, from: u64, to: u64) -> Result<ChunkRecord, CommandError> {
-        let work = self
-            .plan
-            .work(chunk)
-            .ok_or_else(|| CommandError::bad_input("the chunk is not in the plan"))?;
+        let work = self.plan.work(chunk).ok_or_else(|| {
+            CommandError::bad_input("the requested chunk of seeds is not part of the sweep plan")
+        })?;
         let mut record = self.plan.empty_record(chunk, from);
         for index in from..to {
             let seed = self.plan.seed(work, index);

@@ -8,7 +8,7 @@
         </properties>
         <testcase name="linearizable" classname="chaos"/>
         <testcase name="election-safety" classname="chaos">
-            <skipped message="not exercised: none of the 10000 runs gave this check any input"/>
+            <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="lease" classname="chaos">
             <skipped message="not exercised: reads go | through the log"/>
@@ -38,7 +38,7 @@ c2.1  get x     -&gt; 3
 squall run lease-read --seed 2417739004</failure>
         </testcase>
         <testcase name="election-safety" classname="lease-read">
-            <skipped message="not exercised: none of the 10000 runs gave this check any input"/>
+            <skipped message="not exercised: this check had nothing to verify in any of the 10000 runs"/>
         </testcase>
         <testcase name="lease" classname="lease-read">
             <skipped message="not exercised: reads go | through the log"/>
