@@ -1,9 +1,9 @@
-//! Former names of commands, flags, scenario keys, signatures and coverage points.
+//! Former names of commands, flags, scenarios, scenario keys, signatures and coverage points.
 //!
 //! Old names are translated on input, so existing scripts, scenarios and saved cases keep working.
 //! They never appear in help or other output. `ALIASES` is the only place that lists them.
 
-use Kind::{Command, Flag, Key, Name};
+use Kind::{Command, Flag, Key, Name, Scenario};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind<'a> {
@@ -15,6 +15,8 @@ enum Kind<'a> {
     Key(&'a str),
     /// A topic, check, signature or coverage point.
     Name,
+    /// A built-in scenario.
+    Scenario,
 }
 
 /// Every renamed command, flag, key and name, as `(kind, old name, new name)`.
@@ -58,6 +60,7 @@ const ALIASES: &[(Kind<'static>, &str, &str)] = &[
     (Name, "retry-remembered", "retry-deduplicated"),
     (Name, "torn-tail-cut", "torn-tail-discarded"),
     (Name, "corrupt-message-refused", "corrupt-message-discarded"),
+    (Scenario, "snapshots", "snapshot-storm"),
 ];
 
 fn current<'a>(kind: Kind<'_>, name: &'a str) -> &'a str {
@@ -74,6 +77,12 @@ pub fn canonical_command(name: &str) -> &str {
 #[must_use]
 pub fn canonical_flag(name: &str) -> &str {
     current(Flag, name)
+}
+
+/// Returns the current name of a built-in scenario that may have been merged into another.
+#[must_use]
+pub fn canonical_scenario(name: &str) -> &str {
+    current(Scenario, name)
 }
 
 /// Returns the former name of a long flag, if it has been renamed.

@@ -57,7 +57,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "Raft thesis 6.3, which requires the session table to be part of the replicated state",
         trigger: "a snapshot is installed",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
-        scenario: "snapshots",
+        scenario: "snapshot-storm",
         max_seeds: 10,
         injection: InjectionPoint::Input(strip_snapshot_sessions),
     },

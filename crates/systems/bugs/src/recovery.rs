@@ -35,7 +35,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "etcd raftexample, fixed by cb14cdd77 and be2167eba (2020, 2021)",
         trigger: "a snapshot is taken under load, and a node later restarts from it or installs it",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
-        scenario: "snapshots",
+        scenario: "snapshot-storm",
         max_seeds: 20,
         injection: InjectionPoint::Options(|options| {
             options.semantics.apply = ApplyMode::NextTick;
@@ -49,7 +49,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "etcd #14685",
         trigger: "a node crashes after applying an entry that isn't idempotent",
         expected: &["snapshot-prefix", "state-machine-safety", "linearizable", "convergence"],
-        scenario: "snapshots",
+        scenario: "snapshot-storm",
         max_seeds: 5,
         injection: InjectionPoint::Options(|options| {
             options.semantics.snapshot_index = SnapshotIndex::AppliedMinusOne
@@ -72,7 +72,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "etcd raftexample, fixed by 0af1679b6 (etcd #7056)",
         trigger: "a node restarts after its log has been compacted",
         expected: &["sut"],
-        scenario: "snapshots",
+        scenario: "snapshot-storm",
         max_seeds: 10,
         injection: InjectionPoint::Startup(ignore_snapshots),
     },
@@ -126,7 +126,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "tikv #4560",
         trigger: "a node crashes right after taking a snapshot",
         expected: &["sut", "commit-monotonic"],
-        scenario: "snapshots",
+        scenario: "snapshot-storm",
         max_seeds: 10,
         injection: InjectionPoint::Options(|options| {
             options.semantics.commit = CommitPersistence::WithEntries

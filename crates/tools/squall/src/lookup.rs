@@ -35,9 +35,10 @@ impl ScenarioFile {
         if let Some(path) = path_of(name) {
             return ScenarioFile::open(&path);
         }
-        if let Some(text) = built_in::source_text(name) {
+        let current = squall_scenario::aliases::canonical_scenario(name);
+        if let Some(text) = built_in::source_text(current) {
             return Ok(ScenarioFile {
-                file: built_in::display_file_name(name),
+                file: built_in::display_file_name(current),
                 bytes: text.into(),
                 is_built_in: true,
             });

@@ -191,6 +191,7 @@ fn former_names_are_accepted_but_hidden() {
         ("list flaws", "list bugs"),
         ("explain situation/torn-tail-cut", "explain coverage/torn-tail-discarded"),
         ("explain limits.storm", "explain limits.duration"),
+        ("run snapshots --seed 1 --dry-run", "run snapshot-storm --seed 1 --dry-run"),
         ("--color never certify --help", "--color never crash-test --help"),
         (
             "plan steady --seed 1 --flaw=no-fsync",

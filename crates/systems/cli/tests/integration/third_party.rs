@@ -235,7 +235,7 @@ fn unknown_system_is_rejected() {
 #[test]
 fn custom_state_machine_survives_chunked_snapshots() {
     let tmp = TestDir::empty("counters");
-    let command = "run snapshots --seed 1 --sut counters --format json \
+    let command = "run snapshot-storm --seed 1 --sut counters --format json \
                    --set node.snapshot-chunk-bytes=64 --set workload.keys=40";
     let result = run(&tmp, "", &command.split(' ').collect::<Vec<_>>());
     assert_eq!(result.code, 0, "{result:?}");

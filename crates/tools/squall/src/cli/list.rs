@@ -141,7 +141,7 @@ const SCENARIO_TOPICS: [(&str, &str); 8] = [
         "Processes and disks",
         "processes power-cuts crash-points moments disk-storm lost-disks upgrades",
     ),
-    ("Snapshots", "snapshots snapshot-storm"),
+    ("Snapshots", "snapshot-storm"),
     ("Membership", "membership membership-storm grow-and-shrink single-node two-nodes seven-nodes"),
     ("Reads and clocks", "follower-reads read-storm lease-reads lease-storm clock-storm"),
     ("Workloads", "bounds large-values objects overload rush-hour patient-clients"),
