@@ -394,7 +394,7 @@ impl CheckResult<'_> {
         }
     }
 
-    /// Formats the first differing event of the two runs as human-readable text.
+    /// Formats the result as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         let wall = format::wall_time(self.wall);
         let mut out = match &self.explained {

@@ -351,7 +351,7 @@ fn format_run_size(size: &RunSize) -> String {
     )
 }
 
-/// Formats the first differing event of the two runs as human-readable text.
+/// Formats the result as human-readable text.
 fn render_text(result: &ShrinkOutput, color: bool) -> String {
     let label = |word| output::label(word, Style::Plain, color);
     let [before, after] = &result.shrunk.size;

@@ -513,7 +513,7 @@ impl TortureResult<'_> {
         }
     }
 
-    /// Formats the first differing event of the two runs as human-readable text.
+    /// Formats the result as human-readable text.
     fn to_text(&self, color: bool) -> String {
         let mut text = self.check_result().to_text(color);
         let counts = counts(self.report);

@@ -76,7 +76,7 @@ impl RunResult<'_> {
         found.iter().any(|violation| self.plan.scenario.expect.allows(&violation.signature()))
     }
 
-    /// Formats the first differing event of the two runs as human-readable text.
+    /// Formats the result as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         if let Verification::Diverged(difference) = &self.verified {
             return difference.to_text(color) + &self.format_next_steps();
