@@ -19,7 +19,9 @@ use squall_history::linearizability::{
     ExplainedVerdict, SearchLimits, UnexplainedVerdict, check_linearizable, explain,
 };
 use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
-use squall_system::{DiskFault, EntryFingerprint, NodeId, NodeStatus, RaftEvent};
+use squall_system::{
+    DiskFault, EntryFingerprint, HaltReason, NodeId, NodeSet, NodeStatus, RaftEvent,
+};
 use squall_trace::{Event, EventKind, Phase, Verdict};
 
 use crate::committed::Committed;
@@ -86,6 +88,8 @@ pub struct Checker {
     durability: Durability,
     event_order: EventOrder,
     sut: HaltCheck,
+    /// The nodes that have exited because they were removed from the cluster, and not restarted.
+    removed: NodeSet,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
     /// The state that the most recent call to `prune` left behind, or `None` if the checker has
@@ -136,11 +140,19 @@ impl Checker {
             EventKind::Crash { node, .. } => self.replicas[*node].stop(),
             EventKind::Halt { node, reason, detail } => {
                 self.replicas[*node].stop();
+                if *reason == HaltReason::Removed {
+                    self.removed.insert(*node);
+                }
                 self.sut.check_halt(seq, *node, *reason, detail, &mut self.violation_log);
             }
             EventKind::DiskFault { node, what, .. } => {
                 if *what == DiskFault::Quarantined {
                     self.replicas[*node].stop();
+                }
+                // Wiping a removed node is how an operator prepares its ID for reuse.
+                if *what == DiskFault::Wipe && self.removed.contains(*node) {
+                    self.term_monotonic.replace(*node);
+                    self.vote_kept.replace(*node);
                 }
                 if what.destroys_durable_data() {
                     self.sut.damaged(*node);
@@ -248,6 +260,7 @@ impl Checker {
 
     fn start(&mut self, seq: u64, node: NodeId) {
         self.replicas[node].start(seq);
+        self.removed.remove(node);
         let never = self.election_safety.start(node, self.term_monotonic.durable(node));
         self.leader_completeness.start(node, never);
         self.term_monotonic.start(node);

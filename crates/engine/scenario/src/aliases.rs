@@ -152,7 +152,7 @@ mod tests {
             draw = [{ "limits.storm" = ["1s", "2s"] }]
         "#;
         let new = ALIASES.iter().fold(old.to_owned(), |text, (kind, old, new)| match kind {
-            Command | Flag => text,
+            Command | Flag | Scenario => text,
             Key(_) | Name => text.replace(old, new),
         });
         let parse = |text: &str, set: &[&str]| {

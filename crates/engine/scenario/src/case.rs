@@ -21,7 +21,8 @@
 //!   overrides it: sections are merged key by key, and all other values are replaced.
 //! * `[[fault]]` pins the plan, so exactly the listed faults are injected. `fault = []` describes a
 //!   fault-free run.
-//! * `[[op]]` pins the client operations, as it does in a scenario.
+//! * `[[op]]` pins the client operations, as it does in a scenario. In a case with a `recorded` key,
+//!   they are optional by default, because the saved run may have failed before all of them started.
 
 use std::fmt::Write as _;
 
@@ -121,7 +122,7 @@ impl Case {
             let optional = fault.optional || fault.at >= scenario.limits.duration;
             ScriptedFault { optional, ..fault.clone() }
         };
-        let scenario = Scenario {
+        let mut scenario = Scenario {
             description: title.clone(),
             draws: Vec::new(),
             swarm: Vec::new(),
@@ -132,6 +133,7 @@ impl Case {
             recovery: RecoveryBounds::default(),
             ..scenario.clone()
         };
+        scenario.workload.script.iter_mut().for_each(|op| op.optional = true);
         Case { title, expect, base_scenario: None, scenario, seed, recorded: Some(recorded) }
     }
 
@@ -158,7 +160,8 @@ impl Case {
         }
         let document = document.as_object().expect("a scenario serializes to a table");
         let own = |key: &str| {
-            !["name", "about", "expect", "op", "draw", "swarm", "fault", "require"].contains(&key)
+            !["name", "about", "expect", "op", "draw", "swarm", "fault", "assert", "require"]
+                .contains(&key)
         };
         let changed =
             |(key, value): &(&String, &Value)| own(key) && defaults.get(key) != Some(value);
@@ -176,7 +179,13 @@ impl Case {
                 write_table(&mut out, key, fields, &defaults[key]);
             }
         }
-        write_table_array(&mut out, "op", &document["op"]);
+        let mut operations = document["op"].clone();
+        if self.recorded.is_some() {
+            // The operations of a recorded case are implicitly optional.
+            let entries = operations.as_array_mut().into_iter().flatten();
+            entries.filter_map(Value::as_object_mut).for_each(|op| drop(op.remove("optional")));
+        }
+        write_table_array(&mut out, "op", &operations);
         if let Some(draws) = document.get("draw") {
             write_table_array(&mut out, "draw", draws);
         }
@@ -185,6 +194,9 @@ impl Case {
         }
         let faults = self.scenario.faults.iter().map(fault_to_json).collect();
         write_table_array(&mut out, "fault", &faults);
+        if let Some(assertions) = document.get("assert") {
+            write_table_array(&mut out, "assert", assertions);
+        }
         out
     }
 }

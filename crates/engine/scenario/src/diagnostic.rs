@@ -104,13 +104,15 @@ pub const CODES: &[(&str, &str)] = &[
     ),
     (
         "S027",
-        "A node appears more than once in `groups`, or a pair does not consist of two different \
-         nodes.",
+        "A node or client appears more than once in `groups`, or a pair is invalid.\nA pair \
+         consists of two different nodes, or of a client and a node.",
     ),
     (
         "S028",
         "A failure signature is invalid.\nA signature has the form `check/kind`, such as \
-             `linearizable/stale-read`. Use `check/*` to match any violation of a check.",
+             `linearizable/stale-read`. Use `check/*` to match any violation of a check. The name \
+             of an assertion becomes part of its signature, so it may contain only ASCII letters, \
+             digits and hyphens.",
     ),
     (
         "S029",
@@ -130,14 +132,15 @@ pub const CODES: &[(&str, &str)] = &[
     ),
     (
         "S032",
-        "A scripted fault can never take effect.\nThe fault starts after the fault phase, \
+        "A scripted fault or operation can never take effect.\nIt starts after the fault phase, \
              targets a node that another fault keeps down, exceeds the [budget], or has an \
-             invalid trigger. The run would then test less than the scenario describes. If a \
-             fault may have no effect, add `optional = true` to its entry.",
+             invalid event filter. The run would then test less than the scenario describes. If \
+             an entry may have no effect, add `optional = true` to it.",
     ),
     (
         "S033",
-        "The system under test does not support this setting.\nAn unsupported setting in a \
+        "This setting would have no effect.\nThe system under test does not support it, or another \
+         part of the scenario replaces it. An unsupported setting in a \
          scenario file is reported and skipped, because one file can run on many systems. With \
          `--set` it is an error, because the run would not test what you asked for.",
     ),
@@ -205,7 +208,7 @@ impl Diagnostics {
         let renderer = if color { Renderer::styled() } else { Renderer::plain() };
         let mut out = String::new();
         for diagnostic in self.list.iter().take(MAX_RENDERED) {
-            out.push_str(&renderer.render(&[self.group(diagnostic)]));
+            out.push_str(&renderer.render(&[self.group(diagnostic, "--set")]));
             out.push('\n');
         }
         let code = self.list[..self.list.len().min(MAX_RENDERED)]
@@ -223,11 +226,26 @@ impl Diagnostics {
         out
     }
 
-    fn group<'a>(&'a self, diagnostic: &'a Diagnostic) -> Group<'a> {
+    /// Renders the errors without color and without referring to the command line. An error in an
+    /// override is attributed to `overrides`, such as the name of the function that set it.
+    #[must_use]
+    pub fn render_for_library(&self, overrides: &str) -> String {
+        let render = |diagnostic| Renderer::plain().render(&[self.group(diagnostic, overrides)]);
+        let mut parts: Vec<String> = self.list.iter().take(MAX_RENDERED).map(render).collect();
+        if self.list.len() > MAX_RENDERED {
+            parts.push(format!(
+                "only the first {MAX_RENDERED} of {} errors are shown",
+                self.list.len()
+            ));
+        }
+        parts.join("\n")
+    }
+
+    fn group<'a>(&'a self, diagnostic: &'a Diagnostic, overrides: &'a str) -> Group<'a> {
         let title = Level::ERROR.primary_title(diagnostic.message.as_str()).id(diagnostic.code);
         let (text, path) = match diagnostic.source {
             0 => (self.text.as_str(), self.file.as_str()),
-            n => (self.flags.get(n - 1).map_or("", String::as_str), "--set"),
+            n => (self.flags.get(n - 1).map_or("", String::as_str), overrides),
         };
         let help_below = diagnostic.help.as_deref().filter(|_| !diagnostic.label.is_empty());
         let label = match &diagnostic.help {

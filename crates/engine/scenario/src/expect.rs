@@ -151,7 +151,8 @@ pub(crate) fn expect_document(expect: &SweepExpectation, recovery: RecoveryBound
 
 /// Returns the JSON schema of the `[expect]` section.
 pub(crate) fn expect_schema() -> Json {
-    let signature = json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+|\\*)$" });
+    let signature =
+        json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+(#[!-~]*)?|\\*)$" });
     let bound = |description: &str| described(reference("duration"), description);
     let recovery = [
         ("p50", bound("Upper bound on the median recovery time.")),

@@ -29,7 +29,9 @@ use std::convert::Infallible;
 use serde_json::{Value as Json, json};
 use squall_sim::{LinkConditions as LinkFault, RngStream};
 use squall_system::options::Ppm;
-use squall_system::{ConfChange, ConfTransition, ConfigOverrides, MessageKind, Nanos, NodeId};
+use squall_system::{
+    ClientId, ConfChange, ConfTransition, ConfigOverrides, MessageKind, Nanos, NodeId,
+};
 
 use crate::parse::reader::{Reader, Table};
 pub use clock::ClockSkewDirection;
@@ -48,7 +50,8 @@ pub use process::{
 };
 pub use setup::RestartSettingChoices;
 pub(crate) use shape::endpoint_schemas;
-pub use shape::{FaultTarget, LinkShape};
+pub use shape::{Endpoint, FaultTarget, LinkGroup, LinkShape};
+pub(crate) use when::event_filter;
 pub use when::{Trigger, When};
 
 faults! { $
@@ -111,6 +114,8 @@ faults! { $
     Clog = "clog", DurationSemantics::Lasting, {
         /// The links to clog.
         shape: Vec<LinkShape> => LinkShape = shape::Shapes<false>,
+        /// Whether messages that are already in flight when the clog starts are held too.
+        in_flight: bool => bool = links::InFlight,
     }
 
     /// Repeatedly cuts and heals the same links.
@@ -228,6 +233,41 @@ impl Fault {
         match self {
             Fault::Disk(disk) => disk.fault.kind.has_duration(),
             other => FaultKind::from_name(other.kind()).timing == DurationSemantics::Lasting,
+        }
+    }
+
+    /// Returns the links that a network fault selects, or `None` if it applies to all links or is
+    /// not a network fault.
+    #[must_use]
+    pub fn shape(&self) -> Option<&LinkShape> {
+        match self {
+            Fault::Partition(Partition { shape })
+            | Fault::Clog(Clog { shape, .. })
+            | Fault::Flap(Flap { shape, .. }) => Some(shape),
+            Fault::Links(Links { shape, .. }) => shape.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// Returns the clients that the fault refers to by name.
+    #[must_use]
+    pub fn named_clients(&self) -> Vec<ClientId> {
+        match self {
+            Fault::Load(Load { orders }) => orders.clients.clone(),
+            other => other.shape().map(LinkShape::clients).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the reason why an `until` condition cannot end this fault, or `None` if it can.
+    fn why_until_is_invalid(&self) -> Option<&'static str> {
+        match self {
+            Fault::Crash(_) | Fault::Restart(_) => None,
+            Fault::Disk(disk) if disk.fault.kind == DiskFaultKind::Stall => {
+                Some("the length of a stall must be known when it starts; use `for`")
+            }
+            Fault::Clog(Clog { in_flight: false, .. }) => Some("requires `in-flight = true`"),
+            other if other.has_duration() => None,
+            _ => Some("the fault is a one-time action"),
         }
     }
 }

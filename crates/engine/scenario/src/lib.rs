@@ -8,8 +8,9 @@
 //! text + overrides --parse_scenario--> Scenario --(testbed, with a seed)--> Plan --> run
 //! ```
 //!
-//! * [`scenario`], [`workload`], [`faults`] and [`expect`] define the data model. Each option is
-//!   declared once, and its parser, serializer and schema are derived from that declaration.
+//! * [`scenario`], [`workload`], [`faults`], [`assertion`] and [`expect`] define the data model.
+//!   Each option is declared once, and its parser, serializer and schema are derived from that
+//!   declaration.
 //! * [`parse`] reads scenarios, [`diagnostic`] reports all errors in a file at once, and [`schema`]
 //!   generates JSON schemas for editors.
 //! * [`plan`] defines the [`Plan`]: a scenario with the random choices of one seed resolved.
@@ -35,6 +36,7 @@
 //! ```
 
 pub mod aliases;
+pub mod assertion;
 pub mod case;
 pub mod diagnostic;
 pub mod expect;
@@ -46,6 +48,7 @@ pub mod scenario;
 pub mod schema;
 pub mod workload;
 
+pub use assertion::Assertion;
 pub use case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict};
 pub use diagnostic::{Diagnostic, Diagnostics};
 pub use expect::{RecoveryBounds, SweepExpectation, signature_matches};

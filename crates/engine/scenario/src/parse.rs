@@ -28,6 +28,7 @@ use std::ops::Range;
 use serde_json::{Value, json};
 use toml::de::DeTable;
 
+use crate::assertion::Assertion;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::expect::expect_document;
 use crate::faults::{LinkOptions, ScriptedFault, fault_to_json, scripted, swarm_document};
@@ -215,6 +216,9 @@ impl Scenario {
         }
         if !self.draws.is_empty() {
             fields["draw"] = draw::document(&self.draws);
+        }
+        if !self.assertions.is_empty() {
+            fields["assert"] = self.assertions.iter().map(Assertion::document).collect();
         }
         if !self.exempt.is_empty() {
             fields["exempt"] = json!(self.exempt);

@@ -9,6 +9,7 @@ use squall_system::options::{INT_OPTION_MAX, MILLI, OptionKind, SECOND};
 use squall_system::{Nanos, NodeSet, NodeSettings, OptionValues, PortableSettings, options};
 use squall_trace::CoveragePoint;
 
+use crate::assertion::Assertion;
 use crate::expect::{RecoveryBounds, SweepExpectation};
 use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
 use crate::parse::codec::{Choice, Nodes, section};
@@ -53,6 +54,8 @@ pub struct Scenario {
     pub swarm: Vec<RandomFaultGenerator>,
     /// The scripted faults.
     pub faults: Vec<ScriptedFault>,
+    /// The assertions that the events of every run must satisfy.
+    pub assertions: Vec<Assertion>,
     /// The coverage points that a sweep must reach.
     pub required_coverage: Vec<CoveragePoint>,
     /// The duration of a run and its resource limits.

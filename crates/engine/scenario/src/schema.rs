@@ -10,6 +10,7 @@ use squall_system::options::{INT_OPTION_MAX, OptionValue as Plain};
 use squall_system::{OptionSpec, PortableSettings};
 use squall_trace::CoveragePoint;
 
+use crate::assertion::Assertion;
 use crate::expect::expect_schema;
 use crate::faults::{LinkOptions, endpoint_schemas, fault_schema, swarm_schema};
 use crate::parse::codec::{Section as _, ValueCodec};
@@ -28,6 +29,8 @@ const SUT: &str =
 const DRAW: &str = "Scenario options that vary by seed. Each table maps quoted key paths, such as \
      \"cluster.nodes\", to lists of values. If a table has several keys, each seed takes the \
      value at the same position from every list.";
+
+const ASSERT: &str = "Assertions on the number of events that match a filter within a time window.";
 
 const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. majority-ring: every \
      node reaches a different majority. bridge: splits the nodes into two groups, with one node \
@@ -90,6 +93,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
                     "Scripted faults, which start at a fixed time or on a trigger.",
                 ),
             ),
+            ("assert", list(Assertion::schema(), ASSERT)),
             ("require", require()),
             ("limits", Limits::schema()),
             ("expect", expect_schema()),
@@ -236,19 +240,25 @@ fn definitions() -> Value {
             "pattern": "^(leader|follower|any|all|n[1-9][0-9]*)$",
             "description": "A node name, or one of \"leader\", \"follower\", \"any\" and \"all\".",
         },
+        "endpoint": {
+            "type": "string",
+            "pattern": "^(leader|follower|any|all|[nc][1-9][0-9]*)$",
+            "description": "A node name, a client name, or one of \"leader\", \"follower\", \"any\" \
+                and \"all\".",
+        },
         "groups": {
             "type": "array",
             "minItems": 1,
-            "items": one_or_more(reference("node")),
-            "description": "Groups of nodes. Selects the links between different groups, and all \
-                links of nodes that are in no group.",
+            "items": one_or_more(json!({ "type": "string", "pattern": "^[nc][1-9][0-9]*$" })),
+            "description": "Groups of nodes and clients. Selects the links between different \
+                groups, and the links between nodes if either of them is in no group.",
         },
         "pairs": {
             "type": "array",
             "minItems": 1,
-            "items": { "type": "array", "items": reference("node"), "minItems": 2, "maxItems": 2 },
-            "description": "Pairs of nodes. Selects the links between the two nodes of each pair, \
-                in both directions.",
+            "items": { "type": "array", "items": reference("endpoint"), "minItems": 2, "maxItems": 2 },
+            "description": "Pairs of nodes, or of a client and a node. Selects the links between \
+                the two ends of each pair, in both directions.",
         },
         "shape": {
             "anyOf": [
@@ -301,7 +311,7 @@ mod tests {
         let schema = scenario_schema(&[]);
         let pairs: [(&str, &[&str], &[&str]); 2] = [
             ("", TOP_KEYS, &[]),
-            ("/properties/op/items", &OpKind::NAMES, &["client", "at", "to"]),
+            ("/properties/op/items", &OpKind::NAMES, &["client", "at", "when", "to", "optional"]),
         ];
         for (pointer, keys, more) in pairs {
             let properties = schema.pointer(&format!("{pointer}/properties")).unwrap();

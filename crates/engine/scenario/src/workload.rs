@@ -5,11 +5,12 @@ use serde_json::{Value as Json, json};
 use squall_system::options::{MILLI, OptionKind, Ppm, SECOND};
 use squall_system::{Model, Nanos, NodeId, Op, OpKind, ReadMode, model, options};
 
+use crate::faults::When;
 use crate::parse::codec::{Choice, Section as _, ValueCodec, section};
 use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::Reader;
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{int, one_kind, one_of, reference, table};
+use crate::schema::build::{flag, int, one_kind, one_of, property, reference, table};
 
 /// The value of `model` that selects the plain key-value store.
 const STORE: &str = "kv";
@@ -324,13 +325,25 @@ pub struct ScriptedOp {
     /// The ID of the client that issues the operation, starting at 1.
     pub client: u64,
     /// The earliest start time. The operation starts later if the client's previous operation is
-    /// still in flight.
+    /// still in flight. If `when` is set, earlier events don't count toward that condition.
     pub at: Nanos,
+    /// The condition that the operation waits for, if any.
+    pub when: Option<When>,
+    /// Whether the run can pass even if this operation never starts or is unsupported.
+    pub optional: bool,
     /// The node to which the client first sends the operation. `None` leaves the choice to the
     /// client.
     pub to: Option<NodeId>,
     /// The operation to issue.
     pub op: Op,
+}
+
+impl ScriptedOp {
+    /// Creates an operation that `client` must start at time `at` or later, on a node of its choice.
+    #[must_use]
+    pub fn new(client: u64, at: Nanos, op: Op) -> Self {
+        ScriptedOp { client, at, when: None, optional: false, to: None, op }
+    }
 }
 
 /// Returns the keys that this type of operation accepts.
@@ -344,10 +357,15 @@ fn accepted_keys(kind: OpKind) -> &'static [&'static str] {
 
 /// Parses one `[[op]]` entry.
 pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp> {
-    let known = [&["client", "at", "to"], OP_KINDS].concat();
+    let known = [&["client", "at", "when", "to", "optional"], OP_KINDS].concat();
     let entry = reader.table(node, "[[op]]", &known);
     let client = reader.required(entry, "client", client);
-    let at = reader.required(entry, "at", Reader::duration);
+    let when = reader.optional(entry, "when", |r, n| When::read_once(r, n, "`when`"));
+    let at = match entry.get("when") {
+        Some(_) => reader.optional(entry, "at", Reader::duration).or(Some(0)),
+        None => reader.required(entry, "at", Reader::duration),
+    };
+    let optional = reader.optional(entry, "optional", Reader::flag).unwrap_or(false);
     let to = reader.optional(entry, "to", Reader::node_id);
     let name = reader.exactly_one(entry, OP_KINDS)?;
     let kind = OpKind::named(name)?;
@@ -359,7 +377,7 @@ pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp
     };
     let expect = reader.optional(table, "expect", bytes);
     let op = kind.op(key?, expect, value?);
-    Some(ScriptedOp { client: client?, at: at?, to, op })
+    Some(ScriptedOp { client: client?, at: at?, when, optional, to, op })
 }
 
 /// Parses a client, written as `2` or `"c2"`, and checks that it exists.
@@ -414,6 +432,12 @@ pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
     if let Some(to) = scripted.to {
         document["to"] = format!("n{to}").into();
     }
+    if let Some(when) = &scripted.when {
+        document["when"] = when.document_once();
+    }
+    if scripted.optional {
+        document["optional"] = true.into();
+    }
     document
 }
 
@@ -439,6 +463,18 @@ pub(crate) fn op_schema() -> Json {
         let needs: Vec<&str> = keys.iter().copied().filter(|key| *key != "expect").collect();
         (kind.name(), table(&needs, keys.iter().map(|key| (*key, reference("bytes")))))
     });
-    let common = [("client", client), ("at", reference("duration")), ("to", reference("node"))];
-    one_kind(&common, &["client", "at"], &kinds)
+    let when = "The condition that the operation waits for: an event filter or a table. Matches \
+        before `at` are ignored.";
+    let optional = "Allows the run to pass even if this operation never starts or is unsupported. \
+        By default, such a run is inconclusive.";
+    let common = [
+        ("client", client),
+        ("at", reference("duration")),
+        property("when", When::schema_once(), when),
+        ("to", reference("node")),
+        property("optional", flag(), optional),
+    ];
+    let mut schema = one_kind(&common, &["client"], &kinds);
+    schema["allOf"] = json!([{ "anyOf": [{ "required": ["at"] }, { "required": ["when"] }] }]);
+    schema
 }

@@ -37,6 +37,9 @@ pub use options::{BANDWIDTH_MAX, LinkConditions, NetworkOptions};
 /// The highest network address. Nodes use addresses 1 to 63, and client `c` uses `64 + c`.
 pub const ENDPOINT_MAX: u64 = (1 << 16) - 1;
 
+/// The network address of client 0. All lower addresses belong to nodes.
+pub const FIRST_CLIENT_ADDRESS: u64 = 64;
+
 /// The properties of a message that the network needs to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageInfo {
@@ -76,6 +79,8 @@ pub struct Network {
     /// Whether the caller holds messages on partitioned links, so that `send` must not drop them.
     holds: bool,
     clogs: Clogs,
+    /// The links on which the caller holds back arriving messages.
+    blocked: LinkSets,
     /// Indexed by sender and then by receiver. A link is created when it is first used.
     links: Vec<Vec<Option<Box<Link>>>>,
     rng: KeyedRng,
@@ -100,6 +105,7 @@ impl Network {
             cuts: LinkSets::default(),
             holds: false,
             clogs: Clogs::default(),
+            blocked: LinkSets::default(),
             links: Vec::new(),
             rng: rng.clone(),
         }
@@ -194,10 +200,39 @@ impl Network {
         self.clogs.add(fault, pairs, end);
     }
 
-    /// Stops holding messages on the links that `fault` clogged, if any. Messages that were already
-    /// sent keep their arrival times.
+    /// Blocks delivery on the directed `(from, to)` links in `pairs` until [`Network::unclog`] is
+    /// called. Unlike [`Network::clog`], this also affects messages that are already in flight: the
+    /// caller must hold each arriving message while [`Network::is_delivery_blocked`] is true.
+    ///
+    /// # Panics
+    ///
+    /// Panics if an endpoint exceeds [`ENDPOINT_MAX`].
+    pub fn block_delivery(&mut self, fault: u32, pairs: impl IntoIterator<Item = (u64, u64)>) {
+        self.blocked.add(fault, pairs);
+    }
+
+    /// Returns `true` if messages that arrive on the link from `from` to `to` must be held back.
+    #[inline]
+    #[must_use]
+    pub fn is_delivery_blocked(&self, from: u64, to: u64) -> bool {
+        self.blocked.find(from, to).is_some()
+    }
+
+    /// Stops holding messages on the links that `fault` clogged or blocked, if any. Messages that
+    /// were already sent keep their arrival times.
     pub fn unclog(&mut self, fault: u32) {
         self.clogs.remove(fault);
+        self.blocked.remove(fault);
+    }
+
+    /// Returns the active faults that apply to a message of this kind on the link from `from` to
+    /// `to`. Link conditions are applied when a message is sent, so pass `None` as the kind of a
+    /// message that is arriving.
+    pub fn faults_on(&self, from: u64, to: u64, kind: Option<u8>) -> impl Iterator<Item = u32> {
+        let at_departure = kind.into_iter().flat_map(move |kind| {
+            self.clogs.faults_on(from, to).chain(self.layers.faults_on(from, to, kind))
+        });
+        self.cuts.faults_on(from, to).chain(self.blocked.faults_on(from, to)).chain(at_departure)
     }
 
     /// Overrides the link conditions for the messages in `scope`, replacing any earlier override by
@@ -231,6 +266,7 @@ impl Network {
     pub fn heal_all(&mut self) {
         self.cuts = LinkSets::default();
         self.clogs = Clogs::default();
+        self.blocked = LinkSets::default();
         self.layers.heal();
     }
 

@@ -65,12 +65,6 @@ pub fn cut_one_way(from: NodeId, to: NodeId) -> Vec<DirectedLink> {
     vec![(from, to)]
 }
 
-/// Cuts all links from a node in `from` to a node in `to`.
-#[must_use]
-pub fn cut_from_to(from: NodeSet, to: NodeSet) -> Vec<DirectedLink> {
-    pairs(from, to, |_, _| true)
-}
-
 /// Cuts all links between `left` and `right`, so that only `middle` can communicate with both
 /// sides.
 ///

@@ -3,6 +3,8 @@
 use squall_checker::liveness::Liveness;
 use squall_history::violation::{Check, ViolationKind};
 
+use crate::assertions::AssertionFailure;
+
 /// The determinism check. It compares two runs instead of inspecting one, so it has no violation
 /// kinds.
 const DETERMINISM: Check = Check {
@@ -12,7 +14,7 @@ const DETERMINISM: Check = Check {
 };
 
 fn all() -> impl Iterator<Item = Check> {
-    squall_checker::checks().chain([Liveness::CHECK, DETERMINISM])
+    squall_checker::checks().chain([Liveness::CHECK, AssertionFailure::CHECK, DETERMINISM])
 }
 
 /// Returns the name and description of every check that is applied to a run.

@@ -22,6 +22,9 @@ use squall_system::{
 };
 use squall_trace::{Event, EventKind, FaultId};
 
+use crate::contract::OPERATION;
+use crate::nemesis::conditions::Action;
+use crate::nemesis::missed::MissReason;
 use crate::phase::Phase;
 use crate::workload::WorkloadGenerator;
 use crate::world::{ScheduledEvent, World, request_id, split_request_id};
@@ -37,8 +40,11 @@ const MAX_REDIRECTS: u32 = 3;
 pub(crate) struct Client {
     id: ClientId,
     generator: WorkloadGenerator,
-    /// The remaining scripted operations, or `None` if operations are generated randomly.
-    script: Option<VecDeque<ScriptedOp>>,
+    /// The remaining scripted operations with their indexes in the scenario's script, or `None` if
+    /// operations are generated randomly.
+    script: Option<VecDeque<(usize, ScriptedOp)>>,
+    /// The index in the scenario's script of the operation in flight, if it is scripted.
+    script_index: Option<usize>,
     /// The number of operations started so far.
     number: u64,
     session: Option<u64>,
@@ -97,11 +103,15 @@ enum WaitingFor {
 
 impl Client {
     pub(crate) fn new(id: ClientId, workload: &Workload, rng: &KeyedRng) -> Self {
-        let own = || workload.script.iter().filter(|op| op.client == id).cloned().collect();
+        let own = || {
+            let own = workload.script.iter().enumerate().filter(|(_, op)| op.client == id);
+            own.map(|(index, op)| (index, op.clone())).collect()
+        };
         Client {
             id,
             generator: WorkloadGenerator::new(workload, id, rng),
             script: (!workload.script.is_empty()).then(own),
+            script_index: None,
             number: 0,
             session: None,
             seq: 0,
@@ -140,7 +150,33 @@ impl Client {
 
     pub(crate) fn begin<M>(&mut self, world: &mut World<'_, M>) {
         self.preferred_node = 1 + (self.id - 1) % world.scenario().cluster.nodes;
+        for (index, scripted) in self.script.iter().flatten() {
+            if let Some(when) = &scripted.when {
+                world.wait_for(Action::StartOperation(*index), when, scripted.at);
+            }
+        }
         self.schedule_next_op(world);
+    }
+
+    /// Lets the scripted operation at `index` start, because its `when` condition has been met.
+    pub(crate) fn release_operation<M>(&mut self, world: &mut World<'_, M>, index: usize) {
+        let mut script = self.script.iter_mut().flatten();
+        if let Some((_, scripted)) = script.find(|(other, _)| *other == index) {
+            (scripted.when, scripted.at) = (None, world.now());
+        }
+        if self.is_idle() && world.phases.is_fault_phase() {
+            self.schedule_next_op(world);
+        }
+    }
+
+    /// Records the scripted operations that were due but could not start, because earlier ones
+    /// lasted until the end of the fault phase.
+    pub(crate) fn end_fault_phase<M>(&mut self, world: &mut World<'_, M>) {
+        for (index, scripted) in self.script.iter().flatten() {
+            if scripted.when.is_none() && scripted.at < world.now() {
+                world.misses_mut().record_operation(*index, MissReason::ClientBusy);
+            }
+        }
     }
 
     /// Schedules the client to wake up at time `at`. If an earlier wake-up is already queued, no
@@ -160,8 +196,8 @@ impl Client {
         let at = match world.phases.phase() {
             Phase::Faults => match (&self.script, workload.pace) {
                 (Some(script), _) => match script.front() {
-                    Some(next) => next.at.max(now),
-                    None => return,
+                    Some((_, next)) if next.when.is_none() => next.at.max(now),
+                    _ => return,
                 },
                 (None, pace) => {
                     let pause = self.generator.pause(workload, self.number + 1);
@@ -174,7 +210,13 @@ impl Client {
                             self.pace_at.max(now)
                         }
                     };
-                    at.max(self.load_override.map_or(0, |load| load.earliest_start()))
+                    match self.load_override {
+                        Some(load) if load.earliest_start() > at => {
+                            world.misses_mut().confirm(load.fault);
+                            load.earliest_start()
+                        }
+                        _ => at,
+                    }
                 }
             },
             Phase::FinalWrites if self.needs_final_write && self.write_failed.is_some() => {
@@ -211,14 +253,25 @@ impl Client {
     /// and the node to send it to (if not the client's preferred node).
     fn next_operation<M>(
         &mut self,
-        world: &World<'_, M>,
+        world: &mut World<'_, M>,
     ) -> Option<(Op, Option<usize>, Option<NodeId>)> {
         let workload = &world.scenario().workload;
         let nodes = world.nodes();
         match world.phases.phase() {
             Phase::Faults => match &mut self.script {
-                Some(script) => script.pop_front().map(|next| (next.op, None, next.to)),
+                Some(script) => {
+                    script.front().filter(|(_, next)| next.when.is_none())?;
+                    let (index, next) = script.pop_front()?;
+                    world.misses_mut().start_operation(index);
+                    self.script_index = Some(index);
+                    Some((next.op, None, next.to))
+                }
                 None => {
+                    if let Some(load) =
+                        self.load_override.filter(|load| load.pace != PaceOverride::Paused)
+                    {
+                        world.misses_mut().confirm(load.fault);
+                    }
                     let generated = self.generator.generate(workload, self.number + 1);
                     let forced = self.load_override.and_then(|load| load.to);
                     let to = forced.or(generated.random_node_pick.map(|word| 1 + word % nodes));
@@ -239,8 +292,9 @@ impl Client {
         let Some((op, key, to)) = self.next_operation(world) else { return };
         self.number += 1;
         let id = OpId { client: self.id, number: self.number };
-        let cause =
-            world.record(Event::NO_CAUSE, EventKind::Invoke { id, op: Box::new(op.clone()) });
+        let trigger = self.script_index.map(|index| world.cause_of(Action::StartOperation(index)));
+        let cause = trigger.unwrap_or(Event::NO_CAUSE);
+        let cause = world.record(cause, EventKind::Invoke { id, op: Box::new(op.clone()) });
         self.operation = Some(Operation {
             op,
             key,
@@ -382,6 +436,9 @@ impl Client {
                 return self.give_up(world, refusal.name());
             }
             Refusal::TooLarge | Refusal::Unsupported => {
+                if let (Refusal::Unsupported, Some(index)) = (refusal, self.script_index) {
+                    world.misses_mut().record_operation(index, MissReason::Unsupported(OPERATION));
+                }
                 let outcome = Outcome::Failed(refusal.name().into());
                 return self.end_operation(world, from, outcome, cause);
             }
@@ -420,6 +477,7 @@ impl Client {
         cause: u64,
     ) {
         let Operation { id, op, .. } = self.operation.take().expect("an operation is in flight");
+        self.script_index = None;
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
         }
@@ -517,10 +575,18 @@ impl Client {
         }
     }
 
-    /// Restores the client's normal workload if `has_ended` returns `true` for the `load` fault
-    /// that changed it.
-    pub(crate) fn end_override(&mut self, has_ended: impl FnOnce(FaultId) -> bool) {
-        self.load_override.take_if(|load| has_ended(load.fault));
+    /// Restores the client's normal workload if `fault` is the `load` fault that changed it.
+    pub(crate) fn end_override<M>(&mut self, world: &mut World<'_, M>, fault: FaultId) {
+        let Some(load) = self.load_override.take_if(|load| load.fault == fault) else { return };
+        // If an `until` condition ended the fault, the client may be asleep until the time limit.
+        if world.now() < load.until && self.is_idle() {
+            self.schedule_next_op(world);
+        }
+    }
+
+    /// Restores the client's normal workload.
+    pub(crate) fn clear_override(&mut self) {
+        self.load_override = None;
     }
 }
 

@@ -288,8 +288,8 @@ impl<S: System> Cluster<S> {
         found
     }
 
-    /// Delivers a message, unless its link is cut, the receiver is down or overloaded, or
-    /// corruption is detected.
+    /// Delivers a message, unless its link is clogged or cut, the receiver is down or overloaded,
+    /// or corruption is detected.
     pub(crate) fn deliver(
         &mut self,
         world: &mut World<'_, S::Message>,
@@ -297,6 +297,10 @@ impl<S: System> Cluster<S> {
     ) {
         let MessageId { from, to, .. } = arrival.message;
         let may_lose = world.effective_plan.contract.link.loss;
+        world.confirm_network_faults(from, to, None);
+        if world.transport.is_delivery_blocked(from, to) {
+            return world.transport.hold(arrival);
+        }
         if let Some(fault) = world.transport.cut_by(from, to) {
             match may_lose {
                 true => self.drop_message(world, &arrival, DropReason::Partition, fault),
@@ -328,11 +332,13 @@ impl<S: System> Cluster<S> {
     }
 
     /// Retries, in their original order, the messages that were held back because their link was
-    /// partitioned. Messages still in flight were sent later, so each link stays in order.
+    /// partitioned or clogged. Messages still in flight were sent later, so each link stays in
+    /// order.
     pub(crate) fn release_held(&mut self, world: &mut World<'_, S::Message>) {
         for arrival in world.transport.take_held() {
             self.deliver(world, arrival);
         }
+        world.release_held_client_messages();
     }
 
     fn drop_message(

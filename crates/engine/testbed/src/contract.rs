@@ -23,6 +23,8 @@ use squall_system::{
 };
 use squall_trace::FaultId;
 
+use crate::nemesis::missed::{MissReason, MissedOperation};
+
 /// The minimum liveness bound, in election timeouts.
 const MIN_ELECTION_TIMEOUTS: u64 = 12;
 
@@ -34,7 +36,7 @@ const DUPLICATES: &str = "it does not tolerate duplicated messages";
 const ORDER: &str = "it requires in-order delivery";
 const LINK_CONDITIONS: &str = "it requires more reliable links";
 const VOLATILE: &str = "it does not persist state across restarts";
-const OPERATION: &str = "it does not support this operation";
+pub(crate) const OPERATION: &str = "it does not support this operation";
 const SESSIONS: &str = "it does not support client sessions";
 const LEASES: &str = "it does not support lease reads";
 const LEARNERS: &str = "it does not support learners";
@@ -65,9 +67,22 @@ pub struct EffectivePlan<'a> {
     pub(crate) contract: Contract,
     /// The faults that are skipped entirely, with the reason.
     skipped_faults: BTreeMap<FaultId, &'static str>,
+    /// The faults of which only a part is injected, with the reason.
+    weakened_faults: BTreeMap<FaultId, &'static str>,
+    /// The scripted operations that were removed from the plan.
+    pub(crate) skipped_operations: Vec<MissedOperation>,
 }
 
 impl<'a> EffectivePlan<'a> {
+    /// Returns a scenario's own settings, restricted to those that `contract` allows. Its `[[draw]]`
+    /// entries are not resolved.
+    #[must_use]
+    pub fn restrict_settings(scenario: &Scenario, contract: Contract) -> Scenario {
+        let scenario = scenario.clone();
+        let plan = Plan { scenario, seed: 0, faults: Vec::new(), knobs: Vec::new(), reseed: None };
+        EffectivePlan::new(&plan, contract).plan.into_owned().scenario
+    }
+
     /// Restricts `plan` to the faults and features that `contract` allows.
     #[must_use]
     pub fn new(plan: &'a Plan, contract: Contract) -> Self {
@@ -76,6 +91,8 @@ impl<'a> EffectivePlan<'a> {
             unsupported: BTreeMap::new(),
             contract,
             skipped_faults: BTreeMap::new(),
+            weakened_faults: BTreeMap::new(),
+            skipped_operations: Vec::new(),
         };
         effective.restrict_environment(&plan.scenario);
         effective.restrict_workload(&plan.scenario.workload);
@@ -87,6 +104,7 @@ impl<'a> EffectivePlan<'a> {
                 FaultSupport::Full => effective.drop_unsupported_changes(index),
                 FaultSupport::Partial(fault, reason) => {
                     effective.plan.to_mut().faults[index].fault = fault;
+                    effective.weakened_faults.insert(index as FaultId + 1, reason);
                     effective.record_unsupported(planned.fault.kind(), reason);
                 }
                 FaultSupport::Skipped(reason) => {
@@ -117,6 +135,9 @@ impl<'a> EffectivePlan<'a> {
         }
         if net.duplicate > 0 && !link.duplicates {
             self.replace_unsupported("net.duplicate", DUPLICATES).net.duplicate = 0;
+        }
+        if net.reorder > 0 && !link.reordering {
+            self.replace_unsupported("net.reorder", ORDER).net.reorder = 0;
         }
         if !net.in_order && !link.reordering {
             self.replace_unsupported("net.in-order = false", ORDER).net.in_order = true;
@@ -163,6 +184,9 @@ impl<'a> EffectivePlan<'a> {
         }
         let is_supported = |scripted: &ScriptedOp| capabilities.supports(scripted.op.kind());
         if !original.script.iter().all(is_supported) {
+            let skipped = original.script.iter().filter(|scripted| !is_supported(scripted));
+            let reason = MissReason::Unsupported(OPERATION);
+            self.skipped_operations = skipped.map(|op| MissedOperation::new(op, reason)).collect();
             let scenario = self.replace_unsupported("workload.script", OPERATION);
             scenario.workload.script.retain(is_supported);
             if scenario.workload.script.is_empty() {
@@ -220,6 +244,7 @@ impl<'a> EffectivePlan<'a> {
         if !dropped.is_empty() {
             let restart = Restart { setup: ConfigOverrides(supported), ..restart.clone() };
             self.plan.to_mut().faults[index].fault = Fault::Restart(restart);
+            self.weakened_faults.insert(index as FaultId + 1, UNSUPPORTED_SETTING);
         }
         for (key, _) in dropped {
             self.record_unsupported(format!("restart.setup.{key}"), UNSUPPORTED_SETTING);
@@ -264,6 +289,11 @@ impl<'a> EffectivePlan<'a> {
     #[must_use]
     pub fn skip_reason(&self, fault: FaultId) -> Option<&'static str> {
         self.skipped_faults.get(&fault).copied()
+    }
+
+    /// Returns why only a part of a fault is injected, or `None` if the fault is unchanged.
+    pub(crate) fn weakening_reason(&self, fault: FaultId) -> Option<&'static str> {
+        self.weakened_faults.get(&fault).copied()
     }
 
     /// Returns `true` if the system's nodes can be restarted.

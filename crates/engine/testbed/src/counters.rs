@@ -87,8 +87,10 @@ counters! {
     reordered = "messages-reordered",
     /// The number of faults that started.
     faults = "faults",
-    /// The number of planned faults that had no effect.
+    /// The number of required scripted faults that had no effect.
     missed = "faults-missed",
+    /// The number of randomly generated or optional faults that had no effect.
+    missed_optional = "optional-faults-missed",
     /// The number of planned faults skipped because the system under test doesn't support them.
     outside = "faults-unsupported",
     /// The number of snapshots that nodes took of their own state.

@@ -142,6 +142,10 @@ pub fn shortened_plan(
     }
     let Some(last) = script.last() else { return Err(CrashTestPlanError::NoOperations) };
     let mut ends = last.at;
+    // The added crashes and the shorter workload change the run. Its assertions no longer apply, and
+    // its faults may lose their effect.
+    short.scenario.assertions.clear();
+    short.scenario.faults.iter_mut().for_each(|fault| fault.optional = true);
     let workload = &mut short.scenario.workload;
     workload.script = script;
     workload.attempt_timeout = workload.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT);
@@ -410,6 +414,7 @@ impl CrashSpec {
             at: 0,
             duration: downtime,
             when,
+            until: None,
             optional: true,
             fault,
         }

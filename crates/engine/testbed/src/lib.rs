@@ -23,6 +23,7 @@
 //! The crate prints nothing, opens no files and starts no threads. To save a trace, write out the
 //! events that the observer receives.
 
+mod assertions;
 mod checks;
 mod client;
 mod cluster;
@@ -44,7 +45,7 @@ pub use checks::{checks, signatures};
 pub use contract::{EffectivePlan, Unsupported};
 pub use counters::Counters;
 pub use nemesis::members::{ClusterMembers, steps as membership_steps};
-pub use nemesis::missed::MissedFault;
+pub use nemesis::missed::{MissedFault, MissedOperation};
 pub use nemesis::network::resolve_shape;
 pub use nemesis::{describe_admin_request, resolve_target, unavailable};
 pub use plan::{PlannedOp, plan, planned_operations};

@@ -57,6 +57,10 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
     }
     knobs.sort();
     faults.sort_by_cached_key(|fault| fault.at);
+    for fault in faults.iter_mut().filter(|fault| fault.until.is_some()) {
+        // Without `for`, the fault may last for the whole fault phase.
+        fault.duration = fault.duration.min(scenario.limits.duration);
+    }
     for (position, fault) in faults.iter_mut().enumerate() {
         if fault.id.is_empty() {
             fault.id = format!("f{}", position + 1);
@@ -148,7 +152,15 @@ pub(crate) fn sample_swarm(
         }
         let fault = sample_occurrence(&fault, &mut stream);
         let when = (!swarm.when.is_empty()).then(|| stream.pick(&swarm.when).clone());
-        faults.push(ScriptedFault { id: String::new(), at, when, duration, optional: true, fault });
+        faults.push(ScriptedFault {
+            id: String::new(),
+            at,
+            when,
+            duration,
+            until: None,
+            optional: true,
+            fault,
+        });
         at += duration;
     }
 }

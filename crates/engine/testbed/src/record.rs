@@ -7,10 +7,11 @@
 use squall_checker::liveness::LivenessMonitor;
 use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
 use squall_history::linearizability::has_violation;
-use squall_history::{HistoryBuilder, OpId};
+use squall_history::{HistoryBuilder, OpId, Violation};
 use squall_system::{FilePrefixes, MessageKind, MessageSummary, Nanos, NodeId, RaftEvent};
-use squall_trace::{Event, EventKind, MessageId, RunHash, Verdict};
+use squall_trace::{Event, EventKind, MessageId, RunHash};
 
+use crate::assertions::AssertionMonitor;
 use crate::counters::Counters;
 use crate::nemesis::conditions::Conditions;
 use crate::nemesis::missed::MissTracker;
@@ -34,6 +35,7 @@ pub(crate) struct Recorder<'a> {
     pub(crate) liveness: LivenessMonitor,
     pub(crate) misses: MissTracker,
     pub(crate) conditions: Conditions,
+    pub(crate) assertions: AssertionMonitor,
     /// The most recently completed operation. Cleared once the recorder has decided whether to
     /// check its key for linearizability.
     answered: Option<OpId>,
@@ -72,10 +74,8 @@ impl EventLog<'_> {
         self.hash.update(event);
     }
 
-    /// Appends the violations of a failing verdict to the trace, without passing them back to the
-    /// checkers.
-    pub(crate) fn add_verdict(&mut self, verdict: &Verdict) {
-        let Verdict::Fail(found) = verdict else { return };
+    /// Appends violations to the trace, without passing them back to the checkers.
+    pub(crate) fn add_violations(&mut self, found: &[Violation]) {
         for violation in found {
             let found = Box::new(violation.clone());
             let event = self.next(Event::NO_CAUSE, || EventKind::Violation { found });
@@ -119,6 +119,7 @@ impl<'a> Recorder<'a> {
             liveness: monitor,
             misses: MissTracker::default(),
             conditions: Conditions::default(),
+            assertions: AssertionMonitor::default(),
             answered: None,
             answers: 0,
         }
@@ -175,6 +176,7 @@ impl<'a> Recorder<'a> {
         self.coverage.observe(&event);
         self.exercised.observe(&event);
         self.conditions.observe(&event, &self.coverage);
+        self.assertions.observe(&event);
         if matches!(event.kind, EventKind::Invoke { .. } | EventKind::Return { .. }) {
             squall_trace::client_history::observe(&mut self.history, &event);
         }
@@ -186,12 +188,13 @@ impl<'a> Recorder<'a> {
         event.seq
     }
 
-    /// Returns `true` if an invariant has been violated or the latest response is not linearizable.
+    /// Returns `true` if an invariant or an assertion has been violated, or if the latest response
+    /// is not linearizable.
     ///
     /// A linearizability check takes time proportional to the history, so long runs check only a
     /// sample of the responses. A violation may therefore be noticed slightly late.
     pub(crate) fn has_violation(&mut self, check_max: u64) -> bool {
-        if !self.checker.violations().is_empty() {
+        if !self.checker.violations().is_empty() || self.assertions.is_violated() {
             return true;
         }
         let Some(operation) = self.answered.take().and_then(|id| self.history.find(id)) else {

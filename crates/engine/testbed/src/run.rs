@@ -100,7 +100,9 @@ fn simulate<S: System>(
         if run.world.switch_seed_if_due() {
             run.reseed();
         }
-        run.dispatch(event);
+        if let Some(event) = run.world.filter_client_message(event) {
+            run.dispatch(event);
+        }
         if !run.world.is_within_limits() {
             break;
         }
@@ -166,15 +168,19 @@ impl<'a, S: System> Simulator<'a, S> {
                 (client, ..) => clients[index(client)].handle_reply(world, id, from, *reply, cause),
             },
             ScheduledEvent::Client { client } => clients[index(client)].wake(world),
+            ScheduledEvent::OperationTriggered { index: operation } => {
+                let client = world.scenario().workload.script[operation].client;
+                clients[index(client)].release_operation(world, operation);
+            }
             ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
             ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
             ScheduledEvent::FaultStart(fault) => {
                 self.injector().start_fault(fault);
-                self.update_fault(fault);
+                self.update_fault(fault, true);
             }
             ScheduledEvent::FaultEnd(fault) => {
                 self.injector().end_fault(fault);
-                self.update_fault(fault);
+                self.update_fault(fault, false);
                 self.cluster.release_held(&mut self.world);
             }
             ScheduledEvent::Flap { fault } => {
@@ -403,6 +409,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Ends the fault phase: clears all faults, and restarts the nodes that are to be healed.
     fn heal(&mut self) {
         self.world.end_fault_phase();
+        self.clients.iter_mut().for_each(|client| client.end_fault_phase(&mut self.world));
         self.injector().clear_faults();
         match self.world.scenario().limits.heal {
             HealScope::All => self.heal_nodes(NodeSet::first_n(self.cluster.len())),
@@ -569,6 +576,9 @@ impl<'a, S: System> Simulator<'a, S> {
             return;
         }
         self.update_links();
+        for fault in self.nemesis.open_ended_faults().to_vec() {
+            self.update_fault(fault, false);
+        }
         self.update_node_progress();
         let now = self.world.now();
         let due =
@@ -607,13 +617,15 @@ impl<'a, S: System> Simulator<'a, S> {
         self.world.update_links(|id| self.cluster.status(id));
     }
 
-    /// Tells the liveness monitor that a fault has started or ended.
-    fn update_fault(&mut self, number: FaultId) {
+    /// Tells the liveness monitor that a fault is active now. If the fault is just starting and has
+    /// a fixed duration, the monitor also learns when it will end.
+    fn update_fault(&mut self, number: FaultId, is_starting: bool) {
         if self.world.effective_plan.skip_reason(number).is_some() {
             return;
         }
         let fault = plan::fault(self.world.plan, number);
-        let ends = (fault.at + fault.duration).max(self.world.now());
+        let is_known = is_starting && fault.until.is_none();
+        let ends = self.world.now() + if is_known { fault.duration } else { 0 };
         self.world
             .monitor_mut()
             .register_fault(ends, !Injector::<S>::suspends_liveness(&fault.fault));

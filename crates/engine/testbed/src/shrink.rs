@@ -50,6 +50,7 @@ mod ddmin;
 mod jitter;
 pub(crate) mod operations;
 mod pin;
+mod premises;
 mod resample;
 mod sensitivity;
 mod settings;
@@ -62,6 +63,7 @@ use squall_system::{Digest, Nanos};
 use squall_trace::{Event, Verdict};
 
 use crate::RunReport;
+use premises::Premises;
 
 /// A candidate run is stopped once it has taken 1.5 times as many steps as the smallest failing run
 /// so far, plus this many.
@@ -99,6 +101,8 @@ pub struct ShrinkResult {
     /// Human-readable notes on how much the fault timings and the seed can change while still
     /// reproducing the failure.
     pub timing_notes: Vec<String>,
+    /// A message that explains why parts of the scenario were not simplified, if that is the case.
+    pub restriction: Option<&'static str>,
     /// Other failures encountered while shrinking: each failure signature, with the first candidate
     /// that produced it.
     pub other_failures: Vec<(String, ShrinkCandidate)>,
@@ -124,9 +128,11 @@ pub fn shrink(
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
 ) -> Result<ShrinkResult, String> {
-    let mut search = Search::new(ShrinkCandidate::from_plan(plan), signature, run, on_progress)?;
+    let mut search = Search::new(plan, signature, run, on_progress)?;
     let before = search.size;
-    resample::other_schedules(&mut search, plan);
+    let mut plan = plan.clone();
+    plan.scenario.assertions.clone_from(&search.best.scenario.assertions);
+    resample::other_schedules(&mut search, &plan);
     pin::pin(&mut search);
     resample::short_runs(&mut search);
     ddmin::faults(&mut search);
@@ -166,7 +172,10 @@ pub fn shrink(
     }
     operations::sort(&mut search);
     let is_minimal = !search.is_stopped;
-    let ranges = sensitivity::ranges(&mut search);
+    let ranges = match search.premises.note() {
+        Some(_) => Vec::new(),
+        None => sensitivity::ranges(&mut search),
+    };
     Ok(search.finish(before, ranges, is_minimal))
 }
 
@@ -264,6 +273,7 @@ struct Search<'a> {
     run: &'a mut RunFn<'a>,
     on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     signature: String,
+    premises: Premises,
     /// The original run's baseline loss and corruption rates, in parts per million.
     original_loss_rates: [u32; 2],
     /// The smallest failing candidate so far. The next three fields hold its size, step count and
@@ -289,12 +299,16 @@ impl<'a> Search<'a> {
     /// Verifies that the initial candidate fails with `signature`. Enables `stop-on-violation` if
     /// the failure still reproduces with it.
     fn new(
-        first: ShrinkCandidate,
+        plan: &Plan,
         signature: &str,
         run: &'a mut RunFn<'_>,
         on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
     ) -> Result<Self, String> {
+        let mut first = ShrinkCandidate::from_plan(plan);
+        let premises = Premises::new(plan, signature);
+        premises.remove_unrelated_assertions(&mut first.scenario);
         let mut search = Search {
+            premises,
             run,
             on_progress,
             signature: signature.to_owned(),
@@ -430,6 +444,11 @@ impl<'a> Search<'a> {
         if self.rejected.contains(&fingerprint) {
             return None;
         }
+        if !self.premises.allow(candidate) {
+            // Charge for a run, so that passes with a step budget terminate.
+            self.total_steps += self.steps;
+            return None;
+        }
         let mut plan = crate::plan(&candidate.scenario, candidate.seed);
         // Limit the steps, because most passing candidates would run far longer than the failure
         // takes.
@@ -463,6 +482,7 @@ impl<'a> Search<'a> {
             signature: self.signature,
             size: [before, self.size],
             timing_notes: ranges,
+            restriction: self.premises.note(),
             other_failures: self.other_failures.into_iter().collect(),
             runs: self.runs,
             is_minimal,

@@ -13,8 +13,8 @@ use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
 use squall_checker::{InitialMembers, ReachedPoint};
 use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Violation};
-use squall_scenario::{Plan, RandomSource, Reseed, Scenario};
-use squall_sim::network::MessageInfo;
+use squall_scenario::{Plan, RandomSource, Reseed, Scenario, When};
+use squall_sim::network::{FIRST_CLIENT_ADDRESS, MessageInfo};
 use squall_sim::{EventQueue, KeyedRng, Network, StreamKey};
 use squall_system::{
     ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent,
@@ -22,9 +22,11 @@ use squall_system::{
 };
 use squall_trace::{DropReason, Event, EventKind, FaultId, Histogram, MessageId, Verdict};
 
+use crate::assertions::{AssertionMonitor, AssertionResults};
 use crate::contract::{EffectivePlan, Unsupported};
 use crate::counters::Counters;
-use crate::nemesis::missed::{self, MissReason, MissTracker, MissedFault};
+use crate::nemesis::conditions::Action;
+use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
 use crate::phase::{Phase, PhaseState};
 use crate::record::{Prefix, Recorder};
 use transport::Transport;
@@ -58,6 +60,8 @@ pub(crate) struct World<'a, M> {
     recorder: Recorder<'a>,
     pub(crate) phases: PhaseState,
     pub(crate) transport: Transport<M>,
+    /// The requests and replies that a clog is holding back, in order of arrival.
+    held_client_messages: Vec<ScheduledEvent<M>>,
     steps: Steps,
     chosen_loss: ChosenLoss,
     /// The first liveness violation.
@@ -86,11 +90,15 @@ impl<'a, M> World<'a, M> {
             effective_plan.liveness_bound(),
             contract.capabilities.tolerates_partial_partitions,
         );
+        let mut recorder = Recorder::new(members, contract.files, monitor, observer);
+        recorder.misses = MissTracker::new(effective_plan);
+        recorder.assertions = AssertionMonitor::new(&plan.scenario.assertions);
         World {
             plan,
             effective_plan,
             queue: EventQueue::default(),
-            recorder: Recorder::new(members, contract.files, monitor, observer),
+            recorder,
+            held_client_messages: Vec::new(),
             phases: PhaseState::new(plan.scenario.limits.duration),
             transport: Transport::new(&plan.scenario, contract.link, &rng),
             steps: Steps::default(),
@@ -131,15 +139,17 @@ impl<'a, M> World<'a, M> {
         self.record_by(|recorder| recorder.record_raft_event(cause, node, note))
     }
 
-    /// Records an event and schedules the faults that it triggers.
+    /// Records an event and schedules the actions that it triggers.
     #[inline]
     fn record_by(&mut self, record: impl FnOnce(&mut Recorder<'a>) -> u64) -> u64 {
         let seq = record(&mut self.recorder);
         while let Some(triggered) = self.recorder.conditions.take_triggered() {
-            self.schedule(
-                self.now() + triggered.after,
-                ScheduledEvent::FaultStart(triggered.fault),
-            );
+            let event = match triggered.action {
+                Action::StartFault(fault) => ScheduledEvent::FaultStart(fault),
+                Action::EndFault(fault) => ScheduledEvent::FaultEnd(fault),
+                Action::StartOperation(index) => ScheduledEvent::OperationTriggered { index },
+            };
+            self.schedule(self.now() + triggered.after, event);
         }
         seq
     }
@@ -165,27 +175,45 @@ impl<'a, M> World<'a, M> {
     pub(crate) fn schedule_faults(&mut self) {
         for (number, fault) in (1..).zip(&self.plan.faults) {
             match &fault.when {
-                Some(when) => self.recorder.conditions.wait(number, when.clone(), fault.at),
+                Some(when) => self.wait_for(Action::StartFault(number), when, fault.at),
                 None => self.schedule(fault.at, ScheduledEvent::FaultStart(number)),
             }
         }
     }
 
-    /// Returns the event that triggered a fault, or [`Event::NO_CAUSE`] if it has no trigger.
-    pub(crate) fn cause_of(&self, fault: FaultId) -> u64 {
-        self.recorder.conditions.cause(fault)
+    /// Performs `action` once the condition is met, counting future matches from time `from`.
+    pub(crate) fn wait_for(&mut self, action: Action, condition: &When, from: Nanos) {
+        self.recorder.conditions.wait(action, condition.clone(), from, &self.recorder.coverage);
     }
 
-    /// Ends the fault phase: enters the settle phase and heals the network. Faults that were never
-    /// triggered or never took effect are recorded as having had no effect.
+    /// Returns the event that triggered an action, or [`Event::NO_CAUSE`] if none did.
+    pub(crate) fn cause_of(&self, action: Action) -> u64 {
+        self.recorder.conditions.cause(action)
+    }
+
+    /// Records the end of a planned fault, and returns the event's sequence number.
+    pub(crate) fn record_fault_end(&mut self, fault: FaultId, name: &'static str) -> u64 {
+        let is_timeout = self.recorder.conditions.cancel(Action::EndFault(fault)).is_some();
+        self.recorder.misses.end(fault, is_timeout);
+        let cause = self.cause_of(Action::EndFault(fault));
+        self.record(cause, EventKind::FaultEnd { fault, name: name.into() })
+    }
+
+    /// Ends the fault phase: enters the settle phase and heals the network. Conditions that were
+    /// never met are recorded as missed.
     pub(crate) fn end_fault_phase(&mut self) {
         self.enter(Phase::Settle);
         self.phases.healed_at = self.now();
         self.extend_deadline(self.scenario().limits.settle);
         self.network_mut().heal_all();
-        self.recorder.misses.end_fault_phase(self.plan);
-        for (fault, seen) in self.recorder.conditions.end_fault_phase() {
-            self.recorder.misses.record(fault, MissReason::NotTriggered { seen });
+        let misses = &mut self.recorder.misses;
+        for (action, seen) in self.recorder.conditions.end_fault_phase() {
+            let reason = MissReason::NotTriggered { seen };
+            match action {
+                Action::StartFault(fault) => misses.record(fault, reason),
+                Action::EndFault(fault) => misses.end(fault, true),
+                Action::StartOperation(index) => misses.record_operation(index, reason),
+            }
         }
     }
 
@@ -254,6 +282,7 @@ impl<'a, M> World<'a, M> {
     {
         let info = MessageInfo { bytes: summary.bytes, kind: summary.kind as u8 };
         let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
+        self.confirm_network_faults(from, to, Some(info.kind));
         let id = MessageId { from, to, number: sent.number };
         let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary));
         let (kind, corruption) = (summary.kind, sent.outcome.corruption);
@@ -286,6 +315,17 @@ impl<'a, M> World<'a, M> {
         None
     }
 
+    /// Records that the network faults on a link have matched a message. `kind` is the type of a
+    /// message that is being sent, or `None` for one that is arriving.
+    #[inline]
+    pub(crate) fn confirm_network_faults(&mut self, from: u64, to: u64, kind: Option<u8>) {
+        if self.recorder.misses.awaits_message() {
+            for fault in self.transport.network_mut().faults_on(from, to, kind) {
+                self.recorder.misses.confirm(fault);
+            }
+        }
+    }
+
     /// Records that a message was dropped, and returns the event's sequence number.
     pub(crate) fn drop_message(
         &mut self,
@@ -313,10 +353,7 @@ impl<'a, M> World<'a, M> {
         request: Request,
         cause: u64,
     ) {
-        let now = self.now();
-        let sent =
-            self.transport.network_mut().send(now, client_endpoint(client), to, REQUEST_BYTES);
-        if let Some(at) = sent.outcome.arrival {
+        if let Some(at) = self.send_client_message(client_endpoint(client), to) {
             self.queue
                 .push(at, ScheduledEvent::Request { to, id, request: Box::new(request), cause });
         }
@@ -324,12 +361,42 @@ impl<'a, M> World<'a, M> {
 
     /// Sends a node's reply to the client that made the request.
     pub(crate) fn reply(&mut self, from: NodeId, id: RequestId, reply: Reply, cause: u64) {
-        let now = self.now();
-        let (client, _, _) = split_request_id(id);
-        let sent =
-            self.transport.network_mut().send(now, from, client_endpoint(client), REQUEST_BYTES);
-        if let Some(at) = sent.outcome.arrival {
+        if let Some(at) = self.send_client_message(from, requester_endpoint(id)) {
             self.queue.push(at, ScheduledEvent::Reply { id, from, reply: Box::new(reply), cause });
+        }
+    }
+
+    /// Sends a request or reply over the network. Returns its arrival time, or `None` if it is lost.
+    fn send_client_message(&mut self, from: u64, to: u64) -> Option<Nanos> {
+        self.confirm_network_faults(from, to, Some(MessageInfo::NO_KIND));
+        let now = self.now();
+        self.transport.network_mut().send(now, from, to, REQUEST_BYTES).outcome.arrival
+    }
+
+    /// Applies clogs and partitions to a request or reply that is arriving. Returns `None` if it is
+    /// held back or dropped. Other events are returned unchanged.
+    #[inline(always)]
+    pub(crate) fn filter_client_message(
+        &mut self,
+        event: ScheduledEvent<M>,
+    ) -> Option<ScheduledEvent<M>> {
+        let (from, to) = match event {
+            ScheduledEvent::Request { to, id, .. } => (requester_endpoint(id), to),
+            ScheduledEvent::Reply { from, id, .. } => (from, requester_endpoint(id)),
+            _ => return Some(event),
+        };
+        self.confirm_network_faults(from, to, None);
+        if self.transport.is_delivery_blocked(from, to) {
+            self.held_client_messages.push(event);
+            return None;
+        }
+        self.transport.cut_by(from, to).is_none().then_some(event)
+    }
+
+    /// Retries the delivery of the requests and replies that clogs have held back.
+    pub(crate) fn release_held_client_messages(&mut self) {
+        for event in std::mem::take(&mut self.held_client_messages) {
+            self.schedule(self.now(), event);
         }
     }
 
@@ -452,10 +519,17 @@ impl<'a, M> World<'a, M> {
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
         let at = self.queue.now();
         let history = std::mem::take(&mut self.recorder.history).finish();
-        let missed = std::mem::take(&mut self.recorder.misses).report(self.plan);
+        let is_complete = self.phases.healed_at > 0;
+        let misses =
+            std::mem::take(&mut self.recorder.misses).finish(self.effective_plan, is_complete);
         let mut counters = self.recorder.counters.clone();
-        counters.outside = missed.iter().filter(|fault| fault.unsupported).count() as u64;
-        counters.missed = missed.len() as u64 - counters.outside;
+        for fault in misses.faults.iter().filter(|fault| !fault.partial) {
+            match (fault.unsupported, fault.optional) {
+                (true, _) => counters.outside += 1,
+                (false, true) => counters.missed_optional += 1,
+                (false, false) => counters.missed += 1,
+            }
+        }
         let coverage = self.recorder.coverage.reached_points();
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
@@ -463,23 +537,32 @@ impl<'a, M> World<'a, M> {
         let limits = self.check_limits();
         let has_pruned = self.recorder.checker.is_pruned();
         let checked = self.recorder.checker.finish(&history, limits);
-        if has_pruned && checked != Verdict::Pass {
+        let AssertionResults { violations: failed_assertions, undecided } =
+            std::mem::take(&mut self.recorder.assertions).finish();
+        if has_pruned && (checked != Verdict::Pass || !failed_assertions.is_empty()) {
             self.recorder.events.abandon();
         }
-        self.recorder.events.add_verdict(&checked);
+        let (mut found, unchecked) = match checked {
+            Verdict::Pass => (Vec::new(), None),
+            Verdict::Fail(found) => (found, None),
+            Verdict::Unknown(reason) => (Vec::new(), Some(reason)),
+        };
+        self.recorder.events.add_violations(&found);
+        self.recorder.events.add_violations(&failed_assertions);
         let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
-        let verdict = match (checked, self.liveness) {
-            (Verdict::Fail(found), liveness) => {
-                Verdict::Fail(found.into_iter().chain(liveness).collect())
-            }
-            (_, Some(liveness)) => Verdict::Fail(vec![liveness]),
-            (Verdict::Unknown(reason), None) => Verdict::Unknown(self.cut_off.unwrap_or(reason)),
-            (Verdict::Pass, None) => {
-                let reason = self.cut_off.or_else(|| missed::inconclusive_reason(&missed));
-                let reason = reason
-                    .or_else(|| exercised.is_vacuous().then(|| NOTHING_TESTED_MESSAGE.to_owned()));
-                reason.map_or(Verdict::Pass, Verdict::Unknown)
-            }
+        found.extend(self.liveness.into_iter().chain(failed_assertions));
+        let has_assertions = !self.plan.scenario.assertions.is_empty();
+        let asserted = has_assertions.then_some(("assertion", undecided.is_none()));
+        let verdict = if found.is_empty() {
+            let vacuous = || exercised.is_vacuous().then(|| NOTHING_TESTED_MESSAGE.to_owned());
+            let reason = self.cut_off.or_else(|| misses.inconclusive_reason());
+            reason
+                .or(unchecked)
+                .or(undecided)
+                .or_else(vacuous)
+                .map_or(Verdict::Pass, Verdict::Unknown)
+        } else {
+            Verdict::Fail(found)
         };
         let report = RunReport {
             verdict,
@@ -489,11 +572,17 @@ impl<'a, M> World<'a, M> {
             end_time: at,
             counters,
             coverage,
-            exercised: exercised.iter().chain([("liveness", liveness_exercised)]).collect(),
+            exercised: exercised
+                .iter()
+                .chain([("liveness", liveness_exercised)])
+                .chain(asserted)
+                .collect(),
             history: (!has_pruned).then_some(history),
             recovery: self.phases.recovery,
             recoveries: self.recorder.liveness.recoveries,
-            missed,
+            missed: misses.faults,
+            missed_operations: misses.operations,
+            fault_kinds: misses.fault_kinds,
             crash_outcomes: self.chosen_loss.outcomes,
             next_effect: self.chosen_loss.next_effect,
             unsupported: self.effective_plan.unsupported.clone(),
@@ -526,6 +615,8 @@ pub(crate) enum ScheduledEvent<M> {
     Node { node: NodeId, incarnation: u64, event: ScheduledNodeEvent<M> },
     /// A client wakes up to start an operation, retry or time out.
     Client { client: ClientId },
+    /// The `when` condition of the scripted operation at this index has been met.
+    OperationTriggered { index: usize },
     /// The nemesis retries an administrative request.
     Admin { index: usize },
     /// The disks are backed up for a later `restore` fault.
@@ -564,8 +655,13 @@ pub(crate) enum ScheduledNodeEvent<M> {
 }
 
 /// Returns a client's network address, which lies above all node ids.
-fn client_endpoint(client: u64) -> u64 {
-    64 + client
+pub(crate) fn client_endpoint(client: u64) -> u64 {
+    FIRST_CLIENT_ADDRESS + client
+}
+
+/// Returns the network address of the client that made a request.
+fn requester_endpoint(id: RequestId) -> u64 {
+    client_endpoint(OpId::from_request_id(id).client)
 }
 
 /// Packs a client id, an operation number and an attempt number into a request id.
@@ -626,6 +722,11 @@ pub struct RunReport {
     pub recoveries: Histogram,
     /// The planned faults that had no effect.
     pub missed: Vec<MissedFault>,
+    /// The scripted operations that never started or are unsupported.
+    pub missed_operations: Vec<MissedOperation>,
+    /// For each kind of fault in the plan, such as `clog` or `disk/bit-rot`, whether at least one
+    /// fault of that kind had an effect. Faults that the system doesn't support are omitted.
+    pub fault_kinds: BTreeMap<String, bool>,
     /// The number of disk states that a power failure could have left, or 0 if no power failure had
     /// its resulting state specified by the plan. Used by the exhaustive crash test.
     pub crash_outcomes: u64,

@@ -128,6 +128,16 @@ impl Query {
     pub fn matches(&self, event: &Event) -> bool {
         self.terms.iter().all(|term| term.test.matches(event) == term.expected)
     }
+
+    /// Returns the names of the event kinds that the filter's `k:` conditions allow.
+    pub fn allowed_kinds(&self) -> impl Iterator<Item = &'static str> {
+        KIND_NAMES.iter().copied().filter(|name| {
+            self.terms.iter().all(|term| match &term.test {
+                Predicate::Kind(family) => is_in_family(name, family) == term.expected,
+                _ => true,
+            })
+        })
+    }
 }
 
 /// Returns the filter condition that begins at byte offset `start`, and the offset at which it
@@ -341,13 +351,9 @@ pub struct KindPrefilter([u64; 8]);
 impl KindPrefilter {
     /// Extends the prefilter to accept every event kind that `query` could match.
     pub fn add(&mut self, query: &Query) {
-        for name in KIND_NAMES.iter() {
-            let can_match = query.terms.iter().all(|term| match &term.test {
-                Predicate::Kind(family) => is_in_family(name, family) == term.expected,
-                _ => true,
-            });
+        for name in query.allowed_kinds() {
             let (word, bit) = bit_position(KindName::new(name));
-            self.0[word] |= u64::from(can_match) << bit;
+            self.0[word] |= 1 << bit;
         }
     }
 

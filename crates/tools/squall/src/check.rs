@@ -1,5 +1,6 @@
 //! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io;
@@ -39,6 +40,7 @@ impl Simulation {
     ///
     /// The panic message explains the violation and ends with a command that reproduces it. The
     /// trace and an HTML report are saved in the [artifact directory](Self::artifact_dir).
+    /// Unsupported settings, and kinds of fault that never had an effect, are printed to stderr.
     ///
     /// Environment variables override the test:
     ///
@@ -51,8 +53,9 @@ impl Simulation {
     /// # Panics
     ///
     /// Panics if a seed is inconclusive or fails in a way that the scenario's `[expect]` table does
-    /// not allow, or if no seed produces a failure that the table requires. Also panics if `seeds`
-    /// is empty, or if the scenario or an environment variable is invalid.
+    /// not allow, or if no seed produces a failure that the table requires. Also panics if the
+    /// system supports none of the scenario's faults, if `seeds` is empty, or if the scenario or an
+    /// environment variable is invalid.
     #[track_caller]
     pub fn check(&self, seeds: Range<u64>) {
         let selection = Selection::new(seeds, |name| std::env::var(name).ok());
@@ -71,6 +74,7 @@ impl Simulation {
             SweepExpectation::Pass => Vec::new(),
             SweepExpectation::Fail { signatures, .. } => signatures.clone(),
         };
+        let mut untested = Untested::default();
         for seed in (0..selection.count).map_while(|n| selection.first.checked_add(n)) {
             let report = simulation.run_scenario(&scenario, seed);
             let found: Vec<String> = report.violations().iter().map(Violation::signature).collect();
@@ -78,7 +82,9 @@ impl Simulation {
                 return Err(self.failure_message(&report, &selection.command(seed)));
             }
             missing.retain(|pattern| !found.iter().any(|found| signature_matches(pattern, found)));
+            untested.add(&report);
         }
+        untested.report(&scenario.name, self.sut.name())?;
         missing.first().map_or(Ok(()), |signature| {
             Err(format!(
                 "scenario `{}` expects a failure with {signature}, but none of the {} seeds \
@@ -140,6 +146,45 @@ impl Simulation {
             lines += &format!("  shrink     {command} shrink {trace}\n");
         }
         Ok(lines)
+    }
+}
+
+/// The parts of a scenario that had no effect in any of the seeds of a test.
+#[derive(Default)]
+struct Untested {
+    /// One message for each setting or kind of fault that the system doesn't support.
+    skipped: BTreeSet<String>,
+    has_skipped_fault: bool,
+    /// For each supported kind of fault, whether it had an effect in any run.
+    fault_kinds: BTreeMap<String, bool>,
+}
+
+impl Untested {
+    fn add(&mut self, report: &SimulationReport) {
+        let message = |(item, reason)| format!("`{item}` was skipped, because {reason}");
+        self.skipped.extend(report.skipped().map(message));
+        self.has_skipped_fault |= report.counters().outside > 0;
+        for (kind, had_effect) in report.fault_kinds() {
+            *self.fault_kinds.entry(kind.to_owned()).or_default() |= had_effect;
+        }
+    }
+
+    /// Prints a warning for each untested part. Returns an error if every fault was skipped.
+    fn report(self, scenario: &str, system: &str) -> Result<(), String> {
+        if self.has_skipped_fault && self.fault_kinds.is_empty() {
+            let skipped: Vec<String> = self.skipped.into_iter().collect();
+            return Err(format!(
+                "{system} supports none of the faults in scenario `{scenario}`, so none was \
+                 injected:\n  {}\nChoose another scenario, or extend the system's contract.",
+                skipped.join("\n  ")
+            ));
+        }
+        let idle = self.fault_kinds.iter().filter(|(_, had_effect)| !**had_effect);
+        let idle = idle.map(|(kind, _)| format!("no `{kind}` fault had an effect"));
+        for message in self.skipped.into_iter().chain(idle) {
+            eprintln!("warning: {system}, scenario `{scenario}`: {message}");
+        }
+        Ok(())
     }
 }
 

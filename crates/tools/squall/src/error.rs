@@ -13,13 +13,20 @@ use squall_scenario::Diagnostics;
 #[non_exhaustive]
 pub enum Error {
     /// No scenario file or built-in scenario has the requested name.
-    #[error("cannot find scenario `{name}`{hint}")]
+    #[error("cannot find scenario `{name}`{}", suggest(similar.as_deref()))]
     #[non_exhaustive]
     ScenarioNotFound {
         /// The requested name.
         name: String,
-        /// A suggestion, formatted as a suffix of the error message.
-        hint: String,
+        /// The name of a scenario that is spelled similarly, if there is one.
+        similar: Option<String>,
+    },
+    /// The scenario was given as a path, but no such file exists.
+    #[error("scenario file {} does not exist", path.display())]
+    #[non_exhaustive]
+    ScenarioFileNotFound {
+        /// The requested path.
+        path: PathBuf,
     },
     /// The scenario path refers to a directory.
     #[error("{name} is a directory; specify a scenario file inside it")]
@@ -44,6 +51,9 @@ pub enum Error {
         /// Every problem found, rendered like compiler errors.
         diagnostics: String,
     },
+    /// The event filter of an [`Assertion`](crate::scenario::Assertion) is malformed.
+    #[error(transparent)]
+    InvalidFilter(#[from] squall_trace::QueryError),
     /// The scenario injects a bug that the system does not declare.
     #[error("unknown bug `{id}`; {help}")]
     #[non_exhaustive]
@@ -73,6 +83,10 @@ impl fmt::Debug for Error {
 
 impl Error {
     pub(crate) fn invalid_scenario(problems: Diagnostics) -> Self {
-        Error::InvalidScenario { diagnostics: problems.render(false).trim_end().to_owned() }
+        Error::InvalidScenario { diagnostics: problems.render_for_library("Simulation::set") }
     }
+}
+
+fn suggest(similar: Option<&str>) -> String {
+    similar.map_or(String::new(), |name| format!("; did you mean `{name}`?"))
 }

@@ -58,7 +58,10 @@
 //! ```
 //!
 //! Faults and operations that the system doesn't support are left out of the run, and
-//! [`SimulationReport::skipped`] lists them.
+//! [`SimulationReport::skipped`] lists them. If the scenario scripts them and doesn't mark them as
+//! optional, the run is inconclusive.
+//!
+//! To require or forbid certain events in every run, add an [assertion](Simulation::assert).
 //!
 //! A failing run is an ordinary result. [`Error`] is reserved for invalid input, such as a
 //! misspelled scenario key.

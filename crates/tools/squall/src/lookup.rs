@@ -22,6 +22,9 @@ pub(crate) struct ScenarioFile {
 
 impl ScenarioFile {
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
+        if let Ok(false) = path.try_exists() {
+            return Err(Error::ScenarioFileNotFound { path: path.to_owned() });
+        }
         Ok(ScenarioFile {
             file: path.display().to_string(),
             bytes: read(path)?,
@@ -46,14 +49,17 @@ impl ScenarioFile {
         if Path::new(name).is_dir() {
             return Err(Error::ScenarioIsDirectory { name: name.to_owned() });
         }
+        if name.contains(std::path::is_separator)
+            || name.ends_with(".toml")
+            || name.ends_with(".json")
+        {
+            return Err(Error::ScenarioFileNotFound { path: name.into() });
+        }
         let mut stems: Vec<String> = local_scenario_files().iter().map(|path| stem(path)).collect();
         stems.extend(built_in::ALL.iter().map(|(stem, _)| (*stem).to_owned()));
         let stems: Vec<&str> = stems.iter().map(String::as_str).collect();
-        let hint = match squall_trace::closest_match(name, &stems) {
-            Some(near) => format!("; did you mean `{near}`?"),
-            None => "; see `squall list scenarios`".to_owned(),
-        };
-        Err(Error::ScenarioNotFound { name: name.to_owned(), hint })
+        let similar = squall_trace::closest_match(name, &stems).map(str::to_owned);
+        Err(Error::ScenarioNotFound { name: name.to_owned(), similar })
     }
 }
 

@@ -97,6 +97,13 @@ impl SimulationReport {
         self.report.unsupported.keys().map(|skipped| (&*skipped.item, skipped.reason))
     }
 
+    /// Returns each kind of fault that was planned for this run, such as `clog` or `disk/bit-rot`,
+    /// and whether at least one fault of that kind had an effect. Kinds that the system does not
+    /// support are listed by [`skipped`](Self::skipped) instead.
+    pub fn fault_kinds(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.report.fault_kinds.iter().map(|(kind, had_effect)| (kind.as_str(), *had_effect))
+    }
+
     /// Returns counts of operations, elections, faults and other occurrences.
     #[must_use]
     pub fn counters(&self) -> &Counters {

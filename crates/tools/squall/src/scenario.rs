@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 
 pub use squall_scenario::{
-    ClusterOptions, Delay, DiskOptions, FaultBudget, HealScope, KeyDistribution, Limits, ModelRef,
-    NetworkOptions, OperationMix, Pace, ScriptedOp, SweepExpectation, Workload,
+    Assertion, ClusterOptions, Delay, DiskOptions, FaultBudget, HealScope, KeyDistribution, Limits,
+    ModelRef, NetworkOptions, OperationMix, Pace, ScriptedOp, SweepExpectation, Workload,
 };
 pub use squall_system::options::{MICROSECOND, MILLI, SECOND};
 
@@ -93,8 +93,15 @@ impl ScenarioSource {
         let mut scenario = parsed.map_err(Error::invalid_scenario)?;
         sut.validate(&scenario)?;
         let contract = sut.contract(&scenario);
-        squall_scenario::check_settings(&file, &bytes, overrides, &scenario, &contract)
-            .map_err(Error::invalid_scenario)?;
+        let effective = squall_testbed::EffectivePlan::restrict_settings(&scenario, contract);
+        squall_scenario::check_settings(
+            &file,
+            &bytes,
+            overrides,
+            (&scenario, &effective),
+            &contract,
+        )
+        .map_err(Error::invalid_scenario)?;
         if !sut.meets_built_in_expectations() && built_in::is_built_in_source(&bytes) {
             built_in::relax_expectations(&mut scenario);
         }
@@ -125,12 +132,12 @@ impl From<Scenario> for ScenarioSource {
     // stored in a trace is the one that ran.
     fn from(mut scenario: Scenario) -> Self {
         if scenario.name.is_empty() {
-            "unnamed".clone_into(&mut scenario.name);
+            "custom".clone_into(&mut scenario.name);
         }
         if scenario.description.is_empty() {
             "A scenario built in Rust.".clone_into(&mut scenario.description);
         }
         let text = format!("{:#}", scenario.to_json_document());
-        ScenarioSource(Source::Text { name: format!("{}.json", scenario.name), text })
+        ScenarioSource(Source::Text { name: "<scenario built in Rust>".to_owned(), text })
     }
 }

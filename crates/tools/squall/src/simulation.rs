@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::PathBuf;
 
 use crate::recording::RUNS_DIRECTORY;
-use crate::scenario::ScenarioSource;
+use crate::scenario::{Assertion, ScenarioSource};
 use crate::{Error, Scenario, SimulationReport, Sut};
 
 /// A system under test and a scenario, ready to run with any number of seeds.
@@ -30,6 +30,7 @@ pub struct Simulation {
     pub(crate) sut: Sut,
     pub(crate) source: ScenarioSource,
     overrides: Vec<(String, String)>,
+    assertions: Vec<Assertion>,
     pub(crate) artifact_dir: PathBuf,
 }
 
@@ -38,15 +39,41 @@ impl Simulation {
     /// [`ScenarioSource`]. The scenario is not read until the simulation runs.
     pub fn new(sut: Sut, scenario: impl Into<ScenarioSource>) -> Self {
         let artifact_dir = RUNS_DIRECTORY.into();
-        Simulation { sut, source: scenario.into(), overrides: Vec::new(), artifact_dir }
+        Simulation {
+            sut,
+            source: scenario.into(),
+            overrides: Vec::new(),
+            assertions: Vec::new(),
+            artifact_dir,
+        }
     }
 
     /// Overrides one scenario key, like `--set key=value` on the command line.
     ///
-    /// Overriding a node setting that the system does not support makes the run fail with
+    /// Overriding a setting that the system does not support makes the run fail with
     /// [`Error::InvalidScenario`].
     pub fn set(mut self, key: &str, value: impl Display) -> Self {
         self.overrides.push((key.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Adds an assertion over the events of every run, like an `[[assert]]` entry in the scenario.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use squall::Simulation;
+    /// use squall::scenario::{Assertion, MILLI};
+    ///
+    /// Simulation::new(squall::demo::sut(), "steady")
+    ///     .set("limits.duration", "300ms")
+    ///     .assert(Assertion::eventually("k:op.ok client:c1")?.before(200 * MILLI))
+    ///     .assert(Assertion::never("k:node.halt")?)
+    ///     .check(0..2);
+    /// # Ok::<(), squall::Error>(())
+    /// ```
+    pub fn assert(mut self, assertion: Assertion) -> Self {
+        self.assertions.push(assertion);
         self
     }
 
@@ -87,7 +114,13 @@ impl Simulation {
     }
 
     pub(crate) fn scenario(&self) -> Result<Scenario, Error> {
-        self.source.load_with_overrides(&self.sut, &self.overrides)
+        let mut scenario = self.source.load_with_overrides(&self.sut, &self.overrides)?;
+        if self.assertions.is_empty() {
+            return Ok(scenario);
+        }
+        // Loading the scenario again validates the added assertions.
+        scenario.assertions.extend_from_slice(&self.assertions);
+        ScenarioSource::from(scenario).load(&self.sut)
     }
 
     pub(crate) fn run_scenario(&self, scenario: &Scenario, seed: u64) -> SimulationReport {

@@ -185,7 +185,7 @@ impl Sut {
             let help = match squall_trace::closest_match(id, &ids) {
                 Some(near) => format!("did you mean `{near}`?"),
                 None if ids.is_empty() => format!("{} declares no injected bugs", self.name),
-                None => "see `squall list bugs`".to_owned(),
+                None => format!("expected one of {}", ids.join(", ")),
             };
             Error::UnknownBug { id: id.to_owned(), help }
         })

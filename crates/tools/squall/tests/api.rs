@@ -8,7 +8,7 @@ use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use squall::demo::{self, Config, Node};
-use squall::scenario::{MILLI, ScenarioSource};
+use squall::scenario::{Assertion, MILLI, ScenarioSource};
 use squall::system::{CallKind, Model, Random};
 use squall::trace::Outcome;
 use squall::{Error, Scenario, Simulation, Sut};
@@ -87,7 +87,7 @@ fn invalid_input_returns_a_typed_error() {
     assert!(matches!(not_found, Error::ScenarioNotFound { .. }));
     assert!(not_found.to_string().contains("`steady`"), "{not_found}");
     let unreadable = error(Simulation::new(demo::sut(), Path::new("missing.toml")));
-    assert!(matches!(unreadable, Error::Read { .. }));
+    assert!(matches!(unreadable, Error::ScenarioFileNotFound { .. }));
     assert!(matches!(error(short(demo::sut()).inject_bug("x")), Error::UnknownBug { .. }));
     // The second key is valid, but the demo system does not support it.
     for key in ["cluster.noodles", "node.snapshot-every"] {
@@ -105,11 +105,50 @@ fn scenario_built_in_rust_is_validated_and_matches_toml() {
     scenario.cluster.nodes = 0;
     let error = Simulation::new(demo::sut(), scenario).run(1).unwrap_err();
     assert!(matches!(error, Error::InvalidScenario { .. }), "{error}");
+    assert!(error.to_string().contains("<scenario built in Rust>"), "{error}");
+}
+
+#[test]
+fn override_that_the_run_would_ignore_is_an_error() {
+    let script = "[{ client = 1, at = '0s', get = { key = 'x' } }]";
+    for overrides in [
+        &[("net.loss", "0.1")][..],
+        &[("net.reorder", "0.1")],
+        &[("net", "{ duplicate = 0.1 }")],
+        &[("disk.io-error", "0.1")],
+        &[("cluster.learners", "1")],
+        &[("op", script), ("workload.keys", "2")],
+    ] {
+        let set = |simulation: Simulation, &(key, value): &(&str, &str)| simulation.set(key, value);
+        let message =
+            overrides.iter().fold(short(demo::sut()), set).run(0).unwrap_err().to_string();
+        assert!(message.contains("S033") && message.contains("Simulation::set"), "{message}");
+        assert!(!message.contains(" --s") && !message.contains("`squall "), "{message}");
+    }
+    assert!(short(demo::sut()).set("net.loss", 0).set("disk.sync", "1ms").run(0).unwrap().passed());
+}
+
+#[test]
+fn assertions_can_be_added_in_rust() {
+    let with = |assertion| short(demo::sut()).assert(assertion).run(0);
+    let never = Assertion::never("k:op.ok").unwrap().named("idle");
+    assert_eq!(with(never).unwrap().violations()[0].signature(), "assertion/too-many#idle");
+    assert!(with(Assertion::eventually("k:op.ok").unwrap()).unwrap().passed());
+    let unbounded = with(Assertion::count("k:op.ok").unwrap()).unwrap_err();
+    assert!(unbounded.to_string().contains("can never fail"), "{unbounded}");
+}
+
+#[test]
+fn check_fails_if_every_fault_was_skipped() {
+    let crashes = short(demo::sut()).set("swarm", "[{ crash = { every = '50ms', for = '10ms' } }]");
+    let message = panic_message(&crashes);
+    assert!(message.contains("supports none of the faults"), "{message}");
 }
 
 #[test]
 fn report_exposes_events_and_what_was_not_tested() {
-    let report = short(demo::sut()).set("net.loss", 0.1).run(0).unwrap();
+    let lossy = ScenarioSource::toml("lossy", &format!("net.loss = 0.1\n{SHORT}"));
+    let report = Simulation::new(demo::sut(), lossy).run(0).unwrap();
     assert_eq!(report.events().len() as u64, report.event_count());
     assert!(report.skipped().any(|(setting, _)| setting == "net.loss"));
     assert!(report.unexercised_checks().any(|check| check == "vote-persistence"));

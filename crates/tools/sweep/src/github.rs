@@ -45,6 +45,10 @@ pub fn annotations(
                 format!("{name} was not reached in {} runs", format_thousands(scenario.run));
             found.push(("coverage point not reached".to_owned(), scenario.name.clone(), message));
         }
+        for scenario in summary.scenarios.iter().filter(|scenario| scenario.skipped_every_fault()) {
+            let message = scenario.ineffective_faults_message().unwrap_or_default();
+            found.push(("all faults skipped".to_owned(), scenario.name.clone(), message));
+        }
         if let Some(canary) = summary.canary.as_ref().filter(|canary| !canary.caught) {
             let message = format!("{} has a known bug, but did not fail", canary.scenario);
             found.push(("canary not caught".to_owned(), canary.scenario.clone(), message));

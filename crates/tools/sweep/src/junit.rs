@@ -40,7 +40,10 @@ fn scenario_suite(
         .failures()
         .filter(|signature| signature.scenarios.contains_key(&scenario.name))
         .collect();
-    let mut names: Vec<&str> = checks.iter().copied().filter(|name| *name != DETERMINISM).collect();
+    // Only scenarios with `[[assert]]` entries have the assertion check.
+    let applies = |name: &&str| *name != "assertion" || scenario.checks.contains_key(*name);
+    let mut names: Vec<&str> =
+        checks.iter().copied().filter(|name| *name != DETERMINISM).filter(applies).collect();
     for signature in &failures {
         let check = check_name(signature);
         if !names.contains(&check) {
@@ -57,6 +60,12 @@ fn scenario_suite(
         suite.add_test_case(match skipped {
             Some(reason) => skipped_case(name, &scenario.name, &reason),
             None => test_case(name, &scenario.name, kind, &found),
+        });
+    }
+    if let Some(message) = scenario.ineffective_faults_message() {
+        suite.add_test_case(match scenario.skipped_every_fault() {
+            true => test_case("faults", &scenario.name, summary::ALL_FAULTS_SKIPPED, &[message]),
+            false => skipped_case("faults", &scenario.name, &message),
         });
     }
     if scenario.fails {

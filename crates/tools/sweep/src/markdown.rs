@@ -62,6 +62,9 @@ fn unexercised(text: &mut String, summary: &SweepSummary) {
     for message in view::skipped_reasons(summary) {
         text.push_str(&format!("\nSkipped: {}\n", escape_cell(&message)));
     }
+    for message in summary.scenarios.iter().filter_map(|one| one.ineffective_faults_message()) {
+        text.push_str(&format!("\nFaults: {}\n", escape_cell(&message)));
+    }
 }
 
 /// Appends the exceeded recovery bounds.

@@ -168,6 +168,7 @@ fn summarize_scenario(
         coverage: footer.coverage.clone(),
         checks: footer.checks.clone(),
         skipped: footer.skipped.clone(),
+        faults: footer.faults.clone(),
         matrix: footer.matrix.clone(),
         knobs: knobs(sum),
         recovery: RecoveryStats::from_histogram(&recoveries),

@@ -91,6 +91,10 @@ pub struct ChunkFooter {
     /// by what was skipped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub skipped: BTreeMap<String, BTreeMap<String, u64>>,
+    /// For each planned kind of fault that the system supports, the number of runs in which it had
+    /// an effect.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub faults: BTreeMap<String, u64>,
     /// For each random choice, such as enabling a kind of fault, the number of seeds that made it;
     /// see [`crate::knobs()`].
     pub knobs: BTreeMap<String, u64>,
@@ -177,6 +181,7 @@ impl ChunkRecord {
             repeated: u64::from(run.repeated),
             digest: format_digest(digest.u64(run.hash.unwrap_or_default()).finish()),
             knobs: run.knobs.into_iter().map(|knob| (knob, 1)).collect(),
+            faults: run.faults.into_iter().map(|(kind, effect)| (kind, effect.into())).collect(),
             recoveries: run.recoveries.buckets().collect(),
             slowest: run
                 .recoveries
@@ -215,6 +220,7 @@ impl ChunkRecord {
         merge_maps(&mut sum.counters, &footer.counters, Distribution::add);
         merge_maps(&mut sum.coverage, &footer.coverage, CoverageTotals::add);
         add_counts(&mut sum.checks, &footer.checks);
+        add_counts(&mut sum.faults, &footer.faults);
         for (table, more) in
             [(&mut sum.matrix, &footer.matrix), (&mut sum.skipped, &footer.skipped)]
         {
@@ -387,6 +393,8 @@ pub struct RunRecord {
     pub exercised: Vec<(&'static str, bool)>,
     /// The unsupported faults and operations that were skipped, each with the reason.
     pub skipped: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
+    /// For each planned kind of fault that the system supports, whether it had an effect.
+    pub faults: BTreeMap<String, bool>,
     /// Labels for the random choices that the run made, such as which faults were enabled.
     pub knobs: BTreeSet<String>,
     /// The durations of the run's recoveries.
@@ -418,6 +426,7 @@ impl RunRecord {
             coverage: Vec::new(),
             exercised: Vec::new(),
             skipped: Vec::new(),
+            faults: BTreeMap::new(),
             knobs,
             recoveries: Histogram::default(),
             finding: None,

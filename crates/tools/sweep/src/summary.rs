@@ -29,6 +29,9 @@ pub(crate) const NOT_REACHED: &str = "coverage/not-reached";
 /// scenario.
 pub(crate) const CANARY: &str = "canary/not-caught";
 
+/// The failure signature reported when the system supports none of a scenario's faults.
+pub(crate) const ALL_FAULTS_SKIPPED: &str = "faults/all-skipped";
+
 /// Every sweep-level failure signature, with its description.
 pub const SIGNATURES: &[(&str, &str)] = &[
     (
@@ -37,6 +40,7 @@ pub const SIGNATURES: &[(&str, &str)] = &[
     ),
     (MISSED, "no seed produced the failure named in `[expect]` within the allowed number of seeds"),
     (NOT_REACHED, "no seed reached a coverage point listed in `[require]`"),
+    (ALL_FAULTS_SKIPPED, "the system supports none of the scenario's faults, so none was injected"),
     (
         CANARY,
         "the sweep missed the known bug in its canary scenario, so its passes can't be trusted",
@@ -121,7 +125,8 @@ pub enum SweepVerdict {
     /// Some runs were inconclusive.
     Unknown,
     /// No run failed unexpectedly, but the result can't be trusted: the sweep didn't detect the
-    /// known bug in its canary scenario, or didn't reach a required coverage point.
+    /// known bug in its canary scenario, didn't reach a required coverage point, or skipped every
+    /// fault of a scenario.
     Vacuous,
     /// There were no seeds to run.
     Nothing,
@@ -270,6 +275,10 @@ pub struct ScenarioSummary {
     /// by what was skipped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub skipped: BTreeMap<String, BTreeMap<String, u64>>,
+    /// For each planned kind of fault that the system supports, the number of runs in which it had
+    /// an effect.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub faults: BTreeMap<String, u64>,
     /// For each coverage point and fault kind, the number of seeds that reached the point while
     /// such a fault was active.
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
@@ -300,6 +309,26 @@ impl ScenarioSummary {
     #[must_use]
     pub fn has_scenario_failure(&self) -> bool {
         self.missed.is_some() || !self.slow.is_empty()
+    }
+
+    /// Returns `true` if the scenario has faults, but the system supports none of them.
+    #[must_use]
+    pub fn skipped_every_fault(&self) -> bool {
+        let sum = |counter| self.counters.get(counter).map_or(0, |counter| counter.sum);
+        self.faults.is_empty() && sum("faults-unsupported") > 0
+    }
+
+    /// Returns a message if a kind of fault was planned, but had no effect in any run.
+    #[must_use]
+    pub fn ineffective_faults_message(&self) -> Option<String> {
+        if self.skipped_every_fault() {
+            return Some(format!("the system supports none of the faults in {}", self.name));
+        }
+        let kinds = self.faults.iter().filter(|(_, runs)| **runs == 0);
+        let kinds: Vec<&str> = kinds.map(|(kind, _)| kind.as_str()).collect();
+        (!kinds.is_empty()).then(|| {
+            format!("these faults had no effect in any run of {}: {}", self.name, kinds.join(", "))
+        })
     }
 
     /// Returns a message if none of this scenario's runs exercised `check`. Returns `None` if one

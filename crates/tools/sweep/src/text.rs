@@ -215,11 +215,22 @@ fn write_unexercised(text: &mut String, summary: &SweepSummary) {
     }
 }
 
-/// Appends the faults and operations that were skipped because the system doesn't support them.
+/// Appends the faults and operations that were skipped because the system doesn't support them, and
+/// the kinds of fault that never had an effect.
 fn write_skipped(text: &mut String, summary: &SweepSummary) {
     for (position, message) in view::skipped_reasons(summary).iter().enumerate() {
         let head = if position == 0 { "\n" } else { "" };
         text.push_str(&format!("{head}   skipped: {}\n", wrap(message, 12, 12)));
+    }
+    for scenario in &summary.scenarios {
+        if let Some(message) = scenario.ineffective_faults_message() {
+            text.push('\n');
+            write_line(
+                text,
+                if scenario.skipped_every_fault() { "! faults" } else { "  faults" },
+                &message,
+            );
+        }
     }
 }
 

@@ -38,7 +38,7 @@ mod spec;
 
 pub use binary::{ServerBinary, ServerInterface};
 pub use credentials::HAS_TLS;
-pub use limitations::limitations;
+pub use limitations::{inconclusive_reason, limitations};
 pub use run::{TortureError, TortureOptions, TortureReport, run};
 pub use spec::ServerSpec;
 

@@ -3,7 +3,7 @@
 use crate::binary::RESTART_KEYS;
 use squall_scenario::{
     Crash, CrashLoop, CrashMode, CrashPoint, DiskFaultKind, DiskOptions, Fault, HealScope,
-    LinkFault, Links, MemberChangeKind, Membership, Plan, Reconfigure, Restart,
+    LinkFault, Links, MemberChangeKind, Membership, Plan, Reconfigure, Restart, ScriptedFault,
 };
 use squall_system::ConfTransition;
 
@@ -49,6 +49,16 @@ pub fn limitations(plan: &Plan) -> Vec<String> {
             "only one raftkv voter has its disk wiped at a time, and only while a spare \
                  node is available to replace it",
         ),
+        (
+            plan.faults.iter().any(|fault| fault.when.is_some() || fault.until.is_some())
+                || scenario.workload.script.iter().any(|op| op.when.is_some()),
+            "`when` and `until` are ignored: steps start at their `at` time, and faults last for \
+             their maximum duration",
+        ),
+        (
+            !scenario.assertions.is_empty(),
+            "[[assert]] is ignored: only the client history is checked",
+        ),
         (!scenario.links.is_empty(), "[[net.link]] is ignored: all links have the same conditions"),
         (
             scenario.disk != DiskOptions::default(),
@@ -68,6 +78,27 @@ pub fn limitations(plan: &Plan) -> Vec<String> {
     let applicable = approximations.into_iter().filter(|(applies, _)| *applies);
     found.extend(applicable.map(|(_, message)| message.to_owned()));
     found
+}
+
+/// Returns a message if `plan` has a required scripted step or an assertion that a torture test
+/// cannot carry out. The test then cannot pass, because it doesn't run as written.
+#[must_use]
+pub fn inconclusive_reason(plan: &Plan) -> Option<String> {
+    let is_skipped = |planned: &&ScriptedFault| {
+        let has_condition = planned.when.is_some() || planned.until.is_some();
+        !planned.optional && (has_condition || !is_supported(&planned.fault))
+    };
+    let scenario = &plan.scenario;
+    if let Some(ScriptedFault { id, fault, .. }) = plan.faults.iter().find(is_skipped) {
+        let kind = fault.kind();
+        Some(format!("fault {id} ({kind}) cannot be injected into real processes as written"))
+    } else if scenario.workload.script.iter().any(|op| !op.optional && op.when.is_some()) {
+        Some("an operation has a `when` condition, which only works in the simulator".to_owned())
+    } else if !scenario.assertions.is_empty() {
+        Some("the scenario has assertions, which only work in the simulator".to_owned())
+    } else {
+        None
+    }
 }
 
 fn is_power_failure(fault: &Fault) -> bool {
@@ -133,6 +164,8 @@ fn unsupported_faults(plan: &Plan) -> Vec<(&'static str, usize)> {
 /// Returns whether `fault` can be injected into real processes.
 pub(crate) fn is_supported(fault: &Fault) -> bool {
     match fault {
+        // Clients connect to the nodes directly, not through a proxy.
+        _ if !fault.named_clients().is_empty() => false,
         // Unsupported link conditions, such as loss, are reported once for the whole network.
         Fault::Links(Links { shape: Some(_), .. }) => false,
         Fault::Links(Links { quality: conditions, kinds, .. }) if kinds.is_empty() => {
@@ -184,6 +217,25 @@ mod tests {
             links = { on = 1, every = "1s", for = "1s", delay = "5ms" }
         "#;
         assert_eq!(found(text, 1), Vec::<String>::new());
+    }
+
+    #[test]
+    fn required_step_that_cannot_run_is_inconclusive() {
+        let reason = |text: &str| {
+            let text = format!("about = 'x'\n{text}");
+            let scenario = squall_scenario::parse_scenario("t.toml", &text, &[]).unwrap();
+            inconclusive_reason(&squall_testbed::plan(&scenario, 1))
+        };
+        for fault in [
+            "jump = { at = '1s', node = 'n1', by = '1s' }",
+            "partition = { at = '1s', for = '1s', pairs = [['c1', 'n1']] }",
+            "pause = { at = '1s', until = 'k:raft.role leader', node = 'n1' }",
+        ] {
+            assert!(reason(&format!("[[fault]]\n{fault}")).is_some(), "{fault}");
+            assert_eq!(reason(&format!("[[fault]]\noptional = true\n{fault}")), None);
+        }
+        assert!(reason("[[assert]]\nnever = 'k:node.halt'").is_some());
+        assert_eq!(reason("[[fault]]\npause = { at = '1s', for = '1s', node = 'n1' }"), None);
     }
 
     #[test]

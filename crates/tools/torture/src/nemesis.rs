@@ -148,13 +148,17 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
     fn start_fault(&mut self, id: FaultId) -> Option<()> {
         let planned = &self.plan.faults[id as usize - 1];
         let (fault, duration) = (&planned.fault, planned.duration);
+        if !limitations::is_supported(fault) {
+            // Unsupported faults were reported before the run.
+            return None;
+        }
         let stream = &mut self.rng.stream(StreamKey::Target(planned.rng_stream_id(id)));
         match fault {
             Fault::Partition(Partition { shape }) => {
                 self.links.cut(id, self.start_link_fault(id, shape, "partition", None, stream)?);
                 self.schedule_after(duration, Action::End(id));
             }
-            Fault::Clog(Clog { shape }) => {
+            Fault::Clog(Clog { shape, .. }) => {
                 self.links.clog(id, self.start_link_fault(id, shape, "clog", None, stream)?);
                 self.schedule_after(duration, Action::End(id));
             }
@@ -234,7 +238,7 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
                 victims.iter().for_each(|node| self.cluster().process(node).pause(id));
                 self.schedule_after(duration, Action::End(id));
             }
-            Fault::Disk(Disk { target, .. }) if limitations::is_supported(fault) => {
+            Fault::Disk(Disk { target, .. }) => {
                 let is_allowed = self.plan.scenario.budget.data_loss > 0;
                 let node = self.victims(*target, stream)?.iter().next().filter(|_| is_allowed)?;
                 let wipe = self.cluster().plan_wipe(node)?;
@@ -243,10 +247,7 @@ impl<'scope, 'env> Nemesis<'scope, 'env> {
                 self.kill(node, id, duration);
                 self.cluster().wipe(wipe, id);
             }
-            // Unsupported faults were reported before the run.
-            _ => {
-                assert!(!limitations::is_supported(fault), "`{}` is not implemented", fault.kind())
-            }
+            _ => unreachable!("`{}` is not implemented", fault.kind()),
         }
         Some(())
     }

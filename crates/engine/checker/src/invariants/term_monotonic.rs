@@ -34,6 +34,11 @@ impl TermMonotonic {
         self.current[node] = (0, 0);
     }
 
+    /// Forgets the node's persisted term, because a new node is taking over its ID.
+    pub(crate) fn replace(&mut self, node: NodeId) {
+        self.durable[node] = (0, 0);
+    }
+
     /// Checks that the term in `event` is not lower than the node's previous term or, after a
     /// restart, its persisted term.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {

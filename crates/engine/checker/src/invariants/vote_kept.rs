@@ -41,6 +41,11 @@ impl VoteKept {
         self.decided[node] = VoteRecord::default();
     }
 
+    /// Forgets the node's vote, because a new node is taking over its ID.
+    pub(crate) fn replace(&mut self, node: NodeId) {
+        self.binding[node] = VoteRecord::default();
+    }
+
     /// Marks the node's vote as binding if the outgoing message is a vote request or a granted
     /// vote, because other nodes may now rely on the vote.
     pub(crate) fn send(&mut self, node: NodeId, seq: u64, summary: &MessageSummary) {

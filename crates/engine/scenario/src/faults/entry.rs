@@ -11,13 +11,16 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::{MILLI, Ppm};
 
-use super::{FAULTS, Fault, FaultDistribution, FaultKind, When};
-use crate::parse::quantity::{format_duration, format_ppm};
+use super::{DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, When};
+use crate::parse::quantity::{DURATION_MAX, format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{
     described, flag, one_kind, one_or_more, property, reference, table, text,
 };
+
+const UNTIL: &str = "The condition that ends the fault, or restarts a crashed node: an event filter \
+    or a table. `for` is then optional, and limits how long the fault waits for the condition.";
 
 /// A generator of random faults of one kind, as configured by a `[[swarm]]` table in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +53,8 @@ pub struct ScriptedFault {
     /// The duration in nanoseconds. For a crash, this is the time until the restart. Instantaneous
     /// faults use 0.
     pub duration: Nanos,
+    /// The condition that ends the fault, if any. `duration` is then the longest that it may last.
+    pub until: Option<When>,
     /// Whether the run can pass even if this fault has no effect. Always `true` for randomly
     /// generated faults.
     pub optional: bool,
@@ -118,20 +123,27 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
     let id = reader.optional(entry, "id", Reader::nonempty);
     let optional = reader.optional(entry, "optional", Reader::flag).unwrap_or(false);
     let kind = FaultKind::from_name(reader.exactly_one(entry, &kinds)?);
-    let table = kind_table(reader, entry, kind, "this fault", &["at", "when", "for"]);
+    let table = kind_table(reader, entry, kind, "this fault", &["at", "when", "for", "until"]);
     let when = reader.optional(table, "when", When::read);
     // A triggered fault starts waiting at time 0 by default.
     let at = match table.get("when") {
         Some(_) => reader.optional(table, "at", Reader::duration).or(Some(0)),
         None => reader.required(table, "at", Reader::duration),
     };
-    let duration = match kind.timing.default_duration(false) {
+    let until = reader.optional(table, "until", |r, n| When::read_once(r, n, "`until`"));
+    let unlimited = table.get("until").map(|_| DURATION_MAX);
+    let duration = match kind.timing.default_duration(false).or(unlimited) {
         Some(default) => reader.optional(table, "for", Reader::duration).or(Some(default)),
         None => reader.required(table, "for", Reader::duration),
     };
     let fault = (kind.read)(reader, table);
+    if let Some(span) = table.key_span("until")
+        && let Some(reason) = fault.as_ref().and_then(Fault::why_until_is_invalid)
+    {
+        reader.error("S014", "this fault cannot be ended by `until`", span, reason);
+    }
     let id = id.unwrap_or_else(|| format!("f{number}"));
-    Some(ScriptedFault { id, at: at?, when, duration: duration?, optional, fault: fault? })
+    Some(ScriptedFault { id, at: at?, when, duration: duration?, until, optional, fault: fault? })
 }
 
 /// Returns the table that holds a fault's parameters, such as the value of `crash`. Reports any key
@@ -159,7 +171,12 @@ fn kind_table<'a>(
 pub fn fault_to_json(fault: &ScriptedFault) -> Json {
     let mut fields = fault.fault.write();
     fields["at"] = format_duration(fault.at).into();
-    fields["for"] = format_duration(fault.duration).into();
+    if fault.until.is_none() || fault.duration != DURATION_MAX {
+        fields["for"] = format_duration(fault.duration).into();
+    }
+    if let Some(until) = &fault.until {
+        fields["until"] = until.document_once();
+    }
     if let Some(when) = &fault.when {
         fields["when"] = when.document();
     }
@@ -226,15 +243,24 @@ fn kinds(
 ) -> Vec<(&'static str, Json)> {
     let kinds = FAULTS.iter().filter(|kind| kind.supports_swarm || !is_swarm);
     let kinds = kinds.map(|kind| {
-        let lasts = kind.timing.default_duration(is_swarm).is_none().then_some("for");
+        let needs_end = kind.timing.default_duration(is_swarm).is_none();
         let own = kind.required_keys[usize::from(!is_swarm)].concat();
-        let needed = if is_swarm { Some("every") } else { None };
-        let needs: Vec<&str> = needed.into_iter().chain(lasts).chain(own).collect();
+        let needed = is_swarm.then_some("every").into_iter();
+        let needed = needed.chain((is_swarm && needs_end).then_some("for"));
+        let needs: Vec<&str> = needed.chain(own).collect();
         let lasts = property("for", reference(duration), kind.timing.description());
-        let fields = times.iter().cloned().chain([lasts]).chain((kind.keys)(is_swarm));
+        let can_end_early =
+            matches!(kind.timing, DurationSemantics::Lasting | DurationSemantics::Downtime);
+        let until =
+            (!is_swarm && can_end_early).then(|| property("until", When::schema_once(), UNTIL));
+        let fields = times.iter().cloned().chain([lasts]).chain(until).chain((kind.keys)(is_swarm));
         let mut schema = described(table(&needs, fields), kind.description);
         if !is_swarm {
-            schema["anyOf"] = json!([{ "required": ["at"] }, { "required": ["when"] }]);
+            let either = |a, b| json!([{ "required": [a] }, { "required": [b] }]);
+            schema["anyOf"] = either("at", "when");
+            if needs_end {
+                schema["allOf"] = json!([{ "anyOf": either("for", "until") }]);
+            }
         }
         (kind.name, schema)
     });

@@ -1,4 +1,4 @@
-//! Parameters of the `links` and `flap` faults, and the permanent link overrides in `[[net.link]]`.
+//! Parameters of the `links`, `clog` and `flap` faults, and the link overrides in `[[net.link]]`.
 
 use serde_json::{Value as Json, json};
 use squall_sim::network::BANDWIDTH_MAX;
@@ -6,16 +6,16 @@ use squall_sim::{LinkConditions, NetworkOptions, RngStream};
 use squall_system::options::{Delay, MILLI, OptionKind, OptionValue, Options as _, Ppm};
 use squall_system::{MessageKind, Nanos};
 
+use super::LinkShape;
 use super::shape::{
     ENDPOINT_KEYS, Shapes, endpoint_schemas, exclusive_selector_key, read_endpoints,
 };
-use super::{FaultTarget, LinkShape};
 use crate::faults::field::{FaultField, KnobValues};
 use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{delay, format_duration, format_ppm, write_delay};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::{one_or_more, one_or_range, property, reference, table};
+use crate::schema::build::{flag, one_or_more, one_or_range, property, reference, table};
 
 const KIND: Choice<MessageKind> = Choice::new("message type");
 
@@ -257,6 +257,42 @@ impl FaultField for Period {
     }
 }
 
+/// The `in-flight` field of a `clog` fault.
+pub(crate) struct InFlight;
+
+impl FaultField for InFlight {
+    type Range = bool;
+    type One = bool;
+
+    fn keys(_: bool) -> Vec<(&'static str, Json)> {
+        let about = "Whether messages that are already in flight when the clog starts are held too. \
+            If false, only messages that are sent during the clog are held. Default: true.";
+        vec![property("in-flight", flag(), about)]
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
+        Some(reader.optional(table, "in-flight", Reader::flag).unwrap_or(true))
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
+        Self::read_range(reader, table)
+    }
+
+    fn write_range(in_flight: &bool, table: &mut Json) {
+        if !in_flight {
+            table["in-flight"] = false.into();
+        }
+    }
+
+    fn write(in_flight: &bool, table: &mut Json) {
+        Self::write_range(in_flight, table);
+    }
+
+    fn draw(in_flight: &bool, _: &mut RngStream) -> bool {
+        *in_flight
+    }
+}
+
 /// The optional field that selects the links affected by a `links` fault. If it is omitted, the
 /// fault affects all links.
 pub(crate) struct OptionalShape;
@@ -370,14 +406,9 @@ impl LinkOptions {
         let conditions = LinkConditions::read(reader, table);
         let key = exclusive_selector_key(reader, table, &[])?;
         let shape = read_endpoints(reader, table, key)?;
-        if let LinkShape::FromTo(from, to) = &shape
-            && from
-                .iter()
-                .chain(to)
-                .any(|end| !matches!(end, FaultTarget::Node(_) | FaultTarget::All))
-        {
+        if shape.endpoints().iter().any(|end| end.is_role()) {
             let message = "[[net.link]] cannot select nodes by role";
-            reader.error("S023", message, node.span, "expected node names or \"all\"");
+            reader.error("S023", message, node.span, "expected node or client names, or \"all\"");
         }
         if KEYS.iter().all(|key| table.get(key).is_none()) {
             let message = "this [[net.link]] entry changes nothing";

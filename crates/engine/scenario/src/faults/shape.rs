@@ -1,28 +1,32 @@
 //! Selection of the links and nodes that a fault affects.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::{Value as Json, json};
 use squall_sim::RngStream;
-use squall_system::{NodeId, NodeSet};
+use squall_system::{ClientId, NodeId, NodeSet};
 
 use crate::faults::field::FaultField;
 use crate::parse::reader::{Reader, Table, parse_node_name, suggestion};
 use crate::parse::source::{Node, Span, Value};
 use crate::schema::build::{described, one_or_more, reference};
+use crate::workload::client;
 
 /// The TOML keys that select links by naming the nodes at their ends. The keys are mutually
 /// exclusive, except that `from` and `to` can be combined.
 pub(crate) const ENDPOINT_KEYS: [&str; 4] = ["groups", "pairs", "from", "to"];
 
-/// A set of directed links between nodes. The variants are described for a partition, which cuts
-/// the selected links.
+/// A set of directed links. The variants are described for a partition, which cuts the selected
+/// links.
 ///
-/// Targets and random nodes are resolved when the fault starts.
+/// Targets and random nodes are resolved when the fault starts. The links of a client are selected
+/// only if the shape names that client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LinkShape {
-    /// Nodes can communicate only within their group. A node that is in no group is isolated.
-    Groups(Vec<NodeSet>),
+    /// Nodes and clients can communicate only within their group. A node that is in no group is
+    /// isolated from the other nodes.
+    Groups(Vec<LinkGroup>),
     /// The nodes are split randomly into two groups, the smaller of which is not a majority.
     Halves,
     /// The target can neither send nor receive.
@@ -39,10 +43,66 @@ pub enum LinkShape {
     Pair,
     /// One random link is cut in one direction.
     OneWay,
-    /// The two nodes of each pair cannot reach each other.
-    Pairs(Vec<(NodeId, NodeId)>),
-    /// Nodes in the first list cannot send to nodes in the second.
-    FromTo(Vec<FaultTarget>, Vec<FaultTarget>),
+    /// The two ends of each pair cannot reach each other.
+    Pairs(Vec<(Endpoint, Endpoint)>),
+    /// The endpoints in the first list cannot send to those in the second.
+    FromTo(Vec<Endpoint>, Vec<Endpoint>),
+}
+
+/// The nodes and clients on one side of a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LinkGroup {
+    /// The nodes in the group.
+    pub nodes: NodeSet,
+    /// The clients that can reach only the nodes in this group.
+    pub clients: Vec<ClientId>,
+}
+
+/// One end of the links that a shape selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Endpoint {
+    /// One node or all nodes.
+    Nodes(FaultTarget),
+    /// One client.
+    Client(ClientId),
+}
+
+impl Endpoint {
+    /// Returns `true` if the endpoint depends on the state of the cluster or on a random choice.
+    pub(crate) fn is_role(self) -> bool {
+        use FaultTarget::{Any, Follower, Leader};
+        matches!(self, Endpoint::Nodes(Leader | Follower | Any))
+    }
+
+    fn client(self) -> Option<ClientId> {
+        match self {
+            Endpoint::Client(id) => Some(id),
+            Endpoint::Nodes(_) => None,
+        }
+    }
+
+    fn read(reader: &mut Reader, node: &Node) -> Option<Endpoint> {
+        if is_client_name(node) {
+            client(reader, node).map(Endpoint::Client)
+        } else {
+            FaultTarget::read_one(reader, node).map(Endpoint::Nodes)
+        }
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Endpoint::Nodes(target) => target.fmt(f),
+            Endpoint::Client(id) => write!(f, "c{id}"),
+        }
+    }
+}
+
+/// Returns `true` if the value has the form of a client name, such as `c2`.
+fn is_client_name(node: &Node) -> bool {
+    let Value::String(text) = &node.value else { return false };
+    text.strip_prefix('c').is_some_and(|number| number.parse::<u64>().is_ok())
 }
 
 /// The shapes that take no parameters.
@@ -59,6 +119,26 @@ const TARGETED: [fn(FaultTarget) -> LinkShape; 3] =
     [LinkShape::Isolate, LinkShape::Mute, LinkShape::Deaf];
 
 impl LinkShape {
+    /// Returns the clients that the shape names.
+    #[must_use]
+    pub fn clients(&self) -> Vec<ClientId> {
+        match self {
+            LinkShape::Groups(groups) => {
+                groups.iter().flat_map(|group| &group.clients).copied().collect()
+            }
+            other => other.endpoints().into_iter().filter_map(Endpoint::client).collect(),
+        }
+    }
+
+    /// Returns the endpoints that are listed in `pairs`, `from` or `to`.
+    pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
+        match self {
+            LinkShape::Pairs(pairs) => pairs.iter().flat_map(|&(a, b)| [a, b]).collect(),
+            LinkShape::FromTo(from, to) => [&from[..], to].concat(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the shape's name in scenario files, without its target.
     fn name(&self) -> &'static str {
         match self {
@@ -219,13 +299,14 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
 
 /// Returns the JSON schemas of the keys `groups`, `pairs`, `from` and `to`.
 pub(crate) fn endpoint_schemas() -> [(&'static str, Json); 4] {
-    let ends = |description| described(one_or_more(reference("target")), description);
-    let from = "Selects links by the nodes that send on them. Default: all nodes.";
+    let ends = |description| described(one_or_more(reference("endpoint")), description);
+    let from = "Selects links by the nodes or clients that send on them. Default: all nodes.";
+    let to = "Selects links by the nodes or clients that receive on them. Default: all nodes.";
     [
         ("groups", reference("groups")),
         ("pairs", reference("pairs")),
         ("from", ends(from)),
-        ("to", ends("Selects links by the nodes that receive on them. Default: all nodes.")),
+        ("to", ends(to)),
     ]
 }
 
@@ -253,8 +334,8 @@ pub(super) fn read_endpoints(
         "pairs" => reader.optional(table, "pairs", pairs),
         _ => {
             let mut ends = |key| match table.get(key) {
-                Some(node) => reader.nonempty_list(node, FaultTarget::read_one),
-                None => Some(vec![FaultTarget::All]),
+                Some(node) => reader.nonempty_list(node, Endpoint::read),
+                None => Some(vec![Endpoint::Nodes(FaultTarget::All)]),
             };
             let (from, to) = (ends("from"), ends("to"));
             Some(LinkShape::FromTo(from?, to?))
@@ -265,25 +346,28 @@ pub(super) fn read_endpoints(
 /// Serializes a shape that is written with `groups`, `pairs`, or `from` and `to`. For any other
 /// shape, writes nothing and returns `false`.
 pub(super) fn write_endpoints(shape: &LinkShape, table: &mut Json) -> bool {
-    let name = |id: &NodeId| format!("n{id}");
     match shape {
         LinkShape::Groups(groups) => {
-            let group = |group: &NodeSet| group.iter().map(|id| name(&id)).collect::<Vec<_>>();
-            table["groups"] = groups.iter().map(group).collect();
+            let names = |group: &LinkGroup| {
+                let nodes = group.nodes.iter().map(|id| format!("n{id}"));
+                nodes.chain(group.clients.iter().map(|id| format!("c{id}"))).collect::<Vec<_>>()
+            };
+            table["groups"] = groups.iter().map(names).collect();
         }
         LinkShape::Pairs(pairs) => {
-            table["pairs"] = pairs.iter().map(|(a, b)| json!([name(a), name(b)])).collect();
+            table["pairs"] =
+                pairs.iter().map(|(a, b)| json!([a.to_string(), b.to_string()])).collect();
         }
         LinkShape::FromTo(from, to) => {
-            table["from"] = from.iter().map(FaultTarget::to_string).collect();
-            table["to"] = to.iter().map(FaultTarget::to_string).collect();
+            table["from"] = from.iter().map(Endpoint::to_string).collect();
+            table["to"] = to.iter().map(Endpoint::to_string).collect();
         }
         _ => return false,
     }
     true
 }
 
-/// Parses a list of disjoint groups of nodes.
+/// Parses a list of disjoint groups of nodes and clients.
 fn groups(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
     let Value::List(lists) = &node.value else {
         return reader.wrong_type(node, "a list of groups, such as [[\"n1\", \"n2\"], [\"n3\"]]");
@@ -291,26 +375,32 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
     if lists.is_empty() {
         reader.error("S024", "`groups` is empty", node.span, "expected at least one group");
     }
-    let mut seen = NodeSet::EMPTY;
+    let mut seen = BTreeSet::new();
     let mut groups = Vec::new();
     for list in lists {
-        let mut group = NodeSet::EMPTY;
+        let mut group = LinkGroup::default();
         reader.nonempty_list(list, |reader, node| {
-            let id = reader.node_id(node)?;
-            if seen.contains(id) {
-                let message = format!("node `n{id}` appears more than once in `groups`");
+            let name = if is_client_name(node) {
+                let id = client(reader, node)?;
+                group.clients.push(id);
+                format!("client `c{id}`")
+            } else {
+                let id = reader.node_id(node)?;
+                group.nodes.insert(id);
+                format!("node `n{id}`")
+            };
+            let message = format!("{name} appears more than once in `groups`");
+            if !seen.insert(name) {
                 reader.error("S027", message, node.span, "again");
             }
-            seen.insert(id);
-            group.insert(id);
-            Some(id)
+            Some(())
         })?;
         groups.push(group);
     }
     Some(LinkShape::Groups(groups))
 }
 
-/// Parses a list of node pairs.
+/// Parses a list of pairs of endpoints.
 fn pairs(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
     let Value::List(lists) = &node.value else {
         return reader.wrong_type(node, "a list of pairs, such as [[\"n1\", \"n2\"]]");
@@ -322,12 +412,12 @@ fn pairs(reader: &mut Reader, node: &Node) -> Option<LinkShape> {
         let Value::List(ends) = &list.value else {
             return reader.wrong_type(list, "a pair of nodes, such as [\"n1\", \"n2\"]");
         };
-        let ids: Option<Vec<NodeId>> = ends.iter().map(|end| reader.node_id(end)).collect();
-        match ids?[..] {
-            [a, b] if a != b => Some((a, b)),
+        let ends: Option<Vec<_>> = ends.iter().map(|end| Endpoint::read(reader, end)).collect();
+        match ends?[..] {
+            [a, b] if a != b && (a.client().is_none() || b.client().is_none()) => Some((a, b)),
             _ => {
-                let message = "invalid pair of nodes";
-                reader.reject("S027", message, list.span, "expected two different nodes")
+                let label = "expected two different nodes, or a client and a node";
+                reader.reject("S027", "invalid pair of nodes", list.span, label)
             }
         }
     };

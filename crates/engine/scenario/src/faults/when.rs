@@ -1,4 +1,4 @@
-//! The `when` key, which triggers a fault on an event instead of at a fixed time.
+//! The `when` and `until` keys, which start or end a step on an event instead of at a fixed time.
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
@@ -10,14 +10,14 @@ use crate::parse::sections::coverage_point;
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, int, property, reference, table, text};
 
-/// A condition that starts a fault.
+/// A condition that starts a fault or a scripted operation, or ends a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct When {
     /// The event or coverage point to wait for.
     pub trigger: Trigger,
-    /// The number of times that the trigger must match before the fault starts, at least 1.
+    /// The number of times that the trigger must match, at least 1.
     pub nth: u32,
-    /// The delay between the triggering match and the start of the fault, in nanoseconds.
+    /// The delay between the triggering match and the action that it triggers, in nanoseconds.
     pub after: Nanos,
     /// The number of times the fault is injected. Each repetition waits for `nth` further matches.
     pub times: u32,
@@ -37,6 +37,11 @@ pub enum Trigger {
 
 const TIMES_MAX: u32 = 1_000;
 
+/// The keys of a condition's table form. A condition that cannot repeat has only the first
+/// [`KEYS_ONCE`] of them.
+const KEYS: [&str; 6] = ["event", "coverage", "nth", "after", "times", "every"];
+const KEYS_ONCE: usize = 4;
+
 impl When {
     /// Returns a condition that fires only once, for one repetition of a repeating fault.
     /// Repetitions are numbered from 1.
@@ -51,14 +56,27 @@ impl When {
 
     /// Parses a condition, given either as an event filter or as a table.
     pub(super) fn read(reader: &mut Reader, node: &Node) -> Option<When> {
+        When::read_keys(reader, node, "`when`", &KEYS)
+    }
+
+    /// Parses a condition that cannot repeat. `what` names it in error messages.
+    pub(crate) fn read_once(reader: &mut Reader, node: &Node, what: &'static str) -> Option<When> {
+        When::read_keys(reader, node, what, &KEYS[..KEYS_ONCE])
+    }
+
+    fn read_keys(
+        reader: &mut Reader,
+        node: &Node,
+        what: &'static str,
+        known: &[&str],
+    ) -> Option<When> {
         if !matches!(node.value, Value::Table(_)) {
-            let trigger = query(reader, node).map(Trigger::Event)?;
+            let trigger = event_filter(reader, node).map(Trigger::Event)?;
             return Some(When { trigger, nth: 1, after: 0, times: 1, cooldown: 0 });
         }
-        let known = ["event", "coverage", "nth", "after", "times", "every"];
-        let table = reader.table(node, "`when`", &known);
+        let table = reader.table(node, what, known);
         let trigger = match reader.exactly_one(table, &["event", "coverage"])? {
-            "event" => reader.optional(table, "event", query).map(Trigger::Event),
+            "event" => reader.optional(table, "event", event_filter).map(Trigger::Event),
             _ => reader.optional(table, "coverage", coverage_point).map(Trigger::Coverage),
         };
         let nth = reader.optional(table, "nth", |r, n| r.int32(n, 1..=u32::MAX));
@@ -71,12 +89,7 @@ impl When {
 
     /// Serializes the condition in scenario syntax.
     pub(super) fn document(&self) -> Json {
-        let mut table = match &self.trigger {
-            Trigger::Event(query) => json!({ "event": query.text() }),
-            Trigger::Coverage(point) => json!({ "coverage": point.name() }),
-        };
-        table["nth"] = self.nth.into();
-        table["after"] = format_duration(self.after).into();
+        let mut table = self.document_once();
         table["times"] = self.times.into();
         if self.cooldown > 0 {
             table["every"] = format_duration(self.cooldown).into();
@@ -84,35 +97,52 @@ impl When {
         table
     }
 
-    /// Returns the JSON schema of `when`.
+    /// Serializes a condition that cannot repeat.
+    pub(crate) fn document_once(&self) -> Json {
+        let mut table = match &self.trigger {
+            Trigger::Event(query) => json!({ "event": query.text() }),
+            Trigger::Coverage(point) => json!({ "coverage": point.name() }),
+        };
+        table["nth"] = self.nth.into();
+        table["after"] = format_duration(self.after).into();
+        table
+    }
+
+    /// Returns the JSON schema of a fault's `when` key.
     pub(super) fn schema() -> Json {
+        let description = "The condition that triggers the fault: an event filter or a table. \
+            Matches before `at` are ignored.";
+        described(When::schema_with_keys(KEYS.len()), description)
+    }
+
+    /// Returns the JSON schema of a condition that cannot repeat.
+    pub(crate) fn schema_once() -> Json {
+        When::schema_with_keys(KEYS_ONCE)
+    }
+
+    fn schema_with_keys(count: usize) -> Json {
         let event = "An event filter, in the syntax of `squall inspect`: \"k:raft.role node:n2 \
              candidate\".";
         let point = "The name of a coverage point. See `squall list coverage`.";
+        let after = "The delay between the match and the action that it triggers.";
         let times = "How many times to inject the fault. Each repetition waits for `nth` further \
                  matches.";
-        let after = described(
-            reference("duration"),
-            "The delay between the trigger and the start of the fault.",
-        );
         let every = "A cooldown after each trigger, during which matches are ignored. With \
             \"1s\", the fault is injected at most once per second.";
         let fields = [
             property("event", text(), event),
             property("coverage", text(), point),
             ("nth", int(1, u32::MAX.into(), "The number of matches to wait for. Default: 1.")),
-            ("after", after),
+            property("after", reference("duration"), after),
             ("times", int(1, TIMES_MAX.into(), times)),
             property("every", reference("duration"), every),
         ];
-        let description = "The condition that triggers the fault: an event filter or a table. \
-            Matches before `at` are ignored.";
-        described(json!({ "anyOf": [text(), table(&[], fields)] }), description)
+        json!({ "anyOf": [text(), table(&[], fields.into_iter().take(count))] })
     }
 }
 
 /// Parses an event filter. An empty filter is rejected, because it would match every event.
-fn query(reader: &mut Reader, node: &Node) -> Option<Query> {
+pub(crate) fn event_filter(reader: &mut Reader, node: &Node) -> Option<Query> {
     let text = reader.nonempty(node)?;
     match Query::parse(&text) {
         Ok(query) => Some(query),

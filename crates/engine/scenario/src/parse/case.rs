@@ -114,6 +114,9 @@ fn case(
             base_fields.push(Field { name: "about".to_owned(), ..title.clone() });
         }
     }
+    if top.get("recorded").is_some() {
+        make_operations_optional(&mut tree);
+    }
     set::apply_all(reader, &mut tree, overrides);
     let name = based_on.as_deref().map_or(stem, super::stem);
     let mut scenario = scenario(reader, &tree, name);
@@ -136,6 +139,21 @@ fn case(
     }
     scenario.expect = scenario_expect(&expect);
     Some(Case { title: title?, expect, base_scenario: based_on, scenario, seed: seed?, recorded })
+}
+
+/// Adds `optional = true` to every `[[op]]` entry that doesn't have that key.
+fn make_operations_optional(tree: &mut Node) {
+    let Value::Table(fields) = &mut tree.value else { return };
+    for field in fields.iter_mut().filter(|field| field.name == "op") {
+        let Value::List(entries) = &mut field.node.value else { return };
+        for entry in entries.iter_mut().filter(|entry| entry.get("optional").is_none()) {
+            let span = entry.span;
+            if let Value::Table(keys) = &mut entry.value {
+                let node = Node { span, value: Value::Bool(true) };
+                keys.push(Field { name: "optional".to_owned(), span, node });
+            }
+        }
+    }
 }
 
 /// Loads and validates the scenario that a case inherits from, and returns its parsed value tree.

@@ -1,6 +1,6 @@
-//! Detection of scripted faults that cannot have an effect with any seed.
+//! Detection of scripted faults and operations that cannot have an effect with any seed.
 //!
-//! Faults marked `optional = true` are exempt. Faults that have no effect only in a particular run
+//! Entries marked `optional = true` are exempt. Entries that have no effect only in a particular run
 //! are reported by that run.
 
 use squall_system::NodeSet;
@@ -9,10 +9,11 @@ use super::quantity::format_duration;
 use super::reader::{Reader, Table};
 use super::source::{Node, Span, Value};
 use crate::faults::{
-    Clog, Crash, CrashLoop, CrashMode, CrashPoint, DataLoss, Disk, Drift, Fault, FaultTarget, Flap,
-    Jump, LinkShape, Links, Partition, Pause, Restart, ScriptedFault, TickStall,
+    Clog, Crash, CrashLoop, CrashMode, CrashPoint, DataLoss, Disk, Drift, Endpoint, Fault,
+    FaultTarget, Flap, Jump, LinkShape, Links, Partition, Pause, Restart, ScriptedFault, TickStall,
 };
 use crate::scenario::{FaultBudget, LinkFault};
+use crate::workload::ScriptedOp;
 
 /// The scenario settings that determine whether a fault can have an effect.
 pub(crate) struct FaultContext<'a> {
@@ -41,6 +42,24 @@ pub(crate) fn check(
             diagnostic.help =
                 Some("add `optional = true` to allow the fault to have no effect".to_owned());
         }
+    }
+}
+
+/// Reports every `[[op]]` entry that is scheduled too late to start. All entries must have been
+/// parsed without errors.
+pub(crate) fn check_operations(
+    reader: &mut Reader,
+    top: Table<'_>,
+    script: &[ScriptedOp],
+    fault_phase: u64,
+) {
+    let entries = script.iter().zip(top.get("op").map_or(&[][..], Node::items));
+    for (op, entry) in entries.filter(|(op, _)| !op.optional && op.at >= fault_phase) {
+        let (at, end) = (format_duration(op.at), format_duration(fault_phase));
+        let message = format!("this operation starts at {at}, but the fault phase ends at {end}");
+        let span = entry.get("at").unwrap_or(entry).span;
+        reader.error("S032", message, span, "expected a time before `limits.duration`").help =
+            Some("add `optional = true` to allow the operation not to start".to_owned());
     }
 }
 
@@ -78,18 +97,37 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
         let message = "this `links` fault changes nothing".to_owned();
         return Some(("at", message, "expected `delay`, `loss` or another link condition"));
     }
+    match &fault.fault {
+        Fault::Drift(Drift { rate: (_, 0), .. }) => {
+            return Some((
+                "rate",
+                "this clock does not drift".to_owned(),
+                "expected a positive rate",
+            ));
+        }
+        Fault::Jump(Jump { by: (_, 0), .. }) => {
+            return Some((
+                "by",
+                "this clock does not jump".to_owned(),
+                "expected a positive duration",
+            ));
+        }
+        _ => {}
+    }
     let (Fault::Partition(Partition { shape })
-    | Fault::Clog(Clog { shape })
+    | Fault::Clog(Clog { shape, .. })
     | Fault::Flap(Flap { shape, .. })) = &fault.fault
     else {
         return None;
     };
     let cuts_nothing = match shape {
-        LinkShape::Groups(groups) => groups[..] == [NodeSet::first_n(context.nodes)],
-        LinkShape::FromTo(from, to) => {
-            matches!(from[0], FaultTarget::Node(_)) && from[..] == to[..]
+        LinkShape::Groups(groups) => {
+            matches!(&groups[..], [group] if group.nodes == NodeSet::first_n(context.nodes))
         }
-        _ => context.nodes == 1,
+        LinkShape::FromTo(from, to) => {
+            matches!(from[..], [Endpoint::Nodes(FaultTarget::Node(_))]) && from == to
+        }
+        _ => context.nodes == 1 && shape.clients().is_empty(),
     };
     let (key, label) = match shape {
         LinkShape::FromTo(..) => ("to", "the sender and the receiver are the same node"),
@@ -112,7 +150,10 @@ fn check_target_down(
     }
     let keeps_down = |other: &&ScriptedFault| {
         let is_on = other.at < fault.at && fault.at < other.at + other.duration;
-        other.when.is_none() && keeps_node_down(&other.fault, node) && is_on
+        other.when.is_none()
+            && other.until.is_none()
+            && keeps_node_down(&other.fault, node)
+            && is_on
     };
     let other = faults.iter().find(keeps_down)?;
     let (from, to) = (format_duration(other.at), format_duration(other.at + other.duration));

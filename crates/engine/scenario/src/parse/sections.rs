@@ -10,6 +10,7 @@ use super::ineffective;
 use super::reader::{Reader, Table, suggestion};
 use super::settings::{check_ticks, node_table};
 use super::source::{Node, Value};
+use crate::assertion::Assertion;
 use crate::expect::expect;
 use crate::faults::{
     Fault, FaultDistribution, LinkOptions, Restart, RestartSettingChoices, ScriptedFault, scripted,
@@ -37,6 +38,7 @@ pub(crate) const TOP_KEYS: &[&str] = &[
     "draw",
     "swarm",
     "fault",
+    "assert",
     "require",
     "limits",
     "expect",
@@ -80,6 +82,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         let context =
             ineffective::FaultContext { nodes, fault_phase: limits.duration, budget: &budget };
         ineffective::check(reader, top, &faults, &context);
+        ineffective::check_operations(reader, top, &workload.script, limits.duration);
     }
     let (expect, recovery) = expect(reader, top);
     let exempt = reader.optional(top, "exempt", exemptions).unwrap_or_default();
@@ -100,6 +103,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         draws: Vec::new(),
         swarm,
         faults,
+        assertions: entries(reader, top, "assert", |r, n, _| Assertion::read(r, n)),
         required_coverage: require.unwrap_or_default(),
         limits,
         expect,

@@ -31,7 +31,7 @@ fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &(String, St
         at += typed.len() + 1;
     }
     if segments.iter().any(|(name, _)| name.is_empty()) {
-        reader.error("S026", format!("invalid key path `{key}` in --set"), whole, "");
+        reader.error("S026", format!("invalid key path `{key}`"), whole, "");
         return;
     }
     let mut value = value_of(text, Origin { source, shift: key.len() + 1 });
@@ -58,7 +58,7 @@ fn walk(
         match step(node, name, span, whole) {
             Ok(next) => node = next,
             Err(message) => {
-                reader.error("S026", format!("cannot apply --set {key}: {message}"), span, "");
+                reader.error("S026", format!("cannot override `{key}`: {message}"), span, "");
                 return;
             }
         }

@@ -16,6 +16,21 @@ use super::{decode_text, finish, parse_tree, set};
 use crate::diagnostic::Diagnostics;
 use crate::scenario::Scenario;
 
+const UNSUPPORTED_HELP: &str = "remove this override, or test a system that supports the setting";
+
+/// The keys that only affect randomly generated operations.
+const GENERATOR_KEYS: [&str; 9] = [
+    "workload.pace",
+    "workload.keys",
+    "workload.distribution",
+    "workload.mix",
+    "workload.readers",
+    "workload.large-values",
+    "workload.small-values",
+    "workload.key-bytes",
+    "workload.roam",
+];
+
 /// Validates a table that may contain system-specific keys in addition to the `known` ones. Returns
 /// the table and the system-specific fields, in alphabetical order.
 pub(crate) fn open_table<'a>(
@@ -71,7 +86,8 @@ pub(crate) fn write_option(value: Plain) -> Option<Json> {
 /// test.
 ///
 /// `file_name`, `bytes` and `overrides` are the inputs from which `scenario` was parsed. They are
-/// needed to locate problems.
+/// needed to locate problems. `effective` is `scenario` after the simulator has restricted it to
+/// the contract.
 ///
 /// An unsupported setting in the file is not an error, because one scenario can run on many systems.
 /// The run reports it instead.
@@ -82,13 +98,15 @@ pub(crate) fn write_option(value: Plain) -> Option<Json> {
 ///
 /// * an unknown key that resembles a known one, or was given with `--set`;
 /// * a system-specific option with the wrong type or a value that is out of range;
-/// * a restart that changes an option that this setting must be the same on all nodes;
+/// * a restart that changes an option that must be equal on all nodes;
 /// * an unsupported setting that was given with `--set`.
+///
+/// Also returns every other `--set` value that the run would ignore or replace.
 pub fn check_settings(
     file_name: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
-    scenario: &Scenario,
+    (scenario, effective): (&Scenario, &Scenario),
     contract: &Contract,
 ) -> Result<(), Diagnostics> {
     let text = decode_text(file_name, bytes)?;
@@ -109,6 +127,7 @@ pub fn check_settings(
     let setups = faults.filter_map(|fault| fault.get("restart")?.get("setup"));
     setups.flat_map(Node::fields).for_each(|field| check.restart(field));
     check.read_mode_and_profile(&root, scenario);
+    check.ignored_overrides(overrides, scenario, effective);
     finish(check.reader, Some(()), file_name, text, overrides)
 }
 
@@ -193,6 +212,41 @@ impl SettingsCheck<'_> {
         }
     }
 
+    /// Reports each override whose value would not be in effect during the run.
+    fn ignored_overrides(
+        &mut self,
+        overrides: &[(String, String)],
+        scenario: &Scenario,
+        effective: &Scenario,
+    ) {
+        if overrides.is_empty() {
+            return;
+        }
+        let [requested, actual] = [scenario, effective].map(Scenario::to_json_document);
+        for (source, flag) in (1..).zip(overrides) {
+            if self.reader.diagnostics.iter().any(|diagnostic| diagnostic.source == source) {
+                continue;
+            }
+            let key = crate::aliases::canonical_key("", &flag.0);
+            let span = Span { source, start: 0, end: set::flag_text(flag).len() };
+            let pointer = format!("/{}", key.replace('.', "/"));
+            let used = actual.pointer(&pointer);
+            // Unsupported scripted operations make the run inconclusive instead.
+            if requested.pointer(&pointer) != used && key.split('.').next() != Some("op") {
+                let message =
+                    format!("the system under test does not support this value of `{key}`");
+                let label = match used {
+                    Some(used) => format!("the run would use {used} instead"),
+                    None => "this value would have no effect".to_owned(),
+                };
+                self.reader.error("S033", message, span, label).help =
+                    Some(UNSUPPORTED_HELP.to_owned());
+            } else if let Some(reason) = why_unused(&key, scenario) {
+                self.reader.error("S033", format!("`{key}` would have no effect"), span, reason);
+            }
+        }
+    }
+
     /// Reports an unsupported setting if its value was given with `--set`.
     fn reject_flag(&mut self, path: &str, value: &Node, fixed: Option<String>) {
         if is_from_flag(value) {
@@ -202,12 +256,22 @@ impl SettingsCheck<'_> {
                 None => "this value would have no effect".to_owned(),
             };
             self.reader.error("S033", message, value.span, label).help =
-                Some("remove this `--set` flag, or select another system with `--sut`".to_owned());
+                Some(UNSUPPORTED_HELP.to_owned());
         }
     }
 }
 
-/// Reports a restart that changes a setting that this setting must be the same on all nodes.
+/// Returns the reason why another part of the scenario makes `key` irrelevant, if it does.
+fn why_unused(key: &str, scenario: &Scenario) -> Option<&'static str> {
+    let is_within = |outer: &&str| {
+        key.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    };
+    let is_scripted = !scenario.workload.script.is_empty();
+    (is_scripted && GENERATOR_KEYS.iter().any(is_within))
+        .then_some("the scenario's [[op]] entries replace the random workload")
+}
+
+/// Reports a restart that changes a setting that must be equal on all nodes.
 pub(crate) fn cannot_change(reader: &mut Reader, field: &Field) {
     let message = format!("a restart cannot change `{}`", field.name);
     reader.error("S010", message, field.span, "this setting must be the same on all nodes").help =

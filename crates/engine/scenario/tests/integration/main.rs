@@ -7,3 +7,4 @@ mod problems;
 mod round_trip;
 mod schema;
 mod settings;
+mod steps;

@@ -70,6 +70,12 @@ impl Layers {
         }
     }
 
+    /// Returns the faults whose overrides apply to a message.
+    pub(super) fn faults_on(&self, from: u64, to: u64, kind: u8) -> impl Iterator<Item = u32> {
+        let layers = self.layers.iter().filter(move |layer| layer.applies_to(from, to, kind));
+        layers.filter_map(|layer| layer.fault)
+    }
+
     /// Pushes an override, after removing any earlier one from the same fault.
     pub(super) fn add(
         &mut self,
@@ -127,6 +133,11 @@ impl LinkSets {
         }
         let layer = self.layers.iter().find(|(_, matrix)| matrix.get(from, to));
         Some(layer.expect("every link in the union belongs to a fault").0)
+    }
+
+    /// Returns every fault whose set contains the link.
+    pub(super) fn faults_on(&self, from: u64, to: u64) -> impl Iterator<Item = u32> {
+        self.layers.iter().filter(move |(_, links)| links.get(from, to)).map(|(fault, _)| *fault)
     }
 
     /// Returns the number of faults.
@@ -228,6 +239,11 @@ pub(super) struct Clogs {
 }
 
 impl Clogs {
+    /// Returns the faults that clog the link.
+    pub(super) fn faults_on(&self, from: u64, to: u64) -> impl Iterator<Item = u32> {
+        self.links.faults_on(from, to)
+    }
+
     /// Returns the time at which the link is released, or 0 if it isn't clogged.
     #[inline]
     pub(super) fn free_at(&self, from: u64, to: u64) -> Nanos {

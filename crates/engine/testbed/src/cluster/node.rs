@@ -140,7 +140,7 @@ pub(crate) struct SimNode<S: System> {
     pub(crate) id: NodeId,
     pub(crate) lifecycle: NodeLifecycle,
     /// The number of starts so far.
-    pub(super) incarnation: u64,
+    pub(crate) incarnation: u64,
     pub(super) system: Option<S>,
     pub(super) effects: Effects<S::Message>,
     pub(super) disk: Rc<RefCell<Disk>>,
@@ -404,6 +404,9 @@ impl<S: System> SimNode<S> {
     pub(crate) fn run_until_blocked(&mut self, world: &mut World<'_, S::Message>) {
         while self.is_runnable() && self.perform_effects(world) && !self.mailbox.is_empty() {
             self.drain_mailbox(world);
+        }
+        if self.paused_by != 0 {
+            world.misses_mut().confirm(self.paused_by);
         }
     }
 
@@ -798,6 +801,7 @@ impl<S: System> SimNode<S> {
         if self.timers_stalled_by > 0 {
             // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
             next = next.or(Some(STALLED_RETRY));
+            world.misses_mut().confirm(self.timers_stalled_by);
         } else if self.timers.fire(generation) {
             self.post(Input::Timer(timer), Event::NO_CAUSE);
         }
@@ -1139,6 +1143,18 @@ impl<S: System> SimNode<S> {
     fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
         if let Some(Stopping { fault, downtime }) = self.stopping {
             self.crash(world, CrashMode::Kill, fault, downtime);
+        }
+    }
+
+    /// Prepares the node for the restart that the event `cause` has triggered. If `fault` has not
+    /// taken it down yet, a pending crash is disarmed and a graceful stop restarts without delay.
+    pub(crate) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
+        self.crash.take_if(|armed| armed.fault == fault);
+        if let Some(stopping) = self.stopping.as_mut().filter(|stopping| stopping.fault == fault) {
+            stopping.downtime = 0;
+        }
+        if self.lifecycle == NodeLifecycle::Down {
+            self.cause = cause;
         }
     }
 

@@ -156,7 +156,9 @@ impl<S: System> Injector<'_, '_, S> {
         if may_be_done && !next.is_empty() {
             return self.begin_step(next, fault, deadline, cause);
         }
-        if !may_be_done {
+        if may_be_done {
+            self.world.misses_mut().confirm(fault);
+        } else {
             self.world.misses_mut().record(fault, MissReason::Incomplete(last_refusal));
         }
         self.world.record(cause, EventKind::FaultEnd { fault, name: "admin".into() });

@@ -1,4 +1,4 @@
-//! Evaluation of the `when` conditions that trigger faults.
+//! Evaluation of the `when` and `until` conditions of faults and scripted operations.
 
 use std::collections::VecDeque;
 
@@ -8,10 +8,19 @@ use squall_system::Nanos;
 use squall_trace::query::KindPrefilter;
 use squall_trace::{Event, FaultId};
 
-/// A fault that is waiting for its trigger.
+/// The step of a scenario that a condition triggers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    StartFault(FaultId),
+    EndFault(FaultId),
+    /// Releases the scripted operation at this index in the script.
+    StartOperation(usize),
+}
+
+/// An action that is waiting for its trigger.
 #[derive(Debug)]
 struct PendingTrigger {
-    fault: FaultId,
+    action: Action,
     when: When,
     /// Matches before this time are ignored.
     from: Nanos,
@@ -22,15 +31,15 @@ struct PendingTrigger {
     before: u32,
 }
 
-/// A fault whose trigger has fired.
+/// An action whose trigger has fired.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Triggered {
-    pub(crate) fault: FaultId,
-    /// The delay until the fault starts.
+    pub(crate) action: Action,
+    /// The delay until the action is performed.
     pub(crate) after: Nanos,
 }
 
-/// The trigger state of all conditional faults.
+/// The trigger state of all conditions.
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     waiting: Vec<PendingTrigger>,
@@ -39,18 +48,26 @@ pub(crate) struct Conditions {
     /// The total number of coverage hits when the conditions were last evaluated.
     hits: Option<u64>,
     triggered: VecDeque<Triggered>,
-    /// The sequence number of the event that triggered each fault.
-    causes: Vec<(FaultId, u64)>,
+    /// The sequence number of the event that triggered each action.
+    causes: Vec<(Action, u64)>,
 }
 
 impl Conditions {
-    /// Registers a fault that waits for `when`, counting matches from time `from`.
-    pub(crate) fn wait(&mut self, fault: FaultId, when: When, from: Nanos) {
-        if let Trigger::Event(query) = &when.trigger {
-            self.prefilter.add(query);
+    /// Registers an action that waits for `when`, counting future matches from time `from`.
+    pub(crate) fn wait(
+        &mut self,
+        action: Action,
+        when: When,
+        from: Nanos,
+        coverage: &CoverageTracker,
+    ) {
+        let mut before = 0;
+        match &when.trigger {
+            Trigger::Event(query) => self.prefilter.add(query),
+            Trigger::Coverage(point) => before = coverage.hit_count(*point),
         }
         self.hits = None;
-        self.waiting.push(PendingTrigger { fault, when, from, seen: 0, before: 0 });
+        self.waiting.push(PendingTrigger { action, when, from, seen: 0, before });
     }
 
     /// Evaluates the conditions against an event. The coverage tracker must already have observed
@@ -90,8 +107,8 @@ impl Conditions {
             if waiting.seen < *nth {
                 return true;
             }
-            triggered.push_back(Triggered { fault: waiting.fault, after: *after });
-            causes.push((waiting.fault, event.seq));
+            triggered.push_back(Triggered { action: waiting.action, after: *after });
+            causes.push((waiting.action, event.seq));
             if *cooldown > 0 {
                 spaced.push(waiting.when.clone());
             }
@@ -99,20 +116,27 @@ impl Conditions {
         });
     }
 
-    /// Removes and returns the next triggered fault.
+    /// Removes and returns the next triggered action.
     #[inline]
     pub(crate) fn take_triggered(&mut self) -> Option<Triggered> {
         self.triggered.pop_front()
     }
 
-    /// Returns the event that triggered a fault, or [`Event::NO_CAUSE`] if it has no trigger.
-    pub(crate) fn cause(&self, fault: FaultId) -> u64 {
-        let found = self.causes.iter().find(|(known, _)| *known == fault);
+    /// Returns the event that triggered an action, or [`Event::NO_CAUSE`] if none did.
+    pub(crate) fn cause(&self, action: Action) -> u64 {
+        let found = self.causes.iter().find(|(known, _)| *known == action);
         found.map_or(Event::NO_CAUSE, |(_, seq)| *seq)
     }
 
-    /// Removes the faults that were never triggered, and returns each with its number of matches.
-    pub(crate) fn end_fault_phase(&mut self) -> impl Iterator<Item = (FaultId, u32)> {
-        std::mem::take(&mut self.waiting).into_iter().map(|waiting| (waiting.fault, waiting.seen))
+    /// Stops waiting for an action's trigger. Returns the number of matches so far, or `None` if
+    /// the action was not waiting.
+    pub(crate) fn cancel(&mut self, action: Action) -> Option<u32> {
+        let position = self.waiting.iter().position(|waiting| waiting.action == action)?;
+        Some(self.waiting.remove(position).seen)
+    }
+
+    /// Removes the actions that were never triggered, and returns each with its number of matches.
+    pub(crate) fn end_fault_phase(&mut self) -> impl Iterator<Item = (Action, u32)> {
+        std::mem::take(&mut self.waiting).into_iter().map(|waiting| (waiting.action, waiting.seen))
     }
 }

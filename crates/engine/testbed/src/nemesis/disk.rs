@@ -36,7 +36,10 @@ impl<S: System> Inject<S> for Disk {
         let Disk { target, fault } = self;
         let targets = injector.targets(*target, &mut injection.stream);
         let targets = targets.union(injector.offline_target(*target, fault.kind));
-        let allowed = injector.within_budget(targets, &mut injection.stream);
+        // A removed node is not a member, so it doesn't count toward `budget.unavailable`.
+        let removed = injector.cluster.ids(|node| node.lifecycle == NodeLifecycle::Removed);
+        let allowed = injector.within_budget(targets.difference(removed), &mut injection.stream);
+        let allowed = allowed.union(targets.intersection(removed));
         let victims =
             injector.within_data_loss_budget(allowed, *target, fault.loss(), &mut injection.stream);
         if victims.is_empty() {
@@ -79,12 +82,13 @@ impl<S: System> Inject<S> for Disk {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Returns the targeted node if it is named by ID, is currently down, and the fault is
-    /// instantaneous (such as a bit flip). Such a fault can damage a disk while its node isn't
+    /// Returns the targeted node if it is named by ID, is down or has been removed, and the fault
+    /// is instantaneous (such as a bit flip). Such a fault can damage a disk while its node isn't
     /// running. Returns an empty set otherwise.
     fn offline_target(&self, target: FaultTarget, kind: DiskFaultKind) -> NodeSet {
         let FaultTarget::Node(named) = target else { return NodeSet::EMPTY };
-        let is_down = self.cluster[named].lifecycle == NodeLifecycle::Down;
+        let is_down =
+            matches!(self.cluster[named].lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed);
         (is_down && !kind.has_duration()).then_some(named).into_iter().collect()
     }
 
@@ -94,7 +98,7 @@ impl<S: System> Injector<'_, '_, S> {
         id: NodeId,
         fault: &DiskFaultOptions,
     ) {
-        let Injection { number, duration, ref mut stream } = *injection;
+        let Injection { number, duration, ref mut stream, .. } = *injection;
         let chance = fault.chance;
         let mut rates = DiskFaultRates::default();
         let files = fault.files.as_ref();

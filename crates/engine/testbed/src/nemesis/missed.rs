@@ -1,16 +1,23 @@
-//! Tracking of planned faults that had no effect.
+//! Tracking of planned faults and scripted operations that had no effect.
 //!
-//! If a scripted fault has no effect, the run tested less than the scenario describes. It is then
-//! inconclusive, unless the fault is marked optional. Random faults are always optional, and their
+//! If a scripted step has no effect, the run tested less than the scenario describes. It is then
+//! inconclusive, unless the step is marked optional. Random faults are always optional, and their
 //! misses are only counted.
+//!
+//! Every step counts as missed until something shows otherwise. Some faults take effect by starting,
+//! such as an immediate crash. The others must first affect a message, a disk operation, a timer or
+//! a client operation; see [`initial_miss_reason`].
 
-use squall_scenario::{CrashPoint, Fault, Plan};
-use squall_system::{Nanos, NodeId};
+use std::collections::BTreeMap;
+
+use squall_scenario::{CrashPoint, Fault, ScriptedFault, ScriptedOp};
+use squall_system::{ClientId, Nanos, NodeId};
+use squall_trace::text::time;
 use squall_trace::{Event, EventKind, FaultId};
 
-use crate::plan;
+use crate::contract::EffectivePlan;
 
-/// A planned fault that had no effect.
+/// A planned fault that had no effect, or only part of the effect that the scenario describes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MissedFault {
     /// The fault's ID in the plan, such as `f3`.
@@ -21,7 +28,10 @@ pub struct MissedFault {
     pub at: Nanos,
     /// Whether the run can pass without this fault.
     pub optional: bool,
-    /// Whether the fault was skipped because the system under test doesn't support it.
+    /// Whether the fault had a partial effect, for example because it started but its `until`
+    /// condition never matched.
+    pub partial: bool,
+    /// Whether the fault was skipped or weakened because the system under test doesn't support it.
     pub unsupported: bool,
     /// A human-readable explanation of why the fault had no effect.
     pub reason: String,
@@ -32,11 +42,45 @@ impl MissedFault {
     #[must_use]
     pub fn message(&self) -> String {
         let MissedFault { id, kind, at, reason, .. } = self;
-        format!("fault {id} ({kind} at {}) had no effect: {reason}", squall_trace::text::time(*at))
+        let at = time(*at);
+        match self.partial {
+            true => format!("fault {id} ({kind} at {at}) did not run as written: {reason}"),
+            false => format!("fault {id} ({kind} at {at}) had no effect: {reason}"),
+        }
     }
 }
 
-/// Why a planned fault had no effect.
+/// A scripted operation that never started, or that the system doesn't support.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MissedOperation {
+    /// The client that was to issue the operation.
+    pub client: ClientId,
+    /// The kind of operation, as it is written in a scenario file, such as `put`.
+    pub kind: &'static str,
+    /// The planned start time.
+    pub at: Nanos,
+    /// Whether the run can pass without this operation.
+    pub optional: bool,
+    /// A human-readable explanation of why the operation had no effect.
+    pub reason: String,
+}
+
+impl MissedOperation {
+    pub(crate) fn new(scripted: &ScriptedOp, reason: MissReason) -> Self {
+        let ScriptedOp { client, at, optional, .. } = *scripted;
+        let kind = scripted.op.kind().name();
+        MissedOperation { client, kind, at, optional, reason: reason.message() }
+    }
+
+    /// Returns a one-line message that names the operation and the reason.
+    #[must_use]
+    pub fn message(&self) -> String {
+        let MissedOperation { client, kind, at, reason, .. } = self;
+        format!("an operation of c{client} ({kind} at {}) had no effect: {reason}", time(*at))
+    }
+}
+
+/// Why a planned fault or a scripted operation had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MissReason {
     /// The target was down.
@@ -70,10 +114,24 @@ pub(crate) enum MissReason {
         /// The number of matches.
         seen: u32,
     },
+    /// The `until` condition did not match often enough while the fault was active.
+    NotEnded,
+    /// No message was affected while the fault was active.
+    NoMessage,
+    /// No client operation was affected while the fault was active.
+    NoClientOperation,
+    /// The paused node had nothing to process.
+    NoInput,
+    /// No timer expired during the stall.
+    NoTimer,
+    /// The client was still waiting for one of its earlier operations.
+    ClientBusy,
     /// The fault phase had already ended.
     FaultPhaseEnded,
-    /// The system's contract excludes the fault, for the given reason.
+    /// The system doesn't support the step, for the given reason.
     Unsupported(&'static str),
+    /// The system supports only a weaker version of the fault, for the given reason.
+    Weakened(&'static str),
 }
 
 impl MissReason {
@@ -102,6 +160,17 @@ impl MissReason {
                     "its `when` condition did not match often enough (number of matches: {seen})"
                 )
             }
+            MissReason::NotEnded => "its `until` condition was not met in time".to_owned(),
+            MissReason::NoMessage => "it matched no message".to_owned(),
+            MissReason::NoClientOperation => "it affected no client operation".to_owned(),
+            MissReason::NoInput => "the node had nothing to process during the pause".to_owned(),
+            MissReason::NoTimer => "no timer expired during the stall".to_owned(),
+            MissReason::ClientBusy => {
+                "the client's earlier operations lasted until the end of the fault phase".to_owned()
+            }
+            MissReason::Weakened(reason) => {
+                format!("partly unsupported by this system, because {reason}")
+            }
             MissReason::FaultPhaseEnded => "the fault phase had ended".to_owned(),
             MissReason::Unsupported(reason) => {
                 format!("unsupported by this system, because {reason}")
@@ -110,82 +179,206 @@ impl MissReason {
     }
 }
 
-/// Collects the faults that had no effect during a run.
+/// What is known about the effect of one fault or operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    /// The step has not started.
+    Planned,
+    /// The fault has started but has not affected anything. Holds the reason to report if it never
+    /// does.
+    Waiting(MissReason),
+    Effective,
+    Missed(MissReason),
+}
+
+/// Tracks the effect of every planned fault and scripted operation during a run.
 #[derive(Debug, Default)]
 pub(crate) struct MissTracker {
-    /// The faults that have started but have not affected anything yet.
-    waiting: Vec<FaultId>,
-    found: Vec<(FaultId, MissReason)>,
+    /// Indexed by fault ID minus one.
+    faults: Vec<Progress>,
+    /// Indexed by position in the script.
+    operations: Vec<Progress>,
+    /// The number of active network faults that have not matched a message yet.
+    awaiting_message: usize,
+}
+
+/// The steps of a run that had no effect.
+pub(crate) struct Misses {
+    /// The missed faults, in plan order.
+    pub(crate) faults: Vec<MissedFault>,
+    pub(crate) operations: Vec<MissedOperation>,
+    /// For each supported kind of fault in the plan, whether at least one such fault had an effect.
+    pub(crate) fault_kinds: BTreeMap<String, bool>,
 }
 
 impl MissTracker {
-    /// Registers a fault that has started but will only take effect when the node performs a
-    /// matching action, such as a disk write.
-    pub(crate) fn wait(&mut self, fault: FaultId) {
-        self.waiting.push(fault);
+    pub(crate) fn new(effective_plan: &EffectivePlan<'_>) -> Self {
+        let plan = &effective_plan.plan;
+        let initial = |fault: usize| match effective_plan.skip_reason(fault as FaultId) {
+            Some(reason) => Progress::Missed(MissReason::Unsupported(reason)),
+            None => Progress::Planned,
+        };
+        MissTracker {
+            faults: (1..=plan.faults.len()).map(initial).collect(),
+            operations: vec![Progress::Planned; plan.scenario.workload.script.len()],
+            awaiting_message: 0,
+        }
     }
 
-    /// Records that a fault had no effect.
+    fn set(&mut self, fault: FaultId, progress: Progress) {
+        let awaits_message = |state| usize::from(state == Progress::Waiting(MissReason::NoMessage));
+        let old = std::mem::replace(&mut self.faults[fault as usize - 1], progress);
+        self.awaiting_message =
+            self.awaiting_message + awaits_message(progress) - awaits_message(old);
+    }
+
+    /// Returns the progress of a planned fault, or `None` for fault 0, which is not in the plan.
+    fn get(&self, fault: FaultId) -> Option<Progress> {
+        self.faults.get((fault as usize).checked_sub(1)?).copied()
+    }
+
+    /// Records that a fault is about to start.
+    pub(crate) fn start(&mut self, number: FaultId, fault: &Fault) {
+        self.set(number, initial_miss_reason(fault).map_or(Progress::Effective, Progress::Waiting));
+    }
+
+    /// Records that an active fault has affected something.
+    #[inline]
+    pub(crate) fn confirm(&mut self, fault: FaultId) {
+        if let Some(Progress::Waiting(_)) = self.get(fault) {
+            self.set(fault, Progress::Effective);
+        }
+    }
+
+    /// Returns `true` if a network fault is waiting for its first matching message.
+    #[inline]
+    pub(crate) fn awaits_message(&self) -> bool {
+        self.awaiting_message > 0
+    }
+
+    /// Records that a fault had no effect. Keeps an earlier reason, if there is one.
     pub(crate) fn record(&mut self, fault: FaultId, reason: MissReason) {
-        self.found.push((fault, reason));
+        if !matches!(self.get(fault), Some(Progress::Missed(_))) {
+            self.set(fault, Progress::Missed(reason));
+        }
+    }
+
+    /// Records that a fault has ended. `is_timeout` is true if it has an `until` condition that was
+    /// not met.
+    pub(crate) fn end(&mut self, fault: FaultId, is_timeout: bool) {
+        match self.get(fault) {
+            Some(Progress::Waiting(reason @ MissReason::NoMessage)) => self.record(fault, reason),
+            // A disk operation that the fault has slowed down is only recorded when it completes.
+            Some(Progress::Waiting(_)) => {}
+            _ if is_timeout => self.record(fault, MissReason::NotEnded),
+            _ => {}
+        }
+    }
+
+    /// Records that the scripted operation at `index` has started.
+    pub(crate) fn start_operation(&mut self, index: usize) {
+        self.operations[index] = Progress::Effective;
+    }
+
+    /// Records that the scripted operation at `index` had no effect. An operation whose trigger
+    /// never matched keeps that reason.
+    pub(crate) fn record_operation(&mut self, index: usize, reason: MissReason) {
+        if !matches!(self.operations[index], Progress::Missed(_)) {
+            self.operations[index] = Progress::Missed(reason);
+        }
     }
 
     #[inline]
     pub(crate) fn observe(&mut self, event: &Event) {
-        if let EventKind::Crash { fault, .. } | EventKind::DiskFault { fault, .. } = &event.kind
-            && !self.waiting.is_empty()
-        {
-            self.waiting.retain(|waiting| waiting != fault);
+        if let EventKind::Crash { fault, .. } | EventKind::DiskFault { fault, .. } = &event.kind {
+            self.confirm(*fault);
         }
     }
 
-    /// Records all faults that are still waiting as missed. Called when the fault phase ends.
-    pub(crate) fn end_fault_phase(&mut self, plan: &Plan) {
-        for fault in std::mem::take(&mut self.waiting) {
-            let reason = match plan::fault(plan, fault).fault {
-                Fault::Crash(_) => MissReason::NoEffect,
-                _ => MissReason::NoOperation,
-            };
-            self.found.push((fault, reason));
-        }
-    }
-
-    /// Returns the missed faults in plan order.
-    pub(crate) fn report(mut self, plan: &Plan) -> Vec<MissedFault> {
-        self.found.sort_by_key(|(fault, _)| *fault);
-        let missed = |(number, reason): (FaultId, MissReason)| {
-            let fault = plan::fault(plan, number);
-            MissedFault {
-                id: fault.id.clone(),
-                kind: fault.fault.kind(),
-                at: fault.at,
-                optional: fault.optional,
-                unsupported: matches!(reason, MissReason::Unsupported(_)),
-                reason: reason.message(),
-            }
+    /// Returns the steps that had no effect. If the run ended during the fault phase, the steps that
+    /// might still have had one are omitted.
+    pub(crate) fn finish(self, effective_plan: &EffectivePlan<'_>, is_complete: bool) -> Misses {
+        let reason = |progress: Progress| match progress {
+            Progress::Planned if is_complete => Some(MissReason::FaultPhaseEnded),
+            Progress::Waiting(reason) if is_complete => Some(reason),
+            Progress::Missed(reason) => Some(reason),
+            Progress::Planned | Progress::Waiting(_) | Progress::Effective => None,
         };
-        self.found.into_iter().map(missed).collect()
+        let plan = &effective_plan.plan;
+        let (mut faults, mut fault_kinds) = (Vec::new(), BTreeMap::new());
+        for ((number, fault), progress) in (1..).zip(&plan.faults).zip(self.faults) {
+            let weakened = effective_plan.weakening_reason(number).map(MissReason::Weakened);
+            let missed = reason(progress).or(weakened).map(|reason| missed_fault(fault, reason));
+            let had_effect = match &missed {
+                Some(missed) if missed.unsupported && !missed.partial => None,
+                Some(missed) => Some(missed.partial),
+                None => (progress == Progress::Effective).then_some(true),
+            };
+            if let Some(had_effect) = had_effect {
+                *fault_kinds.entry(kind_name(&fault.fault)).or_default() |= had_effect;
+            }
+            faults.extend(missed);
+        }
+        let script = plan.scenario.workload.script.iter().zip(self.operations);
+        let missed =
+            script.filter_map(|(op, state)| Some(MissedOperation::new(op, reason(state)?)));
+        let operations = effective_plan.skipped_operations.iter().cloned().chain(missed).collect();
+        Misses { faults, operations, fault_kinds }
     }
 }
 
-/// Returns `true` if the fault only takes effect when the node later performs a matching action,
-/// which may never happen.
-pub(crate) fn is_deferred(fault: &Fault) -> bool {
+fn missed_fault(fault: &ScriptedFault, reason: MissReason) -> MissedFault {
+    MissedFault {
+        id: fault.id.clone(),
+        kind: fault.fault.kind(),
+        at: fault.at,
+        optional: fault.optional,
+        partial: matches!(reason, MissReason::Weakened(_) | MissReason::NotEnded),
+        unsupported: matches!(reason, MissReason::Weakened(_) | MissReason::Unsupported(_)),
+        reason: reason.message(),
+    }
+}
+
+/// Returns the name under which a fault's effects are counted, such as `clog` or `disk/bit-rot`.
+fn kind_name(fault: &Fault) -> String {
     match fault {
-        Fault::Crash(crash) => crash.point != CrashPoint::Now,
-        Fault::Disk(disk) => disk.fault.kind.has_duration(),
-        _ => false,
+        Fault::Disk(disk) => format!("disk/{}", disk.fault.kind.name()),
+        other => other.kind().to_owned(),
     }
 }
 
-/// Returns a message explaining that the run is inconclusive because a required fault had no
-/// effect, or `None` if there is no such fault.
-pub(crate) fn inconclusive_reason(missed: &[MissedFault]) -> Option<String> {
-    let mut needed = missed.iter().filter(|fault| !fault.optional && !fault.unsupported);
-    let first = needed.next()?.message();
-    Some(match needed.count() {
-        0 => first,
-        1 => format!("{first}; one other scripted fault also had no effect"),
-        more => format!("{first}; {more} other scripted faults also had no effect"),
-    })
+/// Returns the reason to report if a fault starts but never affects anything, or `None` if starting
+/// the fault is itself an effect.
+fn initial_miss_reason(fault: &Fault) -> Option<MissReason> {
+    match fault {
+        Fault::Partition(_) | Fault::Links(_) | Fault::Clog(_) | Fault::Flap(_) => {
+            Some(MissReason::NoMessage)
+        }
+        Fault::Crash(crash) => (crash.point != CrashPoint::Now).then_some(MissReason::NoEffect),
+        Fault::Disk(_) => Some(MissReason::NoOperation),
+        Fault::Reconfigure(_) | Fault::Transfer(_) | Fault::Membership(_) => {
+            Some(MissReason::Incomplete(None))
+        }
+        Fault::Pause(_) => Some(MissReason::NoInput),
+        Fault::TickStall(_) => Some(MissReason::NoTimer),
+        Fault::Load(_) => Some(MissReason::NoClientOperation),
+        Fault::CrashLoop(_) | Fault::Restart(_) | Fault::Drift(_) | Fault::Jump(_) => None,
+    }
+}
+
+impl Misses {
+    /// Returns a message explaining that the run is inconclusive because a required step had no
+    /// effect, or `None` if there is no such step.
+    pub(crate) fn inconclusive_reason(&self) -> Option<String> {
+        let faults = self.faults.iter().filter(|fault| !fault.optional);
+        let operations = self.operations.iter().filter(|operation| !operation.optional);
+        let mut messages =
+            faults.map(MissedFault::message).chain(operations.map(MissedOperation::message));
+        let first = messages.next()?;
+        Some(match messages.count() {
+            0 => first,
+            1 => format!("{first}; one other scripted step also had no effect"),
+            more => format!("{first}; {more} other scripted steps also had no effect"),
+        })
+    }
 }

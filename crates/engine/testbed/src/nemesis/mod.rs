@@ -21,13 +21,14 @@ use squall_scenario::{Fault, FaultTarget, RandomSource, for_fault};
 use squall_sim::partition::DirectedLink;
 use squall_sim::{RngStream, StreamKey};
 use squall_system::{Nanos, NodeId, NodeSet, System};
-use squall_trace::{Event, EventKind, FaultDetail, FaultId};
+use squall_trace::{EventKind, FaultDetail, FaultId};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, NodeLifecycle, SimNode};
 use crate::plan;
 use crate::world::{ScheduledEvent, World};
 use admin::AdminRequests;
+use conditions::Action;
 use disk::Backups;
 use missed::MissReason;
 use network::Cuts;
@@ -41,6 +42,10 @@ pub(crate) struct Nemesis {
     cuts: Cuts,
     backups: Backups,
     admin: AdminRequests,
+    /// The active faults that have an `until` condition.
+    open_ended: Vec<FaultId>,
+    /// The victims of crashes and restarts that have an `until` condition.
+    downtimes: Vec<process::Downtime>,
 }
 
 /// The nemesis together with mutable access to the parts of the simulation that it acts on.
@@ -52,6 +57,11 @@ pub(crate) struct Injector<'r, 'a, S: System> {
 }
 
 impl Nemesis {
+    /// Returns the active faults whose end is not known in advance.
+    pub(crate) fn open_ended_faults(&self) -> &[FaultId] {
+        &self.open_ended
+    }
+
     /// Borrows the nemesis and the rest of the simulation as an [`Injector`].
     pub(crate) fn on<'r, 'a, S: System>(
         &'r mut self,
@@ -72,7 +82,8 @@ pub(crate) trait Inject<S: System> {
     /// Starts the fault, or returns the reason why it has no effect.
     fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult;
 
-    /// Ends the fault. Only called if [`Fault::has_duration`] is true.
+    /// Ends the fault. Only called if [`Fault::has_duration`] is true or the fault has an `until`
+    /// condition.
     fn end(&self, _injector: &mut Injector<'_, '_, S>, _number: FaultId) {}
 }
 
@@ -84,6 +95,8 @@ pub(crate) struct Injection {
     /// The fault's 1-based position in the plan.
     number: FaultId,
     duration: Nanos,
+    /// Whether an `until` condition may end the fault before `duration` has elapsed.
+    may_end_early: bool,
     /// The random stream for this fault's choices.
     stream: RngStream,
 }
@@ -91,14 +104,16 @@ pub(crate) struct Injection {
 impl<S: System> Injector<'_, '_, S> {
     /// Starts a planned fault and schedules its end, or records why it had no effect.
     pub(crate) fn start_fault(&mut self, number: FaultId) {
-        if let Some(reason) = self.world.effective_plan.skip_reason(number) {
-            return self.world.misses_mut().record(number, MissReason::Unsupported(reason));
+        if self.world.effective_plan.skip_reason(number).is_some() {
+            return;
         }
         let planned = plan::fault(self.world.plan, number);
         let (fault, duration) = (&planned.fault, planned.duration);
         let name = StreamKey::Target(planned.rng_stream_id(number));
         let stream = self.world.rng.for_source(RandomSource::Nemesis).stream(name);
-        let mut injection = Injection { number, duration, stream };
+        let mut injection =
+            Injection { number, duration, may_end_early: planned.until.is_some(), stream };
+        self.world.misses_mut().start(number, fault);
         let started = match self.world.phases.is_fault_phase() {
             true => for_fault!(fault, one => one.begin(self, &mut injection)),
             false => Err(MissReason::FaultPhaseEnded),
@@ -106,17 +121,18 @@ impl<S: System> Injector<'_, '_, S> {
         if let Err(reason) = started {
             return self.world.misses_mut().record(number, reason);
         }
-        if fault.has_duration() {
+        if fault.has_duration() || planned.until.is_some() {
             self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
         }
-        if missed::is_deferred(fault) {
-            self.world.misses_mut().wait(number);
+        if let Some(until) = &planned.until {
+            self.nemesis.open_ended.push(number);
+            self.world.wait_for(Action::EndFault(number), until, self.world.now());
         }
     }
 
     fn fault_started(&mut self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
         let detail = Box::new(detail);
-        let cause = self.world.cause_of(fault);
+        let cause = self.world.cause_of(Action::StartFault(fault));
         self.world.record(cause, EventKind::FaultStart { fault, name: name.into(), detail })
     }
 
@@ -126,16 +142,25 @@ impl<S: System> Injector<'_, '_, S> {
         if !self.world.phases.is_fault_phase() {
             return;
         }
+        let planned = plan::fault(self.world.plan, number);
+        if planned.until.is_some() {
+            // Both the condition and the time limit schedule the end. The earlier one applies.
+            if !self.nemesis.open_ended.contains(&number) {
+                return;
+            }
+            self.nemesis.open_ended.retain(|other| *other != number);
+        }
         self.nemesis.cuts.end(number);
-        let fault = &plan::fault(self.world.plan, number).fault;
+        let fault = &planned.fault;
         for_fault!(fault, one => one.end(self, number));
-        self.world.record(
-            Event::NO_CAUSE,
-            EventKind::FaultEnd { fault: number, name: fault.kind().into() },
-        );
+        let cause = self.world.record_fault_end(number, fault.kind());
         // Resume only now, so that the nodes' events follow the end of the fault in the trace.
-        if let Fault::Pause(_) = fault {
-            self.cluster.iter_mut().for_each(|node| node.resume(self.world, number));
+        match fault {
+            Fault::Pause(_) => {
+                self.cluster.iter_mut().for_each(|node| node.resume(self.world, number));
+            }
+            Fault::Crash(_) | Fault::Restart(_) => self.end_downtime(number, cause),
+            _ => {}
         }
     }
 
@@ -145,14 +170,16 @@ impl<S: System> Injector<'_, '_, S> {
         fn of<S: System, F: Inject<S>>(_: &F) -> bool {
             F::SUSPENDS_LIVENESS
         }
-        for_fault!(fault, one => of::<S, _>(one))
+        // The monitor only tracks the links between nodes.
+        let cuts_off_clients = fault.shape().is_some_and(|shape| !shape.clients().is_empty());
+        cuts_off_clients || for_fault!(fault, one => of::<S, _>(one))
     }
 
     /// Ends all faults on nodes and clients. The network is healed separately.
     pub(crate) fn clear_faults(&mut self) {
         let now = self.world.now();
         self.nemesis.cuts = Cuts::default();
-        self.clients.iter_mut().for_each(|client| client.end_override(|_| true));
+        self.clients.iter_mut().for_each(|client| client.clear_override());
         self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
     }
 

@@ -1,7 +1,9 @@
 //! Injection of network faults: partitions, clogs, flapping partitions and changed link conditions.
 
-use squall_scenario::{Clog, FaultTarget, Flap, LinkShape, Links, Partition};
-use squall_sim::network::MessageScope;
+use std::collections::BTreeSet;
+
+use squall_scenario::{Clog, Endpoint, FaultTarget, Flap, LinkGroup, LinkShape, Links, Partition};
+use squall_sim::network::{FIRST_CLIENT_ADDRESS, MessageScope};
 use squall_sim::partition::DirectedLink;
 use squall_sim::{RngStream, partition};
 use squall_system::{MessageKind, Nanos, NodeId, NodeSet, System};
@@ -9,7 +11,7 @@ use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult, shuffled};
 use crate::nemesis::missed::MissReason;
-use crate::world::ScheduledEvent;
+use crate::world::{ScheduledEvent, client_endpoint};
 
 /// The network links that are currently blocked by faults. Nodes that they cut off count toward
 /// `budget.unavailable`.
@@ -85,7 +87,13 @@ impl<S: System> Inject<S> for Clog {
     fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "clog", None)?;
         let until = injector.world.now() + injection.duration;
-        injector.world.network_mut().clog(injection.number, pairs, until);
+        let network = injector.world.network_mut();
+        if self.in_flight {
+            network.block_delivery(injection.number, pairs.iter().copied());
+        }
+        if !injection.may_end_early {
+            network.clog(injection.number, pairs, until);
+        }
         Ok(())
     }
 
@@ -153,7 +161,7 @@ impl<S: System> Injector<'_, '_, S> {
         stream: &mut RngStream,
     ) -> Result<(Vec<DirectedLink>, FaultDetail), MissReason> {
         let all = NodeSet::first_n(self.cluster.len());
-        if all.len() < 2 {
+        if all.len() < 2 && shape.clients().is_empty() {
             return Err(MissReason::NoLink);
         }
         // An explicitly named node can be partitioned even while it is down.
@@ -166,8 +174,8 @@ impl<S: System> Injector<'_, '_, S> {
     }
 }
 
-/// Resolves a shape to directed links among the nodes in `all`. Returns the links and their
-/// description for the trace.
+/// Resolves a shape to directed links among the nodes in `all` and the clients that it names.
+/// Returns the links, as pairs of network addresses, and their description for the trace.
 ///
 /// `victim` resolves the shape's targets. If it returns `None`, a random node is used.
 ///
@@ -185,8 +193,22 @@ pub fn resolve_shape(
     let victim = |target, stream: &mut RngStream| victim(target, stream).unwrap_or(order[0]);
     let separate = |groups: Vec<NodeSet>| FaultDetail { groups, ..FaultDetail::default() };
     let affects = |how, nodes: &[NodeId]| FaultDetail::for_nodes(how, set(nodes));
+    let addresses = |ends: &[Endpoint], stream: &mut RngStream| {
+        let resolve = |end: &Endpoint| match *end {
+            Endpoint::Nodes(FaultTarget::All) => all.iter().collect(),
+            Endpoint::Nodes(one) => vec![victim(one, stream)],
+            Endpoint::Client(id) => vec![client_endpoint(id)],
+        };
+        ends.iter().flat_map(resolve).collect::<BTreeSet<u64>>()
+    };
     let (pairs, detail) = match shape {
-        LinkShape::Groups(groups) => (partition::groups(groups, all), separate(groups.clone())),
+        LinkShape::Groups(groups) => {
+            let sides: Vec<NodeSet> =
+                groups.iter().map(|group| group.nodes).filter(|nodes| !nodes.is_empty()).collect();
+            let mut links = partition::groups(&sides, all);
+            links.extend(groups.iter().flat_map(|group| links_leaving(group, all)));
+            (links, separate(sides))
+        }
         LinkShape::Halves => {
             let small = 1 + stream.below((order.len() as u64 / 2).max(1)) as usize;
             let groups = [set(&order[..small]), set(&order[small..])];
@@ -220,25 +242,59 @@ pub fn resolve_shape(
             (partition::cut_with_bridge(order[middle], left, right), detail)
         }
         LinkShape::Pairs(named) => {
-            let pairs = named.iter().flat_map(|&(a, b)| partition::pair(a, b)).collect();
-            let ends = named.iter().flat_map(|&(a, b)| [a, b]).collect::<Vec<_>>();
-            (pairs, affects("pair", &ends))
+            let mut links = Vec::new();
+            for &(a, b) in named {
+                let (a, b) = (addresses(&[a], stream), addresses(&[b], stream));
+                links.extend(links_between(&a, &b).flat_map(|(a, b)| partition::pair(a, b)));
+            }
+            let between_nodes = links.iter().filter(|link| is_between_nodes(link));
+            let ends: Vec<NodeId> = between_nodes.map(|link| link.0).collect();
+            (links, affects("pair", &ends))
         }
         LinkShape::FromTo(from, to) => {
-            let mut ends = |targets: &[FaultTarget]| {
-                let of = |&target: &FaultTarget| match target {
-                    FaultTarget::All => all,
-                    one => set(&[victim(one, stream)]),
-                };
-                targets.iter().map(of).fold(NodeSet::EMPTY, NodeSet::union)
-            };
-            let (from, to) = (ends(from), ends(to));
-            (partition::cut_from_to(from, to), FaultDetail::new("one-way"))
+            let (from, to) = (addresses(from, stream), addresses(to, stream));
+            (links_between(&from, &to).collect(), FaultDetail::new("one-way"))
         }
         LinkShape::MajorityRing => (partition::majority_ring(&order), affects("ring", &order)),
     };
-    let links = pairs.clone();
-    (pairs, FaultDetail { links, ..detail })
+    let detail = with_links(detail, &pairs);
+    (pairs, detail)
+}
+
+/// Returns the links from every address in `from` to every address in `to`. Clients have no links
+/// to each other.
+fn links_between(from: &BTreeSet<u64>, to: &BTreeSet<u64>) -> impl Iterator<Item = DirectedLink> {
+    let links = from.iter().flat_map(move |&a| to.iter().map(move |&b| (a, b)));
+    links.filter(|&(a, b)| a != b && a.min(b) < FIRST_CLIENT_ADDRESS)
+}
+
+/// Returns the links between the clients of a group and the nodes outside it, in both directions.
+fn links_leaving(group: &LinkGroup, all: NodeSet) -> impl Iterator<Item = DirectedLink> {
+    let outside = all.difference(group.nodes);
+    group.clients.iter().flat_map(move |&client| {
+        outside.iter().flat_map(move |node| partition::pair(client_endpoint(client), node))
+    })
+}
+
+fn is_between_nodes(&(from, to): &DirectedLink) -> bool {
+    from.max(to) < FIRST_CLIENT_ADDRESS
+}
+
+/// Adds the affected links to a fault's description. The links of clients are listed in the
+/// `client-links` parameter, as in `c1>n2 n2>c1`.
+fn with_links(detail: FaultDetail, all_links: &[DirectedLink]) -> FaultDetail {
+    let (links, client_links): (Vec<_>, Vec<_>) =
+        all_links.iter().copied().partition(is_between_nodes);
+    let detail = FaultDetail { links, ..detail };
+    if client_links.is_empty() {
+        return detail;
+    }
+    let name = |address: u64| match address.checked_sub(FIRST_CLIENT_ADDRESS) {
+        Some(client) => format!("c{client}"),
+        None => format!("n{address}"),
+    };
+    let names = client_links.iter().map(|&(from, to)| format!("{}>{}", name(from), name(to)));
+    detail.with_text("client-links", names.collect::<Vec<_>>().join(" "))
 }
 
 /// Converts message types to the bit mask that the network uses. An empty list selects all types.

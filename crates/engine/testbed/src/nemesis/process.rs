@@ -7,13 +7,20 @@ use squall_scenario::{
 };
 use squall_sim::RngStream;
 use squall_system::options::OptionValue;
-use squall_system::{ConfigOverrides, NodeSet, System};
+use squall_system::{ConfigOverrides, NodeId, NodeSet, System};
 use squall_trace::{Event, FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::client::LoadOverride;
 use crate::cluster::{ArmedCrash, CrashLoopState, SimNode};
 use crate::nemesis::missed::MissReason;
+
+/// One incarnation of a node that a fault takes down until a condition is met.
+pub(super) struct Downtime {
+    fault: FaultId,
+    node: NodeId,
+    incarnation: u64,
+}
 
 impl<S: System> Inject<S> for Crash {
     const SUSPENDS_LIVENESS: bool = false;
@@ -31,6 +38,7 @@ impl<S: System> Inject<S> for Crash {
             }
         };
         let cause = injector.fault_started(fault, "crash", detail);
+        injector.track_downtime(injection, victims);
         for id in victims.iter() {
             match self.point {
                 CrashPoint::Now => {
@@ -57,6 +65,7 @@ impl<S: System> Inject<S> for Restart {
             with_setup(FaultDetail::for_nodes(crash_label(self.how), victims), &self.setup);
         let (fault, downtime) = (injection.number, injection.duration);
         let cause = injector.fault_started(fault, "restart", detail);
+        injector.track_downtime(injection, victims);
         for id in victims.iter() {
             injector.cluster[id].setup = self.setup.clone();
             injector.cluster[id].take_down(injector.world, self.how, fault, downtime, cause);
@@ -102,6 +111,25 @@ impl<S: System> Inject<S> for CrashLoop {
 }
 
 impl<S: System> Injector<'_, '_, S> {
+    /// Remembers the victims of a crash or restart if an `until` condition may restart them.
+    fn track_downtime(&mut self, injection: &Injection, victims: NodeSet) {
+        for node in victims.iter().filter(|_| injection.may_end_early) {
+            let (fault, incarnation) = (injection.number, self.cluster[node].incarnation);
+            self.nemesis.downtimes.push(Downtime { fault, node, incarnation });
+        }
+    }
+
+    /// Restarts the nodes that a fault took down. `cause` is the event that ended the fault.
+    pub(super) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
+        let ended = self.nemesis.downtimes.extract_if(.., |downtime| downtime.fault == fault);
+        for Downtime { node, incarnation, .. } in ended {
+            if self.cluster[node].incarnation == incarnation {
+                self.cluster[node].end_downtime(fault, cause);
+                self.cluster.restart(self.world, node, incarnation);
+            }
+        }
+    }
+
     /// Resolves a fault's target to the nodes that can be taken down within `budget.unavailable`.
     /// For a graceful stop, nodes that are already stopping are excluded.
     fn victims(
@@ -177,6 +205,6 @@ impl<S: System> Inject<S> for Load {
     }
 
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
-        injector.clients.iter_mut().for_each(|client| client.end_override(|fault| fault == number));
+        injector.clients.iter_mut().for_each(|client| client.end_override(injector.world, number));
     }
 }

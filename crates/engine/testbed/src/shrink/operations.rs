@@ -74,7 +74,11 @@ pub(crate) fn fault_phase_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -
     run(&mut |event| match &event.kind {
         EventKind::Phase { name } => in_fault_phase = *name == squall_trace::Phase::Faults,
         EventKind::Invoke { id, op } if in_fault_phase => {
-            let op = ScriptedOp { client: id.client, at: event.at, to: None, op: (**op).clone() };
+            // Removing faults or earlier operations may keep this one from starting.
+            let op = ScriptedOp {
+                optional: true,
+                ..ScriptedOp::new(id.client, event.at, (**op).clone())
+            };
             script.push((*id, op));
         }
         EventKind::Attempt { id, to, .. } => {
@@ -117,11 +121,8 @@ mod tests {
 
     #[test]
     fn renaming_preserves_equality() {
-        let put = |client, key: &'static str, value: &'static str| ScriptedOp {
-            client,
-            at: 0,
-            to: None,
-            op: Op::Put { key: key.into(), value: value.into() },
+        let put = |client, key: &'static str, value: &'static str| {
+            ScriptedOp::new(client, 0, Op::Put { key: key.into(), value: value.into() })
         };
         let script = renamed(&[put(1, "k7", "1.4"), put(2, "k9", "2.1"), put(1, "k7", "2.1")]);
         let expected = [put(1, "k0", "1"), put(2, "k1", "2"), put(1, "k0", "2")];

@@ -20,6 +20,8 @@ struct ObservedFault {
     /// The sequence number of the fault's start event.
     seq: u64,
     at: Nanos,
+    /// The time at which the fault ended, or `None` if it lasted until the end of the fault phase.
+    ended_at: Option<Nanos>,
     nodes: NodeSet,
     /// The administrative requests that the fault issued, with their times.
     changes: Vec<(u64, AdminRequest)>,
@@ -56,7 +58,10 @@ fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
         EventKind::FaultStart { fault, detail, .. } => {
             let nodes = detail.nodes;
             let (seq, at) = (event.seq, event.at);
-            injected.insert(*fault, ObservedFault { seq, at, nodes, changes: Vec::new() });
+            injected.insert(*fault, ObservedFault { seq, at, nodes, ..ObservedFault::default() });
+        }
+        EventKind::FaultEnd { fault, .. } => {
+            injected.entry(*fault).and_modify(|fault| fault.ended_at = Some(event.at));
         }
         EventKind::AdminInvoke { admin, .. } => {
             if let Some(fault) = injected.values_mut().find(|fault| fault.seq == event.cause) {
@@ -71,7 +76,9 @@ fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
 /// Returns explicit faults that reproduce the observed behavior of `fault`.
 fn pins(fault: &ScriptedFault, injected: &ObservedFault) -> Vec<ScriptedFault> {
     let at = if fault.when.is_some() { injected.at } else { fault.at };
-    let fault = &ScriptedFault { at, when: None, ..fault.clone() };
+    let ended_at = injected.ended_at.filter(|_| fault.until.is_some());
+    let duration = ended_at.map_or(fault.duration, |end| (end - injected.at).max(1));
+    let fault = &ScriptedFault { at, when: None, duration, until: None, ..fault.clone() };
     let with = |at, what| ScriptedFault { at, fault: what, ..fault.clone() };
     if let (Fault::Membership(_), false) = (&fault.fault, injected.changes.is_empty()) {
         let change = |(at, admin): &(u64, AdminRequest)| match admin {

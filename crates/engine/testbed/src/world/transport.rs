@@ -28,7 +28,8 @@ pub(crate) struct Transport<M> {
     arrived: Vec<u64>,
     /// For each sender, the peers that it has been told are down.
     known_down: Vec<NodeSet>,
-    /// Messages held back until a partition heals. Used for systems that require lossless links.
+    /// Messages held back until a clog ends or, for systems that require lossless links, until a
+    /// partition heals.
     held: Vec<Arrival<M>>,
 }
 
@@ -61,6 +62,12 @@ impl<M> Transport<M> {
     /// Returns the fault that is cutting the link, if any.
     pub(crate) fn cut_by(&self, from: NodeId, to: NodeId) -> Option<FaultId> {
         self.network.partitioning_fault(from, to)
+    }
+
+    /// Returns `true` if a clog holds back the messages that arrive on the link.
+    #[inline]
+    pub(crate) fn is_delivery_blocked(&self, from: u64, to: u64) -> bool {
+        self.network.is_delivery_blocked(from, to)
     }
 
     /// Records an arrival, and returns `true` if a later message on the same link has already

@@ -121,6 +121,8 @@ fn failures(seeds: std::ops::Range<u64>, fault_phase: Option<u64>) -> Vec<String
             // Triggers may not fire in the shortened run.
             scenario.faults.retain(|fault| fault.at < fault_phase && fault.when.is_none());
         }
+        // A required fault that the contract excludes would make the run inconclusive.
+        scenario.faults.iter_mut().for_each(|fault| fault.optional = true);
         for (name, contract) in CONTRACTS {
             for (seed, notes) in seeds.clone().flat_map(|seed| [(seed, true), (seed, false)]) {
                 let (report, breach) = run(&scenario, contract, contract, notes, seed);
@@ -182,7 +184,7 @@ fn unsupported_model_falls_back_to_supported_operations() {
 fn skipped_faults_are_reported() {
     let fixed = CONTRACTS[3].1;
     let (report, _) = run(&membership_scenario(), fixed, fixed, true, 1);
-    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(matches!(report.verdict, Verdict::Unknown(_)), "{:?}", report.verdict);
     assert_eq!((report.counters.outside, report.counters.missed), (7, 0));
     assert!(report.missed.iter().all(|fault| fault.unsupported && !fault.optional));
     let sentence = report.missed[0].message();
@@ -193,6 +195,35 @@ fn skipped_faults_are_reported() {
     // Nothing is skipped under the full contract.
     let (report, _) = run(&membership_scenario(), FULL, FULL, true, 1);
     assert!(report.unsupported.is_empty() && report.counters.outside == 0);
+}
+
+#[test]
+fn required_step_that_is_unsupported_or_uncheckable_is_inconclusive() {
+    let put = "{ client = 1, at = '500ms', put = { key = 'x', value = '1' } }";
+    for (step, reason) in [
+        (
+            "op = [PUT, { client = 1, at = '0s', delete = { key = 'x' } OPTIONAL }]",
+            "does not support this operation",
+        ),
+        (
+            "fault = [{ links = { at = '0s', for = '1s', delay = '1ms', loss = 0.1 } OPTIONAL }]",
+            "partly unsupported",
+        ),
+        ("assert = [{ never = 'k:raft.role candidate' }]", "reported no Raft events"),
+    ] {
+        let verdict = |optional: &str| {
+            let scenario = crate::scripted::scenario(
+                &step.replace("PUT", put).replace("OPTIONAL", optional),
+                &[],
+            );
+            run(&scenario, Contract::MINIMAL, Contract::MINIMAL, false, 1).0.verdict
+        };
+        let required = verdict("");
+        assert!(matches!(&required, Verdict::Unknown(why) if why.contains(reason)), "{required:?}");
+        if step.contains("OPTIONAL") {
+            assert_eq!(verdict(", optional = true"), Verdict::Pass, "{step}");
+        }
+    }
 }
 
 /// Validates the monitor: it must report a breach if the simulator is given the full contract

@@ -336,3 +336,19 @@ fn wipe_spares_last_quorum_of_shrunk_cluster() {
     // A budget that covers a majority disables the protection.
     assert_eq!(wiped("500ms", 2), (false, 1));
 }
+
+#[test]
+fn removed_node_can_be_wiped_and_added_again() {
+    let text = "budget = { data-loss = 1, silent-loss = 1, unavailable = 1 }
+        fault = [
+          { reconfigure = { at = '400ms', for = '500ms', remove = ['n4'] } },
+          { crash = { at = '900ms', for = '200ms', target = 'follower' } },
+          { disk = { at = '1s', for = '100ms', node = 'n4', what = 'wipe', unnoticed = true } },
+          { reconfigure = { at = '1200ms', for = '500ms', learner = ['n4'] } },
+        ]";
+    let run =
+        crate::scripted::Run::new(text, &[("cluster.learners", "1"), ("limits.duration", "2s")]);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+    assert!(run.first("k:node.halt node:n4").seq < run.first("k:disk.fault node:n4").seq);
+    run.first("k:raft.apply node:n4 index:2 t:>1200ms");
+}

@@ -1,8 +1,10 @@
 //! Tests of complete simulation runs. They form one binary, because linking takes longer than most
 //! of them.
 
+mod assertions;
 mod async_persist;
 mod calls;
+mod conditions;
 mod contract;
 mod crash_test;
 mod custom_system;
@@ -15,6 +17,7 @@ mod final_keys;
 mod forward;
 #[path = "../../../../systems/cli/examples/keeper/keeper.rs"]
 mod keeper;
+mod links;
 mod livelock;
 mod liveness;
 mod long;
@@ -24,6 +27,7 @@ mod redb_engine;
 mod releases;
 mod reported;
 mod runs;
+mod scripted;
 mod settings;
 mod shrink;
 mod storage_engine;

@@ -1,9 +1,11 @@
-//! Tests that a scripted fault without effect is reported with its reason and makes the run
-//! inconclusive.
+//! Tests that a scripted fault or operation without effect is reported with its reason and makes
+//! the run inconclusive.
 
 use squall_scenario::Scenario;
 use squall_testbed::{MissedFault, RunReport};
 use squall_trace::Verdict;
+
+use crate::scripted::Run;
 
 const PAUSE_N1: &str = "pause = { at = \"2s\", for = \"100ms\", node = \"n1\" }";
 
@@ -126,8 +128,11 @@ fn missed_random_faults_are_counted() {
     let report = run(&scenario(&[], &format!("{swarm}\n{slow}")));
     assert_eq!(report.verdict, Verdict::Pass);
     assert!(report.missed.iter().all(|fault| fault.optional), "{:?}", report.missed);
-    assert!(report.counters.missed > 0, "{:?}", report.counters);
-    assert_eq!(report.counters.missed, report.missed.len() as u64);
+    assert!(report.counters.missed_optional > 0, "{:?}", report.counters);
+    assert_eq!(
+        (report.counters.missed, report.counters.missed_optional),
+        (0, report.missed.len() as u64)
+    );
 }
 
 #[test]
@@ -138,6 +143,76 @@ fn reason_counts_further_missed_faults() {
     let faults: Vec<&str> = faults.iter().map(String::as_str).collect();
     let report = run(&scenario(&faults, "[cluster]\nspares = 1"));
     let reason = "fault f1 (jump at 1.000s) had no effect: n6 was not a cluster member; 2 other scripted \
-         faults also had no effect";
+         steps also had no effect";
     assert_eq!(report.verdict, Verdict::Unknown(reason.to_owned()));
+}
+
+#[test]
+fn fault_that_affects_nothing_is_missed() {
+    let (no_message, no_operation) = ("it matched no message", "it affected no client operation");
+    for (fault, reason) in [
+        ("links = { at = '500ms', for = '400ms', kind = 'Snapshot', loss = 1.0 }", no_message),
+        ("partition = { at = '1ms', for = '5ms', shape = 'halves' }", no_message),
+        ("clog = { at = '1ms', for = '5ms', shape = 'halves' }", no_message),
+        ("flap = { at = '1ms', for = '5ms', period = '1ms', shape = 'halves' }", no_message),
+        ("load = { at = '500ms', for = '1ns', to = 'n2' }", no_operation),
+        ("load = { at = '500ms', for = '1ns', pace = 'none' }", no_operation),
+        (
+            "pause = { at = '5ms', for = '1ns', node = 'n1' }",
+            "the node had nothing to process during the pause",
+        ),
+        (
+            "tick-stall = { at = '5ms', for = '1ns', node = 'n1' }",
+            "no timer expired during the stall",
+        ),
+        (
+            "disk = { at = '500ms', for = '1ms', node = 'n1', what = 'bit-rot', files = 'none' }",
+            "no disk operation was affected",
+        ),
+        (
+            "jump = { when = { event = 'k:op.ok', after = '1m' }, node = 'n1', by = '1s' }",
+            "the fault phase had ended",
+        ),
+        ("transfer = { at = '999ms', to = 'n4' }", "the change did not complete"),
+    ] {
+        let run = Run::new(
+            &format!("[[fault]]\n{fault}"),
+            &[("budget.data-loss", "1"), ("cluster.spares", "1")],
+        );
+        assert!(run.inconclusive_reason().contains(reason), "{fault}: {:?}", run.report.verdict);
+        assert_eq!(run.report.fault_kinds.values().collect::<Vec<_>>(), [&false], "{fault}");
+    }
+}
+
+#[test]
+fn overlapping_network_faults_all_match() {
+    let cut = "[[fault]]\npartition = { at = '500ms', for = '200ms', shape = 'isolate-n1' }\n";
+    let run = Run::new(&cut.repeat(2), &[]);
+    assert_eq!((run.report.verdict, run.report.missed), (Verdict::Pass, Vec::new()));
+}
+
+#[test]
+fn load_fault_does_not_affect_scripted_operations() {
+    let text = "op = [{ client = 1, at = '500ms', put = { key = 'x', value = '1' } }]
+                fault = [{ load = { at = '400ms', for = '300ms', to = 'n2' } }]";
+    assert!(Run::new(text, &[]).inconclusive_reason().ends_with("it affected no client operation"));
+}
+
+#[test]
+fn operation_that_never_starts_is_missed() {
+    let run = |start: &str| {
+        let text = format!(
+            "op = [
+               {{ client = 1, at = '999ms', put = {{ key = 'x', value = '1' }} }},
+               {{ client = 1, {start}, get = {{ key = 'x' }} }},
+             ]"
+        );
+        Run::new(&text, &[])
+    };
+    let blocked = "an operation of c1 (get at 0.999s) had no effect: the client's earlier operations \
+                   lasted until the end of the fault phase";
+    assert_eq!(run("at = '999ms'").inconclusive_reason(), blocked);
+    let untriggered = run("when = 'k:node.halt'");
+    assert!(untriggered.inconclusive_reason().ends_with("its `when` condition never matched"));
+    assert_eq!(run("when = 'k:node.halt', optional = true").report.verdict, Verdict::Pass);
 }

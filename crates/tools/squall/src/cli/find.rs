@@ -96,7 +96,8 @@ pub(crate) fn check_settings(
     color: Color,
 ) -> Result<(), CommandError> {
     let contract = program::contract(scenario);
-    squall_scenario::check_settings(file, bytes, overrides, scenario, &contract)
+    let effective = squall_testbed::EffectivePlan::restrict_settings(scenario, contract);
+    squall_scenario::check_settings(file, bytes, overrides, (scenario, &effective), &contract)
         .map_err(|errors| CommandError::diagnostics(&errors, color))
 }
 

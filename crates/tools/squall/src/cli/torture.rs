@@ -90,7 +90,11 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
         };
     let wall = started.elapsed();
     let found = imported_history(&report);
-    let explained = check_in_background(&found, args.effort, &signals);
+    let explained = match check_in_background(&found, args.effort, &signals) {
+        ExplainedVerdict::Yes => squall_torture::inconclusive_reason(&plan)
+            .map_or(ExplainedVerdict::Yes, ExplainedVerdict::Unknown),
+        other => other,
+    };
     let mut result = TortureResult {
         args,
         plan: &plan,

@@ -74,6 +74,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
             Vec::new()
         },
         exercised: vec![("linearizable", true), ("lease", seed == 2)],
+        faults: Default::default(),
         skipped: if seed % 4 == 1 {
             vec![("transfer".into(), "not supported")]
         } else {

@@ -6,11 +6,12 @@ use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use squall_scenario::{
     ClockSkewDirection, Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointDistribution,
-    Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage, Fault,
-    FaultDistribution, FaultTarget, Flap, Jump, LinkConditionsDistribution, LinkFault, LinkOptions,
-    LinkShape, Links, Load, LoadChange, MemberChange, MemberChangeDistribution, MemberChangeKind,
-    Membership, Pace, PaceOverride, Partition, Pause, RandomFaultGenerator, Reconfigure, Restart,
-    RestartSettingChoices, ScriptedFault, TickStall, Transfer, Trigger, VoterBounds, When,
+    Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage, Endpoint, Fault,
+    FaultDistribution, FaultTarget, Flap, Jump, LinkConditionsDistribution, LinkFault, LinkGroup,
+    LinkOptions, LinkShape, Links, Load, LoadChange, MemberChange, MemberChangeDistribution,
+    MemberChangeKind, Membership, Pace, PaceOverride, Partition, Pause, RandomFaultGenerator,
+    Reconfigure, Restart, RestartSettingChoices, ScriptedFault, TickStall, Transfer, Trigger,
+    VoterBounds, When,
 };
 use squall_sim::PathPrefix;
 use squall_system::options::OptionValue;
@@ -34,7 +35,11 @@ fn groups() -> impl Strategy<Value = LinkShape> {
         let nodes: Vec<u64> = nodes.into_iter().collect();
         let (left, right) = nodes.split_at(cut);
         let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
-        LinkShape::Groups(vec![set(left), set(right)])
+        let clients = (1..=left.len() as u64 % 3).collect();
+        LinkShape::Groups(vec![
+            LinkGroup { nodes: set(left), clients },
+            LinkGroup { nodes: set(right), clients: Vec::new() },
+        ])
     })
 }
 
@@ -49,9 +54,18 @@ fn shape() -> impl Strategy<Value = LinkShape> {
         target().prop_map(LinkShape::Isolate),
         target().prop_map(LinkShape::Mute),
         target().prop_map(LinkShape::Deaf),
-        vec((1..4_u64, 4..=NODES), 1..3).prop_map(LinkShape::Pairs),
-        (vec(target(), 1..3), vec(target(), 1..3)).prop_map(|(a, b)| LinkShape::FromTo(a, b)),
+        vec(
+            (endpoint(), target().prop_map(Endpoint::Nodes))
+                .prop_filter("distinct", |(a, b)| a != b),
+            1..3
+        )
+        .prop_map(LinkShape::Pairs),
+        (vec(endpoint(), 1..3), vec(endpoint(), 1..3)).prop_map(|(a, b)| LinkShape::FromTo(a, b)),
     ]
+}
+
+fn endpoint() -> impl Strategy<Value = Endpoint> {
+    prop_oneof![target().prop_map(Endpoint::Nodes), (1..=3_u64).prop_map(Endpoint::Client)]
 }
 
 fn kinds() -> impl Strategy<Value = Vec<MessageKind>> {
@@ -62,7 +76,7 @@ fn kinds() -> impl Strategy<Value = Vec<MessageKind>> {
 pub(crate) fn link_options() -> impl Strategy<Value = LinkOptions> {
     let conditions =
         (links(), ppm()).prop_map(|(links, loss)| LinkFault { loss: Some(loss), ..links });
-    let node = || (1..=NODES).prop_map(FaultTarget::Node);
+    let node = || (1..=NODES).prop_map(|id| Endpoint::Nodes(FaultTarget::Node(id)));
     let shape = prop_oneof![
         groups(),
         (vec(node(), 1..3), vec(node(), 1..3)).prop_map(|(a, b)| LinkShape::FromTo(a, b)),
@@ -138,7 +152,8 @@ fn random_process_or_clock_fault() -> impl Strategy<Value = FaultDistribution> {
     let targets = || vec(target(), 1..3);
     let how = || vec(crash_how(), 1..3);
     prop_oneof![
-        vec(shape(), 1..4).prop_map(|shape| FaultDistribution::Clog { shape }),
+        (vec(shape(), 1..4), any::<bool>())
+            .prop_map(|(shape, in_flight)| FaultDistribution::Clog { shape, in_flight }),
         (vec(shape(), 1..4), up())
             .prop_map(|(shape, period)| FaultDistribution::Flap { shape, period }),
         targets().prop_map(|target| FaultDistribution::Pause { target }),
@@ -172,7 +187,8 @@ const PACES: [PaceOverride; 4] = [
 
 fn scripted_process_or_clock_fault() -> impl Strategy<Value = Fault> {
     prop_oneof![
-        shape().prop_map(|shape| Fault::Clog(Clog { shape })),
+        (shape(), any::<bool>())
+            .prop_map(|(shape, in_flight)| Fault::Clog(Clog { shape, in_flight })),
         (shape(), positive()).prop_map(|(shape, period)| Fault::Flap(Flap { shape, period })),
         target().prop_map(|target| Fault::Pause(Pause { target })),
         target().prop_map(|target| Fault::TickStall(TickStall { target })),
@@ -284,6 +300,11 @@ pub(crate) fn swarm() -> impl Strategy<Value = RandomFaultGenerator> {
         .boxed()
 }
 
+/// Generates a condition that cannot repeat.
+pub(crate) fn when_once() -> impl Strategy<Value = When> {
+    when().prop_map(|when| When { times: 1, cooldown: 0, ..when })
+}
+
 fn when() -> impl Strategy<Value = When> {
     let query = select(vec!["k:raft.role node:n2 candidate", "type:Append from:n1 -to:n3"]);
     let what = prop_oneof![
@@ -355,13 +376,14 @@ pub(crate) fn fault() -> impl Strategy<Value = ScriptedFault> {
         ),
         scripted_process_or_clock_fault(),
     ];
-    let times = (nanos(), nanos(), option::of(when()));
+    let times = (nanos(), nanos(), option::of(when()), option::of(when_once()));
     (times, any::<bool>(), fault)
-        .prop_map(|((at, duration, when), optional, fault)| ScriptedFault {
+        .prop_map(|((at, duration, when, until), optional, fault)| ScriptedFault {
             id: String::new(),
             at,
             when,
             duration,
+            until: until.filter(|_| matches!(fault, Fault::Partition(_) | Fault::Crash(_))),
             optional,
             fault,
         })

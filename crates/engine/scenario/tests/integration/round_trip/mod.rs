@@ -12,10 +12,10 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::json;
 use squall_scenario::{
-    Case, CaseOrigin, ClusterOptions, Delay, DiskOptions, Draw, ExpectedCaseVerdict, FaultBudget,
-    HealScope, KeyDistribution, LargeValues, Limits, NetworkOptions, OperationMix, Pace, Profile,
-    RecoveryBounds, Scenario, ScriptedFault, ScriptedOp, SweepExpectation, Workload, fault_to_json,
-    parse_case, parse_fault, parse_scenario,
+    Assertion, Case, CaseOrigin, ClusterOptions, Delay, DiskOptions, Draw, ExpectedCaseVerdict,
+    FaultBudget, HealScope, KeyDistribution, LargeValues, Limits, NetworkOptions, OperationMix,
+    Pace, Profile, RecoveryBounds, Scenario, ScriptedFault, ScriptedOp, SweepExpectation, Workload,
+    fault_to_json, parse_case, parse_fault, parse_scenario,
 };
 use squall_system::options::OptionValue;
 use squall_system::{Op, ReadMode};
@@ -64,12 +64,25 @@ fn scripted_op() -> impl Strategy<Value = ScriptedOp> {
             value
         }),
     ];
-    (1..=3_u64, nanos(), option::of(1..=NODES), op).prop_map(|(client, at, to, op)| ScriptedOp {
-        client,
-        at,
-        to,
-        op,
+    let start = (nanos(), option::of(faults::when_once()));
+    // An arbitrary start time may be too late, which the parser only accepts if it is optional.
+    (1..=3_u64, start, option::of(1..=NODES), op).prop_map(|(client, (at, when), to, op)| {
+        ScriptedOp { client, at, when, optional: true, to, op }
     })
+}
+
+fn assertion() -> impl Strategy<Value = Assertion> {
+    let bounds = (0..3_u64, option::of(0..3_u64));
+    (option::of("[a-z][a-z0-9-]{0,5}"), bounds, nanos(), option::of(positive())).prop_map(
+        |(name, (min, more), after, length)| Assertion {
+            name,
+            at_least: if more.is_none() { min + 1 } else { min },
+            at_most: more.map(|more| min + more),
+            after,
+            before: length.map(|length| after + length),
+            ..Assertion::count("k:raft.role \"term 2\"").expect("valid filter")
+        },
+    )
 }
 
 fn workload() -> impl Strategy<Value = Workload> {
@@ -232,7 +245,8 @@ fn scenario() -> impl Strategy<Value = Scenario> {
         any::<bool>(),
         vec(select(CoveragePoint::ALL), 0..3),
     );
-    let faults = (vec(draw(), 0..3), vec(swarm(), 0..4), vec(fault(), 0..6));
+    let faults =
+        (vec(draw(), 0..3), vec(swarm(), 0..4), vec(fault(), 0..6), vec(assertion(), 0..3));
     let budget = (option::of(0..=63_u64), 0..=63_u64, 0..=63_u64).prop_map(
         |(unavailable, data_loss, silent_loss)| FaultBudget { unavailable, data_loss, silent_loss },
     );
@@ -248,7 +262,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 drawn,
                 end,
             )| {
-                let (draws, swarm, faults) = drawn;
+                let (draws, swarm, faults, assertions) = drawn;
                 let (end, budget) = end;
                 let recovery = RecoveryBounds {
                     p50: description
@@ -292,6 +306,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     draws,
                     swarm,
                     faults: faults.collect(),
+                    assertions,
                     required_coverage: require,
                     limits: end.0,
                     expect: end.1,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use squall_history::Violation;
 use squall_scenario::Plan;
 use squall_system::Nanos;
-use squall_testbed::{MissedFault, RunReport, Unsupported};
+use squall_testbed::{MissedFault, MissedOperation, RunReport, Unsupported};
 use squall_trace::Verdict;
 
 use crate::cli::format::{count, format_thousands, wrap};
@@ -24,6 +24,9 @@ const MAX_MESSAGE_CHARS: usize = 400;
 
 /// Maximum number of events, nodes or log indexes listed as evidence.
 const MAX_EVIDENCE_ITEMS: usize = 4;
+
+/// Maximum number of ineffective faults and operations that are listed.
+const MAX_MISSED_STEPS: usize = 8;
 
 /// The column where text starts after a status label.
 const TEXT_COLUMN: usize = 10;
@@ -196,21 +199,24 @@ impl RunResult<'_> {
             .collect()
     }
 
-    /// Lists the non-optional `[[fault]]` tables of the scenario that had no effect, with a hint on
-    /// how to mark them as optional.
+    /// Lists the required faults and operations that had no effect, with a hint on how to mark them
+    /// as optional.
     fn format_missed_faults(&self) -> String {
-        let missed =
-            self.report.missed.iter().filter(|fault| !fault.optional && !fault.unsupported);
-        let sentences: Vec<String> = missed.map(MissedFault::message).collect();
-        // Don't repeat a fault that the verdict already names.
-        let is_verdict = |message: &String| matches!(&self.report.verdict, Verdict::Unknown(reason) if reason == message);
+        let faults = self.report.missed.iter().filter(|fault| !fault.optional);
+        let operations = self.report.missed_operations.iter().filter(|op| !op.optional);
+        let sentences: Vec<String> = faults
+            .map(MissedFault::message)
+            .chain(operations.map(MissedOperation::message))
+            .collect();
+        // Don't repeat a step that the verdict already names.
+        let is_verdict = |message: &String| matches!(&self.report.verdict, Verdict::Unknown(reason) if reason.starts_with(message));
         let others = sentences.iter().filter(|message| !is_verdict(message));
         let mut text: String = others
+            .take(MAX_MISSED_STEPS)
             .map(|message| detail("missed", &wrap(message, DETAIL_COLUMN, DETAIL_COLUMN)))
             .collect();
         if !sentences.is_empty() {
-            text +=
-                &detail("hint", "set `optional = true` in the [[fault]] if it may have no effect");
+            text += &detail("hint", "set `optional = true` on a step that may have no effect");
         }
         text
     }
@@ -321,6 +327,7 @@ impl RunResult<'_> {
             "expected": self.is_expected(),
             "violations": violations.iter().map(violation_json).collect::<Vec<_>>(),
             "missed": report.missed.iter().map(missed_fault_json).collect::<Vec<_>>(),
+            "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
             "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
             "checks": report.exercised.iter().map(check).collect::<BTreeMap<_, _>>(),
             "t": report.end_time,
@@ -388,9 +395,16 @@ fn missed_fault_json(fault: &MissedFault) -> Value {
         "kind": fault.kind,
         "t": fault.at,
         "optional": fault.optional,
+        "partial": fault.partial,
         "outside": fault.unsupported,
         "why": fault.reason,
     })
+}
+
+/// Converts a scripted operation that had no effect to JSON.
+fn missed_operation_json(operation: &MissedOperation) -> Value {
+    let MissedOperation { client, kind, at, optional, reason } = operation;
+    json!({ "client": format!("c{client}"), "kind": kind, "t": at, "optional": optional, "why": reason })
 }
 
 /// Converts a skipped fault or operation, with its count, to JSON.

@@ -214,6 +214,7 @@ fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Op
 fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.hash = Some(hash);
     run.exercised.clone_from(&report.exercised);
+    run.faults.clone_from(&report.fault_kinds);
     run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
     run.coverage = report
         .coverage

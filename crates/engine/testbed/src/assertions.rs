@@ -1,0 +1,203 @@
+//! Evaluation of a scenario's assertions over events.
+//!
+//! An upper bound fails at the event that exceeds it, and a lower bound fails when its time window
+//! closes. An assertion is *undecided*, which makes the run inconclusive, if the run did not cover
+//! its window or if the system doesn't report the events that it counts.
+
+use squall_history::{Violation, check};
+use squall_scenario::Assertion;
+use squall_system::Nanos;
+use squall_trace::query::KindPrefilter;
+use squall_trace::text::{actor_name, describe, time};
+use squall_trace::{Event, EventKind, Phase};
+
+check! {
+    /// the events of a run satisfy the scenario's `[[assert]]` entries
+    pub(crate) enum AssertionFailure: "assertion" {
+        /// an event matched `never`, or more events matched `count` than `at-most` allows
+        TooMany = "too-many",
+        /// no event matched `eventually`, or fewer events matched `count` than `at-least` requires
+        TooFew = "too-few",
+    }
+}
+
+/// The kinds of Raft event that occur in every working cluster. If a run has none of one of these
+/// kinds, the system doesn't report it.
+const ROUTINE_KINDS: [&str; 5] =
+    ["raft.role", "raft.append", "raft.persisted", "raft.commit", "raft.apply"];
+
+/// Creates a violation of `assertion`, whose name becomes part of the signature.
+pub(crate) fn violation(kind: AssertionFailure, assertion: &Assertion, message: &str) -> Violation {
+    Violation::new(kind, message).with_location(assertion.name.as_deref().unwrap_or_default())
+}
+
+/// Evaluates the assertions of one run.
+#[derive(Debug, Default)]
+pub(crate) struct AssertionMonitor {
+    counters: Vec<Counter>,
+    /// Whether the final durability check has started, which closes every window.
+    is_closed: bool,
+    /// The time of the last event before the final durability check, or of its start.
+    observed_until: Nanos,
+    /// Whether any upper bound has been exceeded.
+    is_violated: bool,
+}
+
+/// The state of one assertion.
+#[derive(Debug)]
+struct Counter {
+    assertion: Assertion,
+    prefilter: KindPrefilter,
+    /// If the filter matches only Raft events: the kinds of which the run must have at least one to
+    /// show that the system reports them. Emptied once such an event has occurred.
+    awaited_kinds: Vec<&'static str>,
+    matches: u64,
+    /// The sequence number of the last event before the end of the window.
+    last_seq: u64,
+    exceeded: Option<Violation>,
+}
+
+/// The result of a run's assertions.
+pub(crate) struct AssertionResults {
+    pub(crate) violations: Vec<Violation>,
+    /// A message for the first assertion that could not be decided.
+    pub(crate) undecided: Option<String>,
+}
+
+impl AssertionMonitor {
+    pub(crate) fn new(assertions: &[Assertion]) -> Self {
+        let counters = assertions.iter().map(Counter::new).collect();
+        AssertionMonitor { counters, ..AssertionMonitor::default() }
+    }
+
+    #[inline]
+    pub(crate) fn observe(&mut self, event: &Event) {
+        if !self.counters.is_empty() && !self.is_closed {
+            self.count(event);
+        }
+    }
+
+    fn count(&mut self, event: &Event) {
+        self.observed_until = event.at;
+        self.is_closed = matches!(event.kind, EventKind::Phase { name: Phase::DurabilityCheck });
+        for counter in &mut self.counters {
+            counter.observe(event);
+            self.is_violated |= counter.exceeded.is_some();
+        }
+    }
+
+    /// Returns `true` if an upper bound has been exceeded.
+    pub(crate) fn is_violated(&self) -> bool {
+        self.is_violated
+    }
+
+    /// Decides every assertion at the end of the run.
+    pub(crate) fn finish(self) -> AssertionResults {
+        let mut results = AssertionResults { violations: Vec::new(), undecided: None };
+        for mut counter in self.counters {
+            if let Some(violation) = counter.exceeded.take() {
+                results.violations.push(violation);
+            } else if let Some(reason) = counter.why_undecided(self.observed_until, self.is_closed)
+            {
+                let filter = counter.assertion.filter.text();
+                let message = format!("the assertion on `{filter}` could not be checked: {reason}");
+                results.undecided.get_or_insert(message);
+            } else if counter.matches < counter.assertion.at_least {
+                results.violations.push(counter.too_few(self.observed_until));
+            }
+        }
+        results.violations.sort_by_key(|violation| violation.at);
+        results
+    }
+}
+
+impl Counter {
+    fn new(assertion: &Assertion) -> Self {
+        let mut prefilter = KindPrefilter::default();
+        prefilter.add(&assertion.filter);
+        let is_raft = |kind: &&str| kind.starts_with("raft.");
+        let kinds: Vec<&str> = assertion.filter.allowed_kinds().collect();
+        let awaited_kinds = if kinds.iter().all(|kind| ROUTINE_KINDS.contains(kind)) {
+            kinds
+        } else if kinds.iter().all(is_raft) {
+            EventKind::all().map(|(kind, _)| kind).filter(is_raft).collect()
+        } else {
+            Vec::new()
+        };
+        let assertion = assertion.clone();
+        Counter { assertion, prefilter, awaited_kinds, matches: 0, last_seq: 0, exceeded: None }
+    }
+
+    fn observe(&mut self, event: &Event) {
+        if !self.awaited_kinds.is_empty() && self.awaited_kinds.contains(&event.kind.name()) {
+            self.awaited_kinds.clear();
+        }
+        let Assertion { filter, at_most, after, before, .. } = &self.assertion;
+        if self.exceeded.is_some() || before.is_some_and(|before| event.at >= before) {
+            return;
+        }
+        self.last_seq = event.seq;
+        if event.at >= *after && self.prefilter.may_match(&event.kind) && filter.matches(event) {
+            self.matches += 1;
+            if at_most.is_some_and(|max| self.matches > max) {
+                self.exceeded = Some(self.too_many(event));
+            }
+        }
+    }
+
+    /// Returns why the run doesn't show whether the assertion holds, if it doesn't.
+    fn why_undecided(&self, observed_until: Nanos, is_closed: bool) -> Option<&'static str> {
+        let Assertion { at_least, at_most, after, before, .. } = self.assertion;
+        if at_most.is_none() && self.matches >= at_least {
+            None
+        } else if !self.awaited_kinds.is_empty() {
+            Some("the system reported no Raft events of this kind")
+        } else if observed_until < after {
+            Some("the run ended before its time window started; increase `limits.duration`")
+        } else if before.map_or(!is_closed, |before| observed_until < before) {
+            Some("the run ended before its time window did; increase `limits.duration`")
+        } else {
+            None
+        }
+    }
+
+    fn too_many(&self, event: &Event) -> Violation {
+        let (filter, window) = (self.assertion.filter.text(), self.window());
+        let (at, actor, what) = (time(event.at), actor_name(&event.kind), describe(&event.kind));
+        let message = match self.matches - 1 {
+            0 => format!(
+                "no event may match `{filter}` {window}, but one did at {at}: {actor} {what}"
+            ),
+            max => format!(
+                "the limit for matches of `{filter}` {window} is {max}, but another event matched \
+                 at {at}: {actor} {what}"
+            ),
+        };
+        let node = event.kind.subject().node.unwrap_or(0);
+        let found = violation(AssertionFailure::TooMany, &self.assertion, &message);
+        Violation { at: event.at, ..found }.with_events(&[(node, event.seq)])
+    }
+
+    fn too_few(&self, observed_until: Nanos) -> Violation {
+        let Assertion { filter, at_least, before, .. } = &self.assertion;
+        let (filter, window) = (filter.text(), self.window());
+        let message = match at_least {
+            1 => format!("an event must match `{filter}` {window}, but none did"),
+            _ => format!(
+                "at least {at_least} events must match `{filter}` {window}, but {} did",
+                self.matches
+            ),
+        };
+        let found = violation(AssertionFailure::TooFew, &self.assertion, &message);
+        Violation { at: before.unwrap_or(observed_until), core: vec![self.last_seq], ..found }
+    }
+
+    fn window(&self) -> String {
+        match (self.assertion.after, self.assertion.before) {
+            (0, None) => "during the run".to_owned(),
+            (0, Some(before)) => format!("before {}", time(before)),
+            (after, None) => format!("after {}", time(after)),
+            (after, Some(before)) => format!("between {} and {}", time(after), time(before)),
+        }
+    }
+}

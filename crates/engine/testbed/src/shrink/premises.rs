@@ -1,0 +1,104 @@
+//! The parts of a scenario that the shrinker must not change.
+//!
+//! Squall's own checks hold in every scenario, so any simpler run that violates one still shows a
+//! bug. An assertion only holds in the scenario that it was written for. "No election after 1.5 s"
+//! also fails in a correct system once the shrinker has removed the leader's quorum, and "a snapshot
+//! is eventually sent" fails in an empty run. Such a case would keep failing after the bug is fixed.
+//!
+//! The shrinker therefore treats the scenario as the premise of a failed assertion:
+//!
+//! * If there were too many matching events, it may change the seed, the random workload and the
+//!   generated faults. The cluster, its settings and the scripted steps stay as they are.
+//! * If there were too few, removing anything could be the reason, so it changes nothing.
+
+use squall_scenario::{Plan, Scenario, ScriptedFault, Workload};
+
+use super::ShrinkCandidate;
+use crate::assertions::{AssertionFailure, violation};
+
+/// The constraints on the candidates for one failure.
+pub(super) struct Premises {
+    /// The original run, and the way in which an assertion failed in it. `None` for other failures.
+    assertion: Option<(ShrinkCandidate, AssertionFailure)>,
+    /// The faults that the scenario's author wrote, as opposed to generated ones.
+    scripted_faults: Vec<ScriptedFault>,
+    signature: String,
+}
+
+impl Premises {
+    pub(super) fn new(plan: &Plan, signature: &str) -> Self {
+        let failed = |kind: &AssertionFailure| {
+            let mut assertions = plan.scenario.assertions.iter();
+            assertions.any(|assertion| violation(*kind, assertion, "").signature() == signature)
+        };
+        let kind = [AssertionFailure::TooMany, AssertionFailure::TooFew].into_iter().find(failed);
+        let assertion = kind.map(|kind| (ShrinkCandidate::from_plan(plan), kind));
+        let scripted = Scenario { swarm: Vec::new(), draws: Vec::new(), ..plan.scenario.clone() };
+        let scripted_faults = crate::plan(&scripted, plan.seed).faults;
+        Premises { assertion, scripted_faults, signature: signature.to_owned() }
+    }
+
+    /// Removes the assertions and bounds that are unrelated to the failure, because a smaller run
+    /// may violate them for no good reason.
+    pub(super) fn remove_unrelated_assertions(&self, scenario: &mut Scenario) {
+        let Some((_, kind)) = self.assertion else { return scenario.assertions.clear() };
+        scenario.assertions.retain_mut(|assertion| {
+            if kind == AssertionFailure::TooMany {
+                assertion.at_least = 0;
+            }
+            let has_bound = assertion.at_least > 0 || assertion.at_most.is_some();
+            has_bound && violation(kind, assertion, "").signature() == self.signature
+        });
+    }
+
+    /// Returns `true` if a failure of `candidate` would show the same bug as the original run.
+    pub(super) fn allow(&self, candidate: &ShrinkCandidate) -> bool {
+        let new = &candidate.scenario;
+        let shapes = new.links.iter().flat_map(|link| link.shape.clients());
+        let mut clients =
+            new.faults.iter().flat_map(|fault| fault.fault.named_clients()).chain(shapes);
+        if clients.any(|client| client > new.cluster.clients) {
+            return false;
+        }
+        let Some((original, kind)) = &self.assertion else { return true };
+        let old = &original.scenario;
+        let has_same_environment = (new.node, new.net, new.disk, new.budget)
+            == (old.node, old.net, old.disk, old.budget)
+            && (&new.system_options, &new.links) == (&old.system_options, &old.links)
+            && (new.cluster.nodes, new.cluster.total_nodes())
+                == (old.cluster.nodes, old.cluster.total_nodes())
+            && new.limits.duration == old.limits.duration;
+        has_same_environment
+            && match kind {
+                AssertionFailure::TooMany => {
+                    self.scripted_faults.iter().all(|fault| new.faults.contains(fault))
+                        && has_same_clients(&new.workload, &old.workload)
+                }
+                AssertionFailure::TooFew => {
+                    candidate.seed == original.seed
+                        && (&new.faults, &new.workload, &new.cluster)
+                            == (&old.faults, &old.workload, &old.cluster)
+                }
+            }
+    }
+
+    /// Returns a note for the user if the failure limits what can be removed.
+    pub(super) fn note(&self) -> Option<&'static str> {
+        self.assertion.as_ref().map(|(_, kind)| match kind {
+            AssertionFailure::TooMany => {
+                "the assertion depends on the scripted steps and settings, so they were kept"
+            }
+            AssertionFailure::TooFew => {
+                "nothing was removed, because that could itself prevent the expected events"
+            }
+        })
+    }
+}
+
+/// Returns `true` if two workloads differ only in how many random operations they issue.
+fn has_same_clients(new: &Workload, old: &Workload) -> bool {
+    if !old.script.is_empty() {
+        return new == old;
+    }
+    Workload { pace: old.pace, keys: old.keys, script: Vec::new(), ..new.clone() } == *old
+}

@@ -1,0 +1,94 @@
+//! Tests of a scenario's assertions over events.
+
+use squall_scenario::Scenario;
+use squall_testbed::shrink::{ShrinkResult, shrink};
+use squall_trace::Verdict;
+
+use crate::scripted::{Run, scenario};
+
+const CRASH_LEADER: &str = "fault = [{ crash = { at = '500ms', for = '1s', target = 'leader' } }]";
+
+/// Returns the failure signature of a run in which the leader crashes, or the name of its verdict.
+fn outcome(assertion: &str) -> String {
+    let verdict =
+        Run::new(&format!("{CRASH_LEADER}\nassert = [{{ {assertion} }}]"), &[]).report.verdict;
+    verdict.signature().unwrap_or_else(|| verdict.name().to_owned())
+}
+
+#[test]
+fn bounds_apply_within_the_time_window() {
+    let leader = r#"'k:raft.role "is leader"'"#;
+    for (assertion, expected) in [
+        ("never = LEADER, after = '500ms'", "assertion/too-many"),
+        ("never = LEADER, after = '500ms', name = 'stable'", "assertion/too-many#stable"),
+        ("never = 'k:node.crash', before = '500ms'", "pass"),
+        ("never = 'k:node.crash', after = '501ms'", "pass"),
+        ("eventually = 'k:node.crash', after = '500ms'", "pass"),
+        ("eventually = 'k:node.crash', before = '500ms'", "assertion/too-few"),
+        ("eventually = 'k:raft.snap-installed'", "assertion/too-few"),
+        ("count = LEADER, at-least = 2, at-most = 2", "pass"),
+        ("count = LEADER, at-most = 1", "assertion/too-many"),
+        ("count = LEADER, at-least = 3", "assertion/too-few"),
+    ] {
+        assert_eq!(outcome(&assertion.replace("LEADER", leader)), expected, "{assertion}");
+    }
+}
+
+#[test]
+fn window_that_the_run_does_not_cover_is_inconclusive() {
+    assert_eq!(outcome("never = 'k:node.halt', after = '60s'"), "unknown");
+    assert_eq!(outcome("never = 'k:node.halt', before = '60s'"), "unknown");
+    assert_eq!(outcome("eventually = 'k:node.halt', before = '60s'"), "unknown");
+    assert_eq!(outcome("eventually = 'k:node.crash', before = '60s'"), "pass");
+}
+
+#[test]
+fn violation_cites_the_offending_event_and_is_in_the_trace() {
+    let run = Run::new(&format!("{CRASH_LEADER}\nassert = [{{ never = 'k:node.crash' }}]"), &[]);
+    let crash = run.first("k:node.crash");
+    let found = run.first("k:check.violation").kind.violation().unwrap();
+    assert_eq!((found.at, &found.core[..]), (crash.at, &[crash.seq][..]));
+    assert_eq!(run.report.verdict, Verdict::Fail(vec![found.clone()]));
+}
+
+/// The leader n1 keeps a quorum, but n4 cannot reach it and campaigns.
+const LEADER_SHOULD_STAY: &str = "
+    fault = [
+      { transfer = { at = '400ms', to = 'n1' }, optional = true },
+      { partition = { at = '600ms', for = '1s', pairs = [['n1', 'n4'], ['n3', 'n4']] } },
+    ]
+    swarm = [{ drift = { every = '200ms', for = '100ms', rate = '1ppm' } }]
+    assert = [
+      { never = 'k:raft.role \"is leader\"', after = '600ms', name = 'leader-stays' },
+      { eventually = 'k:op.ok client:c2', after = '1s' },
+    ]";
+
+fn shrunk(scenario: &Scenario, signature: &str) -> ShrinkResult {
+    let plan = squall_testbed::plan(scenario, 1);
+    shrink(&plan, signature, &mut squall_bugs::run, &mut |progress| progress.runs < 25).unwrap()
+}
+
+#[test]
+fn shrunk_assertion_failure_passes_once_the_cause_is_fixed() {
+    let fixed =
+        scenario(LEADER_SHOULD_STAY, &[("cluster.nodes", "4"), ("limits.duration", "1600ms")]);
+    assert_eq!(Run::of(&fixed).report.verdict, Verdict::Pass);
+    let mut broken = fixed.clone();
+    (broken.node.pre_vote, broken.node.check_quorum) = (false, false);
+    let best = shrunk(&broken, "assertion/too-many#leader-stays").best;
+    assert_eq!(best.scenario.assertions, fixed.assertions[..1]);
+    assert_eq!(best.scenario.cluster.nodes, 4);
+    assert_eq!(best.scenario.faults, fixed.faults, "only the generated faults should be removed");
+    let plan = squall_testbed::plan(&Scenario { node: fixed.node, ..best.scenario }, best.seed);
+    assert_eq!(squall_bugs::run(&plan, &mut |_| {}).verdict, Verdict::Pass);
+}
+
+#[test]
+fn missing_event_is_not_shrunk_to_an_empty_run() {
+    let original =
+        scenario(&format!("{CRASH_LEADER}\nassert = [{{ eventually = 'k:node.halt' }}]"), &[]);
+    let result = shrunk(&original, "assertion/too-few");
+    assert_eq!(result.size[0], result.size[1]);
+    assert_eq!(result.best.scenario.faults, original.faults);
+    assert!(result.is_minimal && result.restriction.is_some());
+}
