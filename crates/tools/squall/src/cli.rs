@@ -19,6 +19,7 @@ mod check;
 mod completions;
 mod corpus;
 mod crash_test;
+mod destination;
 mod diff;
 mod dispatch;
 mod dry_run;

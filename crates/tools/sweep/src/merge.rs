@@ -9,7 +9,7 @@ use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
 use squall_trace::{CoveragePoint, Histogram};
 
 use crate::format::format_thousands;
-use crate::plan::{ChunkSpec, PlannedScenario, SWEEP_FORMAT_VERSION, SweepPlan};
+use crate::plan::{ChunkSpec, Expectations, PlannedScenario, SWEEP_FORMAT_VERSION, SweepPlan};
 use crate::record::{ChunkRecord, FindingVerdict, SeedFinding, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
@@ -36,6 +36,7 @@ pub fn merge(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> SweepSumma
     let requested: BTreeSet<u64> = requested.iter().copied().collect();
     let missing: Vec<u64> =
         requested.iter().copied().filter(|chunk| !set.contains(*chunk)).collect();
+    let expectations = set.expectations();
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
     for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
@@ -49,7 +50,7 @@ pub fn merge(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> SweepSumma
         .scenarios
         .iter()
         .zip(&sums)
-        .map(|(planned, sum)| summarize_scenario(plan, planned, sum))
+        .map(|(planned, sum)| summarize_scenario(plan, planned, sum, &expectations))
         .collect();
     let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
     let mut summary = SweepSummary {
@@ -74,7 +75,7 @@ pub fn merge(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> SweepSumma
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
         canary,
-        signatures: group_failures(plan, &findings),
+        signatures: group_failures(plan, &findings, &expectations),
         unknowns: group_inconclusive(plan, &findings),
         nondeterminism: nondeterminism(set, &requested, &findings),
         chunks: ChunkStatus {
@@ -90,27 +91,6 @@ pub fn merge(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> SweepSumma
 }
 
 impl SweepSummary {
-    /// Marks the failures whose signature also appears in `earlier` as expected, so that only new
-    /// signatures fail the sweep.
-    pub fn apply_baseline(&mut self, earlier: &SweepSummary) {
-        let is_known = |sig: &str| earlier.signatures.iter().any(|known| known.sig == sig);
-        for signature in &mut self.signatures {
-            if signature.expected || !is_known(&signature.sig) {
-                continue;
-            }
-            signature.expected = true;
-            self.fail -= signature.seeds;
-            self.expected += signature.seeds;
-            for scenario in &mut self.scenarios {
-                let runs = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
-                scenario.fail -= runs;
-                scenario.expected += runs;
-            }
-        }
-        self.signatures.sort_by_key(|signature| signature.expected);
-        self.conclusion = self.conclude();
-    }
-
     /// Computes the overall conclusion from the most severe condition that applies.
     pub(crate) fn conclude(&self) -> SweepVerdict {
         let is_blind = self.canary.as_ref().is_some_and(|canary| !canary.caught);
@@ -127,7 +107,9 @@ impl SweepSummary {
             SweepVerdict::Vacuous
         } else if self.run == 0 {
             SweepVerdict::Nothing
-        } else if !self.missed_coverage().is_empty() {
+        } else if !self.missed_coverage().is_empty()
+            || self.scenarios.iter().any(ScenarioSummary::skipped_every_fault)
+        {
             SweepVerdict::Vacuous
         } else {
             SweepVerdict::Pass
@@ -140,11 +122,14 @@ fn summarize_scenario(
     plan: &SweepPlan,
     planned: &PlannedScenario,
     sum: &ChunkRecord,
+    expectations: &Expectations,
 ) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
-    let expected = sum.findings.iter().filter(|finding| finding.is_expected(&scenario.expect));
-    let expected = expected.count() as u64;
+    let findings = || sum.findings.iter();
+    let required =
+        findings().filter(|finding| finding.is_expected(&scenario.expect)).count() as u64;
+    let expected = findings().filter(|finding| expectations.is_expected(finding)).count() as u64;
     let recoveries = Histogram::from_buckets(footer.recoveries.clone());
     let (slow, unchecked) = match footer.run {
         0 => (Vec::new(), Vec::new()),
@@ -159,7 +144,7 @@ fn summarize_scenario(
         pass: footer.pass,
         fail: footer.fail - expected,
         expected,
-        missed: missed_failure(&planned.name, footer.run, expected, &scenario.expect),
+        missed: missed_failure(&planned.name, footer.run, required, &scenario.expect),
         unknown: footer.unknown,
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
@@ -280,8 +265,11 @@ fn to_ranges(numbers: &[u64]) -> Vec<(u64, u64)> {
 
 /// Groups failures by signature, with unexpected ones first and then by descending frequency. A
 /// signature that only some scenarios expect forms two groups.
-fn group_failures(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<FailureGroup> {
-    let expectations = plan.expectations();
+fn group_failures(
+    plan: &SweepPlan,
+    findings: &[&SeedFinding],
+    expectations: &Expectations,
+) -> Vec<FailureGroup> {
     let mut groups: BTreeMap<(bool, &str), Vec<&SeedFinding>> = BTreeMap::new();
     for finding in findings.iter().filter(|finding| finding.verdict == FindingVerdict::Fail) {
         let is_expected = expectations.is_expected(finding);

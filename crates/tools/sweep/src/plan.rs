@@ -9,7 +9,7 @@
 //! is the canary. They are executed in the order 4, 0, 2, 1, 3, so that a sweep that stops early
 //! has covered every scenario.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use schemars::JsonSchema;
@@ -142,18 +142,25 @@ impl PlannedScenario {
     }
 }
 
-/// The expected verdict of each scenario in a plan.
+/// The failures that don't fail a sweep.
 #[derive(Clone, Debug)]
-pub struct Expectations(BTreeMap<String, SweepExpectation>);
+pub struct Expectations {
+    /// The expected verdict of each scenario, by name.
+    scenarios: BTreeMap<String, SweepExpectation>,
+    /// The known failures, as pairs of a scenario name and a signature.
+    pub(crate) baseline: BTreeSet<(String, String)>,
+}
 
 impl Expectations {
-    /// Returns whether the seed failed in a way that its scenario expects.
+    /// Returns whether the seed failed in a way that its scenario or the baseline expects.
     #[must_use]
     pub fn is_expected(&self, finding: &SeedFinding) -> bool {
-        self.0.get(&finding.scenario).is_some_and(|expect| finding.is_expected(expect))
+        let key = || (finding.scenario.clone(), finding.sig.clone());
+        self.scenarios.get(&finding.scenario).is_some_and(|expect| finding.is_expected(expect))
+            || finding.verdict == FindingVerdict::Fail && self.baseline.contains(&key())
     }
 
-    /// Returns the failures in `record` that their scenario doesn't expect.
+    /// Returns the failures in `record` that are not expected.
     pub fn unexpected<'a>(
         &'a self,
         record: &'a ChunkRecord,
@@ -174,12 +181,15 @@ impl SweepPlan {
     ///
     /// Panics if one of the plan's scenarios is invalid.
     #[must_use]
-    pub fn expectations(&self) -> Expectations {
+    pub(crate) fn expectations(&self) -> Expectations {
         let read = |planned: &PlannedScenario| {
             let scenario = planned.parse().expect("the plan's scenarios were validated");
             (planned.name.clone(), scenario.expect)
         };
-        Expectations(self.scenarios.iter().map(read).collect())
+        Expectations {
+            scenarios: self.scenarios.iter().map(read).collect(),
+            baseline: BTreeSet::new(),
+        }
     }
 
     /// Creates a plan and computes its ID. If `chunk` is `None`, the chunk size is derived from the

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, BufRead};
 
-use crate::plan::{ChunkSpec, SweepPlan};
+use crate::plan::{ChunkSpec, Expectations, SweepPlan};
 use crate::record::{ChunkRecord, RecordAssembler, RecordLine};
+use crate::summary::SweepSummary;
 
 /// The chunk records collected for a plan, along with any conflicting or invalid ones.
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub struct RecordSet<'a> {
     /// All versions of each chunk that has conflicting records.
     conflicting_chunks: BTreeMap<u64, BTreeSet<String>>,
     rejected: Vec<RejectedRecord>,
+    /// The known failures, as pairs of a scenario name and a signature.
+    baseline: BTreeSet<(String, String)>,
 }
 
 /// A record that was read but rejected. Its chunk is treated as missing.
@@ -65,7 +68,34 @@ impl<'a> RecordSet<'a> {
             records: BTreeMap::new(),
             conflicting_chunks: BTreeMap::new(),
             rejected: Vec::new(),
+            baseline: BTreeSet::new(),
         }
+    }
+
+    /// Treats each failure of an earlier sweep as expected if it recurs in the same scenario.
+    /// Returns `false` and has no effect if that sweep tested a different system.
+    #[must_use]
+    pub fn set_baseline(&mut self, earlier: &SweepSummary) -> bool {
+        if earlier.system != self.plan.system {
+            return false;
+        }
+        for group in &earlier.signatures {
+            let scenarios = group.scenarios.keys();
+            self.baseline.extend(scenarios.map(|scenario| (scenario.clone(), group.sig.clone())));
+        }
+        true
+    }
+
+    /// Returns the failures that the plan's scenarios or the baseline expect.
+    ///
+    /// # Panics
+    ///
+    /// Panics if one of the plan's scenarios is invalid.
+    #[must_use]
+    pub fn expectations(&self) -> Expectations {
+        let mut expectations = self.plan.expectations();
+        expectations.baseline.clone_from(&self.baseline);
+        expectations
     }
 
     /// Reads all records from `input`, skipping unrelated lines. Invalid records are added to the

@@ -47,7 +47,7 @@ impl StopCondition {
         let mut condition = StopCondition {
             order,
             prefix: 0,
-            expectations: set.plan().expectations(),
+            expectations: set.expectations(),
             signatures: BTreeSet::new(),
             signatures_max,
             cutoff: None,

@@ -16,6 +16,8 @@ mod help;
 mod html_report;
 mod init;
 mod interrupt;
+#[cfg(unix)]
+mod outputs;
 mod pages;
 mod replay;
 mod reports;

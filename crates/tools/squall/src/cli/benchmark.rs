@@ -20,7 +20,7 @@ use squall_sweep::{benchmark, recovery};
 use squall_testbed::RunReport;
 use squall_trace::{Histogram, Verdict};
 
-use super::{exit, find, format, output, program, runs};
+use super::{destination, exit, find, format, output, program, runs};
 use crate::cli::args::{OutputArgs, SetArgs};
 use crate::cli::output::{Color, CommandError, Format, Style};
 use crate::cli::sweep::Signals;
@@ -33,6 +33,10 @@ const DEFAULT_SCENARIO: &str = "swarm";
 pub(crate) fn bench_detection(args: &BenchmarkArgs, color: Color) -> Result<u8, CommandError> {
     let sut = program::sut_for(&find::built_in(DEFAULT_SCENARIO, &args.keys.set, color)?);
     let bugs = selected_bugs(sut, &args.bugs)?;
+    // The results may replace those given by `--against`, which is how a baseline is updated.
+    let scenarios: Vec<_> = args.scenario.iter().map(|name| crate::lookup::path_of(name)).collect();
+    let inputs: Vec<_> = scenarios.iter().map(Option::as_deref).collect();
+    destination::prepare(&[args.json.as_deref(), args.summary_md.as_deref()], &inputs)?;
     let before = args.against.as_deref().map(read_results).transpose()?;
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let scenarios = BenchmarkScenarios::read(args, &bugs, color)?;

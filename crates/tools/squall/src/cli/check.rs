@@ -28,7 +28,7 @@ use squall_report::export;
 use squall_system::NodeSet;
 use squall_trace::{Event, Verdict, text};
 
-use super::{exit, format, inspect, output, program, progress, record, runs};
+use super::{destination, exit, format, inspect, output, program, progress, record, runs};
 use crate::cli::args::{OutputArgs, parse_duration};
 use crate::cli::output::{Color, CommandError, Format, Style, detail};
 
@@ -65,6 +65,8 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
 
 /// Runs `squall export`.
 pub(crate) fn export(args: &ExportArgs, color: Color) -> Result<u8, CommandError> {
+    let input = if args.target == "-" { PathBuf::from("-") } else { runs::resolve(&args.target)? };
+    destination::prepare(&[args.out.as_deref()], &[Some(&input)])?;
     match args.to {
         ExportFormat::JepsenEdn => export_history(args, formats::write_jepsen_edn, color),
         ExportFormat::Porcupine => export_history(args, formats::write_porcupine_json, color),
@@ -104,19 +106,11 @@ fn write_export(
     write: &dyn Fn(&mut dyn Write) -> io::Result<()>,
     color: Color,
 ) -> Result<u8, CommandError> {
-    match &args.out {
-        Some(file) => {
-            runs::write_atomically(file, |out| write(out))?;
-            let label = output::label("export", Style::Plain, color.on_stderr());
-            output::eprint_line(&format!("{label}  {count} to {}", file.display()));
-        }
-        None => {
-            let mut text = Vec::new();
-            write(&mut text).map_err(|error| {
-                CommandError::environment(format!("cannot write the export: {error}"))
-            })?;
-            output::print_raw(&String::from_utf8_lossy(&text))?;
-        }
+    let file = args.out.as_deref().unwrap_or(Path::new("-"));
+    runs::write_atomically(file, |out| write(out))?;
+    if !destination::is_stdio(file) {
+        let label = output::label("export", Style::Plain, color.on_stderr());
+        output::eprint_line(&format!("{label}  {count} to {}", file.display()));
     }
     Ok(exit::PASS)
 }

@@ -18,7 +18,8 @@ use crate::cli::find::LoadedScenario;
 use crate::cli::output::{self, Color, CommandError, Format, StatusLine, Style, label};
 use crate::cli::seed::Seed;
 use crate::cli::sweep::Signals;
-use crate::cli::{exit, find, format, program, record, runs};
+use crate::cli::{destination, exit, find, format, program, record, runs};
+use crate::lookup;
 
 /// Arguments of `squall crash-test`.
 #[derive(Debug, ClapArgs)]
@@ -49,7 +50,7 @@ pub(crate) struct CrashTestArgs {
     /// the work across machines.
     #[arg(long, value_name = "I/N", default_value = "1/1", value_parser = parse_part)]
     part: (u64, u64),
-    /// Also write the result to this file as JSON.
+    /// Also write the result as JSON to this file, or to stdout for `-`.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -75,6 +76,7 @@ struct SavedFailure {
 /// Runs `squall crash-test` and returns its exit code.
 pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
+    destination::prepare(&[args.output.as_deref()], &[lookup::path_of(&args.scenario).as_deref()])?;
     let overrides = args.overrides.to_pairs();
     let LoadedScenario { scenario, seed: own, .. } =
         find::load_scenario_or_case(&args.scenario, &overrides, color)?;
@@ -208,6 +210,11 @@ fn render_text(
                 format::format_thousands(*count)
             )
         }
+        [] if runs == 0 => format!(
+            "{}  no crash point was tested: this part is empty, or the system\n          \
+             doesn't support restarts or performs no I/O\n",
+            label("NOTHING", Style::Warning, color)
+        ),
         [] => format!("{}  all {points} passed\n", label("PASS", Style::Success, color)),
         _ => String::new(),
     };

@@ -13,7 +13,7 @@ use squall_trace::Event;
 
 use crate::cli::args::FormatArgs;
 use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{exit, inspect, report, runs};
+use crate::cli::{destination, exit, inspect, report, runs};
 
 /// Arguments of `squall diff`.
 #[derive(Debug, ClapArgs)]
@@ -29,7 +29,7 @@ pub(crate) struct DiffArgs {
     /// Maximum number of lines to print about how the runs differ after they first diverge.
     #[arg(long, value_name = "N", default_value_t = 12)]
     pub(crate) limit: usize,
-    /// Also write an HTML report that shows both runs.
+    /// Also write an HTML report that shows both runs to this file, or to stdout for `-`.
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
     /// Print nothing. The exit code is 0 if the runs are identical and 100 if they differ.
@@ -40,6 +40,7 @@ pub(crate) struct DiffArgs {
 /// Runs `squall diff` and returns its exit code.
 pub(crate) fn diff(args: &DiffArgs, color: Color) -> Result<u8, CommandError> {
     let [first, second] = [runs::resolve(&args.first)?, runs::resolve(&args.second)?];
+    destination::prepare(&[args.html.as_deref()], &[Some(&first), Some(&second)])?;
     let [a, b] = [inspect::read(&first, color)?, inspect::read(&second, color)?];
     let found = squall_report::diff::diff(&a, &b);
     if !args.quiet {

@@ -17,7 +17,7 @@ use squall_trace::{Event, text};
 use crate::cli::args::{OutputArgs, parse_duration};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::shrink::{self, Failure};
-use crate::cli::{exit, format, program, progress, report, runs};
+use crate::cli::{destination, exit, format, program, progress, report, runs};
 
 /// Arguments of `squall explore`.
 #[derive(Debug, ClapArgs)]
@@ -34,7 +34,7 @@ pub(crate) struct ExploreArgs {
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
     pub(crate) budget: Duration,
     /// Write an HTML report with the failure probability plotted above the timeline. For a run in
-    /// .squall/runs, one is written next to the trace by default.
+    /// .squall/runs, one is written next to the trace by default. `-` stands for stdout.
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
     #[command(flatten)]
@@ -47,6 +47,7 @@ const BAR_WIDTH: usize = 20;
 /// Runs `squall explore` and returns its exit code.
 pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandError> {
     let source = runs::resolve(&args.target)?;
+    destination::prepare(&[args.html.as_deref()], &[Some(&source)])?;
     let failure = shrink::load_failure(&source, color)?;
     if !args.print.quiet {
         let label = output::label("explore", Style::Plain, color.on_stderr());
@@ -77,6 +78,7 @@ pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandErr
         Format::Json => format!("{}\n", to_json(&failure, &found, &events)),
     };
     let page = report::save_explored(&source, curve, args.html.as_deref(), color)?;
+    let page = page.filter(|page| !destination::is_stdio(page));
     if let (Some(page), Format::Human) = (page, args.print.result.format) {
         text.push_str(&format!("  report  {}\n", page.display()));
     }

@@ -4,12 +4,25 @@
 //! the exit code still reflects the verdict.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use squall_trace::Verdict;
 
 use crate::cli::{exit, format, progress};
+
+/// Whether stdout carries an output file, so that results must go to stderr.
+static IS_STDOUT_RESERVED: AtomicBool = AtomicBool::new(false);
+
+/// Reserves stdout for [`write_stdout`]. From now on, results are printed to stderr.
+pub(crate) fn reserve_stdout() {
+    IS_STDOUT_RESERVED.store(true, Ordering::Relaxed);
+}
+
+fn is_stdout_reserved() -> bool {
+    IS_STDOUT_RESERVED.load(Ordering::Relaxed)
+}
 
 /// An error that ends a command, with the exit code to use.
 #[derive(Debug)]
@@ -49,7 +62,12 @@ impl CommandError {
 
 impl From<crate::Error> for CommandError {
     fn from(error: crate::Error) -> Self {
-        CommandError::bad_input(error)
+        match error {
+            crate::Error::ScenarioNotFound { similar: None, .. } => {
+                CommandError::bad_input(format!("{error}; see `squall list scenarios`"))
+            }
+            _ => CommandError::bad_input(error),
+        }
     }
 }
 
@@ -74,9 +92,9 @@ pub(crate) enum Color {
 }
 
 impl Color {
-    /// Returns whether stdout should be colored.
+    /// Returns whether results, which normally go to stdout, should be colored.
     pub(crate) fn on_stdout(self) -> bool {
-        self.on(io::stdout().is_terminal())
+        if is_stdout_reserved() { self.on_stderr() } else { self.on(io::stdout().is_terminal()) }
     }
 
     /// Returns whether stderr should be colored.
@@ -151,16 +169,45 @@ pub(crate) fn print_result(text: &str) -> Result<(), CommandError> {
     }
 }
 
-/// Writes text to stdout without wrapping it. A closed pipe is ignored, but other errors, such as a
+/// Writes a result to stdout without wrapping it. A closed pipe is ignored, but other errors, such as a
 /// full disk, are returned.
 pub(crate) fn print_raw(text: &str) -> Result<(), CommandError> {
     progress::end();
-    let mut stdout = io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            Err(CommandError::environment(format!("cannot write to stdout: {error}")))
+    if is_stdout_reserved() {
+        let _ = io::stderr().write_all(text.as_bytes());
+        return Ok(());
+    }
+    write_stdout(|out| out.write_all(text.as_bytes()))
+        .map_err(|error| CommandError::environment(format!("cannot write to stdout: {error}")))
+}
+
+/// Calls `write` with a buffered writer for stdout that ignores a closed pipe.
+pub(crate) fn write_stdout<T>(
+    write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
+) -> io::Result<T> {
+    progress::end();
+    let mut stdout = io::BufWriter::new(IgnoreClosedPipe(io::stdout().lock()));
+    let value = write(&mut stdout)?;
+    stdout.flush()?;
+    Ok(value)
+}
+
+/// A writer that treats `BrokenPipe` as success.
+struct IgnoreClosedPipe<W>(W);
+
+impl<W: Write> Write for IgnoreClosedPipe<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.0.write(bytes) {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(bytes.len()),
+            written => written,
         }
-        _ => Ok(()),
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self.0.flush() {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+            flushed => flushed,
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs a plan while writing its events to a trace or comparing them with a recorded one.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -77,36 +77,6 @@ pub(crate) fn save_trace(
     run_traced_to_file(&path, plan, header)?;
     runs::remove_old();
     Ok(path)
-}
-
-/// Runs a plan and writes its trace to stdout, ignoring a closed pipe.
-pub(crate) fn run_traced_to_stdout(
-    plan: &Plan,
-    header: &TraceHeader,
-) -> Result<RunReport, CommandError> {
-    match run_traced(plan, header, IgnoreClosedPipe(io::stdout().lock())) {
-        Ok((report, _)) => Ok(report),
-        Err(error) => Err(CommandError::environment(format!("cannot write to stdout: {error}"))),
-    }
-}
-
-/// A writer that treats `BrokenPipe` as success.
-struct IgnoreClosedPipe<W>(W);
-
-impl<W: Write> Write for IgnoreClosedPipe<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.0.write(bytes) {
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(bytes.len()),
-            written => written,
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        match self.0.flush() {
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-            flushed => flushed,
-        }
-    }
 }
 
 /// The first event at which a run differs from a recording.

@@ -11,7 +11,7 @@ use squall_trace::{LoadedTrace, TraceHeader};
 
 use crate::cli::check::{self, CheckLimits};
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{case, exit, find, format, program, record, runs};
+use crate::cli::{case, destination, exit, find, format, program, record, runs};
 use crate::recording::BUFFERED_EVENTS_MAX;
 pub(crate) use crate::recording::REPORT_FILE as PAGE;
 
@@ -24,7 +24,7 @@ pub(crate) struct ReportArgs {
     /// A trace, case or history file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     target: String,
-    /// The output file. Defaults to report.html, which is written next to the trace for a run in
+    /// The output file, or `-` for stdout. Defaults to report.html, which is written next to the trace for a run in
     /// .squall/runs, and to the current directory otherwise.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -48,17 +48,29 @@ pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError
     let sibling = path.parent().filter(|directory| directory.starts_with(runs::DIRECTORY));
     let sibling = sibling.map_or(PathBuf::from(PAGE), |directory| directory.join(PAGE));
     let file = args.output.as_ref().unwrap_or(&sibling);
+    destination::prepare(&[Some(file)], &[Some(&path)])?;
     runs::write_atomically(file, |out| squall_report::write_report(&subject, out))?;
-    output::print_result(&format!("{}\n", file.display()))?;
+    if !destination::is_stdio(file) {
+        output::print_result(&format!("{}\n", file.display()))?;
+    }
     Ok(exit::PASS)
 }
 
 /// Writes an HTML report next to a case, such as `shrunk.html` for `shrunk.case.toml`, and returns
-/// its path. On error, prints a warning and returns `None`.
-pub(crate) fn save_for_case(path: &Path, text: &str, color: Color) -> Option<PathBuf> {
+/// its path. Returns `None` if that would overwrite `source`, the run that the case was made from,
+/// or, after printing a warning, if an error occurs.
+pub(crate) fn save_for_case(
+    path: &Path,
+    text: &str,
+    source: &Path,
+    color: Color,
+) -> Option<PathBuf> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let stem = name.strip_suffix(".case.toml").or(name.strip_suffix(".toml")).unwrap_or(&name);
     let file = path.with_file_name(format!("{stem}.html"));
+    if destination::is_same_file(&file, source) {
+        return None;
+    }
     let written = from_case(path, text.as_bytes(), color).and_then(|subject| {
         runs::write_atomically(&file, |out| squall_report::write_report(&subject, out))
     });

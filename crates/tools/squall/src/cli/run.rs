@@ -6,7 +6,7 @@
 mod result;
 
 use std::cell::LazyCell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
@@ -19,8 +19,9 @@ use crate::cli::find::LoadedScenario;
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::record::{self, TraceDifference};
 use crate::cli::seed::Seed;
-use crate::cli::{dry_run, find, format, fresh, program, report, runs, shrink};
+use crate::cli::{destination, dry_run, find, format, fresh, program, report, runs, shrink};
 use crate::explanation::run_and_explain;
+use crate::lookup;
 pub(crate) use result::failure_time;
 use result::{RunResult, Verification};
 
@@ -66,6 +67,11 @@ impl RunArgs {
         let stop = self.stop_on_violation.then_some(stop);
         self.overrides.to_pairs().into_iter().chain(stop).collect()
     }
+
+    /// Returns the path that `--trace` specifies, if any.
+    fn trace_path(&self) -> Option<&Path> {
+        self.trace.as_deref().filter(|path| *path != "none").map(Path::new)
+    }
 }
 
 /// Runs `squall run` and returns its exit code.
@@ -81,6 +87,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     if args.dry_run {
         return dry_run::print(format, &plan, &header);
     }
+    destination::prepare(&[args.trace_path()], &[lookup::path_of(&args.scenario).as_deref()])?;
     if !args.output.quiet {
         output::eprint_line(&banner(&plan, seed, is_built_in, color));
     }
@@ -119,17 +126,10 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         html_report: page,
         wall,
     };
-    // If the trace is written to stdout, the result must go to stderr.
-    let is_taken = args.trace.as_deref() == Some("-");
-    let text = match format {
-        Format::Human if is_taken => result.to_text(color.on_stderr()),
+    output::print_result(&match format {
         Format::Human => result.to_text(color.on_stdout()),
         Format::Json => format!("{}\n", result.to_json()),
-    };
-    match is_taken {
-        true => output::eprint_line(text.trim_end()),
-        false => output::print_result(&text)?,
-    }
+    })?;
     if let (true, Verdict::Fail(_), Some(trace)) = (args.shrink, &report.verdict, &result.trace) {
         let small = shrink::shrink_saved_trace(trace, args.output.quiet, color)?;
         match format {
@@ -146,15 +146,9 @@ fn first_run(
     plan: &Plan,
     header: &LazyCell<TraceHeader, impl FnOnce() -> TraceHeader>,
 ) -> Result<(RunReport, Option<PathBuf>), CommandError> {
-    match args.trace.as_deref() {
-        None | Some("none") => Ok((program::run(plan, &mut |_| {}), None)),
-        Some("-") => Ok((record::run_traced_to_stdout(plan, header)?, None)),
-        Some(path) => {
-            let path = PathBuf::from(path);
-            let report = record::run_traced_to_file(&path, plan, header)?;
-            Ok((report, Some(path)))
-        }
-    }
+    let Some(path) = args.trace_path() else { return Ok((program::run(plan, &mut |_| {}), None)) };
+    let report = record::run_traced_to_file(path, plan, header)?;
+    Ok((report, (!destination::is_stdio(path)).then(|| path.to_owned())))
 }
 
 /// Checks that a fresh process produces the same trace hash, and finds the first difference if it

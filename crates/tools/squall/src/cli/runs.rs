@@ -9,9 +9,9 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::cli::format;
 use crate::cli::interrupt::PartialFile;
 use crate::cli::output::{self, CommandError};
+use crate::cli::{destination, format};
 pub(crate) use crate::recording::{RUNS_DIRECTORY as DIRECTORY, TRACE_FILE as TRACE};
 
 /// Returns the directory for a run, which is named after the first six hex digits of its trace
@@ -26,18 +26,23 @@ pub(crate) fn write_atomically<T>(
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
 ) -> Result<T, CommandError> {
     try_write_atomically(path, write).map_err(|error| {
-        CommandError::environment(format!("cannot write {}: {error}", path.display()))
+        let name = if destination::is_stdio(path) { Path::new("to stdout") } else { path };
+        CommandError::environment(format!("cannot write {}: {error}", name.display()))
     })
 }
 
 /// Writes a file atomically, creating its parent directories. If `write` fails, no file is left
 /// behind.
 ///
-/// Symbolic links are followed, and devices and pipes are written directly.
+/// Symbolic links are followed, and devices and pipes are written directly. The path `-` stands
+/// for stdout.
 pub(crate) fn try_write_atomically<T>(
     path: &Path,
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
 ) -> io::Result<T> {
+    if destination::is_stdio(path) {
+        return output::write_stdout(write);
+    }
     let path = &*resolve_symlink(path);
     if path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
         return write_through(path, write);
@@ -96,6 +101,15 @@ pub(crate) fn copy(file: &Path, directory: &Path) -> Result<PathBuf, CommandErro
     let target = directory.join(file.file_name().unwrap_or_default());
     write_atomically(&target, |writer| io::copy(&mut File::open(file)?, writer))?;
     Ok(target)
+}
+
+/// Copies a compressed trace into the directory of saved runs, which makes it the `latest` run.
+/// `hash` is its trace hash.
+pub(crate) fn save_as_latest(trace: &Path, hash: u64) -> Result<(), CommandError> {
+    let target = directory(hash).join(format!("{TRACE}.zst"));
+    write_atomically(&target, |writer| io::copy(&mut File::open(trace)?, writer))?;
+    remove_old();
+    Ok(())
 }
 
 /// Resolves a file, a run directory, a run ID prefix or `latest` to a file path. Fails if nothing

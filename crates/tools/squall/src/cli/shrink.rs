@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use squall_scenario::{Case, ExpectedCaseVerdict, Plan, fault_to_json};
 use squall_testbed::shrink::{RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult};
 
-use super::{case, exit, find, format, output, program, replay, report, runs};
+use super::{case, destination, exit, find, format, output, program, replay, report, runs};
 use crate::cli::args::{OutputArgs, parse_duration};
 use crate::cli::case::CaseOutcome;
 use crate::cli::output::{Color, CommandError, Format, StatusLine, Style};
@@ -29,7 +29,7 @@ pub(crate) struct ShrinkArgs {
     /// A trace or case file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
-    /// The output case file. Defaults to shrunk.case.toml next to the trace.
+    /// The output case file, or `-` for stdout. Defaults to shrunk.case.toml next to the trace.
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
     /// Stop after about this much wall-clock time and keep the smallest case found.
@@ -73,10 +73,10 @@ struct ShrinkOutput {
 pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let source = runs::resolve(&args.target)?;
-    let failure = load_failure(&source, color)?;
     let path = args.output.clone().unwrap_or_else(|| default_output_path(&source));
+    destination::prepare(&[Some(&path)], &[Some(&source)])?;
     let quiet = args.print.quiet;
-    let result = shrink_and_save(failure, path, args.budget, &signals, quiet, color)?;
+    let result = shrink_and_save(&source, path, args.budget, &signals, quiet, color)?;
     let text = match args.print.result.format {
         Format::Human => render_text(&result, color.on_stdout()),
         Format::Json => format!("{}\n", to_json(&result)),
@@ -98,20 +98,24 @@ pub(crate) fn shrink_saved_trace(
         true => SHRUNK.to_owned(),
         false => format!("{name}-{SHRUNK}"),
     });
-    let found = shrink_and_save(load_failure(trace, color)?, path, BUDGET, &signals, quiet, color)?;
+    let found = shrink_and_save(trace, path, BUDGET, &signals, quiet, color)?;
     Ok(render_text(&found, color.on_stdout()))
 }
 
 /// Shrinks until the case is minimal, the budget is used up or a signal arrives, then verifies and
 /// saves the result.
 fn shrink_and_save(
-    mut failure: Failure,
+    source: &Path,
     path: PathBuf,
     budget: Duration,
     signals: &Signals,
     quiet: bool,
     color: Color,
 ) -> Result<ShrinkOutput, CommandError> {
+    let mut failure = load_failure(source, color)?;
+    // Only a file can be replaced by a better case later.
+    let is_file =
+        !destination::is_stdio(&path) && !path.metadata().is_ok_and(|found| !found.is_file());
     let started = Instant::now();
     let mut written = started;
     let mut write_error = None;
@@ -121,7 +125,7 @@ fn shrink_and_save(
     let search = budget.mul_f64(0.9);
     let mut keep_going = |progress: &ShrinkProgress<'_>| {
         line.show(progress);
-        if progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
+        if is_file && progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
             written = Instant::now();
             let case =
                 candidate_case(&failure.title, progress.signature, progress.best, progress.size);
@@ -143,8 +147,9 @@ fn shrink_and_save(
     failure.signature.clone_from(&shrunk.signature);
     let case = verified_case(&failure, &shrunk, color)?;
     let text = write(&path, &case, &shrunk.timing_notes)?;
-    let page = report::save_for_case(&path, &text, color);
-    let other_failures = save_other_failures(&failure, &shrunk, &path)?;
+    let page = is_file.then(|| report::save_for_case(&path, &text, source, color)).flatten();
+    let sibling = if is_file { &path } else { source };
+    let other_failures = save_other_failures(&failure, &shrunk, sibling, source)?;
     Ok(ShrinkOutput {
         failure,
         shrunk,
@@ -266,16 +271,21 @@ fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandE
     Ok(text)
 }
 
-/// Saves a case for each failure with a different signature that the search came across.
+/// Saves a case for each failure with a different signature that the search came across, in the
+/// directory of `sibling`. Never overwrites `source`, the run that was shrunk.
 fn save_other_failures(
     failure: &Failure,
     shrunk: &ShrinkResult,
-    path: &Path,
+    sibling: &Path,
+    source: &Path,
 ) -> Result<Vec<(String, PathBuf)>, CommandError> {
     let mut written = Vec::new();
     for (signature, candidate) in &shrunk.other_failures {
         let name = format::slug(signature);
-        let to = path.with_file_name(format!("other-{name}.case.toml"));
+        let to = sibling.with_file_name(format!("other-{name}.case.toml"));
+        if destination::is_same_file(&to, source) {
+            continue;
+        }
         let title = format!("{signature}, found while shrinking {}", failure.signature);
         write(&to, &candidate_case(&title, signature, candidate, RunSize::default()), &[])?;
         written.push((signature.clone(), to));
@@ -384,8 +394,14 @@ fn render_text(result: &ShrinkOutput, color: bool) -> String {
         let word = if position == 0 { "ranges" } else { "" };
         text.push_str(&format!("{}  {range}\n", label(word)));
     }
+    if let Some(restriction) = result.shrunk.restriction {
+        text.push_str(&format!("{}  {}\n", label("note"), format::wrap(restriction, 10, 10)));
+    }
     for (signature, path) in &result.other_failures {
         text.push_str(&format!("{}  {signature}  {}\n", label("also"), path.display()));
+    }
+    if destination::is_stdio(&result.path) {
+        return text;
     }
     let path = result.path.display().to_string();
     let quoted = format::shell_quote(&path);

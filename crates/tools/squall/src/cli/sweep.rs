@@ -30,7 +30,7 @@ pub(crate) use worker::worker;
 
 use crate::cli::format;
 use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::{exit, program};
+use crate::cli::{exit, program, runs};
 use args::ShardArg;
 use progress::SweepProgress;
 use squall_sweep::workers::{CrashRecord, PoolEvent, WorkerPool};
@@ -67,10 +67,20 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     };
     args.reports.check(&plan)?;
     let shard = shard(args)?;
+    if shard.count() > 1 && args.plan.is_none() && args.what.has_random_seed() {
+        return Err(CommandError::bad_input(
+            "a sharded sweep needs the same seeds in every shard; pass --seed, --seeds A..B or \
+             --plan",
+        ));
+    }
     if args.list_seeds {
         output::print_result(&plan::list_seeds(&plan, shard))?;
         return Ok(exit::PASS);
     }
+    let mut inputs = args.what.input_files();
+    inputs.extend(args.plan.clone());
+    inputs.extend(args.out.iter().map(|directory| directory.join(store::PLAN)));
+    args.reports.prepare_outputs(args.out.as_deref(), &inputs)?;
     let jobs = jobs(args);
     if args.result.format == Format::Json {
         output::print_result(&result::start_json_line(&plan, shard, jobs))?;
@@ -78,6 +88,7 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     output::eprint_line(&banner(&plan, &words, shard, jobs, color));
     let sink = RecordSink::open(args, &plan)?;
     let mut set = RecordSet::new(&plan);
+    args.reports.apply_baseline(&mut set)?;
     sink.load(&mut set)?;
     let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
     let journal = sink.crash_record(shard);
@@ -218,7 +229,9 @@ impl RecordSink {
     fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
         match self {
             RecordSink::Store(store) => store.put(record),
-            RecordSink::Stdout => output::print_result(&record.to_json_lines()),
+            RecordSink::Stdout => runs::write_atomically(Path::new("-"), |out| {
+                out.write_all(record.to_json_lines().as_bytes())
+            }),
         }
     }
 
@@ -244,7 +257,7 @@ fn run(
     let plan = set.plan();
     let (total, found) = stop.runs(plan, set);
     let mut progress =
-        SweepProgress::begin(args.progress, color, plan.expectations(), (total, found));
+        SweepProgress::begin(args.progress, color, set.expectations(), (total, found));
     if found > 0 {
         progress.println(&format!(" resumed  {found} of {total} runs were already complete"));
     }

@@ -9,6 +9,7 @@ use squall_sweep::{Shard, VerifyPolicy};
 use super::reports::SweepReportArgs;
 use crate::cli::args::{FormatArgs, OverrideArgs, TimeoutArgs, parse_duration};
 use crate::cli::seed::{self, Seed};
+use crate::lookup;
 
 /// The arguments that define a sweep plan.
 #[derive(Debug, ClapArgs)]
@@ -24,7 +25,7 @@ pub(crate) struct PlanContentArgs {
     #[arg(short, long = "number", value_name = "N", visible_alias = "n")]
     pub(crate) number: Option<u64>,
     /// The first seed: a decimal or 0x-prefixed number, a git hash, or `git` for the hash of HEAD.
-    /// Defaults to a random seed, which is printed.
+    /// Defaults to a random seed, which is printed. A sharded sweep has no default.
     #[arg(long, value_parser = seed::parse, allow_negative_numbers = true)]
     pub(crate) seed: Option<Seed>,
     #[command(flatten)]
@@ -45,6 +46,21 @@ pub(crate) struct PlanContentArgs {
     /// panic or differ.
     #[arg(long, value_name = "HOW:SEED", hide = true)]
     pub(crate) worker_fault: Option<String>,
+}
+
+impl PlanContentArgs {
+    /// Returns the scenario files and the seed file that the arguments refer to.
+    pub(super) fn input_files(&self) -> Vec<PathBuf> {
+        let seed_file = self.seeds.as_deref().and_then(|seeds| seeds.strip_prefix('@'));
+        let scenarios = self.scenarios.iter().filter_map(|name| lookup::path_of(name));
+        scenarios.chain(seed_file.map(PathBuf::from)).collect()
+    }
+
+    /// Returns `true` if the arguments leave the first seed to chance.
+    pub(super) fn has_random_seed(&self) -> bool {
+        let is_count = |seeds: &str| seeds.is_empty() || seeds.parse::<u64>().is_ok();
+        self.seed.is_none() && self.seeds.as_deref().is_none_or(is_count)
+    }
 }
 
 /// The value of `--verify`.
@@ -100,7 +116,8 @@ pub(crate) struct SweepArgs {
     #[arg(short = 'x', conflicts_with = "max_fail")]
     pub(crate) exit_first: bool,
     /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
-    /// variables of the job scheduler or CI system.
+    /// variables of the job scheduler or CI system. Requires --plan, --seed, or a range or file of
+    /// seeds.
     #[arg(long, value_name = "M/N|auto", value_parser = shard, conflicts_with = "shard_index")]
     pub(crate) shard: Option<ShardArg>,
     /// Run only the shard with this index, counting from 0.

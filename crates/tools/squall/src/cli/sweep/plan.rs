@@ -11,7 +11,7 @@ use super::args::{PlanArgs, PlanContentArgs};
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::seed::Seed;
 use crate::cli::sweep::worker::WorkerFault;
-use crate::cli::{exit, find, program, record, runs};
+use crate::cli::{destination, exit, find, program, record, runs};
 
 /// The default number of seeds.
 const DEFAULT_SEED_COUNT: u64 = 1000;
@@ -43,7 +43,10 @@ pub(crate) struct NewPlan {
 pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
     let asked = plan(&args.what, color)?;
     let text = asked.plan.to_json();
-    match &args.out {
+    let file = args.out.as_deref().filter(|path| !destination::is_stdio(path));
+    let inputs = args.what.input_files();
+    destination::prepare(&[file], &inputs.iter().map(|path| Some(&**path)).collect::<Vec<_>>())?;
+    match file {
         None => output::print_result(&text)?,
         Some(path) => {
             runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;

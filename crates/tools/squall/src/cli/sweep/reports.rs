@@ -9,11 +9,11 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueEnum};
-use squall_sweep::{SweepPlan, SweepSummary};
+use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
 use squall_trace::CoveragePoint;
 
 use crate::cli::output::{self, CommandError};
-use crate::cli::runs;
+use crate::cli::{destination, runs};
 use crate::lookup;
 
 /// Flags for reports, baselines and required coverage.
@@ -22,7 +22,7 @@ pub(crate) struct SweepReportArgs {
     /// Write a JUnit XML report, with one test case per check and per required coverage point.
     #[arg(long, value_name = "FILE")]
     pub(crate) junit: Option<PathBuf>,
-    /// Write a Markdown summary to this file.
+    /// Write a Markdown summary to this file. Any one of the reports can be `-` for stdout.
     #[arg(long, value_name = "FILE")]
     pub(crate) summary_md: Option<PathBuf>,
     /// Write an HTML summary to this file, in addition to report.html in the results directory.
@@ -31,8 +31,8 @@ pub(crate) struct SweepReportArgs {
     /// Whether to emit GitHub Actions annotations and a job summary: auto, on or off.
     #[arg(long, value_name = "WHEN", default_value = "auto", hide_possible_values = true)]
     pub(crate) github: GitHub,
-    /// A file with the --format json output of an earlier sweep. Failure signatures that appear in
-    /// it are treated as known, so only new ones fail this sweep.
+    /// A file with the --format json output of an earlier sweep. A failure is treated as known, and
+    /// doesn't fail this sweep, if that one had the same signature in the same scenario and system.
     #[arg(long, value_name = "FILE")]
     pub(crate) baseline: Option<PathBuf>,
     /// Require that some seed reaches this coverage point, in addition to the scenarios' own
@@ -101,15 +101,39 @@ impl SweepReportArgs {
         })
     }
 
-    /// Applies `--baseline`, `--require-coverage` and `--no-require-coverage` to a sweep's summary,
-    /// which may change its verdict.
+    /// Checks that the reports overwrite neither the baseline nor any of `inputs`. `results` is the
+    /// destination of the sweep's records, which may be stdout.
+    pub(crate) fn prepare_outputs(
+        &self,
+        results: Option<&Path>,
+        inputs: &[PathBuf],
+    ) -> Result<(), CommandError> {
+        let [junit, markdown, html] =
+            [&self.junit, &self.summary_md, &self.summary_html].map(Option::as_deref);
+        let inputs: Vec<_> =
+            inputs.iter().chain(&self.baseline).map(|path| Some(&**path)).collect();
+        destination::prepare(&[results, junit, markdown, html], &inputs)
+    }
+
+    /// Marks the failures in the `--baseline` file as known.
+    pub(crate) fn apply_baseline(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
+        let Some(earlier) = self.read_baseline()? else { return Ok(()) };
+        if !set.set_baseline(&earlier) {
+            output::eprint_line(&format!(
+                "warning: ignoring the baseline, because it was recorded for {} and this sweep tests {}",
+                earlier.system,
+                set.plan().system
+            ));
+        }
+        Ok(())
+    }
+
+    /// Applies `--require-coverage` and `--no-require-coverage` to a sweep's summary, which may
+    /// change its verdict.
     pub(crate) fn apply_requirements(
         &self,
         summary: &mut SweepSummary,
     ) -> Result<(), CommandError> {
-        if let Some(earlier) = self.read_baseline()? {
-            summary.apply_baseline(&earlier);
-        }
         if self.no_require_coverage {
             summary.clear_required_coverage();
         }

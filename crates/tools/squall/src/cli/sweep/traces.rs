@@ -10,7 +10,7 @@ use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
 
 use super::store::ResultsDir;
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{format, record, report};
+use crate::cli::{format, record, report, runs};
 
 /// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";
@@ -30,7 +30,7 @@ pub(crate) struct SavedTraces {
 }
 
 /// Writes any missing traces and reports. If `shrink` is set, also writes a shrunk case next to
-/// each trace.
+/// each trace. The first trace becomes the `latest` run.
 pub(crate) fn save(
     store: &ResultsDir,
     set: &RecordSet<'_>,
@@ -38,6 +38,7 @@ pub(crate) fn save(
     shrink: Option<Color>,
 ) -> Result<SavedTraces, CommandError> {
     let mut saved = SavedTraces::default();
+    let mut is_first = true;
     for signature in summary.failures().take(TRACES_MAX) {
         let (name, seed) = (&signature.earliest.scenario, signature.earliest.seed);
         let Some(hash) = hash(set, name, seed) else { continue };
@@ -60,6 +61,9 @@ pub(crate) fn save(
                 &path.with_file_name(report_file_name(name, seed)),
                 report.events,
             );
+        }
+        if let (true, Ok(hash)) = (std::mem::take(&mut is_first), u64::from_str_radix(&hash, 16)) {
+            runs::save_as_latest(&path, hash).unwrap_or_else(|error| error.warn());
         }
         let page = report_file_name(name, seed);
         if path.with_file_name(&page).is_file() {

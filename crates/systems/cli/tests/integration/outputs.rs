@@ -1,0 +1,172 @@
+//! Tests that commands protect their inputs, write to stdout for `-`, and don't pass vacuously.
+
+use std::fs;
+
+use crate::test_dir::{CompletedProcess, TestDir};
+
+/// A short scenario that fails for every seed, and that the shrinker leaves unchanged.
+const FAILING: &str = "about = 'No node halts.'
+cluster = { nodes = 1, clients = 1 }
+limits.duration = '300ms'
+assert = [{ eventually = 'k:node.halt', name = 'halts' }]
+";
+
+const PASSING: &str =
+    "about = 'x'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '300ms'\n";
+
+/// Commands that take an output path, each with the file that it reads and the start of its output.
+const COMMANDS: [(&str, &str, &str); 9] = [
+    ("report t.jsonl -o", "t.jsonl", "<!"),
+    ("shrink t.jsonl -o", "t.jsonl", "squall-case"),
+    ("diff t.jsonl t.jsonl --html", "t.jsonl", "<!"),
+    ("explore t.jsonl --branches 1 --budget 1ms --html", "t.jsonl", "<!"),
+    ("export t.jsonl --to jepsen-edn -o", "t.jsonl", "{"),
+    ("run passing.toml --seed 1 --trace", "passing.toml", "{"),
+    ("crash-test passing.toml --seed 1 --operations 1 --part 1/50 -o", "passing.toml", "{"),
+    ("sweep plan passing.toml --seeds 0..1 --out", "passing.toml", "{"),
+    ("sweep passing.toml --seeds 0..1 --junit", "passing.toml", "<?xml"),
+];
+
+fn run(tmp: &TestDir, line: &str) -> CompletedProcess {
+    tmp.run(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Creates a directory with both scenarios and the trace of a failure.
+fn with_trace(name: &str) -> TestDir {
+    let tmp = TestDir::empty(name);
+    tmp.write("failing.toml", FAILING);
+    tmp.write("passing.toml", PASSING);
+    assert_eq!(run(&tmp, "run failing.toml --seed 1 --trace t.jsonl").code, 100);
+    tmp
+}
+
+#[test]
+fn no_command_overwrites_its_input() {
+    let tmp = with_trace("overwrite");
+    for input in ["t.jsonl", "passing.toml"] {
+        std::os::unix::fs::symlink(input, tmp.path(&format!("soft-{input}"))).unwrap();
+        fs::hard_link(tmp.path(input), tmp.path(&format!("hard-{input}"))).unwrap();
+    }
+    for (position, (command, input, _)) in COMMANDS.into_iter().enumerate() {
+        let before = fs::read(tmp.path(input)).unwrap();
+        let prefixes =
+            if position == 0 { &["", "./", "new/../", "soft-", "hard-"][..] } else { &["./"] };
+        for prefix in prefixes {
+            let result = run(&tmp, &format!("{command} {prefix}{input}"));
+            assert!(
+                result.code == 2 && result.stderr.contains("overwrite the input"),
+                "{command}: {result:?}"
+            );
+        }
+        assert_eq!(fs::read(tmp.path(input)).unwrap(), before, "{command}");
+    }
+    let redirected =
+        tmp.shell("squall export - --to history -o t.jsonl < t.jsonl").output().unwrap();
+    assert_eq!(redirected.status.code(), Some(2));
+    for outputs in ["--junit a --summary-md ./a", "--junit - --out -"] {
+        let result = run(&tmp, &format!("sweep passing.toml --seeds 0..1 {outputs}"));
+        assert_eq!(result.code, 2, "{result:?}");
+    }
+}
+
+#[test]
+fn dash_writes_only_the_output_to_stdout() {
+    let tmp = with_trace("dash");
+    for (command, _, start) in COMMANDS {
+        let result = run(&tmp, &format!("{command} -"));
+        assert!(
+            result.code == 0 && result.stdout.starts_with(start),
+            "{command}: {}",
+            result.stderr
+        );
+        assert!(
+            !result.stdout.contains("   PASS  ") && !result.stdout.contains("   sweep  "),
+            "{command}"
+        );
+        assert!(tmp.entries().iter().all(|name| !name.starts_with('-')), "{command}");
+    }
+}
+
+#[test]
+fn assertion_survives_replay_shrinking_and_the_corpus() {
+    let tmp = with_trace("assertion");
+    assert_eq!(run(&tmp, "shrink t.jsonl -o small.case.toml").code, 0);
+    for target in ["t.jsonl", "small.case.toml"] {
+        let result = run(&tmp, &format!("replay {target}"));
+        assert!(
+            result.code == 100 && result.stdout.contains("assertion/too-few#halts"),
+            "{result:?}"
+        );
+    }
+    assert_eq!(run(&tmp, "corpus add small.case.toml").code, 0);
+    assert_eq!(run(&tmp, "corpus verify").code, 0);
+}
+
+#[test]
+fn crash_test_without_crash_points_does_not_pass() {
+    let tmp = TestDir::empty("no-points");
+    tmp.write("passing.toml", PASSING);
+    let result = run(&tmp, "crash-test passing.toml --seed 1 --operations 1 --part 9999/10000");
+    assert!(result.code == 4 && result.stdout.contains("NOTHING"), "{result:?}");
+    assert!(!result.stdout.contains("PASS"), "{result:?}");
+}
+
+#[test]
+fn shards_must_agree_on_their_seeds() {
+    let tmp = TestDir::empty("shard-seed");
+    for (flags, code) in
+        [("--shard 1/2", 2), ("--shard-index 1 --shards 2", 2), ("--shard 1/2 --seed 7", 0)]
+    {
+        let result = run(&tmp, &format!("sweep steady -n 4 --list-seeds {flags}"));
+        assert_eq!(result.code, code, "{flags}: {result:?}");
+    }
+}
+
+#[test]
+fn latest_is_the_first_failure_of_the_last_sweep() {
+    let tmp = with_trace("latest");
+    assert_eq!(run(&tmp, "run failing.toml --seed 1").code, 100);
+    assert_eq!(run(&tmp, "sweep failing.toml --seeds 77..78 --out results").code, 100);
+    let result = run(&tmp, "replay latest");
+    assert!(result.stderr.contains("seed 77"), "{result:?}");
+}
+
+#[test]
+fn baseline_matches_the_scenario_and_the_system() {
+    let tmp = with_trace("baseline-scope");
+    tmp.write("other.toml", FAILING);
+    let known = run(&tmp, "sweep failing.toml --seeds 0..1 --format json").stdout;
+    tmp.write("known.json", &known);
+    tmp.write("foreign.json", known.replace(r#""system":"raft-rs""#, r#""system":"another""#));
+    let sweep = |arguments: &str| {
+        let result = run(
+            &tmp,
+            &format!("sweep failing.toml {arguments} --seeds 0..2 --chunk 1 --format json"),
+        );
+        let summary: serde_json::Value =
+            serde_json::from_str(result.stdout.lines().last().unwrap()).unwrap();
+        (result.code, ["fail", "expected"].map(|key| summary[key].as_u64().unwrap()))
+    };
+    // A known failure doesn't stop the sweep early either.
+    assert_eq!(sweep("--baseline known.json -x"), (0, [0, 2]));
+    assert_eq!(sweep("other.toml --baseline known.json"), (100, [2, 2]));
+    assert_eq!(sweep("--baseline foreign.json"), (100, [2, 0]));
+}
+
+#[test]
+fn sweep_reports_faults_that_never_had_an_effect() {
+    let tmp = TestDir::empty("no-effect");
+    let swarm =
+        "[[swarm]]\nlinks = { every = '50ms', for = '20ms', kind = 'Snapshot', loss = 1.0 }";
+    tmp.write("idle.toml", format!("{PASSING}{swarm}"));
+    let result = run(&tmp, "sweep idle.toml --seeds 0..2");
+    assert!(
+        result.code == 0 && result.stdout.contains("no effect in any run of idle: links"),
+        "{result:?}"
+    );
+    let result = run(&tmp, "sweep idle.toml --seeds 0..2 --sut squall-demo");
+    assert!(
+        result.code == 6 && result.stdout.contains("supports none of the faults"),
+        "{result:?}"
+    );
+}
