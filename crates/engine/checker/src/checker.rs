@@ -18,15 +18,17 @@ use std::ops::RangeInclusive;
 use squall_history::linearizability::{
     ExplainedVerdict, SearchLimits, UnexplainedVerdict, check_linearizable, explain,
 };
+use squall_history::violation::ViolationKind as _;
 use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
 use squall_system::{
-    DiskFault, EntryFingerprint, HaltReason, NodeId, NodeSet, NodeStatus, RaftEvent,
+    DiskFault, EntryFingerprint, HaltReason, NodeId, NodeSet, RaftEvent, RaftEventKinds, RaftStatus,
 };
 use squall_trace::{Event, EventKind, Phase, Verdict};
 
 use crate::committed::Committed;
 use crate::configuration::PendingConfigs;
 use crate::configuration::{Configuration, InitialMembers};
+use crate::exercised::ExercisedChecks;
 use crate::index_table::{Prunable, RetainedIndexes};
 use crate::invariants::admin_answers::AdminAnswers;
 use crate::invariants::commit_monotonic::CommitMonotonic;
@@ -43,8 +45,8 @@ use crate::invariants::sut::HaltCheck;
 use crate::invariants::term_monotonic::TermMonotonic;
 use crate::invariants::vote_kept::VoteKept;
 use crate::invariants::{
-    apply_order, convergence, exactly_once, leader_append_only, lease, lost_writes, read_freshness,
-    snapshot_prefix, state_machine_safety, sut,
+    CHECKS, apply_order, convergence, durability, exactly_once, inputs, leader_append_only, lease,
+    lost_writes, read_freshness, snapshot_prefix, state_machine_safety, sut,
 };
 use crate::per_node::PerNode;
 use crate::replica::LogEntry;
@@ -114,11 +116,13 @@ impl Checker {
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         let seq = event.seq;
+        let reported = &mut self.violation_log.reported;
+        *reported = reported.union(event.kind.reported_raft_events());
         match &event.kind {
             EventKind::Note { node, note } => {
                 self.observe_raft_event(NodeEvent { seq, at: event.at, node: *node, note })
             }
-            EventKind::Send { message, summary } => {
+            EventKind::Send { message, summary, .. } => {
                 self.vote_kept.send(message.from, seq, summary);
                 self.election_safety.send(message.from, summary);
             }
@@ -181,6 +185,46 @@ impl Checker {
         self.violation_log.found()
     }
 
+    /// Returns the kinds of Raft event that the system has declared or emitted so far.
+    pub fn reported_raft_events(&self) -> RaftEventKinds {
+        self.violation_log.reported
+    }
+
+    /// Returns the signatures that cannot be detected because the system doesn't report all of the
+    /// Raft events that they depend on.
+    pub fn undetectable(&self) -> impl Iterator<Item = String> {
+        let available = self.violation_log.available();
+        CHECKS.iter().flat_map(move |(check, _, inputs)| {
+            let kinds = check.kinds.iter().zip(*inputs);
+            let disabled = kinds.filter(move |(_, inputs)| !available.contains_all(**inputs));
+            disabled.map(|((kind, _), _)| format!("{}/{kind}", check.name))
+        })
+    }
+
+    /// Returns the name of every check and whether it was exercised, which requires that its
+    /// prerequisites were `seen` and that it could detect at least one kind of violation.
+    #[must_use]
+    pub fn exercised(&self, seen: ExercisedChecks) -> Vec<(&'static str, bool)> {
+        seen.iter().map(|(check, was_fed)| (check, was_fed && self.is_enabled(check))).collect()
+    }
+
+    fn is_enabled(&self, name: &str) -> bool {
+        let available = self.violation_log.available();
+        let is_available = |inputs: &RaftEventKinds| available.contains_all(*inputs);
+        // Lost writes are also detected from the client history alone.
+        name == durability::Kind::CHECK.name
+            || CHECKS.iter().any(|(check, _, inputs)| {
+                check.name == name && (inputs.is_empty() || inputs.iter().any(is_available))
+            })
+    }
+
+    /// Returns whether the checker knows enough about the committed log to compare it with the
+    /// [`DiskContents`](squall_trace::DiskContents) at the end of the run.
+    #[must_use]
+    pub fn can_check_disks(&self) -> bool {
+        self.violation_log.is_enabled(durability::Kind::AckedWriteLost)
+    }
+
     /// Returns the status of `node` as reconstructed from its Raft events.
     ///
     /// This should equal the status that the node itself returns whenever it has no effects
@@ -190,7 +234,7 @@ impl Checker {
     ///
     /// Panics if `node` is greater than 63.
     #[must_use]
-    pub fn status(&self, node: NodeId) -> NodeStatus {
+    pub fn status(&self, node: NodeId) -> RaftStatus {
         self.replicas[node].status()
     }
 
@@ -293,7 +337,8 @@ impl Checker {
                 self.log_matching.append(event, replica, (index, term, digest), findings)
             }
             RaftEvent::Recovered { term, .. } => {
-                self.log_matching.recovered(event, *term, self.log_kept.durable_index(event.node));
+                let durable = self.log_kept.durable_index(event.node);
+                self.log_matching.recovered(event, term.unwrap_or(0), durable);
             }
             RaftEvent::Truncate { .. } => {
                 leader_append_only::observe(event, replica, findings);
@@ -302,6 +347,14 @@ impl Checker {
             RaftEvent::Apply { .. } => apply_order::observe(event, replica, findings),
             RaftEvent::SnapshotTaken { .. } | RaftEvent::Compact { .. } => {
                 snapshot_prefix::observe(event, replica, findings);
+            }
+            // Without the log and the commit index, there is no telling whether a configuration
+            // that is not applied yet will be committed or overwritten.
+            &RaftEvent::Conf { index, .. }
+                if index > replica.commit.max(replica.applied)
+                    && !findings.reported.contains_all(inputs::LOG.union(inputs::COMMIT)) =>
+            {
+                findings.ambiguous = inputs::CONF;
             }
             RaftEvent::Read { request, .. } => {
                 if let Some(request) =

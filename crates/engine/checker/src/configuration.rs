@@ -124,7 +124,8 @@ impl PendingConfigs {
         let waiting = &mut self.0[event.node];
         match *event.note {
             RaftEvent::Conf { index, .. } => {
-                let is_open = index > replica.commit && replica.log.entry(index).is_some();
+                let is_open = index > replica.commit.max(replica.applied)
+                    && replica.log.entry(index).is_some();
                 if is_open {
                     waiting.push((event.seq, *event.note));
                     return Vec::new();

@@ -200,7 +200,7 @@ impl CoverageTracker {
                 on_disk_op(&mut self.nodes[*node], *act, path, self.files, &mut self.counts);
             }
             EventKind::Send { .. } | EventKind::Timer { .. } | EventKind::Attempt { .. } => {}
-            EventKind::Receive { message, kind } => {
+            EventKind::Receive { message, kind, .. } => {
                 if *kind == MessageKind::Snapshot {
                     self.nodes[message.from].snapshots_in_flight.remove(message.to);
                 }
@@ -314,7 +314,7 @@ impl CoverageTracker {
                 counts.hit_if(*kind == MessageKind::Snapshot, CoveragePoint::SnapshotDuplicated);
                 counts.hit_if(*kind == MessageKind::Propose, CoveragePoint::ForwardDuplicated);
             }
-            EventKind::Start { node, incarnation } => {
+            EventKind::Start { node, incarnation, .. } => {
                 on_start(*node, *incarnation, &mut nodes[*node], cluster);
             }
             EventKind::Crash { node, during, lost_bytes, torn_writes, .. } => {

@@ -8,7 +8,7 @@
 //! [`crate::CoverageTracker`].
 
 use squall_history::{History, Outcome};
-use squall_system::{EntryKind, NodeSet, RaftEvent, ReadPath, Role};
+use squall_system::{EntryKind, NodeSet, RaftEvent, RaftEventKind, ReadPath, Role};
 use squall_trace::{Event, EventKind, Phase};
 
 use crate::invariants::CHECKS;
@@ -98,7 +98,7 @@ impl Prerequisite {
 /// Returns `None` if `check` is not the name of one of [`crate::checks`].
 #[must_use]
 pub fn describe_prerequisites(check: &str) -> Option<String> {
-    let (_, needs) = CHECKS.iter().find(|(known, _)| known.name == check)?;
+    let (_, needs, _) = CHECKS.iter().find(|(known, ..)| known.name == check)?;
     Some(needs.iter().map(|need| need.about()).collect::<Vec<_>>().join(" and "))
 }
 
@@ -131,13 +131,13 @@ pub(crate) fn samples() -> Vec<RaftEvent> {
     let (outgoing, learners, kind) = (NodeSet::EMPTY, NodeSet::EMPTY, EntryKind::Command);
     vec![
         RaftEvent::Recovered {
-            term: 1,
+            term: Some(1),
             vote: 1,
             commit: 1,
             first_index: 1,
             base_term: 0,
             snapshot_index: 0,
-            snapshot_digest: 0,
+            snapshot_digest: None,
         },
         RaftEvent::TornTail { bytes: 1 },
         RaftEvent::Role { role: Role::Leader, term: 2, leader: 1 },
@@ -146,11 +146,11 @@ pub(crate) fn samples() -> Vec<RaftEvent> {
         RaftEvent::Truncate { from: 2 },
         RaftEvent::Persisted { term: 2, vote: 1, commit: 1, last_index: 2 },
         RaftEvent::Commit { index: 2 },
-        RaftEvent::Apply { index: 2, term: 1, digest: 1 },
+        RaftEvent::Apply { index: 2, term: Some(1), digest: Some(1) },
         RaftEvent::Conf { index: 2, voters, outgoing, learners },
-        RaftEvent::SnapshotTaken { index: 2, term: 1, digest: 1 },
+        RaftEvent::SnapshotTaken { index: 2, term: Some(1), digest: Some(1) },
         RaftEvent::SnapshotSent { to: 2, index: 2 },
-        RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 1 },
+        RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: Some(1) },
         RaftEvent::Compact { first_index: 3 },
         RaftEvent::Read { request: 1, path: ReadPath::Lease, index: 2 },
         RaftEvent::Read { request: 1, path: ReadPath::ReadIndex, index: 2 },
@@ -164,20 +164,16 @@ pub(crate) fn samples() -> Vec<RaftEvent> {
 /// Returns the name of each kind of Raft event, with the checks that depend on it. A check may
 /// appear under several kinds.
 pub fn checks_by_raft_event() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
-    let mut kinds: Vec<(&'static str, u32)> = Vec::new();
-    for note in samples() {
+    RaftEventKind::ALL.into_iter().map(|kind| {
+        let samples = samples().into_iter().filter(|note| note.kind() == kind);
         // Ignore the prerequisite that every Raft event satisfies.
-        let shown = satisfied_by(&note) & !(Prerequisite::Note as u32);
-        let name = EventKind::Note { node: 1, note }.name();
-        match kinds.last_mut().filter(|(last, _)| *last == name) {
-            Some((_, of_kind)) => *of_kind |= shown,
-            None => kinds.push((name, shown)),
-        }
-    }
-    kinds.into_iter().map(|(name, shown)| {
-        let is_fed = |needs: &&[Prerequisite]| needs.iter().any(|need| shown & *need as u32 != 0);
-        let fed = CHECKS.iter().filter(|(_, needs)| is_fed(needs)).map(|(check, _)| check.name);
-        (name, fed.collect())
+        let shown =
+            samples.fold(0, |all, note| all | satisfied_by(&note)) & !(Prerequisite::Note as u32);
+        let fed = CHECKS.iter().filter(|(_, needs, inputs)| {
+            needs.iter().any(|need| shown & *need as u32 != 0)
+                || inputs.iter().any(|inputs| inputs.contains(kind))
+        });
+        (kind.name(), fed.map(|(check, ..)| check.name).collect())
     })
 }
 
@@ -237,7 +233,7 @@ impl ExercisedChecks {
     /// Returns the name of every check and whether it was exercised.
     pub fn iter(self) -> impl Iterator<Item = (&'static str, bool)> {
         let has_seen = move |need: &Prerequisite| self.seen & *need as u32 != 0;
-        CHECKS.iter().map(move |(check, needs)| (check.name, needs.iter().all(has_seen)))
+        CHECKS.iter().map(move |(check, needs, _)| (check.name, needs.iter().all(has_seen)))
     }
 
     /// Returns `true` if the run did nothing that could have violated a guarantee: at most, nodes
@@ -277,7 +273,7 @@ mod tests {
         assert!(notes.eq(fed.iter().map(|(name, _)| name)), "{fed:?}");
         let of =
             |name| &fed.iter().find(|(known, _)| *known == name).expect("the event kind exists").1;
-        assert_eq!(of("raft.vote"), &["term-monotonic", "vote-persistence"]);
+        assert_eq!(of("raft.vote"), &["term-monotonic", "config-safety", "vote-persistence"]);
         assert!(of("raft.persisted").contains(&"commit-quorum"));
         assert!(of("raft.torn-tail").is_empty());
     }
@@ -305,7 +301,13 @@ mod tests {
     #[test]
     fn check_is_exercised_only_with_all_prerequisites() {
         let mut seen = ExercisedChecks::default();
-        let start = || event(EventKind::Start { node: 3, incarnation: 0 });
+        let start = || {
+            event(EventKind::Start {
+                node: 3,
+                incarnation: 0,
+                reports: squall_system::RaftEventKinds::ALL,
+            })
+        };
         seen.observe(&start());
         let fed = |seen: ExercisedChecks| -> Vec<_> {
             seen.iter().filter_map(|(check, fed)| fed.then_some(check)).collect()

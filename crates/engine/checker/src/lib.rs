@@ -13,9 +13,10 @@
 //! * [`CoverageTracker`] counts the [coverage points](squall_trace::CoveragePoint) that the run
 //!   reached.
 //!
-//! Most invariants depend on the Raft events that nodes report about themselves. If a system
-//! doesn't report some kind of event, the checks that need it are skipped. When the checker can't
-//! reach a conclusion, the verdict is unknown, never a failure.
+//! Most invariants depend on the Raft events that nodes report about themselves. Each kind of
+//! violation declares the kinds of event that it is inferred from, and is detected only if the
+//! system reports all of them. When the checker can't reach a conclusion, the verdict is unknown,
+//! never a failure.
 //!
 //! # Examples
 //!
@@ -54,7 +55,7 @@ use squall_history::violation::Check;
 
 /// Returns every check that [`Checker`] performs: linearizability, followed by the Raft invariants.
 pub fn checks() -> impl Iterator<Item = Check> {
-    invariants::CHECKS.iter().map(|(check, _)| *check)
+    invariants::CHECKS.iter().map(|(check, ..)| *check)
 }
 
 pub use checker::Checker;

@@ -232,8 +232,10 @@ impl LivenessMonitor {
         for (progress, index) in
             [(&mut node.commit, status.commit), (&mut node.applied, status.applied)]
         {
-            progress.update(index, now);
-            progress.check(now, events);
+            if let Some(index) = index {
+                progress.update(index, now);
+                progress.check(now, events);
+            }
         }
     }
 
@@ -371,18 +373,25 @@ impl LivenessMonitor {
 /// Describes a node's role and commit progress. `since` is the time at which its commit index last
 /// changed.
 fn describe_node(id: NodeId, status: &NodeStatus, since: Nanos) -> String {
-    let NodeStatus { term, commit, last_index, leader, .. } = status;
+    let role = match (status.role, status.leader) {
+        (Some(Role::Leader), _) => "is leader".to_owned(),
+        (Some(Role::Candidate), _) => "is a candidate".to_owned(),
+        (Some(Role::PreCandidate), _) => "is a pre-candidate".to_owned(),
+        (_, Some(leader)) if leader != 0 && leader != id => format!("follows n{leader}"),
+        (Some(_), Some(_)) => "has no leader".to_owned(),
+        (Some(role), None) => format!("is a {}", role.name()),
+        (None, _) => "is running".to_owned(),
+    };
+    let term = status.term.map_or(String::new(), |term| format!(" in term {term}"));
     let since = time(since);
-    let log = format!("(commit index {commit} of {last_index}, unchanged since {since})");
-    match status.role {
-        Role::Leader => format!("is leader in term {term} {log}"),
-        Role::Candidate => format!("is a candidate in term {term} {log}"),
-        Role::PreCandidate => format!("is a pre-candidate in term {term} {log}"),
-        Role::Follower | Role::Learner if *leader == 0 || *leader == id => {
-            format!("has no leader in term {term} {log}")
+    let log = match (status.commit, status.last_index) {
+        (Some(commit), Some(last)) => {
+            format!(" (commit index {commit} of {last}, unchanged since {since})")
         }
-        Role::Follower | Role::Learner => format!("follows n{leader} in term {term} {log}"),
-    }
+        (Some(commit), None) => format!(" (commit index {commit}, unchanged since {since})"),
+        (None, _) => String::new(),
+    };
+    format!("{role}{term}{log}")
 }
 
 /// Greedily finds a fully connected set among `center` and its neighbors, by repeatedly dropping
@@ -658,7 +667,11 @@ mod tests {
     }
 
     fn start(monitor: &mut LivenessMonitor, at: Nanos, node: NodeId) {
-        record(monitor, at, EventKind::Start { node, incarnation: 0 });
+        record(
+            monitor,
+            at,
+            EventKind::Start { node, incarnation: 0, reports: squall_system::RaftEventKinds::ALL },
+        );
     }
 
     /// Creates a monitor for three connected voters that started at time 0.

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use squall_system::{EntryKind, NodeId, NodeStatus, RaftEvent, Role};
+use squall_system::{EntryKind, NodeId, RaftEvent, RaftStatus, Role};
 
 use crate::configuration::Configuration;
 use crate::violation_log::NodeEvent;
@@ -64,8 +64,8 @@ pub(crate) struct Replica {
     pub(crate) live: bool,
     /// The last index that was applied or restored from a snapshot.
     pub(crate) applied: u64,
-    /// The digest of the state machine at `applied`, or 0 if none was reported.
-    pub(crate) state: u64,
+    /// The digest of the state machine at `applied`, if it was reported.
+    pub(crate) state: Option<u64>,
     pub(crate) commit: u64,
     /// The last index included in the node's latest snapshot.
     pub(crate) snapshot: u64,
@@ -74,11 +74,6 @@ pub(crate) struct Replica {
     /// The last index of the current log that is durable. Entries that were truncated or replaced
     /// by a snapshot don't count, even if they are still on disk. The value survives a crash.
     pub(crate) durable: u64,
-    /// Whether the node has ever reported appending an entry. Likewise, `reports_durable` and
-    /// `reports_commit` record whether it has ever reported its persisted state or a commit.
-    pub(crate) reports_log: bool,
-    pub(crate) reports_durable: bool,
-    pub(crate) reports_commit: bool,
     /// Whether the node is still reporting the entries that it recovered.
     pub(crate) is_recovering: bool,
     /// Whether the node has reported `Recovered` in this incarnation.
@@ -110,9 +105,6 @@ impl Replica {
             log: LogView::new(seq),
             durable: self.durable,
             had_progress: self.had_progress || self.has_progress(),
-            reports_log: self.reports_log,
-            reports_durable: self.reports_durable,
-            reports_commit: self.reports_commit,
             ..Replica::default()
         };
     }
@@ -129,10 +121,10 @@ impl Replica {
     }
 
     /// Returns the node's status. The state digest is 0 if the node has never reported one.
-    pub(crate) fn status(&self) -> NodeStatus {
+    pub(crate) fn status(&self) -> RaftStatus {
         let Configuration { voters, outgoing, learners, .. } =
             self.configuration.unwrap_or_default();
-        NodeStatus {
+        RaftStatus {
             role: self.role,
             term: self.term,
             vote: self.vote,
@@ -141,7 +133,7 @@ impl Replica {
             applied: self.applied,
             first_index: self.log.base_index() + 1,
             last_index: self.log.last_index(),
-            digest: self.state,
+            digest: self.state.unwrap_or(0),
             voters,
             outgoing,
             learners,
@@ -186,7 +178,7 @@ impl Replica {
                 snapshot_digest,
                 ..
             } => {
-                (self.term, self.vote) = (term, vote);
+                (self.term, self.vote) = term.map_or((0, 0), |term| (term, vote));
                 self.commit = commit;
                 self.applied = snapshot_index;
                 self.state = snapshot_digest;
@@ -194,17 +186,13 @@ impl Replica {
                 self.durable = snapshot_index.max(first_index.saturating_sub(1));
                 (self.is_recovering, self.recovered) = (true, true);
             }
-            RaftEvent::Append { index, .. } => {
-                self.reports_log = true;
-                if recovers {
-                    self.durable = index;
-                    self.is_recovering = true;
-                }
+            RaftEvent::Append { index, .. } if recovers => {
+                self.durable = index;
+                self.is_recovering = true;
             }
             RaftEvent::Truncate { from } => self.durable = self.durable.min(from.saturating_sub(1)),
             RaftEvent::Persisted { last_index, .. } => {
                 self.durable = last_index;
-                self.reports_durable = true;
             }
             RaftEvent::Role { role, term, leader } => {
                 (self.role, self.leader) = (role, leader);
@@ -216,7 +204,6 @@ impl Replica {
             }
             RaftEvent::Commit { index } => {
                 self.commit = self.commit.max(index);
-                self.reports_commit = true;
             }
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 self.configuration = Some(Configuration { index, voters, outgoing, learners });
@@ -369,7 +356,9 @@ impl LogView {
                     self.changes.pop_front();
                 }
             }
-            RaftEvent::SnapshotInstalled { index, term, .. } => self.restart_at(index, term, seq),
+            RaftEvent::SnapshotInstalled { index, term, .. } => {
+                self.restart_at(index, term.unwrap_or(0), seq)
+            }
             RaftEvent::Compact { first_index } => self.compact(first_index, seq),
             _ => {}
         }
@@ -398,7 +387,7 @@ mod tests {
         assert_eq!(log.entry(2), None);
         assert_eq!(log.entry(4), Some(LogEntry { term: 2, digest: 40, seq: 4 }));
         assert_eq!([1, 3, 4, 9].map(|index| log.seq_at(index)), [7, 3, 4, 4]);
-        log.observe(8, &RaftEvent::SnapshotInstalled { index: 9, term: 3, digest: 1 });
+        log.observe(8, &RaftEvent::SnapshotInstalled { index: 9, term: Some(3), digest: Some(1) });
         assert_eq!((log.last_index(), log.term_at(9)), (9, Some(3)));
     }
 
@@ -420,7 +409,7 @@ mod tests {
         // Installing a snapshot discards the whole log, including entries after the snapshot's
         // index.
         let mut log = with_changes();
-        log.observe(4, &RaftEvent::SnapshotInstalled { index: 2, term: 1, digest: 1 });
+        log.observe(4, &RaftEvent::SnapshotInstalled { index: 2, term: Some(1), digest: Some(1) });
         assert_eq!(log.first_change_after(0), None);
         // An append overwrites an existing entry without an explicit truncation.
         let mut log = with_changes();

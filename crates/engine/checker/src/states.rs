@@ -12,10 +12,10 @@ use crate::violation_log::NodeEvent;
 /// One node's report of its state at some index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReportedState {
-    /// The term of the entry at that index, or 0 if it was not reported.
-    pub(crate) term: u64,
-    /// The digest of the state after applying the entry.
-    pub(crate) digest: u64,
+    /// The term of the entry at that index, if it was reported.
+    pub(crate) term: Option<u64>,
+    /// The digest of the state after applying the entry, if it was reported.
+    pub(crate) digest: Option<u64>,
     /// Whether the state comes from a snapshot, as opposed to applying an entry.
     pub(crate) is_snapshot: bool,
     pub(crate) node: NodeId,
@@ -33,11 +33,10 @@ pub(crate) struct Mismatch {
 }
 
 impl Mismatch {
-    /// Returns `true` if both reports include a term and the terms differ, which means that the
+    /// Returns the old and the new term if both are reported and they differ, which means that the
     /// entries themselves differ.
-    pub(crate) fn terms_differ(&self) -> bool {
-        let (old, new) = (self.old.term, self.new.term);
-        old != new && old != 0 && new != 0
+    pub(crate) fn different_terms(&self) -> Option<(u64, u64)> {
+        self.old.term.zip(self.new.term).filter(|(old, new)| old != new)
     }
 
     /// Returns the node and sequence number of both reports.
@@ -60,7 +59,7 @@ impl StateDigests {
 
     /// Returns the first digest reported for `index`, if any.
     pub(crate) fn digest_at(&self, index: u64) -> Option<u64> {
-        self.reports.get(index).copied().flatten().map(|reports| reports.digest)
+        self.reports.get(index).copied().flatten()?.digest
     }
 
     /// Returns the sequence number of the first report for `index`, if any.
@@ -76,18 +75,17 @@ impl StateDigests {
             RaftEvent::SnapshotTaken { index, term, digest }
             | RaftEvent::SnapshotInstalled { index, term, digest } => (index, term, digest, true),
             RaftEvent::Recovered { snapshot_index, snapshot_digest, .. }
-                if snapshot_digest != 0 =>
+                if snapshot_digest.is_some() =>
             {
-                (snapshot_index, 0, snapshot_digest, true)
+                (snapshot_index, None, snapshot_digest, true)
             }
             _ => return None,
         };
         let new = ReportedState { term, digest, is_snapshot, node: event.node, seq: event.seq };
         let old = self.reports.slot(index)?.get_or_insert(new);
         let mismatch = Mismatch { index, old: *old, new };
-        if old.term == 0 {
-            old.term = term;
-        }
-        (mismatch.terms_differ() || mismatch.old.digest != digest).then_some(mismatch)
+        (old.term, old.digest) = (old.term.or(term), old.digest.or(digest));
+        let digests_differ = mismatch.old.digest.zip(digest).is_some_and(|(old, new)| old != new);
+        (digests_differ || mismatch.different_terms().is_some()).then_some(mismatch)
     }
 }

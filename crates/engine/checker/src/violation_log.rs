@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use squall_history::violation::ViolationKind;
 use squall_history::{OpId, Violation};
-use squall_system::{Nanos, NodeId, RaftEvent};
+use squall_system::{Nanos, NodeId, RaftEvent, RaftEventKinds};
 use squall_trace::Event;
+
+use crate::invariants::Invariant;
 
 /// A Raft event together with the node that reported it and its position in the run.
 #[derive(Clone, Copy, Debug)]
@@ -29,9 +30,23 @@ pub(crate) struct ViolationLog {
     /// filled in.
     annotated: usize,
     seen: BTreeSet<String>,
+    /// The kinds of Raft event that the system has declared or emitted so far.
+    pub(crate) reported: RaftEventKinds,
+    /// The reported kinds that cannot be interpreted without other kinds that are not reported.
+    pub(crate) ambiguous: RaftEventKinds,
 }
 
 impl ViolationLog {
+    /// Returns the kinds of Raft event that checks may rely on.
+    pub(crate) fn available(&self) -> RaftEventKinds {
+        self.reported.without(self.ambiguous)
+    }
+
+    /// Returns whether all inputs of a kind of violation are available.
+    pub(crate) fn is_enabled(&self, kind: impl Invariant) -> bool {
+        self.available().contains_all(kind.inputs())
+    }
+
     /// Adds a violation, unless one with the same signature has already been added.
     ///
     /// # Panics
@@ -44,26 +59,31 @@ impl ViolationLog {
         }
     }
 
-    /// Adds a violation whose evidence is the given `(node, sequence number)` pairs.
+    /// Adds a violation whose evidence is the given `(node, sequence number)` pairs. Does nothing
+    /// if an input of `kind` is unavailable.
     pub(crate) fn report(
         &mut self,
-        kind: impl ViolationKind,
+        kind: impl Invariant,
         evidence: &[(NodeId, u64)],
         message: String,
     ) {
-        self.add(Violation::new(kind, message).with_events(evidence));
+        if self.is_enabled(kind) {
+            self.add(Violation::new(kind, message).with_events(evidence));
+        }
     }
 
     /// Like [`report`](Self::report), but also records the operation that the violation concerns.
     pub(crate) fn report_for_op(
         &mut self,
         id: OpId,
-        kind: impl ViolationKind,
+        kind: impl Invariant,
         evidence: &[(NodeId, u64)],
         message: String,
     ) {
-        let violation = Violation::new(kind, message).with_events(evidence);
-        self.add(Violation { ops: vec![id], ..violation });
+        if self.is_enabled(kind) {
+            let violation = Violation::new(kind, message).with_events(evidence);
+            self.add(Violation { ops: vec![id], ..violation });
+        }
     }
 
     /// Copies the time and log index of `event` to every violation that was added since the

@@ -31,6 +31,12 @@ pub trait FieldSink: Sized {
     /// which field is missing.
     fn absent(&mut self);
 
+    /// Returns `true` if the fields are hashed instead of written.
+    #[inline]
+    fn is_hash(&self) -> bool {
+        false
+    }
+
     /// Writes a nested object, whose fields are written by `fields`.
     fn object(&mut self, key: &str, fields: impl FnOnce(&mut Self));
 

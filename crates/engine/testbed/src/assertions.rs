@@ -6,7 +6,7 @@
 
 use squall_history::{Violation, check};
 use squall_scenario::Assertion;
-use squall_system::Nanos;
+use squall_system::{Nanos, RaftEventKind, RaftEventKinds};
 use squall_trace::query::KindPrefilter;
 use squall_trace::text::{actor_name, describe, time};
 use squall_trace::{Event, EventKind, Phase};
@@ -20,11 +20,6 @@ check! {
         TooFew = "too-few",
     }
 }
-
-/// The kinds of Raft event that occur in every working cluster. If a run has none of one of these
-/// kinds, the system doesn't report it.
-const ROUTINE_KINDS: [&str; 5] =
-    ["raft.role", "raft.append", "raft.persisted", "raft.commit", "raft.apply"];
 
 /// Creates a violation of `assertion`, whose name becomes part of the signature.
 pub(crate) fn violation(kind: AssertionFailure, assertion: &Assertion, message: &str) -> Violation {
@@ -41,6 +36,8 @@ pub(crate) struct AssertionMonitor {
     observed_until: Nanos,
     /// Whether any upper bound has been exceeded.
     is_violated: bool,
+    /// The kinds of Raft event that the system has declared or emitted.
+    reported: RaftEventKinds,
 }
 
 /// The state of one assertion.
@@ -48,9 +45,8 @@ pub(crate) struct AssertionMonitor {
 struct Counter {
     assertion: Assertion,
     prefilter: KindPrefilter,
-    /// If the filter matches only Raft events: the kinds of which the run must have at least one to
-    /// show that the system reports them. Emptied once such an event has occurred.
-    awaited_kinds: Vec<&'static str>,
+    /// If the filter matches only Raft events, their kinds. The system must report at least one.
+    raft_kinds: Option<RaftEventKinds>,
     matches: u64,
     /// The sequence number of the last event before the end of the window.
     last_seq: u64,
@@ -79,6 +75,7 @@ impl AssertionMonitor {
 
     fn count(&mut self, event: &Event) {
         self.observed_until = event.at;
+        self.reported = self.reported.union(event.kind.reported_raft_events());
         self.is_closed = matches!(event.kind, EventKind::Phase { name: Phase::DurabilityCheck });
         for counter in &mut self.counters {
             counter.observe(event);
@@ -97,7 +94,8 @@ impl AssertionMonitor {
         for mut counter in self.counters {
             if let Some(violation) = counter.exceeded.take() {
                 results.violations.push(violation);
-            } else if let Some(reason) = counter.why_undecided(self.observed_until, self.is_closed)
+            } else if let Some(reason) =
+                counter.why_undecided(self.observed_until, self.is_closed, self.reported)
             {
                 let filter = counter.assertion.filter.text();
                 let message = format!("the assertion on `{filter}` could not be checked: {reason}");
@@ -115,23 +113,12 @@ impl Counter {
     fn new(assertion: &Assertion) -> Self {
         let mut prefilter = KindPrefilter::default();
         prefilter.add(&assertion.filter);
-        let is_raft = |kind: &&str| kind.starts_with("raft.");
-        let kinds: Vec<&str> = assertion.filter.allowed_kinds().collect();
-        let awaited_kinds = if kinds.iter().all(|kind| ROUTINE_KINDS.contains(kind)) {
-            kinds
-        } else if kinds.iter().all(is_raft) {
-            EventKind::all().map(|(kind, _)| kind).filter(is_raft).collect()
-        } else {
-            Vec::new()
-        };
+        let raft_kinds = assertion.filter.allowed_kinds().map(RaftEventKind::named).collect();
         let assertion = assertion.clone();
-        Counter { assertion, prefilter, awaited_kinds, matches: 0, last_seq: 0, exceeded: None }
+        Counter { assertion, prefilter, raft_kinds, matches: 0, last_seq: 0, exceeded: None }
     }
 
     fn observe(&mut self, event: &Event) {
-        if !self.awaited_kinds.is_empty() && self.awaited_kinds.contains(&event.kind.name()) {
-            self.awaited_kinds.clear();
-        }
         let Assertion { filter, at_most, after, before, .. } = &self.assertion;
         if self.exceeded.is_some() || before.is_some_and(|before| event.at >= before) {
             return;
@@ -146,11 +133,16 @@ impl Counter {
     }
 
     /// Returns why the run doesn't show whether the assertion holds, if it doesn't.
-    fn why_undecided(&self, observed_until: Nanos, is_closed: bool) -> Option<&'static str> {
+    fn why_undecided(
+        &self,
+        observed_until: Nanos,
+        is_closed: bool,
+        reported: RaftEventKinds,
+    ) -> Option<&'static str> {
         let Assertion { at_least, at_most, after, before, .. } = self.assertion;
         if at_most.is_none() && self.matches >= at_least {
             None
-        } else if !self.awaited_kinds.is_empty() {
+        } else if self.raft_kinds.is_some_and(|kinds| kinds.intersection(reported).is_empty()) {
             Some("the system reported no Raft events of this kind")
         } else if observed_until < after {
             Some("the run ended before its time window started; increase `limits.duration`")

@@ -11,13 +11,13 @@ use std::rc::Rc;
 
 use squall_scenario::RandomSource;
 use squall_sim::{Disk, RngStream, StreamKey};
+use squall_system::panics::Panic;
 use squall_system::{
     Boot, ConfigOverrides, Effect, Effects, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, Random,
     StartMode, System,
 };
-use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId, PanicInfo};
+use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId};
 
-use crate::panics::guard;
 use crate::world::{Arrival, RunRng, ScheduledEvent, World, initial_learners, initial_voters};
 use node::RECALL_INTERVAL;
 
@@ -98,7 +98,8 @@ impl<S: System> Cluster<S> {
     pub(crate) fn start(&mut self, world: &mut World<'_, S::Message>, id: NodeId, cause: u64) {
         assert!(!self[id].is_up(), "n{id} is already running");
         let incarnation = self[id].incarnation;
-        let cause = world.record(cause, EventKind::Start { node: id, incarnation });
+        let reports = world.effective_plan.contract.raft_events;
+        let cause = world.record(cause, EventKind::Start { node: id, incarnation, reports });
         let (effects, booted) = self.boot(world, id);
         let node = &mut self[id];
         node.effects = effects;
@@ -197,7 +198,7 @@ impl<S: System> Cluster<S> {
         };
         let config = S::apply_overrides(&self.config, &node.setup);
         let effects = node.new_effects();
-        let booted = guard(|| S::boot(&config, boot, &effects));
+        let booted = world.call_node(id, || S::boot(&config, boot, &effects));
         // A forced membership applies to one start only.
         self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS_KEY);
         (effects, booted)
@@ -217,18 +218,18 @@ impl<S: System> Cluster<S> {
         !node.allows_silent_loss
     }
 
-    /// Returns `true` if the final durability check can inspect the recovered logs directly. This
-    /// requires that the system reports its recovered state and exposes its log entries.
+    /// Returns `true` if the system exposes the extent and the entries of its log, so that the final
+    /// durability check can inspect the recovered logs directly.
     pub(crate) fn exposes_logs(&self) -> bool {
         let systems = || self.iter().filter_map(|node| node.system.as_ref());
         let last = |system: &S| {
             let status = system.status();
-            (status.last_index >= status.first_index.max(1)).then_some(status.last_index)
+            status.last_index.filter(|last| *last >= status.first_index.unwrap_or(1).max(1))
         };
         let mut logs = systems().filter_map(|system| Some((system, last(system)?))).peekable();
         let is_hidden =
             logs.peek().is_some() && !logs.any(|(system, index)| system.entry(index).is_some());
-        self.iter().any(|node| node.reported.recovery) && !is_hidden
+        !is_hidden && systems().all(|system| system.status().last_index.is_some())
     }
 
     /// Cuts the power of every node that has ever started, runs its recovery, and records the
@@ -278,7 +279,7 @@ impl<S: System> Cluster<S> {
                 _ => {}
             }
         }
-        let last = system.status().last_index;
+        let last = system.status().last_index.unwrap_or(0);
         let mut kept = found.first_index..=last;
         found.first_index = kept.find(|&index| system.entry(index).is_some()).unwrap_or(last + 1);
         found.entries = (found.first_index..=last)
@@ -368,7 +369,7 @@ impl<S: System> IndexMut<NodeId> for Cluster<S> {
 }
 
 /// The result of booting a node: an instance, a refusal to start, or a panic.
-type Booted<S> = Result<Result<S, Halt>, PanicInfo>;
+type Booted<S> = Result<Result<S, Halt>, Panic>;
 
 /// A shared handle to a node's random stream, which the simulator can reseed while the node runs.
 struct NodeStream(Rc<RefCell<RngStream>>);

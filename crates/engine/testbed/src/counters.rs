@@ -1,31 +1,53 @@
 //! Per-run statistics, which show whether the faults and the workload had any effect.
 
 use squall_history::Outcome;
-use squall_system::{DiskFault, EffectKind, RaftEvent, ReadPath, Role};
+use squall_system::{
+    DiskFault, EffectKind, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role,
+};
 use squall_trace::{CrashKind, DropReason, Event, EventKind};
 
 macro_rules! counters {
-    ($(
-        $(#[$doc:meta])* $field:ident = $name:literal,
-    )*) => {
+    (
+        $($(#[$doc:meta])* $field:ident = $name:literal,)*
+        ;
+        $($(#[$raft_doc:meta])* $raft_field:ident = $raft_name:literal from $Kind:ident,)*
+    ) => {
         /// Counts of the notable events in a run.
+        ///
+        /// A count that is derived from Raft events is `None` if the system doesn't report them.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         #[non_exhaustive]
-        pub struct Counters { $($(#[$doc])* pub $field: u64,)* }
+        pub struct Counters {
+            $($(#[$doc])* pub $field: u64,)*
+            $($(#[$raft_doc])* pub $raft_field: Option<u64>,)*
+        }
 
         impl Counters {
-            /// Returns the name and value of every counter, in a fixed order.
+            /// Returns the name and value of every known counter, in a fixed order.
             #[must_use]
             pub fn entries(&self) -> Vec<(&'static str, u64)> {
-                vec![$(($name, self.$field),)*]
+                let mut entries = vec![$(($name, self.$field),)*];
+                $(entries.extend(self.$raft_field.map(|count| ($raft_name, count)));)*
+                entries
+            }
+
+            /// Returns the names of the counters that are unknown because the system doesn't report
+            /// the Raft events that they count.
+            pub fn unreported(&self) -> impl Iterator<Item = &'static str> {
+                [$(self.$raft_field.is_none().then_some($raft_name),)*].into_iter().flatten()
+            }
+
+            /// Sets the counters for the `reported` kinds of Raft event to 0 if none occurred.
+            pub(crate) fn mark_reported(&mut self, reported: RaftEventKinds) {
+                $(if reported.contains(RaftEventKind::$Kind) {
+                    self.$raft_field.get_or_insert(0);
+                })*
             }
         }
     };
 }
 
 counters! {
-    /// The number of times a node became leader.
-    elections = "elections",
     /// The number of power failures.
     power_losses = "power-losses",
     /// The number of killed processes.
@@ -62,8 +84,6 @@ counters! {
     disks_restored = "disk-restore",
     /// The number of nodes kept down because they had silently lost data.
     quarantined = "disk-quarantined",
-    /// The number of torn log tails truncated during recovery.
-    torn_tails = "torn-tails",
     /// The number of times a node exited on its own, without being crashed by a fault.
     halts = "halts",
     /// The number of messages sent between nodes.
@@ -93,16 +113,6 @@ counters! {
     missed_optional = "optional-faults-missed",
     /// The number of planned faults skipped because the system under test doesn't support them.
     outside = "faults-unsupported",
-    /// The number of snapshots that nodes took of their own state.
-    snapshots_taken = "snapshots-taken",
-    /// The number of snapshots sent to peers.
-    snapshots_sent = "snapshots-sent",
-    /// The number of snapshots installed from peers.
-    snapshots_installed = "snapshots-installed",
-    /// The number of times a node truncated conflicting log entries.
-    truncations = "truncations",
-    /// The number of configuration changes applied, summed over all nodes.
-    conf_changes = "conf-changes",
     /// The number of successful file syncs.
     syncs = "syncs",
     /// The number of client operations started.
@@ -123,6 +133,21 @@ counters! {
     demands = "liveness-checks",
     /// The number of membership changes and leadership transfers that the nemesis saw complete.
     admin_done = "admin-done",
+    ;
+    /// The number of times a node became leader.
+    elections = "elections" from Role,
+    /// The number of torn log tails truncated during recovery.
+    torn_tails = "torn-tails" from TornTail,
+    /// The number of snapshots that nodes took of their own state.
+    snapshots_taken = "snapshots-taken" from SnapshotTaken,
+    /// The number of snapshots sent to peers.
+    snapshots_sent = "snapshots-sent" from SnapshotSent,
+    /// The number of snapshots installed from peers.
+    snapshots_installed = "snapshots-installed" from SnapshotInstalled,
+    /// The number of times a node truncated conflicting log entries.
+    truncations = "truncations" from Truncate,
+    /// The number of configuration changes applied, summed over all nodes.
+    conf_changes = "conf-changes" from Conf,
 }
 
 impl Counters {
@@ -187,15 +212,16 @@ impl Counters {
     }
 
     fn note(&mut self, note: &RaftEvent) {
-        match note {
-            RaftEvent::Role { role: Role::Leader, .. } => self.elections += 1,
-            RaftEvent::TornTail { .. } => self.torn_tails += 1,
-            RaftEvent::SnapshotTaken { .. } => self.snapshots_taken += 1,
-            RaftEvent::SnapshotSent { .. } => self.snapshots_sent += 1,
-            RaftEvent::SnapshotInstalled { .. } => self.snapshots_installed += 1,
-            RaftEvent::Truncate { .. } => self.truncations += 1,
-            RaftEvent::Conf { index, .. } if *index > 0 => self.conf_changes += 1,
-            _ => {}
-        }
+        let counter = match note {
+            RaftEvent::Role { role: Role::Leader, .. } => &mut self.elections,
+            RaftEvent::TornTail { .. } => &mut self.torn_tails,
+            RaftEvent::SnapshotTaken { .. } => &mut self.snapshots_taken,
+            RaftEvent::SnapshotSent { .. } => &mut self.snapshots_sent,
+            RaftEvent::SnapshotInstalled { .. } => &mut self.snapshots_installed,
+            RaftEvent::Truncate { .. } => &mut self.truncations,
+            RaftEvent::Conf { index, .. } if *index > 0 => &mut self.conf_changes,
+            _ => return,
+        };
+        *counter.get_or_insert(0) += 1;
     }
 }

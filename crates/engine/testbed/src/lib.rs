@@ -32,7 +32,6 @@ mod counters;
 pub mod crash_test;
 pub mod explore;
 mod nemesis;
-mod panics;
 mod phase;
 mod plan;
 mod record;

@@ -8,7 +8,9 @@ use squall_checker::liveness::LivenessMonitor;
 use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
 use squall_history::linearizability::has_violation;
 use squall_history::{HistoryBuilder, OpId, Violation};
-use squall_system::{FilePrefixes, MessageKind, MessageSummary, Nanos, NodeId, RaftEvent};
+use squall_system::{
+    FilePrefixes, MessageKind, MessageName, MessageSummary, Nanos, NodeId, RaftEvent,
+};
 use squall_trace::{Event, EventKind, MessageId, RunHash};
 
 use crate::assertions::AssertionMonitor;
@@ -52,6 +54,8 @@ pub(crate) struct EventLog<'a> {
     /// If the run has to be repeated with its full history, identifies the events that the observer
     /// has already received.
     pub(crate) abandoned: Option<Prefix>,
+    /// If this run repeats an abandoned one, the number of events that the observer received then.
+    pub(crate) already_observed: u64,
 }
 
 /// Identifies a prefix of a run's events by its length and hash.
@@ -97,6 +101,12 @@ impl EventLog<'_> {
         self.seq
     }
 
+    /// Returns whether the observer will receive the next event, and has not already received it
+    /// from an earlier attempt at this run.
+    pub(crate) fn is_observed(&self) -> bool {
+        self.abandoned.is_none() && self.seq >= self.already_observed
+    }
+
     pub(crate) fn hash(&self) -> u64 {
         self.hash.value()
     }
@@ -110,7 +120,14 @@ impl<'a> Recorder<'a> {
         observer: &'a mut dyn FnMut(&Event),
     ) -> Self {
         Recorder {
-            events: EventLog { seq: 0, now: 0, hash: RunHash::new(), observer, abandoned: None },
+            events: EventLog {
+                seq: 0,
+                now: 0,
+                hash: RunHash::new(),
+                observer,
+                abandoned: None,
+                already_observed: 0,
+            },
             checker: Checker::new(members),
             coverage: CoverageTracker::new(members).with_file_prefixes(files),
             exercised: ExercisedChecks::default(),
@@ -146,8 +163,9 @@ impl<'a> Recorder<'a> {
         cause: u64,
         message: MessageId,
         summary: MessageSummary,
+        contents: Option<Box<str>>,
     ) -> u64 {
-        self.dispatch(cause, || EventKind::Send { message, summary })
+        self.dispatch(cause, || EventKind::Send { message, summary, contents })
     }
 
     /// Specializes [`Recorder::record`] for received messages.
@@ -156,8 +174,9 @@ impl<'a> Recorder<'a> {
         cause: u64,
         message: MessageId,
         kind: MessageKind,
+        name: Option<MessageName>,
     ) -> u64 {
-        self.dispatch(cause, || EventKind::Receive { message, kind })
+        self.dispatch(cause, || EventKind::Receive { message, kind, name })
     }
 
     /// Builds an event and passes it to all observers.

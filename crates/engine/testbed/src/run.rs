@@ -276,21 +276,19 @@ impl<'a, S: System> Simulator<'a, S> {
         if pending.is_some() {
             return pending;
         }
-        if status.commit < status.last_index || !status.outgoing.is_empty() {
-            let (commit, last) = (status.commit, status.last_index);
+        let uncommitted =
+            status.commit.zip(status.last_index).filter(|(commit, last)| commit < last);
+        if uncommitted.is_some() || !status.outgoing.is_empty() {
             let ProgressTracker { last_progress_at: at, stalled_since, .. } =
                 self.world.monitor().node_progress(leader).commit;
             let since = squall_trace::text::time(at);
-            let message = if commit < last {
+            let message = if let Some((commit, last)) = uncommitted {
                 format!(
                     "leader n{leader} has committed {commit} of {last} entries, with no \
                      progress since {since}"
                 )
             } else {
-                format!(
-                    "leader n{leader} has committed its whole log but is still in a joint \
-                     configuration"
-                )
+                format!("leader n{leader} is still in a joint configuration")
             };
             return Some(
                 LivenessFailure::new(Liveness::NoCommit, message)
@@ -310,15 +308,20 @@ impl<'a, S: System> Simulator<'a, S> {
                 return Some(failure.with_nodes([id]));
             }
             let other = self.cluster.status(id);
-            let follows = status.leader == 0 || other.leader == leader;
-            if other.applied != status.applied || !follows {
-                let (applied, total) = (other.applied, status.applied);
+            let follows = status.leader.is_none_or(|known| known == 0)
+                || other.leader.is_none_or(|known| known == leader);
+            let lag = other.applied.zip(status.applied).filter(|(applied, total)| applied != total);
+            if lag.is_some() || !follows {
                 let ProgressTracker { last_progress_at: at, stalled_since, .. } =
                     self.world.monitor().node_progress(id).applied;
                 let since = squall_trace::text::time(at);
-                let message = format!(
-                    "n{id} has applied {applied} of {total} entries, with no progress since {since}"
-                );
+                let message = match lag {
+                    Some((applied, total)) => format!(
+                        "n{id} has applied {applied} of {total} entries, with no progress since \
+                         {since}"
+                    ),
+                    None => format!("n{id} does not recognize n{leader} as its leader"),
+                };
                 return Some(
                     LivenessFailure::new(Liveness::NotConverged, message)
                         .with_stall_event(stalled_since)
@@ -526,7 +529,7 @@ impl<'a, S: System> Simulator<'a, S> {
 
     /// Starts the final durability check, or ends the run if the check is not applicable.
     fn begin_durability_check(&mut self) {
-        let exposes_logs = self.cluster.exposes_logs();
+        let exposes_logs = self.world.can_check_disks() && self.cluster.exposes_logs();
         self.world.enter(Phase::DurabilityCheck);
         if !self.world.effective_plan.allows_restarts() || !exposes_logs && !self.quorum_can_run() {
             return self.world.phases.enter(Phase::Finished);
@@ -673,7 +676,7 @@ fn rerun_without_pruning<S: System>(
         false => observer(event),
     };
     let mut world = World::new(effective_plan, &mut rest);
-    world.disable_pruning();
+    world.disable_pruning(observed.events);
     let (mut report, _) = simulate::<S>(world, config);
     // If the second run diverged, its passing says nothing about the first.
     if hash.value() != observed.hash && !matches!(report.verdict, Verdict::Fail(_)) {

@@ -7,7 +7,10 @@
 
 mod transport;
 
+use std::backtrace::Backtrace;
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 
 use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
 use squall_checker::{InitialMembers, ReachedPoint};
@@ -16,11 +19,15 @@ use squall_history::{History, OpId, Violation};
 use squall_scenario::{Plan, RandomSource, Reseed, Scenario, When};
 use squall_sim::network::{FIRST_CLIENT_ADDRESS, MessageInfo};
 use squall_sim::{EventQueue, KeyedRng, Network, StreamKey};
+use squall_system::diagnostics::{Session, Turn, format_truncated};
+use squall_system::panics::{Panic, guard};
 use squall_system::{
     ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent,
-    Reply, Request, RequestId,
+    RaftEventKinds, Reply, Request, RequestId, System,
 };
-use squall_trace::{DropReason, Event, EventKind, FaultId, Histogram, MessageId, Verdict};
+use squall_trace::{
+    DropReason, Event, EventKind, FaultId, Histogram, MessageId, PanicInfo, Verdict,
+};
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
 use crate::contract::{EffectivePlan, Unsupported};
@@ -35,6 +42,9 @@ pub(crate) use transport::Arrival;
 
 /// The nominal size of a request or reply, for bandwidth accounting.
 const REQUEST_BYTES: u32 = 100;
+
+/// The length in bytes beyond which the contents of a message are truncated in a trace.
+const CONTENTS_BYTES_MAX: usize = 512;
 
 /// The run is reported as a livelock if it takes more than this many steps without virtual time
 /// advancing.
@@ -70,6 +80,10 @@ pub(crate) struct World<'a, M> {
     cut_off: Option<String>,
     /// The earliest time at which the history is next pruned.
     prune_at: Nanos,
+    /// The debugging output that the caller wants.
+    session: Session,
+    /// The backtrace of the first panic.
+    backtrace: Option<Arc<Backtrace>>,
 }
 
 impl<'a, M> World<'a, M> {
@@ -106,6 +120,8 @@ impl<'a, M> World<'a, M> {
             liveness: None,
             cut_off: None,
             prune_at: PRUNE_AFTER,
+            session: Session::current(),
+            backtrace: None,
             rng: RunRng::new(rng, plan.reseed),
         }
     }
@@ -152,6 +168,55 @@ impl<'a, M> World<'a, M> {
             self.schedule(self.now() + triggered.after, event);
         }
         seq
+    }
+
+    /// Calls into the code of `node`, attributing its log records to it and capturing any panic.
+    #[inline(always)]
+    pub(crate) fn call_node<T>(&self, node: NodeId, call: impl FnOnce() -> T) -> Result<T, Panic> {
+        let is_tracked = self.session.tracks_turns() && self.recorder.events.is_observed();
+        if is_tracked {
+            self.session.begin_turn(Turn { node, at: self.now(), events: self.events() });
+        }
+        let result = guard(call);
+        if is_tracked {
+            self.session.end_turn();
+        }
+        result
+    }
+
+    /// Records a panic in the code of `node`.
+    pub(crate) fn record_panic(&mut self, cause: u64, node: NodeId, panic: Panic) {
+        let Panic { place, message, backtrace } = panic;
+        self.backtrace = self.backtrace.take().or(backtrace);
+        self.record(
+            cause,
+            EventKind::Panic { node, panic: Box::new(PanicInfo { place, message }) },
+        );
+    }
+
+    /// Returns the contents of a message for its send event, if the caller wants them.
+    #[inline(always)]
+    pub(crate) fn message_contents<S: System<Message = M>>(&self, message: &M) -> Option<Box<str>> {
+        struct Contents<'a, S: System>(&'a S::Message);
+
+        impl<S: System> fmt::Display for Contents<'_, S> {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                S::describe(self.0, f)
+            }
+        }
+
+        if !self.session.wants_message_contents() {
+            return None;
+        }
+        // Recording a trace must not change the run, so a panic here is not a failure.
+        let text = guard(|| format_truncated(Contents::<S>(message), CONTENTS_BYTES_MAX));
+        let text = text.unwrap_or_else(|panic| format!("<`describe` panicked: {}>", panic.message));
+        (!text.is_empty()).then(|| text.into())
+    }
+
+    /// Returns whether the checker can compare the nodes' disks with the committed log.
+    pub(crate) fn can_check_disks(&self) -> bool {
+        self.recorder.checker.can_check_disks()
     }
 
     /// Returns the number of events recorded so far.
@@ -273,7 +338,7 @@ impl<'a, M> World<'a, M> {
         &mut self,
         (from, to): (NodeId, NodeId),
         message: M,
-        summary: MessageSummary,
+        (summary, contents): (MessageSummary, Option<Box<str>>),
         report: Option<u64>,
         cause: u64,
     ) -> Option<u64>
@@ -284,9 +349,9 @@ impl<'a, M> World<'a, M> {
         let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
         self.confirm_network_faults(from, to, Some(info.kind));
         let id = MessageId { from, to, number: sent.number };
-        let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary));
-        let (kind, corruption) = (summary.kind, sent.outcome.corruption);
-        let arrival = Arrival { message: id, kind, body: message, cause, report, corruption };
+        let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary, contents));
+        let (kind, name, corruption) = (summary.kind, summary.name, sent.outcome.corruption);
+        let arrival = Arrival { message: id, kind, name, body: message, cause, report, corruption };
         let max_bytes = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
         if u64::from(summary.bytes)
             > max_bytes.min(self.effective_plan.contract.link.max_message_bytes.into())
@@ -302,13 +367,13 @@ impl<'a, M> World<'a, M> {
             return Some(self.drop_message(&arrival, reason, fault));
         }
         if let Some(at) = sent.outcome.duplicate {
-            self.record(cause, EventKind::Duplicate { message: id, kind });
+            self.record(cause, EventKind::Duplicate { message: id, kind, name });
             let copy =
                 Arrival { body: arrival.body.clone(), report: None, corruption: None, ..arrival };
             self.queue.push(at, ScheduledEvent::Arrival(copy));
         }
         if corruption.is_some() {
-            self.record(cause, EventKind::Corrupt { message: id, kind });
+            self.record(cause, EventKind::Corrupt { message: id, kind, name });
         }
         let at = sent.outcome.arrival.expect("a message that is not lost has an arrival time");
         self.queue.push(at, ScheduledEvent::Arrival(arrival));
@@ -333,15 +398,15 @@ impl<'a, M> World<'a, M> {
         reason: DropReason,
         fault: FaultId,
     ) -> u64 {
-        let Arrival { message, kind, cause, .. } = *lost;
-        self.record(cause, EventKind::Drop { message, kind, why: reason, fault })
+        let Arrival { message, kind, name, cause, .. } = *lost;
+        self.record(cause, EventKind::Drop { message, kind, name, why: reason, fault })
     }
 
     /// Records that a message was received, and returns the event's sequence number.
     pub(crate) fn receive(&mut self, arrival: &Arrival<M>) -> u64 {
-        let Arrival { message, kind, cause, .. } = *arrival;
+        let Arrival { message, kind, name, cause, .. } = *arrival;
         self.recorder.counters.reordered += u64::from(self.transport.is_overtaken(message));
-        self.record_by(|recorder| recorder.record_receive(cause, message, kind))
+        self.record_by(|recorder| recorder.record_receive(cause, message, kind, name))
     }
 
     /// Sends a client's request to a node.
@@ -472,8 +537,9 @@ impl<'a, M> World<'a, M> {
         SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
     }
 
-    /// Disables pruning for this run.
-    pub(crate) fn disable_pruning(&mut self) {
+    /// Disables pruning for this run, which repeats one that was abandoned after `observed` events.
+    pub(crate) fn disable_pruning(&mut self, observed: u64) {
+        self.recorder.events.already_observed = observed;
         self.prune_at = Nanos::MAX;
     }
 
@@ -533,7 +599,11 @@ impl<'a, M> World<'a, M> {
         let coverage = self.recorder.coverage.reached_points();
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
-        let liveness_exercised = self.phases.healed_at > 0 || counters.demands > 0;
+        let mut checks = self.recorder.checker.exercised(exercised);
+        let raft_events = self.recorder.checker.reported_raft_events();
+        let undetectable = self.recorder.checker.undetectable().collect();
+        counters.mark_reported(raft_events);
+        checks.push(("liveness", self.phases.healed_at > 0 || counters.demands > 0));
         let limits = self.check_limits();
         let has_pruned = self.recorder.checker.is_pruned();
         let checked = self.recorder.checker.finish(&history, limits);
@@ -552,7 +622,7 @@ impl<'a, M> World<'a, M> {
         let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
         found.extend(self.liveness.into_iter().chain(failed_assertions));
         let has_assertions = !self.plan.scenario.assertions.is_empty();
-        let asserted = has_assertions.then_some(("assertion", undecided.is_none()));
+        checks.extend(has_assertions.then_some(("assertion", undecided.is_none())));
         let verdict = if found.is_empty() {
             let vacuous = || exercised.is_vacuous().then(|| NOTHING_TESTED_MESSAGE.to_owned());
             let reason = self.cut_off.or_else(|| misses.inconclusive_reason());
@@ -572,11 +642,10 @@ impl<'a, M> World<'a, M> {
             end_time: at,
             counters,
             coverage,
-            exercised: exercised
-                .iter()
-                .chain([("liveness", liveness_exercised)])
-                .chain(asserted)
-                .collect(),
+            exercised: checks,
+            raft_events,
+            undetectable,
+            backtrace: self.backtrace,
             history: (!has_pruned).then_some(history),
             recovery: self.phases.recovery,
             recoveries: self.recorder.liveness.recoveries,
@@ -712,6 +781,13 @@ pub struct RunReport {
     pub coverage: Vec<ReachedPoint>,
     /// The name of each check, and whether the run produced anything for it to verify.
     pub exercised: Vec<(&'static str, bool)>,
+    /// The kinds of Raft event that the system declared or emitted.
+    pub raft_events: RaftEventKinds,
+    /// The signatures that could not have been detected, because they depend on Raft events that
+    /// the system doesn't report.
+    pub undetectable: Vec<String>,
+    /// The backtrace of the first panic in a node, if there was one and `RUST_BACKTRACE` is set.
+    pub backtrace: Option<Arc<Backtrace>>,
     /// The client history, or `None` if it was pruned. Failing runs always have their full history.
     pub history: Option<History>,
     /// The virtual time, in nanoseconds, that the cluster took to converge after the faults ended,

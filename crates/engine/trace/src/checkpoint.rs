@@ -109,7 +109,9 @@ impl StateTable {
     /// table.
     pub(crate) fn agrees_with(&self, checkpoint: &Checkpoint) -> bool {
         match checkpoint {
-            Checkpoint::Node { node, state, .. } => self.node(*node) == Some(state),
+            Checkpoint::Node { node, state, .. } => {
+                self.node(*node).is_some_and(|known| known.is_consistent_with(state))
+            }
             Checkpoint::Fault { fault, name, detail, .. } => {
                 self.faults().any(|known| known == (*fault, name, &**detail))
             }

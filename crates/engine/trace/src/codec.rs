@@ -8,7 +8,8 @@
 //! to filters.
 //!
 //! A codec writes to a [`FieldSink`], which is either a JSON object or the run hash. Using the same code
-//! for both ensures that the hash covers everything that a trace shows.
+//! for both ensures that the hash covers everything that a trace shows, except for annotations that
+//! opt out with [`Unhashed`].
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -18,8 +19,8 @@ use squall_history::json::{FieldSink, JsonFields, invalid_field_message, parse_h
 use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_history::{CowStr, OpId, Outcome, Violation, line as ops};
 use squall_system::{
-    AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageSummary, Named,
-    NodeId, NodeSet, Op, RequestId,
+    AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageName, MessageSummary,
+    Named, NodeId, NodeSet, Op, RaftEventKind, RaftEventKinds, RequestId,
 };
 
 use crate::event::{EventSubject, FaultId, MessageId};
@@ -193,6 +194,32 @@ pub(crate) struct Maybe<F>(PhantomData<F>);
 /// Encodes a value with the codec `F`, omitting the field if it has its default value.
 pub(crate) struct NonDefault<F>(PhantomData<F>);
 
+/// Encodes a number that a system may leave unreported, omitting the field if it is `None`. It
+/// hashes like 0 in that case.
+pub(crate) struct Reported<F>(PhantomData<F>);
+
+/// Encodes an annotation with the codec `F`. Annotations describe a run without being part of it,
+/// so they don't contribute to the run hash.
+pub(crate) struct Unhashed<F>(PhantomData<F>);
+
+/// Encodes a Raft term, if it is reported.
+pub(crate) type ReportedTerm = Reported<Term>;
+
+/// Encodes a digest, if it is reported.
+pub(crate) type ReportedHex = Reported<Hex>;
+
+/// Encodes a count or a log index, if it is reported.
+pub(crate) type ReportedNumber = Reported<Number>;
+
+/// Encodes the system's own name for a message, if it has one.
+pub(crate) type NativeName = Unhashed<Maybe<NameText>>;
+
+/// Encodes an optional string that is not hashed.
+pub(crate) type Annotation = Unhashed<Maybe<Text>>;
+
+/// Encodes a set of Raft event kinds, omitting it if it is empty.
+pub(crate) type DeclaredKinds = Unhashed<NonDefault<KindList>>;
+
 /// Encodes an optional string.
 pub(crate) type MaybeText = Maybe<Text>;
 
@@ -247,6 +274,84 @@ impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
 
     fn add_schema(kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
         add_optional::<T, F>(kind, key, about, out);
+    }
+}
+
+impl<F: Codec<u64>> Codec<Option<u64>> for Reported<F> {
+    const TYPE: &'static str = F::TYPE;
+
+    #[inline]
+    fn write(value: &Option<u64>, key: &str, line: &mut impl FieldSink) {
+        if value.is_some() || line.is_hash() {
+            F::write(&value.unwrap_or(0), key, line);
+        }
+    }
+
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<Option<u64>, ParseError> {
+        Maybe::<F>::parse(key, line)
+    }
+
+    fn add_subject(value: &Option<u64>, about: &mut EventSubject) {
+        if let Some(value) = value {
+            F::add_subject(value, about);
+        }
+    }
+
+    fn add_schema(kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
+        add_optional::<u64, F>(kind, key, about, out);
+    }
+}
+
+impl<T, F: Codec<T>> Codec<T> for Unhashed<F> {
+    const TYPE: &'static str = F::TYPE;
+
+    #[inline]
+    fn write(value: &T, key: &str, line: &mut impl FieldSink) {
+        if !line.is_hash() {
+            F::write(value, key, line);
+        }
+    }
+
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<T, ParseError> {
+        F::parse(key, line)
+    }
+
+    fn add_schema(kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
+        F::add_schema(kind, key, about, out);
+    }
+}
+
+/// Encodes the system's own name for a message.
+pub(crate) struct NameText;
+
+impl Codec<MessageName> for NameText {
+    const TYPE: &'static str = "text";
+
+    fn write(value: &MessageName, key: &str, line: &mut impl FieldSink) {
+        line.text(key, value.as_str());
+    }
+
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<MessageName, ParseError> {
+        Ok(line.parsed(key, "a non-empty message name", MessageName::new)?)
+    }
+}
+
+/// Encodes a set of Raft event kinds as a list of their names.
+pub(crate) struct KindList;
+
+impl Codec<RaftEventKinds> for KindList {
+    const TYPE: &'static str = "texts";
+
+    fn write(value: &RaftEventKinds, key: &str, line: &mut impl FieldSink) {
+        let kinds: Vec<RaftEventKind> = value.iter().collect();
+        line.list(key, kinds.iter(), |list, kind| Name::write(kind, "", list));
+    }
+
+    fn parse(key: &str, line: JsonFields<'_>) -> Result<RaftEventKinds, ParseError> {
+        // A later minor version may add kinds, so unknown names are skipped.
+        let kind = |value: &Value| value.as_str().map(RaftEventKind::named);
+        let kinds = line.parsed_list(key, "a list of Raft event kinds", kind)?;
+        Ok(kinds.into_iter().flatten().collect())
     }
 }
 
@@ -506,15 +611,16 @@ impl Codec<MessageKind> for MessageType {
     }
 }
 
-/// Encodes a message summary. The type, term and size are top-level keys; the other fields go into
-/// a nested object, and are omitted if they are zero.
+/// Encodes a message summary. The type, name, term and size are top-level keys, and the other
+/// fields go into a nested object. Unreported fields are omitted, and hash like 0 or `false`.
 pub(crate) struct SummaryFields;
 
 impl Codec<MessageSummary> for SummaryFields {
     const TYPE: &'static str = "summary";
     const EXTRA_KEYS: &[[&'static str; 3]] = &[
         ["type", "type", "The message type."],
-        ["term", "number", "The sender's term, or the proposed term in a pre-vote."],
+        ["name", "text?", "The system's own name for the message type."],
+        ["term", "number?", "The sender's term, or the proposed term in a pre-vote."],
         ["bytes", "number", "The encoded size of the message, in bytes."],
     ];
 
@@ -522,17 +628,23 @@ impl Codec<MessageSummary> for SummaryFields {
     fn write(value: &MessageSummary, key: &str, line: &mut impl FieldSink) {
         // Pack the type and the reject flag into one hash word, because this is the most frequent
         // event.
-        let kind = (value.kind as u64) << 1 | u64::from(value.reject);
+        let kind = (value.kind as u64) << 1 | u64::from(value.reject == Some(true));
         line.name("type", value.kind.name(), [kind]);
-        line.number("term", value.term);
+        NativeName::write(&value.name, "name", line);
+        ReportedTerm::write(&value.term, "term", line);
         line.number("bytes", value.bytes.into());
         line.object(key, |d| {
-            d.nonzero("entries", value.entries.into());
-            d.nonzero("index", value.index);
-            d.nonzero("log_term", value.log_term);
-            d.nonzero("commit", value.commit);
-            if value.reject {
-                d.value("reject", true, []);
+            let mut number = |key, value: Option<u64>| match value {
+                _ if d.is_hash() => d.nonzero(key, value.unwrap_or(0)),
+                Some(value) => d.number(key, value),
+                None => {}
+            };
+            number("entries", value.entries.map(u64::from));
+            number("index", value.index);
+            number("log_term", value.log_term);
+            number("commit", value.commit);
+            if let Some(reject) = value.reject {
+                d.value("reject", reject, []);
             }
         });
     }
@@ -543,19 +655,20 @@ impl Codec<MessageSummary> for SummaryFields {
             JsonFields(d.as_object().ok_or_else(|| invalid_field_message(key, "an object", d))?);
         Ok(MessageSummary {
             kind: Name::parse("type", line)?,
-            reject: d.get("reject").is_some() && d.flag("reject")?,
-            entries: if d.get("entries").is_some() { d.number_u32("entries")? } else { 0 },
+            name: NativeName::parse("name", line)?,
+            reject: Maybe::<Flag>::parse("reject", d)?,
+            entries: Maybe::<Number>::parse("entries", d)?,
             bytes: line.number_u32("bytes")?,
-            term: line.number("term")?,
-            index: d.number_or_zero("index")?,
-            log_term: d.number_or_zero("log_term")?,
-            commit: d.number_or_zero("commit")?,
+            term: ReportedTerm::parse("term", line)?,
+            index: ReportedNumber::parse("index", d)?,
+            log_term: ReportedNumber::parse("log_term", d)?,
+            commit: ReportedNumber::parse("commit", d)?,
         })
     }
 
     fn add_subject(value: &MessageSummary, about: &mut EventSubject) {
         about.message_kind = Some(value.kind);
-        (about.term, about.index) = (Some(value.term), Some(value.index));
+        (about.term, about.index) = (value.term, value.index);
     }
 }
 

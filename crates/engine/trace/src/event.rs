@@ -13,14 +13,15 @@ use std::fmt;
 use squall_history::line::{parse_canonical_number, parse_prefixed_number};
 use squall_history::{CowStr, OpId, Outcome, Violation};
 use squall_system::{
-    AdminRequest, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind,
-    MessageSummary, Nanos, NodeId, Op, RaftEvent,
+    AdminRequest, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind, MessageName,
+    MessageSummary, Nanos, NodeId, Op, RaftEvent, RaftEventKinds,
 };
 
 use crate::codec::{
-    AdminFields, ClientOp, Fault, Flatten, Hex, LogEntries, MaybeName, MaybePeer, MaybeText,
-    MessageType, Name, Nested, Node, Number, OpFields, OpRef, Peer, Received, Sent, SentTo,
-    SummaryFields, Term, Text, ViolationFields, fields,
+    AdminFields, Annotation, ClientOp, DeclaredKinds, Fault, Flatten, LogEntries, MaybeName,
+    MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node, Number, OpFields, OpRef,
+    Peer, Received, ReportedHex, ReportedTerm, Sent, SentTo, SummaryFields, Text, ViolationFields,
+    fields,
 };
 use crate::fault::FaultDetail;
 use crate::line::{KindTable, events};
@@ -66,6 +67,31 @@ impl EventKind {
         if let EventKind::Violation { found } = self { Some(found) } else { None }
     }
 
+    /// Returns the kinds of Raft event that this event shows to be reported: those that a starting
+    /// node declares, or the event's own kind.
+    #[inline]
+    pub fn reported_raft_events(&self) -> RaftEventKinds {
+        match self {
+            EventKind::Start { reports, .. } => *reports,
+            EventKind::Note { note, .. } => RaftEventKinds::of(&[note.kind()]),
+            _ => RaftEventKinds::NONE,
+        }
+    }
+
+    /// For a message event, returns the system's own name for the message or, if it has none, the
+    /// name of the message type.
+    #[must_use]
+    pub fn message_label(&self) -> Option<&str> {
+        match self {
+            EventKind::Send { summary, .. } => Some(summary.label()),
+            EventKind::Receive { kind, name, .. }
+            | EventKind::Drop { kind, name, .. }
+            | EventKind::Duplicate { kind, name, .. }
+            | EventKind::Corrupt { kind, name, .. } => Some(kind.label(name)),
+            _ => None,
+        }
+    }
+
     /// Returns `true` if this event is a node crashing, halting or panicking.
     #[must_use]
     pub fn stops_node(&self) -> bool {
@@ -81,6 +107,15 @@ impl EventKind {
     }
 }
 
+/// Returns the kinds of Raft event that the system in a run reports: those that its nodes declare,
+/// and those that occur in `events`.
+///
+/// The absence of an event proves that it didn't happen only if its kind is in this set.
+pub fn reported_raft_events<'a>(events: impl IntoIterator<Item = &'a Event>) -> RaftEventKinds {
+    let kinds = events.into_iter().map(|event| event.kind.reported_raft_events());
+    kinds.fold(RaftEventKinds::NONE, RaftEventKinds::union)
+}
+
 events! {
     /// The kind of an [`Event`], together with the data specific to that kind.
     #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +126,8 @@ events! {
             node: NodeId = Node,
             /// The number of times that the node has started before.
             incarnation: u64 = Number("inc"),
+            /// The kinds of Raft event that the node declares that it reports.
+            reports: RaftEventKinds = DeclaredKinds,
         },
         /// The simulator crashes a node.
         Crash "node.crash" {
@@ -143,6 +180,8 @@ events! {
             message: MessageId = SentTo("msg"),
             /// The main Raft fields of the message.
             summary: MessageSummary = SummaryFields("d"),
+            /// The contents of the message in the system's own notation, possibly truncated.
+            contents: Option<Box<str>> = Annotation,
         },
         /// A message is delivered to the receiver's mailbox.
         Receive "msg.recv" {
@@ -150,6 +189,8 @@ events! {
             message: MessageId = Received("msg"),
             /// The message type.
             kind: MessageKind = MessageType("type"),
+            /// The system's own name for the message type.
+            name: Option<MessageName> = NativeName,
         },
         /// A message is dropped.
         Drop "msg.drop" {
@@ -157,6 +198,8 @@ events! {
             message: MessageId = Sent("msg"),
             /// The message type.
             kind: MessageKind = MessageType("type"),
+            /// The system's own name for the message type.
+            name: Option<MessageName> = NativeName,
             /// The reason the message was dropped.
             why: DropReason = Name,
             /// The fault that caused the drop. Absent if no fault did, as with background packet
@@ -169,6 +212,8 @@ events! {
             message: MessageId = Sent("msg"),
             /// The message type.
             kind: MessageKind = MessageType("type"),
+            /// The system's own name for the message type.
+            name: Option<MessageName> = NativeName,
         },
         /// The network flips bits in a message. The receiving transport discards the message unless
         /// checksums are disabled.
@@ -177,6 +222,8 @@ events! {
             message: MessageId = Sent("msg"),
             /// The type of the message before it was corrupted.
             kind: MessageKind = MessageType("type"),
+            /// The system's own name for the message type.
+            name: Option<MessageName> = NativeName,
         },
         /// A disk operation completes or fails.
         Disk (act: EffectKind) {
@@ -321,14 +368,14 @@ fields! {
     DiskContents {
         /// The error message, if recovery failed.
         refused: Option<String> = MaybeText,
-        /// The persisted term.
-        term: u64 = Term,
+        /// The persisted term, if the system reports it.
+        term: Option<u64> = ReportedTerm,
         /// The persisted commit index.
         commit: u64 = Number,
         /// The last index included in the snapshot, or 0 if there is no snapshot.
         snapshot_index: u64 = Number("snap"),
-        /// The digest of the state in the snapshot, or 0 if there is no snapshot.
-        snapshot_digest: u64 = Hex("digest"),
+        /// The digest of the state in the snapshot, if there is one and the system reports it.
+        snapshot_digest: Option<u64> = ReportedHex("digest"),
         /// The index of the first log entry.
         first_index: u64 = Number("first"),
         /// The term and digest of each log entry, in index order.

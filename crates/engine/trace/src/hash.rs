@@ -104,6 +104,11 @@ impl FieldSink for WordHasher {
     }
 
     #[inline]
+    fn is_hash(&self) -> bool {
+        true
+    }
+
+    #[inline]
     fn object(&mut self, _key: &str, fields: impl FnOnce(&mut Self)) {
         fields(self);
     }

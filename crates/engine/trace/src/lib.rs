@@ -57,7 +57,7 @@ pub use checkpoint::{Checkpoint, TraceFooter, count_event};
 pub use coverage::{CoveragePoint, Precondition};
 pub use event::{
     CrashKind, DiskContents, DropReason, Event, EventKind, EventSubject, FaultId, MessageId,
-    PanicInfo, Phase,
+    PanicInfo, Phase, reported_raft_events,
 };
 pub use fault::{FaultDetail, FaultParameter};
 pub use hash::{RunHash, format_hash};

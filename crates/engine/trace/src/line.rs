@@ -14,7 +14,8 @@ use squall_history::json::{FieldSink, JsonFields, JsonObjectWriter};
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
 
 use crate::codec::{
-    FieldSchema, Flag, Hex, Index, MaybePeer, Name, Nodes, Number, ParseError, Peer, Request, Term,
+    FieldSchema, Flag, Hex, Index, MaybePeer, Name, Nodes, Number, ParseError, Peer, ReportedHex,
+    ReportedTerm, Request, Term,
 };
 use crate::event::{Event, EventKind, EventSubject};
 
@@ -282,36 +283,39 @@ mod tests {
         let put = Op::Put { key: "x".into(), value: vec![0xff, 0].into() };
         let message = MessageId { from: 1, to: 3, number: 88 };
         let id = OpId { client: 2, number: 5 };
-        let append = MessageSummary {
-            kind: MessageKind::Append,
-            reject: false,
-            entries: 2,
-            bytes: 64,
-            term: 1,
-            index: 11,
-            log_term: 1,
-            commit: 0,
-        };
+        let append = MessageSummary::new(MessageKind::Append)
+            .with_name("MsgApp")
+            .with_entries(2)
+            .with_term(1)
+            .with_index(11)
+            .with_log_term(0);
         let ok = Outcome::Ok { output: Output::Value(None), path: ReadPath::Lease, index: 11 };
         let drop = EventKind::Drop {
             message,
             kind: MessageKind::Append,
+            name: None,
             why: DropReason::Partition,
             fault: 1,
         };
         let leader = RaftEvent::Role { role: Role::Leader, term: 2, leader: 3 };
         let cases = [
             (
-                EventKind::Start { node: 1, incarnation: 0 },
-                r#"{"seq":7,"t":9,"k":"node.start","node":"n1","inc":0}"#,
+                EventKind::Start {
+                    node: 1,
+                    incarnation: 0,
+                    reports: squall_system::RaftEventKinds::of(&[
+                        squall_system::RaftEventKind::Role,
+                    ]),
+                },
+                r#"{"seq":7,"t":9,"k":"node.start","node":"n1","inc":0,"reports":["raft.role"]}"#,
             ),
             (
                 EventKind::Note { node: 3, note: leader },
                 r#"{"seq":7,"t":9,"k":"raft.role","node":"n3","role":"leader","term":2,"lead":"n3"}"#,
             ),
             (
-                EventKind::Send { message, summary: append },
-                r#"{"seq":7,"t":9,"k":"msg.send","node":"n1","msg":"n1>n3#88","to":"n3","type":"Append","term":1,"bytes":64,"d":{"entries":2,"index":11,"log_term":1}}"#,
+                EventKind::Send { message, summary: append, contents: Some("App(11)".into()) },
+                r#"{"seq":7,"t":9,"k":"msg.send","node":"n1","msg":"n1>n3#88","to":"n3","type":"Append","name":"MsgApp","term":1,"bytes":64,"d":{"entries":2,"index":11,"log_term":0},"contents":"App(11)"}"#,
             ),
             (
                 drop,

@@ -14,6 +14,7 @@
 //! | `fault:f1` | the start and end of the fault, and the events that it causes directly |
 //! | `k:raft.role`, `k:raft` | events of this kind, or of any kind in this family |
 //! | `type:Append` | message events of this message type |
+//! | `name:MsgAppend` | message events with this name, which is the system's own name for the type |
 //! | `term:2`, `index:>=9`, `seq:1..5` | events that have this field, with a value in the range |
 //! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
 //! | `word`, `"some text"` | events whose [text form](crate::text::format_event_line) contains the text, ignoring case |
@@ -25,7 +26,7 @@ use std::sync::LazyLock;
 
 use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_prefixed_number};
-use squall_system::{MessageKind, Nanos};
+use squall_system::{MessageKind, MessageName, Nanos};
 
 use crate::event::{Event, EventKind, EventSubject, MessageId};
 use crate::line::{KindName, KindTable};
@@ -74,6 +75,7 @@ enum Predicate {
     Fault(u64),
     Kind(String),
     Type(MessageKind),
+    Name(String),
     Number(Number, Range),
     Text(String),
 }
@@ -204,6 +206,9 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
             .ok_or(expected("a fault ID, as in `fault:f1`")),
         "k" => parse_kind(value),
         "type" => message_type(value),
+        "name" => MessageName::new(&value.replace('"', ""))
+            .map(|name| Predicate::Name(name.to_string()))
+            .ok_or(expected("a message name, as in `name:MsgAppend`")),
         "term" | "index" | "seq" => {
             let number = match key {
                 "term" => Number::Term,
@@ -227,14 +232,18 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
     }
 }
 
-const KEYS: [&str; 13] = [
-    "node", "from", "to", "client", "op", "msg", "fault", "k", "type", "term", "index", "seq", "t",
+const KEYS: [&str; 14] = [
+    "node", "from", "to", "client", "op", "msg", "fault", "k", "type", "name", "term", "index",
+    "seq", "t",
 ];
 
 fn message_type(value: &str) -> Result<Predicate, String> {
     let found = MessageKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(value));
     let names = MessageKind::ALL.map(MessageKind::name);
-    found.map(Predicate::Type).ok_or_else(|| unknown_name_error("message type", value, &names))
+    found.map(Predicate::Type).ok_or_else(|| {
+        let error = unknown_name_error("message type", value, &names);
+        format!("{error}. To match the system's own name for a message, use `name:{value}`")
+    })
 }
 
 impl Range {
@@ -304,6 +313,7 @@ impl Predicate {
             Predicate::Fault(id) => about().fault.is_some_and(|fault| u64::from(fault) == *id),
             Predicate::Kind(family) => is_in_family(kind.name(), family),
             Predicate::Type(kind) => about().message_kind == Some(*kind),
+            Predicate::Name(name) => kind.message_label() == Some(name),
             Predicate::Number(Number::Seq, range) => range.contains(Some(event.seq)),
             Predicate::Number(Number::Time, range) => range.contains(Some(event.at)),
             Predicate::Number(Number::Term, range) => range.contains(about().term),
@@ -389,17 +399,13 @@ mod tests {
     }
 
     fn append() -> EventKind {
-        let summary = MessageSummary {
-            kind: MessageKind::Append,
-            reject: false,
-            entries: 1,
-            bytes: 9,
-            term: 2,
-            index: 11,
-            log_term: 1,
-            commit: 10,
-        };
-        EventKind::Send { message: MESSAGE, summary }
+        let summary = MessageSummary::new(MessageKind::Append)
+            .with_entries(1)
+            .with_term(2)
+            .with_index(11)
+            .with_log_term(1)
+            .with_commit(10);
+        EventKind::Send { message: MESSAGE, summary, contents: None }
     }
 
     #[test]

@@ -7,18 +7,21 @@
 use std::collections::BTreeMap;
 
 use squall_history::CowStr;
-use squall_system::{DiskError, Nanos, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{
+    DiskError, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKind, RaftEventKinds, Role,
+};
 
 use crate::codec::{
-    Flag, IfTrue, LogTerms, MaybeName, MaybePeer, Name, NonEmptyNodes, NonEmptyText, NonZero,
-    Number, Term, fields,
+    Flag, IfTrue, LogTerms, MaybeName, MaybePeer, NonEmptyNodes, NonEmptyText, NonZero, Number,
+    ReportedNumber, ReportedTerm, fields,
 };
 use crate::event::{Event, EventKind, FaultId};
 use crate::fault::{self, FaultDetail};
 use crate::text;
 
 fields! {
-    /// The state of one node, reconstructed from its events.
+    /// The state of one node, reconstructed from its events. Values that the system doesn't report
+    /// are absent.
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
     NodeState {
         /// Whether the node is running.
@@ -28,9 +31,9 @@ fields! {
         /// The reason the node is down, such as `crashed (f2)`, `halted: corrupt` or `panicked`.
         down: String = NonEmptyText,
         /// The node's Raft role.
-        role: Role = Name,
+        role: Option<Role> = MaybeName,
         /// The node's current term.
-        term: u64 = Term,
+        term: Option<u64> = ReportedTerm,
         /// The leader that the node knows of. If it knows of none, the field is absent from the
         /// trace and 0 in Rust.
         leader: NodeId = MaybePeer("lead"),
@@ -40,18 +43,18 @@ fields! {
         /// The term in which the node cast its most recent vote.
         vote_term: u64 = NonZero,
         /// The node's commit index.
-        commit: u64 = Number,
+        commit: Option<u64> = ReportedNumber,
         /// The index of the last entry applied to the state machine.
-        applied: u64 = Number,
+        applied: Option<u64> = ReportedNumber,
         /// The index of the first log entry.
-        first_index: u64 = Number("first"),
+        first_index: Option<u64> = ReportedNumber("first"),
         /// The index of the last log entry.
-        last_index: u64 = Number("last"),
+        last_index: Option<u64> = ReportedNumber("last"),
         /// The terms in the log, run-length encoded as (first index, term) pairs. The first pair
         /// may describe the entry just before the start of the log.
         terms: Vec<(u64, u64)> = LogTerms,
         /// The index of the last durable log entry.
-        synced: u64 = Number,
+        synced: Option<u64> = ReportedNumber,
         /// The last index included in the node's snapshot, or 0 if it has none.
         snapshot_index: u64 = NonZero("snap"),
         /// The voters in the node's current configuration.
@@ -72,6 +75,7 @@ fields! {
 pub struct StateTable {
     nodes: BTreeMap<NodeId, NodeState>,
     faults: BTreeMap<FaultId, (CowStr, FaultDetail)>,
+    reported: RaftEventKinds,
 }
 
 impl StateTable {
@@ -83,11 +87,13 @@ impl StateTable {
 
     /// Updates the table with the next event of the run.
     pub fn observe(&mut self, event: &Event) {
+        self.reported = self.reported.union(event.kind.reported_raft_events());
         match &event.kind {
-            EventKind::Start { node, incarnation } => {
+            EventKind::Start { node, incarnation, .. } => {
                 // A restart discards all volatile state. Recovery reports the durable state again.
+                let role = self.reported.contains(RaftEventKind::Role).then_some(Role::Follower);
                 let state =
-                    NodeState { up: true, incarnation: *incarnation, ..NodeState::default() };
+                    NodeState { up: true, incarnation: *incarnation, role, ..NodeState::default() };
                 self.nodes.insert(*node, state);
             }
             EventKind::Crash { node, fault, .. } => {
@@ -99,7 +105,9 @@ impl StateTable {
             }
             EventKind::Panic { node, .. } => self.mark_down(*node, "panicked".into()),
             EventKind::Note { node, note } => {
-                self.nodes.entry(*node).or_default().apply_raft_event(note)
+                let state = self.nodes.entry(*node).or_default();
+                state.apply_raft_event(note);
+                state.clear_unreported(self.reported);
             }
             EventKind::Disk { node, error, .. } => {
                 self.nodes.entry(*node).or_default().disk_error = *error;
@@ -118,7 +126,7 @@ impl StateTable {
         let state = self.nodes.entry(node).or_default();
         state.up = false;
         state.down = why;
-        state.role = Role::Follower;
+        state.role = state.role.and(Some(Role::Follower));
         state.leader = 0;
     }
 
@@ -147,6 +155,7 @@ impl StateTable {
     }
 
     /// Formats the table as text: the time `at`, then one row per node, then the active faults.
+    /// A `?` stands for a value that the system doesn't report.
     #[must_use]
     pub fn render(&self, at: Nanos) -> String {
         let groups = self.partition_groups();
@@ -170,10 +179,42 @@ impl StateTable {
 }
 
 impl NodeState {
-    /// Returns the index and term of the last log entry.
+    /// Returns the index and term of the last log entry, or `None` if the node doesn't report its
+    /// log. The term is 0 if the log is empty and the term of its predecessor is unknown.
     #[must_use]
-    pub fn last_entry(&self) -> (u64, u64) {
-        (self.last_index, self.terms.last().map_or(0, |(_, term)| *term))
+    pub fn last_entry(&self) -> Option<(u64, u64)> {
+        Some((self.last_index?, self.terms.last().map_or(0, |(_, term)| *term)))
+    }
+
+    /// Returns whether `recorded` equals this state in every value that is known. Older traces
+    /// record zero in place of an unknown value.
+    pub(crate) fn is_consistent_with(&self, recorded: &NodeState) -> bool {
+        let completed = NodeState {
+            role: self.role.or(recorded.role),
+            term: self.term.or(recorded.term),
+            commit: self.commit.or(recorded.commit),
+            applied: self.applied.or(recorded.applied),
+            first_index: self.first_index.or(recorded.first_index),
+            last_index: self.last_index.or(recorded.last_index),
+            synced: self.synced.or(recorded.synced),
+            ..self.clone()
+        };
+        completed == *recorded
+    }
+
+    /// Forgets the values whose changes are not reported. One event, such as a recovery, may reveal
+    /// such a value, but it could be out of date immediately afterward.
+    fn clear_unreported(&mut self, reported: RaftEventKinds) {
+        for (value, kind) in [
+            (&mut self.term, RaftEventKind::Role),
+            (&mut self.commit, RaftEventKind::Commit),
+            (&mut self.applied, RaftEventKind::Apply),
+            (&mut self.first_index, RaftEventKind::Append),
+            (&mut self.last_index, RaftEventKind::Append),
+            (&mut self.synced, RaftEventKind::Persisted),
+        ] {
+            value.take_if(|_| !reported.contains(kind));
+        }
     }
 
     fn apply_raft_event(&mut self, note: &RaftEvent) {
@@ -188,40 +229,41 @@ impl NodeState {
                 snapshot_index,
                 ..
             } => {
-                (self.term, self.vote, self.vote_term) = (term, vote, term);
-                (self.commit, self.applied) = (commit, snapshot_index);
+                self.term = term;
+                (self.vote, self.vote_term) = term.map_or((0, 0), |term| (vote, term));
+                (self.commit, self.applied) = (Some(commit), Some(snapshot_index));
                 self.snapshot_index = snapshot_index;
                 self.reset_log(first_index, base_term);
                 self.synced = self.last_index;
                 self.recovering = true;
             }
             RaftEvent::Role { role, term, leader } => {
-                (self.role, self.term, self.leader) = (role, term, leader);
+                (self.role, self.term, self.leader) = (Some(role), Some(term), leader);
             }
             RaftEvent::Vote { term, candidate } => (self.vote, self.vote_term) = (candidate, term),
             RaftEvent::Append { index, term, .. } => {
                 self.truncate_log(index);
-                self.last_index = index;
+                self.last_index = Some(index);
                 if self.terms.last().is_none_or(|(_, last)| *last != term) {
                     self.terms.push((index, term));
                 }
                 if self.recovering {
-                    self.synced = index;
+                    self.synced = Some(index);
                 }
             }
             RaftEvent::Truncate { from } => {
                 self.truncate_log(from);
                 self.synced = self.synced.min(self.last_index);
             }
-            RaftEvent::Persisted { last_index, .. } => self.synced = last_index,
-            RaftEvent::Commit { index } => self.commit = index,
-            RaftEvent::Apply { index, .. } => self.applied = index,
+            RaftEvent::Persisted { last_index, .. } => self.synced = Some(last_index),
+            RaftEvent::Commit { index } => self.commit = Some(index),
+            RaftEvent::Apply { index, .. } => self.applied = Some(index),
             RaftEvent::SnapshotTaken { index, .. } => self.snapshot_index = index,
             RaftEvent::SnapshotInstalled { index, term, .. } => {
-                (self.snapshot_index, self.applied) = (index, index);
-                self.commit = self.commit.max(index);
-                self.reset_log(index.saturating_add(1), term);
-                self.synced = self.synced.min(index);
+                (self.snapshot_index, self.applied) = (index, Some(index));
+                self.commit = self.commit.max(Some(index));
+                self.reset_log(index.saturating_add(1), term.unwrap_or(0));
+                self.synced = self.synced.min(Some(index));
             }
             RaftEvent::Compact { first_index } => {
                 let before = first_index.saturating_sub(1);
@@ -229,7 +271,7 @@ impl NodeState {
                 let term = held.map_or(0, |(_, term)| *term);
                 self.terms.retain(|(index, _)| *index > before);
                 self.terms.insert(0, (before, term));
-                self.first_index = first_index;
+                self.first_index = Some(first_index);
             }
             RaftEvent::Conf { voters, outgoing, learners, .. } => {
                 (self.voters, self.outgoing, self.learners) = (voters, outgoing, learners);
@@ -242,29 +284,32 @@ impl NodeState {
     /// term of the entry just before that index.
     fn reset_log(&mut self, first_index: u64, term: u64) {
         let before = first_index.saturating_sub(1);
-        (self.first_index, self.last_index) = (first_index, before);
+        (self.first_index, self.last_index) = (Some(first_index), Some(before));
         self.terms = vec![(before, term)];
     }
 
     /// Removes all entries at or after index `from`.
     fn truncate_log(&mut self, from: u64) {
         self.terms.retain(|(index, _)| *index < from);
-        self.last_index = from.saturating_sub(1);
+        self.last_index = Some(from.saturating_sub(1));
     }
 
     fn row(&self, id: NodeId, group: String) -> [String; 9] {
-        let role = if self.up { self.role.name().to_string() } else { self.down.clone() };
-        let disk = match self.disk_error {
-            Some(error) => format!("failed: {}", error.name()),
-            None => format!("synced to {}", self.synced),
+        let show = |value: Option<u64>| value.map_or("?".to_owned(), |value| value.to_string());
+        let role = if self.up { self.role.map_or("?", Role::name) } else { &self.down };
+        let disk = match (self.disk_error, self.synced) {
+            (Some(error), _) => format!("failed: {}", error.name()),
+            (None, Some(index)) => format!("synced to {index}"),
+            (None, None) => "?".to_owned(),
         };
+        let last_entry = self.last_entry();
         [
             format!("n{id}"),
-            role,
-            self.term.to_string(),
-            self.commit.to_string(),
-            self.applied.to_string(),
-            format!("{} (term {})", self.last_entry().0, self.last_entry().1),
+            role.to_owned(),
+            show(self.term),
+            show(self.commit),
+            show(self.applied),
+            last_entry.map_or("?".to_owned(), |(index, term)| format!("{index} (term {term})")),
             disk,
             self.incarnation.to_string(),
             group,
@@ -304,6 +349,7 @@ mod tests {
     use crate::event::{CrashKind, Event, EventKind};
     use crate::fault::FaultDetail;
     use crate::line::arbitrary::event;
+    use squall_system::{NodeId, RaftEventKinds};
 
     fn table(kinds: Vec<EventKind>) -> StateTable {
         let mut table = StateTable::new();
@@ -326,15 +372,15 @@ mod tests {
         let groups = vec![NodeSet::first_n(2), [3].into_iter().collect()];
         let detail = Box::new(FaultDetail { groups, ..FaultDetail::default() });
         let table = table(vec![
-            EventKind::Start { node: 1, incarnation: 0 },
-            EventKind::Start { node: 3, incarnation: 2 },
+            start(1, 0),
+            start(3, 2),
             note(1, RaftEvent::Role { role: Role::Leader, term: 1, leader: 1 }),
             append(1, 1, 1),
             append(1, 2, 1),
             note(1, RaftEvent::Persisted { term: 1, vote: 1, commit: 0, last_index: 2 }),
             append(1, 3, 1),
             note(1, RaftEvent::Commit { index: 2 }),
-            note(1, RaftEvent::Apply { index: 1, term: 1, digest: 5 }),
+            note(1, RaftEvent::Apply { index: 1, term: Some(1), digest: Some(5) }),
             EventKind::FaultStart { fault: 1, name: "partition".into(), detail },
             EventKind::Crash {
                 node: 3,
@@ -349,7 +395,7 @@ mod tests {
 at 1.4905s
 node  role          term  commit  applied  last entry  disk         restarts  side
 n1    leader        1     2       1        3 (term 1)  synced to 2  0         A
-n3    crashed (f2)  0     0       0        0 (term 0)  synced to 0  2         B
+n3    crashed (f2)  ?     ?       ?        ?           ?            2         B
 fault f1 (partition): {n1 n2}|{n3}
 ";
         assert_eq!(table.render(1_490_500_000), expected);
@@ -358,64 +404,83 @@ fault f1 (partition): {n1 n2}|{n3}
     #[test]
     fn synced_index_follows_recovery_and_truncation() {
         let recovered = RaftEvent::Recovered {
-            term: 3,
+            term: Some(3),
             vote: 0,
             commit: 6,
             first_index: 6,
             base_term: 2,
             snapshot_index: 5,
-            snapshot_digest: 1,
+            snapshot_digest: Some(1),
         };
-        let mut events = vec![
-            EventKind::Start { node: 2, incarnation: 1 },
-            note(2, recovered),
-            append(2, 6, 2),
-            append(2, 7, 3),
-        ];
+        let mut events = vec![start(2, 1), note(2, recovered), append(2, 6, 2), append(2, 7, 3)];
         let state = table(events.clone());
         let state = state.node(2).expect("the node has started");
         assert_eq!(
             (state.last_entry(), state.synced, state.snapshot_index, state.applied),
-            ((7, 3), 7, 5, 5)
+            (Some((7, 3)), Some(7), 5, Some(5))
         );
         events.extend([note(2, RaftEvent::Truncate { from: 6 })]);
         let state = table(events.clone());
         let state = state.node(2).expect("the node has started");
-        assert_eq!((state.last_entry(), state.synced), ((5, 2), 5));
+        assert_eq!((state.last_entry(), state.synced), (Some((5, 2)), Some(5)));
         events.extend([append(2, 6, 4), note(2, RaftEvent::Compact { first_index: 7 })]);
         let state = table(events);
         let state = state.node(2).expect("the node has started");
-        assert_eq!((state.last_entry(), state.synced), ((6, 4), 5));
+        assert_eq!((state.last_entry(), state.synced), (Some((6, 4)), Some(5)));
     }
 
     #[test]
     fn installed_snapshot_replaces_whole_log() {
-        let mut events = vec![EventKind::Start { node: 1, incarnation: 0 }];
+        let mut events = vec![start(1, 0)];
         events.extend((1..=5).map(|index| append(1, index, 1)));
         events.push(note(1, RaftEvent::Persisted { term: 1, vote: 0, commit: 0, last_index: 5 }));
-        events.push(note(1, RaftEvent::SnapshotInstalled { index: 3, term: 2, digest: 1 }));
+        events.push(note(
+            1,
+            RaftEvent::SnapshotInstalled { index: 3, term: Some(2), digest: Some(1) },
+        ));
         let state = table(events);
         let state = state.node(1).expect("the node has started");
-        assert_eq!((state.last_entry(), state.synced, state.snapshot_index), ((3, 2), 3, 3));
+        assert_eq!(
+            (state.last_entry(), state.synced, state.snapshot_index),
+            (Some((3, 2)), Some(3), 3)
+        );
         // An installed snapshot doesn't count as durable until the node reports it as persisted.
         let state = table(vec![
-            EventKind::Start { node: 1, incarnation: 0 },
+            start(1, 0),
             append(1, 1, 1),
-            note(1, RaftEvent::SnapshotInstalled { index: 3, term: 2, digest: 1 }),
+            note(1, RaftEvent::SnapshotInstalled { index: 3, term: Some(2), digest: Some(1) }),
         ]);
         let state = state.node(1).expect("the node has started");
-        assert_eq!((state.last_entry(), state.synced), ((3, 2), 0));
+        assert_eq!((state.last_entry(), state.synced), (Some((3, 2)), None));
+    }
+
+    fn start(node: NodeId, incarnation: u64) -> EventKind {
+        EventKind::Start { node, incarnation, reports: RaftEventKinds::ALL }
+    }
+
+    #[test]
+    fn unreported_values_are_unknown() {
+        let table = table(vec![
+            EventKind::Start { node: 1, incarnation: 0, reports: RaftEventKinds::NONE },
+            // This implies a commit index and a log, but their later changes are not reported.
+            note(1, RaftEvent::SnapshotInstalled { index: 3, term: None, digest: None }),
+            note(1, RaftEvent::Apply { index: 4, term: None, digest: None }),
+        ]);
+        let text = table.render(0);
+        let row: Vec<&str> =
+            text.lines().nth(2).expect("n1 has a row").split_whitespace().collect();
+        assert_eq!(row, ["n1", "?", "?", "?", "4", "?", "?", "0", "-"]);
     }
 
     #[test]
     fn fully_truncated_log_is_empty() {
         let state = table(vec![
-            EventKind::Start { node: 1, incarnation: 0 },
+            start(1, 0),
             append(1, 1, 1),
             append(1, 2, 1),
             note(1, RaftEvent::Truncate { from: 1 }),
         ]);
-        assert_eq!(state.node(1).expect("the node has started").last_entry(), (0, 0));
+        assert_eq!(state.node(1).expect("the node has started").last_entry(), Some((0, 0)));
     }
 
     /// Loads a checkpoint, as a reader that starts in the middle of a trace would.
@@ -448,7 +513,9 @@ fault f1 (partition): {n1 n2}|{n3}
                 event.seq = seq;
             }
             let (before, after) = events.split_at(1 + cut % events.len());
-            let mut restored = StateTable::new();
+            // The reported kinds of event are a property of the system, not part of a checkpoint.
+            let reported = crate::reported_raft_events(before);
+            let mut restored = StateTable { reported, ..StateTable::new() };
             for checkpoint in fold(StateTable::new(), before).checkpoints(&before[before.len() - 1]) {
                 let mut line = String::new();
                 checkpoint.write_line(&mut line);

@@ -7,8 +7,8 @@ use std::fmt::Write as _;
 
 use squall_history::{OpId, Outcome};
 use squall_system::{
-    AdminRequest, ConfChange, ConfTransition, EffectKind, MessageSummary, Nanos, NodeId, Op,
-    Output, RaftEvent, Role,
+    AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageSummary, Nanos,
+    NodeId, Op, Output, RaftEvent, Role,
 };
 
 use crate::codec::action_name;
@@ -82,22 +82,23 @@ pub fn describe(kind: &EventKind) -> String {
         }
         EventKind::Note { note, .. } => raft_event(note),
         EventKind::Timer { timer, .. } => format!("timer {timer} fires"),
-        EventKind::Send { message, summary } => {
-            let (name, fields) = (summary.kind.name(), message_fields(summary));
-            format!("sends {name} to n{}: {fields} [{message}]", message.to)
+        EventKind::Send { message, summary, .. } => {
+            let (name, fields) = (summary.label(), message_fields(summary));
+            let separator = if fields.is_empty() { "" } else { ": " };
+            format!("sends {name} to n{}{separator}{fields} [{message}]", message.to)
         }
-        EventKind::Receive { message, kind } => {
-            format!("receives {} from n{} [{message}]", kind.name(), message.from)
+        EventKind::Receive { message, kind, name } => {
+            format!("receives {} from n{} [{message}]", kind.label(name), message.from)
         }
-        EventKind::Drop { message, kind, why, fault } => {
-            let (name, why, fault) = (kind.name(), drop_reason(*why), fault_suffix(*fault));
+        EventKind::Drop { message, kind, name, why, fault } => {
+            let (name, why, fault) = (kind.label(name), drop_reason(*why), fault_suffix(*fault));
             format!("{name} to n{} dropped: {why}{fault} [{message}]", message.to)
         }
-        EventKind::Duplicate { message, kind } => {
-            format!("{} to n{} is duplicated [{message}]", kind.name(), message.to)
+        EventKind::Duplicate { message, kind, name } => {
+            format!("{} to n{} duplicated [{message}]", kind.label(name), message.to)
         }
-        EventKind::Corrupt { message, kind } => {
-            format!("{} to n{} is corrupted [{message}]", kind.name(), message.to)
+        EventKind::Corrupt { message, kind, name } => {
+            format!("{} to n{} corrupted [{message}]", kind.label(name), message.to)
         }
         EventKind::Disk { act, path, bytes, error, .. } => {
             let error = error.map_or(String::new(), |error| format!(" failed: {}", error.name()));
@@ -189,8 +190,8 @@ fn crash(
 fn raft_event(event: &RaftEvent) -> String {
     match *event {
         RaftEvent::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
-            "recovers term {term}, {}, commit {commit}, {}, log from index {first_index}",
-            vote_text(vote),
+            "recovers {}commit {commit}, {}, log from index {first_index}",
+            term.map_or(String::new(), |term| format!("term {term}, {}, ", vote_text(vote))),
             snapshot_text(snapshot_index),
         ),
         RaftEvent::TornTail { bytes } => format!("discards a torn log tail{}", size_suffix(bytes)),
@@ -210,7 +211,9 @@ fn raft_event(event: &RaftEvent) -> String {
             vote_text(vote),
         ),
         RaftEvent::Commit { index } => format!("commits up to index {index}"),
-        RaftEvent::Apply { index, term, .. } => format!("applies entry {index} (term {term})"),
+        RaftEvent::Apply { index, term, .. } => {
+            format!("applies entry {index}{}", term_suffix(term))
+        }
         RaftEvent::Conf { index, voters, outgoing, learners } => {
             let mut text = format!("uses the configuration at index {index}: voters {voters}");
             if !outgoing.is_empty() {
@@ -222,11 +225,11 @@ fn raft_event(event: &RaftEvent) -> String {
             text
         }
         RaftEvent::SnapshotTaken { index, term, .. } => {
-            format!("takes a snapshot at index {index} (term {term})")
+            format!("takes a snapshot at index {index}{}", term_suffix(term))
         }
         RaftEvent::SnapshotSent { to, index } => format!("sends n{to} a snapshot at index {index}"),
         RaftEvent::SnapshotInstalled { index, term, .. } => {
-            format!("installs a snapshot at index {index} (term {term})")
+            format!("installs a snapshot at index {index}{}", term_suffix(term))
         }
         RaftEvent::Compact { first_index } => {
             format!("compacts its log before index {first_index}")
@@ -255,6 +258,10 @@ fn raft_event(event: &RaftEvent) -> String {
     }
 }
 
+fn term_suffix(term: Option<u64>) -> String {
+    term.map_or(String::new(), |term| format!(" (term {term})"))
+}
+
 fn vote_text(candidate: NodeId) -> String {
     if candidate == 0 { "no vote".into() } else { format!("vote for n{candidate}") }
 }
@@ -263,25 +270,28 @@ fn snapshot_text(index: u64) -> String {
     if index == 0 { "no snapshot".into() } else { format!("snapshot at index {index}") }
 }
 
+/// Lists the reported fields of a message, except for those that are zero.
 fn message_fields(summary: &MessageSummary) -> String {
-    let MessageSummary { term, index, log_term, entries, commit, reject, .. } = *summary;
-    let mut text = format!("term {term}");
-    if index > 0 || log_term > 0 {
-        text += &format!(", index {index}");
-    }
-    if log_term > 0 {
-        text += &format!(" (term {log_term})");
-    }
-    if entries > 0 {
-        text += &format!(", {}", quantity(entries.into(), "entry", "entries"));
-    }
-    if commit > 0 {
-        text += &format!(", commit {commit}");
-    }
-    if reject {
-        text += ", rejected";
-    }
-    text
+    let [index, log_term, entries, commit] =
+        [summary.index, summary.log_term, summary.entries.map(u64::from), summary.commit]
+            .map(|value| value.filter(|value| *value > 0));
+    let outcome = match (summary.kind, summary.reject) {
+        (_, Some(true)) => Some("rejected"),
+        (MessageKind::VoteResponse | MessageKind::PreVoteResponse, Some(false)) => Some("granted"),
+        (
+            MessageKind::VoteResponse | MessageKind::PreVoteResponse | MessageKind::AppendResponse,
+            None,
+        ) => Some("outcome not reported"),
+        _ => None,
+    };
+    let fields = [
+        summary.term.map(|term| format!("term {term}")),
+        index.map(|index| format!("index {index}{}", term_suffix(log_term))),
+        entries.map(|entries| quantity(entries, "entry", "entries")),
+        commit.map(|commit| format!("commit {commit}")),
+        outcome.map(str::to_owned),
+    ];
+    fields.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 /// Formats an operation and its arguments, for example as `put x 7`.
@@ -330,7 +340,8 @@ fn disk_contents(disk: &DiskContents) -> String {
     }
     let DiskContents { term, commit, first_index, .. } = disk;
     format!(
-        "disk holds term {term}, commit {commit}, {}, {} from index {first_index}",
+        "disk holds {}commit {commit}, {}, {} from index {first_index}",
+        term.map_or(String::new(), |term| format!("term {term}, ")),
         snapshot_text(disk.snapshot_index),
         quantity(disk.entries.len() as u64, "entry", "entries"),
     )

@@ -110,12 +110,13 @@ fn definitions() -> Value {
         "serve": names(&ReadPath::ALL.map(ReadPath::name)),
         "bytes": {"anyOf": [{"type": "string"}, hex]},
         "answer": {"anyOf": [{"type": "null"}, {"type": "boolean"}, {"$ref": "#/$defs/bytes"}]},
+        "texts": {"type": "array", "items": {"type": "string"}},
         "summary": object(vec![
             field("entries", "number?", "The number of log entries in the message."),
             field("index", "number?", "The log index that the message refers to."),
             field("log_term", "number?", "The term of the log entry at `index`."),
             field("commit", "number?", "The commit index that the sender advertises."),
-            field("reject", "flag?", "Whether the message rejects a request."),
+            field("reject", "flag?", "Whether the message rejects a request. Absent if that is not reported."),
         ]),
         "header": header(),
         "plan": object(vec![

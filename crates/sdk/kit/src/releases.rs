@@ -84,7 +84,15 @@ fn common_contract(old: Contract, new: Contract) -> Contract {
         max_message_bytes: old.link.max_message_bytes.min(new.link.max_message_bytes),
     };
     let min_voters = old.min_voters.max(new.min_voters);
-    Contract { link, capabilities, min_voters, overrides: &[ConfigOverrides::RELEASE_KEY], ..new }
+    let raft_events = old.raft_events.intersection(new.raft_events);
+    Contract {
+        link,
+        capabilities,
+        raft_events,
+        min_voters,
+        overrides: &[ConfigOverrides::RELEASE_KEY],
+        ..new
+    }
 }
 
 /// Evaluates an expression on the wrapped node, whichever release it runs.
@@ -209,7 +217,19 @@ impl<O: System, N: System> System for MixedVersion<O, N> {
             Message::Bytes(bytes) => match (N::decode(bytes), O::decode(bytes)) {
                 (Ok(message), _) => N::summary(&message),
                 (_, Ok(message)) => O::summary(&message),
-                _ => MessageSummary::new(MessageKind::Other, 0),
+                _ => MessageSummary::new(MessageKind::Other),
+            },
+        }
+    }
+
+    fn describe(message: &Self::Message, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match message {
+            Message::Old(message) => O::describe(message, f),
+            Message::New(message) => N::describe(message, f),
+            Message::Bytes(bytes) => match (N::decode(bytes), O::decode(bytes)) {
+                (Ok(message), _) => N::describe(&message, f),
+                (_, Ok(message)) => O::describe(&message, f),
+                _ => Ok(()),
             },
         }
     }

@@ -27,8 +27,8 @@ use bytes::Bytes;
 use squall_system::{
     Boot, Capabilities, ConfChange, Contract, Effects, EntryFingerprint, EntryKind, Halt,
     HaltReason, Key, LinkContract, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus, Output,
-    RaftEvent, ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role,
-    StartMode, Timer,
+    RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus, ReadPath, Refusal, Reply, Request,
+    RequestId, Response, RestartContract, Role, StartMode, Timer,
 };
 
 use crate::command::{Command, CommandFactory};
@@ -94,12 +94,21 @@ impl Replica {
         ..Capabilities::NONE
     };
 
+    /// The kinds of Raft event that a [`Replica`] reports.
+    pub const RAFT_EVENTS: RaftEventKinds = RaftEventKinds::ALL.without(RaftEventKinds::of(&[
+        RaftEventKind::TornTail,
+        RaftEventKind::SnapshotSent,
+        RaftEventKind::Proposed,
+        RaftEventKind::LeaseRefused,
+    ]));
+
     /// The contract for a Raft implementation that tolerates lost, duplicated and reordered
     /// messages and recovers from crashes.
     pub const CONTRACT: Contract = Contract {
         link: LinkContract::DATAGRAMS,
         restart: RestartContract::Durable,
         capabilities: Self::CAPABILITIES,
+        raft_events: Self::RAFT_EVENTS,
         ..Contract::MINIMAL
     };
 
@@ -153,13 +162,13 @@ impl Replica {
     fn report_recovery<M>(&self, effects: &Effects<M>) {
         let RaftState { term, vote, .. } = self.raft_state;
         effects.emit(RaftEvent::Recovered {
-            term,
+            term: Some(term),
             vote,
             commit: self.commit,
             first_index: self.snapshot.index + 1,
             base_term: self.snapshot.term,
             snapshot_index: self.snapshot.index,
-            snapshot_digest: if self.commit > 0 { self.machine.digest() } else { 0 },
+            snapshot_digest: (self.commit > 0).then(|| self.machine.digest()),
         });
         for (index, entry) in (self.snapshot.index + 1..).zip(&self.log) {
             effects.emit(appended(index, entry));
@@ -286,9 +295,15 @@ impl Replica {
     /// Returns the node's state, for [`System::status`](squall_system::System::status).
     #[must_use]
     pub fn status(&self) -> NodeStatus {
+        self.raft_status().into()
+    }
+
+    /// Returns the node's Raft state.
+    #[must_use]
+    pub fn raft_status(&self) -> RaftStatus {
         let RaftState { role, term, vote, leader } = self.raft_state;
         let ClusterConfig { voters, outgoing, learners } = self.membership();
-        NodeStatus {
+        RaftStatus {
             role,
             term,
             vote,
@@ -454,8 +469,8 @@ impl Replica {
             let reply = command.map(|command| self.machine.apply(index, &command));
             effects.emit(RaftEvent::Apply {
                 index,
-                term: entry.term,
-                digest: self.machine.digest(),
+                term: Some(entry.term),
+                digest: Some(self.machine.digest()),
             });
             match (self.waiting.remove(&index), reply) {
                 (Some((term, request)), Some(reply)) if term == entry.term => {
@@ -517,7 +532,11 @@ impl Replica {
         self.log.drain(..(index - self.snapshot.index) as usize);
         self.snapshot = Snapshot { index, term, context, data };
         self.rewrite_wal(effects);
-        effects.emit(RaftEvent::SnapshotTaken { index, term, digest: self.machine.digest() });
+        effects.emit(RaftEvent::SnapshotTaken {
+            index,
+            term: Some(term),
+            digest: Some(self.machine.digest()),
+        });
         effects.emit(RaftEvent::Compact { first_index: index + 1 });
         self.snapshot.clone()
     }
@@ -545,7 +564,11 @@ impl Replica {
         }
         (self.snapshot, self.log) = (snapshot, log);
         (self.applied, self.commit) = (index, index);
-        effects.emit(RaftEvent::SnapshotInstalled { index, term, digest: self.machine.digest() });
+        effects.emit(RaftEvent::SnapshotInstalled {
+            index,
+            term: Some(term),
+            digest: Some(self.machine.digest()),
+        });
         for (index, entry) in (index + 1..).zip(&self.log) {
             effects.emit(appended(index, entry));
         }

@@ -18,7 +18,7 @@
 //! };
 //! ```
 
-use crate::SettingsSupport;
+use crate::{RaftEventKinds, SettingsSupport};
 
 /// The faults that a system tolerates and the operations it supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,11 @@ pub struct Contract {
     pub restart: RestartContract,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
+    /// The kinds of [`crate::RaftEvent`] that the system reports whenever they happen. Include a
+    /// kind that never happens, such as snapshots in a system without them, to enable the checks
+    /// that depend on it. A kind that is not listed here counts as reported from its first
+    /// occurrence.
+    pub raft_events: RaftEventKinds,
     /// The minimum number of initial voters that the system needs, at least 1. If a scenario
     /// specifies fewer, the simulator uses this number instead.
     pub min_voters: u64,
@@ -132,11 +137,12 @@ pub struct FilePrefixes {
 }
 
 impl Contract {
-    /// The weakest contract: reliable links, no restarts, and only put and get.
+    /// The weakest contract: reliable links, no restarts, no Raft events, and only put and get.
     pub const MINIMAL: Contract = Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
         capabilities: Capabilities::NONE,
+        raft_events: RaftEventKinds::NONE,
         min_voters: 1,
         files: FilePrefixes::DEFAULT,
         overrides: &[],

@@ -54,14 +54,6 @@
 //!             _ => {}
 //!         }
 //!     }
-//!
-//!     fn status(&self) -> NodeStatus {
-//!         NodeStatus { role: Role::Leader, ..NodeStatus::default() }
-//!     }
-//!
-//!     fn summary(_: &()) -> MessageSummary {
-//!         MessageSummary::new(MessageKind::Other, 0)
-//!     }
 //! }
 //! ```
 //!
@@ -77,6 +69,7 @@
 //! * [`Halt`] is the reason why a node exited or refused to start.
 
 pub mod contract;
+pub mod diagnostics;
 pub mod digest;
 pub mod effect;
 pub mod effects;
@@ -90,6 +83,7 @@ pub mod names;
 pub mod op;
 pub mod options;
 pub mod overrides;
+pub mod panics;
 pub mod raft_event;
 pub mod request;
 pub mod settings;
@@ -111,7 +105,7 @@ pub use model::{Model, ModelCall};
 pub use names::Named;
 pub use op::{Key, Op, OpKind, Output, OutputKind, Value, ValueChange};
 pub use overrides::ConfigOverrides;
-pub use raft_event::{EntryKind, RaftEvent, ReadPath, Role};
+pub use raft_event::{EntryKind, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role};
 pub use request::{
     AdminRequest, ConfChange, ConfTransition, ReadMode, Refusal, Reply, Request, Response,
     SessionSeq,
@@ -120,9 +114,10 @@ pub use settings::{
     NodeSettings, OptionSpec, OptionValues, PortableSettings, SettingsSupport, Support,
     SystemOptions,
 };
-pub use status::{EntryFingerprint, NodeStatus};
-pub use summary::{MessageKind, MessageSummary};
+pub use status::{EntryFingerprint, NodeStatus, RaftStatus};
+pub use summary::{MessageKind, MessageName, MessageSummary};
 
+use std::fmt;
 use std::rc::Rc;
 
 /// One node of a system under test.
@@ -186,7 +181,12 @@ pub trait System: Sized {
     }
 
     /// Returns the node's current Raft state. Called frequently, so it must be cheap.
-    fn status(&self) -> NodeStatus;
+    ///
+    /// The default implementation reports nothing. Faults then cannot target the leader unless the
+    /// node emits [`RaftEvent::Role`].
+    fn status(&self) -> NodeStatus {
+        NodeStatus::default()
+    }
 
     /// Returns the term and digest of the log entry at `index`, or `None` if the node doesn't have
     /// the entry or cannot look it up.
@@ -201,8 +201,27 @@ pub trait System: Sized {
         Vec::new()
     }
 
-    /// Summarizes `message` for the trace. Called for every message.
-    fn summary(message: &Self::Message) -> MessageSummary;
+    /// Summarizes `message` for the trace. Called for every message, so it must be cheap.
+    ///
+    /// The default implementation reports nothing about the message.
+    fn summary(message: &Self::Message) -> MessageSummary {
+        let _ = message;
+        MessageSummary::new(MessageKind::Other)
+    }
+
+    /// Writes the contents of `message` for people to read, usually with `write!(f,
+    /// "{message:?}")`.
+    ///
+    /// This is only called while a trace is recorded, and long output is truncated. The default
+    /// implementation writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns any error from the formatter.
+    fn describe(message: &Self::Message, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let _ = (message, f);
+        Ok(())
+    }
 
     /// Appends the serialized form of `message` to `out`. Don't add a checksum; the transport is
     /// responsible for integrity.

@@ -3,8 +3,14 @@
 //! # Events are optional
 //!
 //! A system that reports no events is still checked for linearizability, liveness, panics and
-//! durability after a power failure. Each kind of event enables further checks; `squall list raft-events`
-//! shows which. A check that receives no events is reported as not exercised.
+//! durability after a power failure. Each kind of event enables further checks, and `squall list
+//! raft-events` shows which. Any subset of the kinds is valid, but a kind is all or nothing: a
+//! system that reports [`RaftEvent::Truncate`] must report every truncation.
+//!
+//! Declare the kinds in [`Contract::raft_events`](crate::Contract::raft_events). A check runs only
+//! once every kind that it depends on is declared or has occurred, because the absence of an
+//! unreported event proves nothing. For example, a gap between two applied indexes is a bug only if
+//! the system would have reported a snapshot that fills it.
 //!
 //! # Order matters
 //!
@@ -83,23 +89,22 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
         /// Follow this with a [`RaftEvent::Append`] for every recovered entry. Entries before
         /// `first_index` are covered by the snapshot.
         ///
-        /// This must be the first event of each incarnation, except for [`RaftEvent::TornTail`]. A
-        /// node that reports its log must report this on every start.
+        /// This must be the first event of each incarnation, except for [`RaftEvent::TornTail`].
         Recovered "raft.recovered" {
-            /// The recovered term.
-            term: u64 = Term,
-            /// The recovered vote in that term, or 0 for none.
+            /// The recovered term, if the system reports its term and vote.
+            term: Option<u64> = ReportedTerm,
+            /// The recovered vote in that term, or 0 for none. Ignored if the term is not reported.
             vote: NodeId = MaybePeer,
             /// The recovered commit index.
             commit: u64 = Number,
             /// The first index of the recovered log.
             first_index: u64 = Number("first"),
-            /// The term of the entry before `first_index`.
+            /// The term of the entry before `first_index`, or 0 if there is none or it is unknown.
             base_term: u64 = Number,
             /// The last index covered by the snapshot, or 0 if there is no snapshot.
             snapshot_index: u64 = Number("snap"),
-            /// The digest of the state in the snapshot, or 0 if there is no snapshot.
-            snapshot_digest: u64 = Hex("digest"),
+            /// The digest of the state in the snapshot, if there is one and the system reports it.
+            snapshot_digest: Option<u64> = ReportedHex("digest"),
         },
         /// Recovery truncated a torn write at the end of the write-ahead log.
         TornTail "raft.torn-tail" {
@@ -116,7 +121,7 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
             role: Role = Name,
             /// The current term.
             term: u64 = Term,
-            /// The known leader, or 0 for none.
+            /// The known leader, or 0 if the node knows of none or the system doesn't report it.
             leader: NodeId = MaybePeer("lead"),
         },
         /// The node granted its vote. The vote is not yet durable.
@@ -176,10 +181,11 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
         Apply "raft.apply" {
             /// The entry's index.
             index: u64 = Index,
-            /// The entry's term.
-            term: u64 = Term,
-            /// The digest of the whole state machine after applying the entry.
-            digest: u64 = Hex,
+            /// The entry's term, if the system reports it.
+            term: Option<u64> = ReportedTerm,
+            /// The digest of the whole state machine after applying the entry, if the system
+            /// reports it.
+            digest: Option<u64> = ReportedHex,
         },
         /// The node switched to a new cluster configuration (*thesis §4*).
         Conf "raft.conf" {
@@ -198,10 +204,10 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
         SnapshotTaken "raft.snap-taken" {
             /// The last index covered by the snapshot.
             index: u64 = Index,
-            /// The term of the entry at `index`.
-            term: u64 = Term,
-            /// The digest of the state in the snapshot.
-            digest: u64 = Hex,
+            /// The term of the entry at `index`, if the system reports it.
+            term: Option<u64> = ReportedTerm,
+            /// The digest of the state in the snapshot, if the system reports it.
+            digest: Option<u64> = ReportedHex,
         },
         /// The node sent a snapshot to a peer.
         SnapshotSent "raft.snap-sent" {
@@ -222,10 +228,10 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
         SnapshotInstalled "raft.snap-installed" {
             /// The last index covered by the snapshot.
             index: u64 = Index,
-            /// The term of the entry at `index`.
-            term: u64 = Term,
-            /// The digest of the state in the snapshot.
-            digest: u64 = Hex,
+            /// The term of the entry at `index`, if the system reports it.
+            term: Option<u64> = ReportedTerm,
+            /// The digest of the state in the snapshot, if the system reports it.
+            digest: Option<u64> = ReportedHex,
         },
         /// The node discarded a log prefix that its snapshot covers.
         ///
@@ -272,3 +278,121 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
 } } }
 
 raft_events!(crate::kinds);
+
+/// Declares [`RaftEventKind`] from the table of Raft events.
+macro_rules! event_kinds {
+    ($(#[$about:meta])* $Type:ident {
+        $($(#[$doc:meta])* $Kind:ident $name:literal $fields:tt,)*
+    }) => {
+        crate::named! {
+            /// The kind of a [`RaftEvent`], without its fields.
+            pub enum RaftEventKind {
+                $(#[doc = concat!("See [`RaftEvent::", stringify!($Kind), "`].")] $Kind = $name,)*
+            }
+        }
+
+        impl RaftEvent {
+            /// Returns the kind of this event.
+            #[inline]
+            #[must_use]
+            pub const fn kind(&self) -> RaftEventKind {
+                match self { $(RaftEvent::$Kind { .. } => RaftEventKind::$Kind,)* }
+            }
+        }
+    };
+}
+
+raft_events!(event_kinds);
+
+/// A set of [`RaftEventKind`]s, such as the kinds that a system reports.
+///
+/// # Examples
+///
+/// ```
+/// use squall_system::RaftEventKind::{Apply, Commit, Role};
+/// use squall_system::RaftEventKinds;
+///
+/// const REPORTED: RaftEventKinds = RaftEventKinds::of(&[Role, Apply]);
+/// assert!(REPORTED.contains(Apply) && !REPORTED.contains(Commit));
+/// ```
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[must_use]
+pub struct RaftEventKinds(u32);
+
+impl RaftEventKinds {
+    /// The empty set.
+    pub const NONE: Self = RaftEventKinds(0);
+
+    /// Every kind of Raft event.
+    pub const ALL: Self = Self::of(&RaftEventKind::ALL);
+
+    /// Creates a set of the given kinds.
+    pub const fn of(mut kinds: &[RaftEventKind]) -> Self {
+        let mut set = Self::NONE;
+        while let [kind, rest @ ..] = kinds {
+            set.insert(*kind);
+            kinds = rest;
+        }
+        set
+    }
+
+    /// Adds a kind to the set.
+    #[inline]
+    pub const fn insert(&mut self, kind: RaftEventKind) {
+        self.0 |= 1 << kind as u32;
+    }
+
+    /// Returns whether the set contains `kind`.
+    #[inline]
+    #[must_use]
+    pub const fn contains(self, kind: RaftEventKind) -> bool {
+        self.0 >> kind as u32 & 1 == 1
+    }
+
+    /// Returns whether the set contains every kind in `other`.
+    #[inline]
+    #[must_use]
+    pub const fn contains_all(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    /// Returns whether the set is empty.
+    #[must_use]
+    pub const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    /// Returns the kinds that are in either set.
+    #[inline]
+    pub const fn union(self, other: Self) -> Self {
+        RaftEventKinds(self.0 | other.0)
+    }
+
+    /// Returns the kinds that are in both sets.
+    pub const fn intersection(self, other: Self) -> Self {
+        RaftEventKinds(self.0 & other.0)
+    }
+
+    /// Returns the kinds that are in this set but not in `other`.
+    #[inline]
+    pub const fn without(self, other: Self) -> Self {
+        RaftEventKinds(self.0 & !other.0)
+    }
+
+    /// Iterates over the kinds in declaration order.
+    pub fn iter(self) -> impl Iterator<Item = RaftEventKind> {
+        RaftEventKind::ALL.into_iter().filter(move |kind| self.contains(*kind))
+    }
+}
+
+impl FromIterator<RaftEventKind> for RaftEventKinds {
+    fn from_iter<I: IntoIterator<Item = RaftEventKind>>(kinds: I) -> Self {
+        kinds.into_iter().fold(Self::NONE, |set, kind| set.union(Self::of(&[kind])))
+    }
+}
+
+impl std::fmt::Debug for RaftEventKinds {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.iter()).finish()
+    }
+}

@@ -7,7 +7,8 @@ use squall_kit::Snapshot;
 use squall_kit::command::{Command, CommandFactory};
 use squall_kit::machine::ReplicatedState;
 use squall_system::{
-    Boot, Effects, NodeStatus, RaftEvent, Refusal, Reply, Request, RequestId, Role,
+    Boot, Effects, NodeStatus, RaftEvent, RaftEventKind, RaftEventKinds, Refusal, Reply, Request,
+    RequestId, Role,
 };
 
 /// The maximum number of client sessions in the state machine.
@@ -27,6 +28,14 @@ pub(crate) struct AppliedState {
 }
 
 impl AppliedState {
+    /// The kinds of Raft event that this type reports.
+    pub(crate) const RAFT_EVENTS: RaftEventKinds = RaftEventKinds::of(&[
+        RaftEventKind::Recovered,
+        RaftEventKind::Role,
+        RaftEventKind::Apply,
+        RaftEventKind::SnapshotInstalled,
+    ]);
+
     pub(crate) fn new(boot: &mut Boot) -> Self {
         AppliedState {
             proposals: CommandFactory::new(boot.id, boot.random.next_u64()),
@@ -42,9 +51,9 @@ impl AppliedState {
     /// means that there is no snapshot.
     pub(crate) fn recover<M>(boot: &mut Boot, snapshot: &Snapshot, effects: &Effects<M>) -> Self {
         let (mut applied, index) = (AppliedState::new(boot), snapshot.index);
-        let snapshot_digest = if index > 0 { applied.restore(snapshot) } else { 0 };
+        let snapshot_digest = (index > 0).then(|| applied.restore(snapshot));
         effects.emit(RaftEvent::Recovered {
-            term: 0,
+            term: None,
             vote: 0,
             commit: index,
             first_index: index + 1,
@@ -58,8 +67,8 @@ impl AppliedState {
     /// Installs a snapshot from another node, unless this node has already applied that far.
     pub(crate) fn install<M>(&mut self, snapshot: &Snapshot, effects: &Effects<M>) {
         if snapshot.index > self.index {
-            let digest = self.restore(snapshot);
-            effects.emit(RaftEvent::SnapshotInstalled { index: self.index, term: 0, digest });
+            let digest = Some(self.restore(snapshot));
+            effects.emit(RaftEvent::SnapshotInstalled { index: self.index, term: None, digest });
         }
     }
 
@@ -75,10 +84,9 @@ impl AppliedState {
         self.machine.encode(0).into()
     }
 
-    /// Records the node's role and term, and emits an event if the role has changed or if the node
-    /// is now the leader of a different term.
+    /// Records the node's role and term, and emits an event if either has changed.
     pub(crate) fn set_role<M>(&mut self, role: Role, term: u64, effects: &Effects<M>) {
-        if role != self.role || role == Role::Leader && term != self.term {
+        if (role, term) != (self.role, self.term) {
             effects.emit(RaftEvent::Role { role, term, leader: 0 });
         }
         (self.role, self.term) = (role, term);
@@ -98,7 +106,7 @@ impl AppliedState {
         self.index += 1;
         let index = self.index;
         let reply = Command::decode(data).map(|command| self.machine.apply(index, &command));
-        effects.emit(RaftEvent::Apply { index, term: 0, digest: self.machine.digest() });
+        effects.emit(RaftEvent::Apply { index, term: None, digest: Some(self.machine.digest()) });
         if let (Some(request), Some(reply)) = (self.waiting.remove(data), reply) {
             effects.reply(request, reply);
         }
@@ -115,18 +123,20 @@ impl AppliedState {
         self.index as usize
     }
 
+    pub(crate) fn is_leader(&self) -> bool {
+        self.role == Role::Leader
+    }
+
+    pub(crate) fn term(&self) -> u64 {
+        self.term
+    }
+
     pub(crate) fn status(&self) -> NodeStatus {
-        let digest = self.machine.digest();
-        let AppliedState { role, term, index, .. } = *self;
-        let [commit, applied, last_index] = [index; 3];
         NodeStatus {
-            role,
-            term,
-            commit,
-            applied,
-            first_index: 1,
-            last_index,
-            digest,
+            role: Some(self.role),
+            term: Some(self.term),
+            applied: Some(self.index),
+            digest: Some(self.machine.digest()),
             ..NodeStatus::default()
         }
     }

@@ -27,8 +27,8 @@ use little_raft::state_machine::{
 };
 use squall_system::{
     Boot, ConfigOverrides, Contract, Effects, Halt, Input, LinkContract, MessageKind,
-    MessageSummary, Nanos, NodeSet, NodeStatus, PortableSettings, Random, Refusal, Reply, Role,
-    SettingsSupport, StartMode, Support, System, Timer,
+    MessageSummary, Nanos, NodeSet, NodeStatus, PortableSettings, RaftEventKind, RaftEventKinds,
+    Random, Refusal, Reply, Role, SettingsSupport, StartMode, Support, System, Timer,
 };
 
 use crate::applied::AppliedState;
@@ -83,6 +83,8 @@ impl System for Node {
             link,
             settings,
             capabilities: squall_kit::Replica::CAPABILITIES,
+            raft_events: AppliedState::RAFT_EVENTS
+                .without(RaftEventKinds::of(&[RaftEventKind::Recovered])),
             ..Contract::MINIMAL
         }
     }
@@ -131,7 +133,7 @@ impl System for Node {
     }
 
     fn handle(&mut self, _: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
-        let is_leader = self.status().role == Role::Leader;
+        let is_leader = self.applied.is_leader();
         // Incoming messages and requests must not postpone a leader's heartbeat.
         let keeps_timer = is_leader && !matches!(input, Input::Timer(_));
         match input {
@@ -154,7 +156,7 @@ impl System for Node {
             Input::Stop => return effects.halt(Halt::stopped()),
             _ => return,
         }
-        if !keeps_timer || self.status().role != Role::Leader {
+        if !keeps_timer || !self.applied.is_leader() {
             self.set_timeout(effects);
         }
     }
@@ -164,19 +166,52 @@ impl System for Node {
     }
 
     fn summary(message: &Packet) -> MessageSummary {
-        let (kind, term, reject) = match *message {
-            Message::AppendEntryRequest { term, .. } => (MessageKind::Append, term, false),
-            Message::AppendEntryResponse { term, success, .. } => {
-                (MessageKind::AppendResponse, term, !success)
-            }
-            Message::VoteRequest { term, .. } => (MessageKind::Vote, term, false),
-            Message::VoteResponse { term, vote_granted, .. } => {
-                (MessageKind::VoteResponse, term, !vote_granted)
-            }
-            Message::InstallSnapshotRequest { term, .. } => (MessageKind::Snapshot, term, false),
-            Message::InstallSnapshotResponse { term, .. } => (MessageKind::Other, term, false),
+        let new = |kind, name, term: usize| {
+            MessageSummary::new(kind).with_name(name).with_term(term as u64)
         };
-        MessageSummary { reject, ..MessageSummary::new(kind, term as u64) }
+        match *message {
+            Message::AppendEntryRequest {
+                term,
+                prev_log_index,
+                prev_log_term,
+                ref entries,
+                commit_index,
+                ..
+            } => new(MessageKind::Append, "AppendEntryRequest", term)
+                .with_index(prev_log_index as u64)
+                .with_log_term(prev_log_term as u64)
+                .with_entries(entries.len() as u32)
+                .with_commit(commit_index as u64),
+            Message::AppendEntryResponse { term, success, last_index, .. } => {
+                new(MessageKind::AppendResponse, "AppendEntryResponse", term)
+                    .with_index(last_index as u64)
+                    .with_reject(!success)
+            }
+            Message::VoteRequest { term, last_log_index, last_log_term, .. } => {
+                new(MessageKind::Vote, "VoteRequest", term)
+                    .with_index(last_log_index as u64)
+                    .with_log_term(last_log_term as u64)
+            }
+            Message::VoteResponse { term, vote_granted, .. } => {
+                new(MessageKind::VoteResponse, "VoteResponse", term).with_reject(!vote_granted)
+            }
+            Message::InstallSnapshotRequest {
+                term,
+                last_included_index,
+                last_included_term,
+                ..
+            } => new(MessageKind::Snapshot, "InstallSnapshotRequest", term)
+                .with_index(last_included_index as u64)
+                .with_log_term(last_included_term as u64),
+            Message::InstallSnapshotResponse { term, last_included_index, .. } => {
+                new(MessageKind::Other, "InstallSnapshotResponse", term)
+                    .with_index(last_included_index as u64)
+            }
+        }
+    }
+
+    fn describe(message: &Packet, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{message:?}")
     }
 }
 
@@ -190,9 +225,9 @@ impl Node {
         lock(&self.network).turns.set(1);
         let [messages, proposals] = self.receivers.clone();
         self.raft.start(messages, proposals);
-        let (mut network, mut term) = (lock(&self.network), self.status().term);
+        let (mut network, mut term) = (lock(&self.network), self.applied.term());
         for (to, message) in std::mem::take(&mut network.outbox) {
-            term = Self::summary(&message).term;
+            term = Self::summary(&message).term.unwrap_or(term);
             effects.send(to as u64, message);
         }
         let is_leader = network.leader == Some(self.id as usize);
@@ -219,7 +254,7 @@ impl Node {
     }
 
     fn set_timeout(&mut self, effects: &Effects<Packet>) {
-        let is_leader = self.status().role == Role::Leader;
+        let is_leader = self.applied.is_leader();
         let after = match is_leader {
             true => self.settings.heartbeat_interval(),
             false => random_election_timeout(&self.settings, &mut *self.random),

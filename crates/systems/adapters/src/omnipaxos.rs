@@ -13,6 +13,8 @@
 mod storage;
 
 use omnipaxos::messages::Message;
+use omnipaxos::messages::ballot_leader_election::HeartbeatMsg;
+use omnipaxos::messages::sequence_paxos::PaxosMsg;
 use omnipaxos::util::LogEntry;
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use squall_kit::codec::Reader;
@@ -20,8 +22,8 @@ use squall_kit::{DurableState, Replica, Snapshot, Wal, WalEntry};
 use squall_system::{
     AdminRequest, Boot, Capabilities, ConfigOverrides, Contract, Effects, EntryKind, Halt,
     HaltReason, Input, LinkContract, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
-    NodeStatus, PortableSettings, RaftEvent, ReadPath, Refusal, Reply, Request, RequestId,
-    Response, Role, SettingsSupport, StartMode, Support, System, Timer,
+    NodeStatus, PortableSettings, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Refusal,
+    Reply, Request, RequestId, Response, Role, SettingsSupport, StartMode, Support, System, Timer,
 };
 
 use crate::applied::AppliedState;
@@ -76,7 +78,9 @@ impl System for Node {
         // A follower forwards proposals without reporting whether they succeed.
         let capabilities =
             Capabilities { always_replies: false, membership: true, ..Replica::CAPABILITIES };
-        Contract { link, capabilities, settings, min_voters: 2, ..Replica::CONTRACT }
+        let raft_events =
+            AppliedState::RAFT_EVENTS.union(RaftEventKinds::of(&[RaftEventKind::Conf]));
+        Contract { link, capabilities, raft_events, settings, min_voters: 2, ..Replica::CONTRACT }
     }
 
     fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
@@ -158,8 +162,38 @@ impl System for Node {
         NodeStatus { voters: self.voters(), ..self.applied.status() }
     }
 
-    fn summary(_: &Packet) -> MessageSummary {
-        MessageSummary::new(MessageKind::Other, 0)
+    /// Sequence Paxos has no counterpart for most Raft messages, so this only reports their names.
+    fn summary(packet: &Packet) -> MessageSummary {
+        let name = match packet {
+            Packet::Origin(_) => "Origin",
+            Packet::Message(_, Message::BLE(message)) => match message.msg {
+                HeartbeatMsg::Request(_) => "HeartbeatRequest",
+                HeartbeatMsg::Reply(_) => "HeartbeatReply",
+            },
+            Packet::Message(_, Message::SequencePaxos(message)) => match message.msg {
+                PaxosMsg::PrepareReq(_) => "PrepareReq",
+                PaxosMsg::Prepare(_) => "Prepare",
+                PaxosMsg::Promise(_) => "Promise",
+                PaxosMsg::AcceptSync(_) => "AcceptSync",
+                PaxosMsg::AcceptDecide(_) => "AcceptDecide",
+                PaxosMsg::Accepted(_) => "Accepted",
+                PaxosMsg::NotAccepted(_) => "NotAccepted",
+                PaxosMsg::Decide(_) => "Decide",
+                PaxosMsg::ProposalForward(_) => "ProposalForward",
+                PaxosMsg::Compaction(_) => "Compaction",
+                PaxosMsg::AcceptStopSign(_) => "AcceptStopSign",
+                PaxosMsg::ForwardStopSign(_) => "ForwardStopSign",
+            },
+        };
+        MessageSummary::new(MessageKind::Other).with_name(name)
+    }
+
+    fn describe(message: &Packet, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match message {
+            Packet::Origin(snapshot) => write!(f, "snapshot at index {}", snapshot.index),
+            Packet::Message(_, Message::BLE(message)) => write!(f, "{:?}", message.msg),
+            Packet::Message(_, Message::SequencePaxos(message)) => write!(f, "{:?}", message.msg),
+        }
     }
 }
 
@@ -246,7 +280,7 @@ impl Node {
         }
         let now = DurableState { snapshot: origin.clone(), ..DurableState::default() };
         self.wal = Wal::rewrite(&now, effects);
-        self.applied.set_role(Role::Follower, self.status().term, effects);
+        self.applied.set_role(Role::Follower, self.applied.term(), effects);
         self.applied.install(&origin, effects);
         (self.records, self.origin, self.storage) =
             (origin.index, origin, SharedStorage::default());

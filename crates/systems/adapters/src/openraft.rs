@@ -106,6 +106,10 @@ impl AsyncSystem for Openraft {
     fn summary(message: &Message) -> MessageSummary {
         message.summary
     }
+
+    fn describe(message: &Message, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        message.describe(f)
+    }
 }
 
 fn config(settings: &PortableSettings) -> Config {

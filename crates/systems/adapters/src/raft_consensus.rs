@@ -16,7 +16,8 @@ use std::rc::Rc;
 use std::sync::mpsc;
 
 use raft_consensus::message::{
-    ClientRequest, ClientResponse, CommandResponse, ConsensusTimeout, PeerMessage,
+    AppendEntriesResponse, ClientRequest, ClientResponse, CommandResponse, ConsensusTimeout,
+    PeerMessage, RequestVoteResponse,
 };
 use raft_consensus::persistent_log::Error;
 use raft_consensus::state::ConsensusState;
@@ -142,23 +143,42 @@ impl System for Node {
     }
 
     fn summary(message: &PeerMessage) -> MessageSummary {
-        use PeerMessage::{
-            AppendEntriesRequest, AppendEntriesResponse, RequestVoteRequest, RequestVoteResponse,
-        };
+        let new = |kind, name| MessageSummary::new(kind).with_name(name);
         match message {
-            AppendEntriesRequest(append) => MessageSummary {
-                entries: append.entries.len() as u32,
-                index: append.prev_log_index.0,
-                log_term: append.prev_log_term.0,
-                commit: append.leader_commit.0,
-                ..MessageSummary::new(MessageKind::Append, append.term.0)
-            },
-            AppendEntriesResponse(_) => MessageSummary::new(MessageKind::AppendResponse, 0),
-            RequestVoteRequest(vote) => MessageSummary::new(MessageKind::Vote, vote.term.0),
-            RequestVoteResponse(vote) => {
-                MessageSummary::new(MessageKind::VoteResponse, vote.voter_term().0)
+            PeerMessage::AppendEntriesRequest(append) => {
+                new(MessageKind::Append, "AppendEntriesRequest")
+                    .with_term(append.term.0)
+                    .with_entries(append.entries.len() as u32)
+                    .with_index(append.prev_log_index.0)
+                    .with_log_term(append.prev_log_term.0)
+                    .with_commit(append.leader_commit.0)
+            }
+            PeerMessage::AppendEntriesResponse(response) => {
+                let summary = new(MessageKind::AppendResponse, "AppendEntriesResponse")
+                    .with_reject(!matches!(response, AppendEntriesResponse::Success(..)));
+                match response {
+                    AppendEntriesResponse::Success(term, index)
+                    | AppendEntriesResponse::InconsistentPrevEntry(term, index) => {
+                        summary.with_term(term.0).with_index(index.0)
+                    }
+                    AppendEntriesResponse::StaleTerm(term) => summary.with_term(term.0),
+                    AppendEntriesResponse::StaleEntry => summary,
+                }
+            }
+            PeerMessage::RequestVoteRequest(vote) => new(MessageKind::Vote, "RequestVoteRequest")
+                .with_term(vote.term.0)
+                .with_index(vote.last_log_index.0)
+                .with_log_term(vote.last_log_term.0),
+            PeerMessage::RequestVoteResponse(vote) => {
+                new(MessageKind::VoteResponse, "RequestVoteResponse")
+                    .with_term(vote.voter_term().0)
+                    .with_reject(!matches!(vote, RequestVoteResponse::Granted(_)))
             }
         }
+    }
+
+    fn describe(message: &PeerMessage, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{message:?}")
     }
 }
 
@@ -195,7 +215,7 @@ impl Node {
         for (to, message) in actions.messages {
             effects.send(to, message);
         }
-        let applied = self.replica.status().applied + self.applied.try_iter().count() as u64;
+        let applied = self.replica.raft_status().applied + self.applied.try_iter().count() as u64;
         self.replica.commit(applied, effects);
     }
 }

@@ -120,25 +120,44 @@ impl System for Node {
     }
 
     fn summary(message: &Message) -> MessageSummary {
-        let kind = match message {
-            Message::PreVote(_) => MessageKind::PreVote,
-            Message::PreVoteReply(_) => MessageKind::PreVoteResponse,
-            Message::RequestVote(_) => MessageKind::Vote,
-            Message::RequestVoteReply(_) => MessageKind::VoteResponse,
-            Message::AppendEntries(_) => MessageKind::Append,
-            Message::AppendEntriesReply(_) => MessageKind::AppendResponse,
-            _ => MessageKind::Other,
-        };
-        let Message::AppendEntries(append) = message else {
-            return MessageSummary::new(kind, message.term());
-        };
-        MessageSummary {
-            entries: append.entries.len() as u32,
-            index: append.prev_log_index,
-            log_term: append.prev_log_term,
-            commit: append.leader_commit,
-            ..MessageSummary::new(kind, append.term)
+        let new = |kind, name| MessageSummary::new(kind).with_name(name).with_term(message.term());
+        match message {
+            Message::PreVote(vote) => new(MessageKind::PreVote, "PreVote")
+                .with_index(vote.last_log_index)
+                .with_log_term(vote.last_log_term),
+            Message::PreVoteReply(reply) => {
+                new(MessageKind::PreVoteResponse, "PreVoteReply").with_reject(!reply.vote_granted)
+            }
+            Message::RequestVote(vote) => new(MessageKind::Vote, "RequestVote")
+                .with_index(vote.last_log_index)
+                .with_log_term(vote.last_log_term),
+            Message::RequestVoteReply(reply) => {
+                new(MessageKind::VoteResponse, "RequestVoteReply").with_reject(!reply.vote_granted)
+            }
+            Message::AppendEntries(append) => new(MessageKind::Append, "AppendEntries")
+                .with_entries(append.entries.len() as u32)
+                .with_index(append.prev_log_index)
+                .with_log_term(append.prev_log_term)
+                .with_commit(append.leader_commit),
+            Message::AppendEntriesReply(reply) => MessageSummary {
+                index: reply.success.then_some(reply.match_index),
+                ..new(MessageKind::AppendResponse, "AppendEntriesReply").with_reject(!reply.success)
+            },
+            Message::InstallSnapshot(install) => new(MessageKind::Snapshot, "InstallSnapshot")
+                .with_index(install.snapshot.index)
+                .with_log_term(install.snapshot.term),
+            Message::InstallSnapshotReply(reply) => {
+                new(MessageKind::Other, "InstallSnapshotReply").with_index(reply.last_index)
+            }
+            Message::TimeoutNow(_) => new(MessageKind::TimeoutNow, "TimeoutNow"),
+            Message::ReadProbe(_) => new(MessageKind::Heartbeat, "ReadProbe"),
+            Message::ReadProbeReply(_) => new(MessageKind::HeartbeatResponse, "ReadProbeReply"),
+            _ => MessageSummary::new(MessageKind::Other).with_term(message.term()),
         }
+    }
+
+    fn describe(message: &Message, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{message:?}")
     }
 }
 

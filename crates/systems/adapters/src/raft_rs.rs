@@ -25,9 +25,9 @@ use slog::{Discard, Logger, o};
 use squall_kit::{ClusterConfig, RaftState, Replica};
 use squall_system::{
     AdminRequest, Boot, Capabilities, ConfChange, ConfigOverrides, Contract, Effect, Effects,
-    EntryFingerprint, Halt, HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeStatus, Op,
-    PortableSettings, RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId,
-    Role, SettingsSupport, Support, System, Timer,
+    EntryFingerprint, Halt, HaltReason, Input, MessageSummary, Nanos, NodeStatus, Op,
+    PortableSettings, RaftEvent, RaftStatus, Random, ReadMode, ReadPath, Refusal, Reply, Request,
+    RequestId, Role, SettingsSupport, Support, System, Timer,
 };
 
 use crate::config::{AdapterConfig, is_snapshot_due};
@@ -177,25 +177,11 @@ impl System for Node {
     }
 
     fn summary(message: &Message) -> MessageSummary {
-        let kind = match message.get_msg_type() {
-            MessageType::MsgAppend => MessageKind::Append,
-            MessageType::MsgAppendResponse => MessageKind::AppendResponse,
-            MessageType::MsgRequestVote => MessageKind::Vote,
-            MessageType::MsgRequestVoteResponse => MessageKind::VoteResponse,
-            MessageType::MsgRequestPreVote => MessageKind::PreVote,
-            MessageType::MsgRequestPreVoteResponse => MessageKind::PreVoteResponse,
-            MessageType::MsgHeartbeat => MessageKind::Heartbeat,
-            MessageType::MsgHeartbeatResponse => MessageKind::HeartbeatResponse,
-            _ => MessageKind::Other,
-        };
-        MessageSummary {
-            reject: message.reject,
-            entries: message.entries.len() as u32,
-            index: message.index,
-            log_term: message.log_term,
-            commit: message.commit,
-            ..MessageSummary::new(kind, message.term)
-        }
+        squall_node::summarize(message).with_bytes(64)
+    }
+
+    fn describe(message: &Message, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{message:?}")
     }
 }
 
@@ -318,7 +304,7 @@ impl Node {
                 self.raft.raft.become_follower(term, raft::INVALID_ID);
             }
         }
-        let since_snapshot = self.replica.status().applied - self.replica.snapshot().index;
+        let since_snapshot = self.replica.raft_status().applied - self.replica.snapshot().index;
         if is_snapshot_due(&self.settings, since_snapshot) {
             let members = stored::context(&self.conf_state());
             let snapshot = self.replica.take_snapshot(members, effects);
@@ -336,7 +322,7 @@ impl Node {
     fn ready(&mut self, effects: &Effects<Message>) {
         let mut ready = self.raft.ready();
         let mut messages = ready.take_messages();
-        let NodeStatus { role, term, .. } = self.replica.status();
+        let RaftStatus { role, term, .. } = self.replica.raft_status();
         if (role, term) == (Role::Leader, self.raft.raft.term) {
             // Only send early if this node was already reported as the leader of this term.
             self.report_commit_index(effects);
@@ -397,7 +383,7 @@ impl Node {
     /// snapshot is applied before it is persisted.
     fn advance_apply(&mut self) {
         let persisted = self.raft.raft.raft_log.persisted;
-        self.raft.advance_apply_to(self.replica.status().applied.min(persisted));
+        self.raft.advance_apply_to(self.replica.raft_status().applied.min(persisted));
     }
 
     /// Persists a `Ready`'s snapshot, entries and hard state.
@@ -483,7 +469,7 @@ impl Node {
         for mut message in messages {
             let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
             if is_snapshot {
-                let index = self.replica.status().applied;
+                let index = self.replica.raft_status().applied;
                 let term = self.raft.store().term(index).expect("the applied entry is in the log");
                 let (context, data) =
                     (stored::context(&self.conf_state()), self.replica.snapshot_data());

@@ -3,7 +3,7 @@
 use squall::InjectedBug;
 use squall_node::RaftNode;
 use squall_node::semantics::AckMode;
-use squall_system::{Request, Role, System};
+use squall_system::{Request, Role};
 
 use crate::InjectionPoint;
 use crate::filter::Input;
@@ -41,7 +41,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         scenario: "chaos",
         max_seeds: 20,
         injection: InjectionPoint::Input(|node, input| {
-            if node.status().role != Role::Leader {
+            if node.raft_status().role != Role::Leader {
                 strip_session(node, input);
             }
         }),

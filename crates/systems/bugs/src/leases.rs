@@ -54,7 +54,7 @@ impl Filter for LeaseReads {
     }
 
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: Input, effects: &Effects) {
-        if node.status().role == Role::Leader {
+        if node.raft_status().role == Role::Leader {
             force_read_mode(ReadMode::Lease, &mut input);
         }
         node.handle(now, input, effects);
@@ -67,7 +67,7 @@ fn bypass_lease(node: &RaftNode, input: &mut Input) {
         let kind = message.get_msg_type();
         let is_vote_request =
             matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote);
-        if is_vote_request && node.status().leader == raft::INVALID_ID {
+        if is_vote_request && node.raft_status().leader == raft::INVALID_ID {
             // Disguise the request as part of a leadership transfer, which is exempt from the
             // lease.
             message.context = raft::CAMPAIGN_TRANSFER.into();

@@ -2,7 +2,7 @@
 
 use squall::InjectedBug;
 use squall_node::RaftNode;
-use squall_system::{Boot, Halt, HaltReason, NodeSet, StartMode, System};
+use squall_system::{Boot, Halt, HaltReason, NodeSet, StartMode};
 
 use crate::InjectionPoint;
 use crate::filter::Effect;
@@ -85,7 +85,7 @@ fn bootstrap_instead_of_join(boot: Boot) -> Boot {
 /// Halts the node as soon as it learns of its removal, and drops the messages that it was about to
 /// send.
 fn halt_on_removal(node: &RaftNode, effects: &mut Vec<Effect>) {
-    let status = node.status();
+    let status = node.raft_status();
     let members = status.voters.union(status.outgoing).union(status.learners);
     if !members.is_empty() && !members.contains(node.id()) {
         effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Halt(_)));

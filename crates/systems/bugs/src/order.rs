@@ -224,7 +224,7 @@ struct SyncsHardStateOnly {
 
 impl Filter for SyncsHardStateOnly {
     fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<Effect>) {
-        let status = node.status();
+        let status = node.raft_status();
         let state = (status.term, status.vote);
         if self.synced.replace(state) == Some(state) {
             remove_wal_syncs(effects);
@@ -234,7 +234,7 @@ impl Filter for SyncsHardStateOnly {
 
 /// Moves client replies ahead of disk writes when the node is the only voter.
 fn reply_before_disk(node: &RaftNode, effects: &mut Vec<Effect>) {
-    let status = node.status();
+    let status = node.raft_status();
     if status.voters.len() == 1 && status.voters.contains(node.id()) && status.outgoing.is_empty() {
         move_before_disk(effects, |effect| matches!(effect, Effect::Reply { .. }));
     }

@@ -31,7 +31,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         scenario: "partitions",
         max_seeds: 50,
         injection: InjectionPoint::Input(|node, input| {
-            if node.status().role == Role::Leader {
+            if node.raft_status().role == Role::Leader {
                 force_read_mode(ReadMode::Local, input);
             }
         }),
@@ -105,7 +105,7 @@ fn read_confirmation(input: &Input) -> Option<&Message> {
 /// Changes the sender of a learner's heartbeat response to a voter, so that it counts toward the
 /// quorum for a read.
 fn count_learner_as_voter(node: &RaftNode, input: &mut Input) {
-    let status = node.status();
+    let status = node.raft_status();
     let index = read_confirmation(input)
         .and_then(|message| status.learners.iter().position(|id| id == message.from));
     let voter =
@@ -121,7 +121,7 @@ struct IgnoresOutgoingVoters;
 
 impl Filter for IgnoresOutgoingVoters {
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: Input, effects: &Effects) {
-        let status = node.status();
+        let status = node.raft_status();
         let old = status.outgoing.iter().filter(|id| *id != status.leader);
         if let Some(message) = read_confirmation(&input)
             && status.voters.contains(message.from)

@@ -159,7 +159,7 @@ impl Filter for KeepsTail {
             && message.get_msg_type() == MessageType::MsgSnapshot
         {
             let (index, last) =
-                (message.get_snapshot().get_metadata().index, node.status().last_index);
+                (message.get_snapshot().get_metadata().index, node.raft_status().last_index);
             self.longer = (index < last).then_some((index, last));
         }
         node.handle(now, input, effects);

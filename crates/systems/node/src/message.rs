@@ -2,7 +2,8 @@
 
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use squall_system::{
-    Digest, EntryFingerprint, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent,
+    Digest, EntryFingerprint, EntryKind, MessageKind, MessageName, MessageSummary, NodeId, NodeSet,
+    RaftEvent,
 };
 
 /// Returns whether a message from the network is safe to pass to the Raft library. The library
@@ -84,8 +85,14 @@ pub(crate) fn appended(entry: &Entry) -> RaftEvent {
     RaftEvent::Append { index: entry.index, term, kind: kind(entry), digest }
 }
 
-/// Summarizes a message for the trace. The size is an estimate.
-pub(crate) fn summary(message: &Message) -> MessageSummary {
+/// Summarizes a raft-rs message for the trace. The size is an estimate.
+///
+/// All message types share one struct, so this leaves out the fields that a type doesn't use.
+pub fn summarize(message: &Message) -> MessageSummary {
+    use MessageKind::{
+        Append, AppendResponse, PreVote, PreVoteResponse, Snapshot, Vote, VoteResponse,
+    };
+
     let content: usize = message.entries.iter().map(|entry| entry.data.len() + 24).sum();
     let snapshot = message.snapshot.as_ref();
     let bytes = 40 + content + snapshot.map_or(0, |snapshot| snapshot.data.len());
@@ -93,35 +100,50 @@ pub(crate) fn summary(message: &Message) -> MessageSummary {
         Some(metadata) => (metadata.index, metadata.term),
         None => (message.index, message.log_term),
     };
+    let (kind, name) = message_type(message.get_msg_type());
+    let is_response = matches!(kind, AppendResponse | VoteResponse | PreVoteResponse);
+    let has_position = matches!(kind, Append | Vote | PreVote | Snapshot);
+    let used = |value: u64, is_always_used: bool| (is_always_used || value != 0).then_some(value);
     MessageSummary {
-        kind: message_kind(message.get_msg_type()),
-        reject: message.reject,
-        entries: message.entries.len() as u32,
+        kind,
+        name: MessageName::new(name),
+        reject: (is_response || message.reject).then_some(message.reject),
+        entries: used(message.entries.len() as u64, kind == Append).map(|count| count as u32),
         bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
-        term: message.term,
-        index,
-        log_term,
-        commit: message.commit,
+        term: used(message.term, false),
+        index: used(index, has_position || kind == AppendResponse),
+        log_term: used(log_term, has_position),
+        commit: used(message.commit, matches!(kind, Append | MessageKind::Heartbeat)),
     }
 }
 
-fn message_kind(kind: MessageType) -> MessageKind {
-    match kind {
-        MessageType::MsgRequestPreVote => MessageKind::PreVote,
-        MessageType::MsgRequestPreVoteResponse => MessageKind::PreVoteResponse,
-        MessageType::MsgRequestVote => MessageKind::Vote,
-        MessageType::MsgRequestVoteResponse => MessageKind::VoteResponse,
-        MessageType::MsgAppend => MessageKind::Append,
-        MessageType::MsgAppendResponse => MessageKind::AppendResponse,
-        MessageType::MsgHeartbeat => MessageKind::Heartbeat,
-        MessageType::MsgHeartbeatResponse => MessageKind::HeartbeatResponse,
-        MessageType::MsgSnapshot => MessageKind::Snapshot,
-        MessageType::MsgReadIndex => MessageKind::ReadIndex,
-        MessageType::MsgReadIndexResp => MessageKind::ReadIndexResponse,
-        MessageType::MsgTimeoutNow => MessageKind::TimeoutNow,
-        MessageType::MsgTransferLeader => MessageKind::TransferLeader,
-        MessageType::MsgPropose => MessageKind::Propose,
-        _ => MessageKind::Other,
+/// Returns the kind of a message type, and its name in raft-rs.
+fn message_type(of: MessageType) -> (MessageKind, &'static str) {
+    macro_rules! types {
+        ($($Type:ident => $Kind:ident,)*) => {
+            match of { $(MessageType::$Type => (MessageKind::$Kind, stringify!($Type)),)* }
+        };
+    }
+    types! {
+        MsgRequestPreVote => PreVote,
+        MsgRequestPreVoteResponse => PreVoteResponse,
+        MsgRequestVote => Vote,
+        MsgRequestVoteResponse => VoteResponse,
+        MsgAppend => Append,
+        MsgAppendResponse => AppendResponse,
+        MsgHeartbeat => Heartbeat,
+        MsgHeartbeatResponse => HeartbeatResponse,
+        MsgSnapshot => Snapshot,
+        MsgReadIndex => ReadIndex,
+        MsgReadIndexResp => ReadIndexResponse,
+        MsgTimeoutNow => TimeoutNow,
+        MsgTransferLeader => TransferLeader,
+        MsgPropose => Propose,
+        MsgHup => Other,
+        MsgBeat => Other,
+        MsgUnreachable => Other,
+        MsgSnapStatus => Other,
+        MsgCheckQuorum => Other,
     }
 }
 

@@ -18,8 +18,8 @@ use squall_system::{
     AdminRequest, Boot, Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract,
     DiskFailure, Effect, EntryFingerprint, FilePrefixes, Halt, HaltReason, Input, Key,
     LinkContract, MemoryUsage, MessageSummary, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus,
-    Op, Output, RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId,
-    Response, RestartContract, Role, StartMode, System, Timer, Value,
+    Op, Output, RaftEvent, RaftEventKinds, RaftStatus, Random, ReadMode, ReadPath, Refusal, Reply,
+    Request, RequestId, Response, RestartContract, Role, StartMode, System, Timer, Value,
 };
 
 use crate::chunked::{BACKGROUND_TOKEN_BIT, ChunkedSnapshots};
@@ -119,6 +119,7 @@ impl System for RaftNode {
         Contract {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
+            raft_events: RaftEventKinds::ALL,
             min_voters: 1,
             files: FilePrefixes::DEFAULT,
             overrides: &[ConfigOverrides::MEMBERS_KEY],
@@ -199,21 +200,7 @@ impl System for RaftNode {
     }
 
     fn status(&self) -> NodeStatus {
-        let raft = &self.raw.raft;
-        NodeStatus {
-            role: self.role(),
-            term: raft.term,
-            vote: raft.vote,
-            leader: raft.leader_id,
-            commit: raft.raft_log.committed,
-            applied: self.applied,
-            first_index: raft.raft_log.first_index(),
-            last_index: raft.raft_log.last_index(),
-            digest: self.machine.digest(),
-            voters: self.conf.voters,
-            outgoing: self.conf.outgoing,
-            learners: self.conf.learners,
-        }
+        self.raft_status().into()
     }
 
     fn entry(&self, index: u64) -> Option<EntryFingerprint> {
@@ -233,7 +220,11 @@ impl System for RaftNode {
     }
 
     fn summary(message: &Box<Message>) -> MessageSummary {
-        message::summary(message)
+        message::summarize(message)
+    }
+
+    fn describe(message: &Box<Message>, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{message:?}")
     }
 
     fn encode(message: &Box<Message>, out: &mut Vec<u8>) {
@@ -246,6 +237,26 @@ impl System for RaftNode {
 }
 
 impl RaftNode {
+    /// Returns the node's Raft state.
+    #[must_use]
+    pub fn raft_status(&self) -> RaftStatus {
+        let raft = &self.raw.raft;
+        RaftStatus {
+            role: self.role(),
+            term: raft.term,
+            vote: raft.vote,
+            leader: raft.leader_id,
+            commit: raft.raft_log.committed,
+            applied: self.applied,
+            first_index: raft.raft_log.first_index(),
+            last_index: raft.raft_log.last_index(),
+            digest: self.machine.digest(),
+            voters: self.conf.voters,
+            outgoing: self.conf.outgoing,
+            learners: self.conf.learners,
+        }
+    }
+
     /// Returns this node's ID.
     #[must_use]
     pub fn id(&self) -> NodeId {
@@ -863,13 +874,13 @@ fn report_recovered(
         return Err(Halt { reason: HaltReason::Inconsistent, detail });
     }
     effects.emit(RaftEvent::Recovered {
-        term: hard_state.term,
+        term: Some(hard_state.term),
         vote: hard_state.vote,
         commit: hard_state.commit,
         first_index,
         base_term: store.term(first_index - 1).unwrap_or(0),
         snapshot_index: applied,
-        snapshot_digest: if recovered.snapshot.is_some() { machine.digest() } else { 0 },
+        snapshot_digest: recovered.snapshot.is_some().then(|| machine.digest()),
     });
     for entry in (first_index..=last_index).filter_map(|index| store.entry(index)) {
         effects.emit(message::appended(entry));

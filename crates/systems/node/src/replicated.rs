@@ -69,6 +69,10 @@ impl<M: StateMachine + Default> System for Replicated<M> {
         RaftNode::summary(message)
     }
 
+    fn describe(message: &Box<Message>, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        RaftNode::describe(message, f)
+    }
+
     fn encode(message: &Box<Message>, out: &mut Vec<u8>) {
         RaftNode::encode(message, out);
     }

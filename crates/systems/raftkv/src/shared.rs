@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use squall_system::{
-    AdminRequest, DiskFailure, Key, NodeId, NodeSet, NodeStatus, Reply, Request, System, Value,
+    AdminRequest, DiskFailure, Key, NodeId, NodeSet, RaftStatus, Reply, Request, System, Value,
 };
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
@@ -119,7 +119,7 @@ pub(crate) struct Shared {
     mailbox_capacity: Arc<Semaphore>,
     /// The remaining capacity for request bodies, in bytes.
     pub(crate) request_capacity: Semaphore,
-    view: Mutex<NodeStatus>,
+    view: Mutex<RaftStatus>,
     comparison: Mutex<StateComparison>,
     /// The total size of all keys and values.
     pub(crate) state_bytes: AtomicU64,
@@ -201,11 +201,11 @@ impl Shared {
     }
 
     /// Returns the node's state as last published by the driver.
-    pub(crate) fn view(&self) -> NodeStatus {
+    pub(crate) fn view(&self) -> RaftStatus {
         *lock(&self.view)
     }
 
-    pub(crate) fn set_view(&self, view: NodeStatus) {
+    pub(crate) fn set_view(&self, view: RaftStatus) {
         *lock(&self.view) = view;
     }
 

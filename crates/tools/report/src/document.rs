@@ -291,7 +291,7 @@ fn fields(state: &NodeState) -> Fields {
         "up": state.up,
         "inc": state.incarnation,
         "down": state.down,
-        "role": state.role.name(),
+        "role": state.role.map(|role| role.name()),
         "term": state.term,
         "leader": state.leader,
         "commit": state.commit,

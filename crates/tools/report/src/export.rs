@@ -68,16 +68,7 @@ mod tests {
             note: RaftEvent::Role { role: Role::Leader, term: 1, leader: 1 },
         };
         let outcome = Outcome::Ok { output: Output::Done, path: ReadPath::Log, index: 1 };
-        let summary = MessageSummary {
-            kind: append,
-            reject: false,
-            entries: 1,
-            bytes: 60,
-            term: 1,
-            index: 0,
-            log_term: 0,
-            commit: 0,
-        };
+        let summary = MessageSummary::new(append).with_entries(1).with_bytes(60).with_term(1);
         let why = squall_trace::DropReason::Loss;
         let kinds = [
             (leads(1), None),
@@ -90,10 +81,13 @@ mod tests {
             ),
             (EventKind::Attempt { id, to: 1, attempt: 1 }, Some(1)),
             (EventKind::Request { node: 1, id }, Some(2)),
-            (EventKind::Send { message: message(1), summary }, Some(3)),
-            (EventKind::Send { message: message(2), summary }, Some(3)),
-            (EventKind::Drop { message: message(2), kind: append, why, fault: 0 }, Some(5)),
-            (EventKind::Receive { message: message(1), kind: append }, Some(4)),
+            (EventKind::Send { message: message(1), summary, contents: None }, Some(3)),
+            (EventKind::Send { message: message(2), summary, contents: None }, Some(3)),
+            (
+                EventKind::Drop { message: message(2), kind: append, name: None, why, fault: 0 },
+                Some(5),
+            ),
+            (EventKind::Receive { message: message(1), kind: append, name: None }, Some(4)),
             (EventKind::Return { id, outcome: Box::new(outcome), node: 1 }, Some(7)),
         ];
         let event = |(seq, (kind, cause)): (u64, (EventKind, Option<u64>))| Event {

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use crate::system::{
-    Boot, Capabilities, Contract, Effects, Halt, Input, Key, MessageKind, MessageSummary,
-    ModelSupport, Nanos, NodeId, NodeSet, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal,
-    Reply, Request, Response, Role, System, Value,
+    Boot, Capabilities, Contract, Effects, Halt, Input, Key, ModelSupport, Nanos, NodeId, NodeSet,
+    NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal, Reply, Request, Response, Role, System,
+    Value,
 };
 use crate::{InjectedBug, Sut};
 
@@ -83,15 +83,11 @@ impl System for Node {
     fn status(&self) -> NodeStatus {
         let role = if self.id == PRIMARY { Role::Leader } else { Role::Follower };
         NodeStatus {
-            role,
-            term: 1,
-            leader: PRIMARY,
+            role: Some(role),
+            term: Some(1),
+            leader: Some(PRIMARY),
             voters: NodeSet::first_n(1),
             ..NodeStatus::default()
         }
-    }
-
-    fn summary(_: &()) -> MessageSummary {
-        MessageSummary::new(MessageKind::Other, 0)
     }
 }

@@ -148,15 +148,6 @@
 //!         let response = Response::Output(output);
 //!         effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Log });
 //!     }
-//!
-//!     fn status(&self) -> NodeStatus {
-//!         let voters = NodeSet::first_n(1);
-//!         NodeStatus { role: Role::Leader, term: 1, leader: 1, voters, ..Default::default() }
-//!     }
-//!
-//!     fn summary(_: &()) -> MessageSummary {
-//!         MessageSummary::new(MessageKind::Other, 0)
-//!     }
 //! }
 //!
 //! let sut = Sut::new::<Store>("store", "1.0", |_scenario| ());
@@ -217,11 +208,12 @@ pub mod system {
         AdminRequest, Boot, Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract,
         Digest, DiskError, DiskFailure, DiskHandle, Effect, Effects, EntryFingerprint, EntryKind,
         FilePath, FilePrefixes, Files, Halt, HaltReason, Input, Key, LinkContract, MemoryLimit,
-        MemoryUsage, MessageKind, MessageSummary, Model, ModelCall, ModelSupport, Nanos, NodeId,
-        NodeSet, NodeSettings, NodeStatus, Op, OpKind, OptionSpec, OptionValues, Output,
-        PortableSettings, RaftEvent, Random, ReadMode, ReadPath, Refusal, Reply, Request,
-        RequestId, Response, RestartContract, Role, SessionSeq, SettingsSupport, StartMode,
-        Support, System, SystemOptions, Timer, Value, system_options,
+        MemoryUsage, MessageKind, MessageName, MessageSummary, Model, ModelCall, ModelSupport,
+        Nanos, NodeId, NodeSet, NodeSettings, NodeStatus, Op, OpKind, OptionSpec, OptionValues,
+        Output, PortableSettings, RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus, Random,
+        ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response, RestartContract, Role,
+        SessionSeq, SettingsSupport, StartMode, Support, System, SystemOptions, Timer, Value,
+        system_options,
     };
 }
 

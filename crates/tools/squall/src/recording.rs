@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use squall_scenario::Plan;
+use squall_system::diagnostics::Session;
 use squall_testbed::RunReport;
 use squall_trace::{BuildInfo, Event, TraceFooter, TraceHeader, TraceWriter, Verdict};
 
@@ -57,11 +58,13 @@ pub(crate) fn write_trace<W: Write>(
     let mut writer = TraceWriter::new(out, header)?;
     let mut counts = BTreeMap::new();
     let mut written = Ok(());
-    let report = run(&mut |event| {
-        squall_trace::count_event(&mut counts, event);
-        if written.is_ok() {
-            written = writer.write_event(event);
-        }
+    let report = Session::current().with_message_contents().scope(|| {
+        run(&mut |event| {
+            squall_trace::count_event(&mut counts, event);
+            if written.is_ok() {
+                written = writer.write_event(event);
+            }
+        })
     });
     written?;
     let reason = match &report.verdict {

@@ -30,14 +30,14 @@ pub(crate) fn apply_response(
     }
     if let Some(update) = response.view {
         *view = NodeStatus {
-            role: update.role.map_or(view.role, |role| role.0),
-            term: update.term.unwrap_or(view.term),
-            vote: update.vote.unwrap_or(view.vote),
-            leader: update.leader.unwrap_or(view.leader),
-            commit: update.commit.unwrap_or(view.commit),
-            applied: update.applied.unwrap_or(view.applied),
-            last_index: update.last.unwrap_or(view.last_index),
-            digest: update.digest.unwrap_or(view.digest),
+            role: update.role.map(|role| role.0).or(view.role),
+            term: update.term.or(view.term),
+            vote: update.vote.or(view.vote),
+            leader: update.leader.or(view.leader),
+            commit: update.commit.or(view.commit),
+            applied: update.applied.or(view.applied),
+            last_index: update.last.or(view.last_index),
+            digest: update.digest.or(view.digest),
             ..*view
         };
     }
@@ -103,20 +103,21 @@ pub(crate) fn message(sent: SendArgs) -> SubprocessMessage {
     let bytes = sent.bytes.filter(|bytes| *bytes > 0);
     let summary = MessageSummary {
         kind: sent.kind.map_or(MessageKind::Other, |kind| kind.0),
-        reject: sent.reject.unwrap_or_default(),
-        entries: sent.entries.unwrap_or_default(),
+        name: None,
+        reject: sent.reject,
+        entries: sent.entries,
         bytes: bytes.unwrap_or_else(|| sent.body.to_string().len() as u32),
-        term: sent.term.unwrap_or_default(),
-        index: sent.index.unwrap_or_default(),
-        log_term: sent.log_term.unwrap_or_default(),
-        commit: sent.commit.unwrap_or_default(),
+        term: sent.term,
+        index: sent.index,
+        log_term: sent.log_term,
+        commit: sent.commit,
     };
     SubprocessMessage { body: sent.body, summary }
 }
 
 /// Serializes a summary with the field names of [`SendArgs`].
 pub(crate) fn summary_to_json(args: &MessageSummary) -> Value {
-    let MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit } = args;
+    let MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit, .. } = args;
     json!({
         "kind": kind.name(), "reject": reject, "entries": entries, "bytes": bytes, "term": term,
         "index": index, "log_term": log_term, "commit": commit,

@@ -120,7 +120,7 @@ impl System for SubprocessNode {
             &mut line["boot"],
         );
         let child = Child::start(config, boot.id);
-        let view = NodeStatus { voters, learners, first_index: 1, ..NodeStatus::default() };
+        let view = NodeStatus { voters, learners, ..NodeStatus::default() };
         let mut process = SubprocessNode { id: boot.id, child, inputs: Vec::new(), view };
         process.step(&line, effects);
         Ok(process)
@@ -146,6 +146,10 @@ impl System for SubprocessNode {
 
     fn summary(message: &SubprocessMessage) -> MessageSummary {
         message.summary
+    }
+
+    fn describe(message: &SubprocessMessage, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", message.body)
     }
 
     fn encode(message: &SubprocessMessage, out: &mut Vec<u8>) {

@@ -15,7 +15,7 @@ use squall_sim::KeyedRng;
 use squall_sim::partition::DirectedLink;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskFault, HaltReason, NodeId, NodeSet, Op, Output,
-    ReadMode, Value,
+    RaftEventKinds, ReadMode, Value,
 };
 use squall_testbed::ClusterMembers;
 use squall_trace::{CrashKind, Event, EventKind, FaultId};
@@ -132,7 +132,10 @@ impl Cluster {
         let process = self.process(id);
         let incarnation = process.incarnation;
         process.start(command)?;
-        self.recorder.record(Event::NO_CAUSE, EventKind::Start { node: id, incarnation });
+        self.recorder.record(
+            Event::NO_CAUSE,
+            EventKind::Start { node: id, incarnation, reports: RaftEventKinds::NONE },
+        );
         Ok(())
     }
 

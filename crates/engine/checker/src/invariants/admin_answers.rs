@@ -7,9 +7,8 @@
 //!   in a term later than the one in which the transfer began. The same is required when a node
 //!   reports that a transfer it started has completed.
 //!
-//! Failed operations aren't checked, and neither is a system that doesn't report configurations or
-//! leaders. A later change may undo a successful one. [`super::config_safety`] checks that the
-//! individual steps were safe.
+//! Failed operations aren't checked, and a later change may undo a successful one.
+//! [`super::config_safety`] checks that the individual steps were safe.
 
 use squall_history::OpId;
 use squall_system::{AdminRequest, ConfChange, NodeId, RaftEvent, Role};
@@ -23,11 +22,11 @@ invariant! {
     /// successful membership changes and transfers took effect (thesis §3.10, §4.3)
     "admin-responses" needs AdminDone {
         /// a leadership transfer reported success, but the target did not become leader
-        NotMoved = "not-moved",
+        NotMoved = "not-moved" from [ROLE, TRANSFER],
         /// a membership change reported success, but it never took effect
-        NotApplied = "not-applied",
+        NotApplied = "not-applied" from [CONF],
         /// a membership change reported success while the configuration was still joint
-        StillJoint = "still-joint",
+        StillJoint = "still-joint" from [CONF],
     }
 }
 
@@ -73,9 +72,6 @@ pub(crate) struct AdminAnswers {
     /// For each node that is transferring its leadership, the term in which the transfer started
     /// and the sequence number of its start event.
     transfers_in_progress: PerNode<Option<(u64, u64)>>,
-    /// Whether any node has ever reported a configuration.
-    reports_configuration: bool,
-    reports_leader: bool,
 }
 
 impl AdminAnswers {
@@ -122,10 +118,10 @@ impl AdminAnswers {
             return;
         }
         match open.goal {
-            Goal::Change { met: false, joint, .. } if self.reports_configuration => {
+            Goal::Change { met: false, joint, .. } => {
                 report_change_not_applied(&open, joint, seq, findings);
             }
-            Goal::Transfer { to, term, led: false } if self.reports_leader => {
+            Goal::Transfer { to, term, led: false } => {
                 let best = self.last_leader_term[to];
                 if term.is_none_or(|term| best <= term) {
                     let message = format!(
@@ -150,7 +146,6 @@ impl AdminAnswers {
     ) {
         match *event.note {
             RaftEvent::Conf { index, voters, outgoing, learners } => {
-                self.reports_configuration = true;
                 self.on_configuration(event, &Configuration { index, voters, outgoing, learners });
             }
             RaftEvent::Role { role: Role::Leader, term, .. } => self.on_elected(event.node, term),
@@ -178,7 +173,6 @@ impl AdminAnswers {
     }
 
     fn on_elected(&mut self, node: NodeId, term: u64) {
-        self.reports_leader = true;
         let best = &mut self.last_leader_term[node];
         *best = term.max(*best);
         for open in &mut self.open {
@@ -209,7 +203,7 @@ impl AdminAnswers {
         findings: &mut ViolationLog,
     ) {
         let best = self.last_leader_term[to];
-        if self.reports_leader && best <= term {
+        if best <= term {
             let message = format!(
                 "n{} reported that its leadership transfer to n{to} in term {term} succeeded, \
                  but {}",

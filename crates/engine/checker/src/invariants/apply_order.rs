@@ -1,7 +1,7 @@
 //! Each node applies entries in log order, exactly once per incarnation, and only after they are
 //! committed (Raft §5.3; `lastApplied` in figure 2).
 
-use squall_system::RaftEvent;
+use squall_system::{RaftEvent, RaftEventKind};
 
 use crate::replica::Replica;
 use crate::violation_log::{NodeEvent, ViolationLog};
@@ -10,11 +10,11 @@ invariant! {
     /// entries are applied in order, without gaps, and only once committed (Raft §5.3)
     "apply-order" needs Apply {
         /// a node applied the same index twice
-        Again = "again",
+        Again = "again" from [APPLY],
         /// a node skipped an index when applying entries
-        Gap = "gap",
+        Gap = "gap" from [APPLY, SNAPSHOT_INSTALLED],
         /// a node applied an entry beyond its commit index
-        Uncommitted = "uncommitted",
+        Uncommitted = "uncommitted" from [APPLY, COMMIT, RECOVERED, SNAPSHOT_INSTALLED],
     }
 }
 
@@ -22,6 +22,8 @@ invariant! {
 pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
     let RaftEvent::Apply { index, .. } = *event.note else { return };
     let (node, last) = (event.node, replica.applied);
+    // A node that doesn't report its recovery may resume at any index.
+    let knows_last = last > 0 || findings.available().contains(RaftEventKind::Recovered);
     let mut report = |kind, since, message| {
         findings.report(kind, &[(node, since), (node, event.seq)], message);
     };
@@ -32,7 +34,7 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut Vi
             since.applied,
             format!("n{node} applied index {index} again after it had applied up to index {last}"),
         );
-    } else if index > last + 1 {
+    } else if index - 1 > last && knows_last {
         report(
             Kind::Gap,
             since.applied,
@@ -41,8 +43,7 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut Vi
             ),
         );
     }
-    // Skip this check for systems that don't report their commit index.
-    if replica.reports_commit && index > replica.commit {
+    if index > replica.commit {
         let commit = replica.commit;
         report(
             Kind::Uncommitted,

@@ -11,11 +11,11 @@ invariant! {
     /// a commit index never decreases, and committed entries stay in the log (Raft §5.3)
     "commit-monotonic" needs Commit {
         /// a node's commit index decreased without a restart
-        Decreased = "decreased",
+        Decreased = "decreased" from [COMMIT],
         /// a node's commit index exceeded its last log index
-        BeyondLog = "beyond-log",
+        BeyondLog = "beyond-log" from [LOG, COMMIT],
         /// a node truncated an entry that it knew to be committed
-        TruncatedCommitted = "truncated-committed",
+        TruncatedCommitted = "truncated-committed" from [COMMIT, TRUNCATE],
     }
 }
 
@@ -87,8 +87,7 @@ impl CommitMonotonic {
     }
 }
 
-/// Reports a violation if `commit` is past the end of the node's log. Does nothing for a node that
-/// has never reported an entry.
+/// Reports a violation if `commit` is past the end of the node's log.
 fn check_within_log(
     how: &str,
     commit: u64,
@@ -97,7 +96,7 @@ fn check_within_log(
     findings: &mut ViolationLog,
 ) {
     let last = replica.log.last_index();
-    if replica.reports_log && commit > last {
+    if commit > last {
         let node = evidence[0].0;
         let message =
             format!("n{node} {how} commit index {commit}, but its log ends at index {last}");

@@ -7,9 +7,8 @@
 //! A leader may commit by counting replicas only if the entry is from its own term. Entries from
 //! earlier terms are committed indirectly (Raft §5.4.2, figure 8).
 //!
-//! Two cases aren't checked. One is a commit index that a node recovers from disk (up to the end of
-//! its recovered log), because the node may have crashed before it could report the commit. The
-//! other is a node that never reports its persisted state.
+//! A commit index that a node recovers from disk isn't checked, up to the end of its recovered log,
+//! because the node may have crashed before it could report the commit.
 
 use squall_system::{NodeId, NodeSet, RaftEvent, Role};
 
@@ -22,9 +21,9 @@ invariant! {
     /// an entry is committed only once it is durable on a quorum (Raft §5.3)
     "commit-quorum" needs Commit, Append, Durable, Members {
         /// an entry was committed before a quorum had persisted it
-        NotDurable = "not-durable",
+        NotDurable = "not-durable" from [LOG, COMMIT, PERSISTED, CONF],
         /// a leader committed an entry from an earlier term by counting replicas
-        EarlierTerm = "earlier-term",
+        EarlierTerm = "earlier-term" from [LOG, COMMIT, ROLE, PERSISTED, CONF],
     }
 }
 
@@ -58,10 +57,7 @@ impl CommitQuorum {
             return;
         }
         self.committed = index;
-        let Some(configuration) = reporter.configuration.filter(|_| reporter.reports_durable)
-        else {
-            return;
-        };
+        let Some(configuration) = reporter.configuration else { return };
         let term = reporter.log.term_at(index);
         if let Some(term) =
             term.filter(|&term| reporter.role == Role::Leader && term < reporter.term)

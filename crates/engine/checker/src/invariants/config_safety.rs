@@ -26,21 +26,21 @@ invariant! {
     /// membership changes happen one at a time and keep quorums overlapping (thesis §4)
     "config-safety" needs Change {
         /// two nodes have different configurations at the same index
-        Diverged = "diverged",
+        Diverged = "diverged" from [CONF],
         /// a new configuration appeared at a lower index than the latest one
-        OutOfOrder = "out-of-order",
+        OutOfOrder = "out-of-order" from [CONF],
         /// a change added or removed more than one voter without joint consensus
-        Jumped = "jumped",
+        Jumped = "jumped" from [CONF],
         /// a joint configuration's outgoing voters differ from the previous voters
-        JointFromElsewhere = "joint-from-elsewhere",
+        JointFromElsewhere = "joint-from-elsewhere" from [CONF],
         /// the voters after a joint configuration differ from its incoming voters
-        LeftToElsewhere = "left-to-elsewhere",
+        LeftToElsewhere = "left-to-elsewhere" from [CONF],
         /// a joint configuration directly followed another joint configuration
-        JointFromJoint = "joint-from-joint",
+        JointFromJoint = "joint-from-joint" from [CONF],
         /// a leader appended a membership change before the previous one was committed
-        TwoAtOnce = "two-at-once",
+        TwoAtOnce = "two-at-once" from [LOG, COMMIT, ROLE],
         /// a node became leader without votes from a quorum of its configuration
-        ElectedWithoutQuorum = "elected-without-quorum",
+        ElectedWithoutQuorum = "elected-without-quorum" from [ROLE, VOTE, CONF],
     }
 }
 
@@ -146,8 +146,7 @@ impl ConfigSafety {
         let Some(configuration) = &replica.configuration else { return };
         let given = self.votes.get(&(term, event.node)).map_or(&[][..], Vec::as_slice);
         let votes: NodeSet = given.iter().map(|(node, _)| *node).collect();
-        // Skip this check for systems that don't report votes.
-        if !self.votes.is_empty() && !configuration.has_quorum(votes) {
+        if !configuration.has_quorum(votes) {
             let message = format!(
                 "n{} became leader in term {term} without a quorum: it had votes from {} \
                  ({configuration})",

@@ -10,7 +10,7 @@ invariant! {
     /// all replicas reach the same state after faults are healed
     "convergence" needs Apply, End {
         /// two replicas had different states at the same index after healing
-        Diverged = "diverged",
+        Diverged = "diverged" from [APPLY],
     }
 }
 
@@ -25,8 +25,8 @@ pub(crate) fn compare(
     let mut reported: Vec<(u64, u64, u64)> = members
         .iter()
         .map(|node| (node, &replicas[node]))
-        .filter(|(_, replica)| replica.live && replica.state != 0)
-        .map(|(node, replica)| (replica.applied, replica.state, node))
+        .filter(|(_, replica)| replica.live)
+        .filter_map(|(node, replica)| Some((replica.applied, replica.state?, node)))
         .collect();
     reported.sort_unstable();
     let since = |node| replicas[node].since.applied;

@@ -24,11 +24,11 @@ invariant! {
     /// acknowledged writes survive a power failure at the end of the run
     "durability" needs Write, End {
         /// an acknowledged write is missing at the end of the run
-        AckedWriteLost = "acked-write-lost",
+        AckedWriteLost = "acked-write-lost" from [LOG, COMMIT, CONF, SNAPSHOT_TAKEN],
         /// a write was acknowledged at an index that was never committed
-        AckedNotCommitted = "acked-not-committed",
+        AckedNotCommitted = "acked-not-committed" from [APPLY],
         /// an acknowledged write is on a quorum only if unrecoverable disks are counted
-        Unreadable = "unreadable",
+        Unreadable = "unreadable" from [LOG, COMMIT, CONF, SNAPSHOT_TAKEN],
     }
 }
 
@@ -134,7 +134,9 @@ impl Durability {
             entry.0.push(operation);
         }
         for (kind, (operations, message)) in lost {
-            findings.add(self.violation(kind, &operations, &message));
+            if findings.is_enabled(kind) {
+                findings.add(self.violation(kind, &operations, &message));
+            }
         }
     }
 
@@ -167,7 +169,7 @@ impl Durability {
         states: &StateDigests,
     ) -> Option<(Kind, String)> {
         let Some(entry) = committed.at(index) else {
-            let unknown = index > committed.last_index() && states.digest_at(index).is_none();
+            let unknown = index > committed.last_index() && states.reported_at(index).is_none();
             return unknown.then(|| (Kind::AckedNotCommitted, never_committed(index)));
         };
         let voters = configuration.all_voters();
@@ -235,7 +237,8 @@ fn is_in_snapshot(found: &DiskContents, index: u64, states: &StateDigests) -> bo
     found.snapshot_index >= index
         && states
             .digest_at(found.snapshot_index)
-            .is_none_or(|digest| digest == found.snapshot_digest)
+            .zip(found.snapshot_digest)
+            .is_none_or(|(expected, found)| expected == found)
 }
 
 fn never_committed(index: u64) -> String {

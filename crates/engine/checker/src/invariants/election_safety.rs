@@ -22,9 +22,9 @@ invariant! {
     /// each term has at most one leader, which is elected only once (Raft §5.2)
     "election-safety" needs Leader {
         /// two nodes became leader in the same term
-        TwoLeaders = "two-leaders-one-term",
+        TwoLeaders = "two-leaders-one-term" from [ROLE],
         /// a node became leader twice in the same term
-        LedTwice = "led-twice",
+        LedTwice = "led-twice" from [ROLE],
     }
 }
 
@@ -55,7 +55,7 @@ impl ElectionSafety {
         // A pre-vote carries a term that the sender has not entered yet.
         if !matches!(summary.kind, PreVote | PreVoteResponse | Other) {
             let sent = &mut self.sent[node];
-            *sent = summary.term.max(*sent);
+            *sent = summary.term.unwrap_or(0).max(*sent);
         }
     }
 

@@ -12,7 +12,7 @@
 //! its reports can't be trusted.
 
 use squall_history::violation::ViolationKind;
-use squall_system::{Nanos, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{Nanos, NodeId, NodeSet, RaftEvent, RaftEventKind, Role};
 
 use crate::per_node::PerNode;
 use crate::replica::Replica;
@@ -22,7 +22,7 @@ invariant! {
     /// Raft events are reported in causal order (this checks the adapter, not Raft)
     "adapter" needs Note {
         /// a node reported Raft events out of order, so other checks can't rely on them
-        EventOrder = "event-order",
+        EventOrder = "event-order" from [],
     }
 }
 
@@ -142,7 +142,11 @@ impl EventOrder {
                     self.report(event, newest, ("Truncate", "Append"), findings);
                 }
             }
-            note if !replica.recovered && replica.had_progress && modifies_log(note) => {
+            note if !replica.recovered
+                && replica.had_progress
+                && modifies_log(note)
+                && findings.available().contains(RaftEventKind::Recovered) =>
+            {
                 self.report(event, event.seq, ("Recovered", ANY_OTHER), findings);
             }
             _ => {}

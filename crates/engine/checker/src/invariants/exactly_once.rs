@@ -25,9 +25,9 @@ invariant! {
     /// a request takes effect at most once, however often it is retried (thesis §6.3)
     "exactly-once" needs Retry, Write {
         /// a value contains the same append twice
-        AppendedTwice = "appended-twice",
+        AppendedTwice = "appended-twice" from [],
         /// a read saw a write that was acknowledged at a later log index
-        SeenBefore = "seen-before",
+        SeenBefore = "seen-before" from [],
     }
 }
 

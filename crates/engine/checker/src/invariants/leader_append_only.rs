@@ -9,7 +9,7 @@ invariant! {
     /// a leader never overwrites or deletes entries in its own log (Raft §5.3)
     "leader-append-only" needs Leader, Append {
         /// a leader truncated its own log
-        Truncated = "truncated",
+        Truncated = "truncated" from [LOG, ROLE],
     }
 }
 

@@ -22,7 +22,7 @@ invariant! {
     /// every new leader has all entries committed in earlier terms (Raft §5.4)
     "leader-completeness" needs Leader, Commit, Append {
         /// a node became leader without an entry that was committed in an earlier term
-        MissingCommitted = "missing-committed",
+        MissingCommitted = "missing-committed" from [LOG, COMMIT, ROLE],
     }
 }
 

@@ -14,7 +14,7 @@ invariant! {
     /// a leader serves lease reads only while no newer leader exists (thesis §6.4.1)
     "lease" needs LeaseRead {
         /// a node served a lease read after a leader was elected in a later term
-        Deposed = "deposed",
+        Deposed = "deposed" from [READ, ROLE],
     }
 }
 

@@ -17,9 +17,9 @@ invariant! {
     /// persisted log entries survive a restart (Raft figure 2)
     "log-persistence" needs Append, Durable, Restart {
         /// a node restarted without entries that it had persisted
-        Forgotten = "forgotten",
+        Forgotten = "forgotten" from [LOG, PERSISTED],
         /// a node restarted with a different entry in place of one that it had persisted
-        Changed = "changed",
+        Changed = "changed" from [LOG, PERSISTED],
     }
 }
 

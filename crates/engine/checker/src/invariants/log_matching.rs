@@ -20,11 +20,11 @@ invariant! {
     /// logs that share an entry are identical up to that entry (Raft §5.3)
     "log-matching" needs Append {
         /// two entries with the same index and term differ in content or predecessor
-        Diverged = "diverged",
+        Diverged = "diverged" from [LOG],
         /// a node appended an entry that left a gap in its log
-        Gap = "gap",
+        Gap = "gap" from [LOG],
         /// a node appended an entry with a lower term than the preceding one
-        TermDecreased = "term-decreased",
+        TermDecreased = "term-decreased" from [LOG],
     }
 }
 

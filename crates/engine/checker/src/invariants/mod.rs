@@ -6,13 +6,32 @@
 /// Declares an invariant: its description, its name, its
 /// [prerequisites](crate::exercised::Prerequisite) and its kinds of violation.
 ///
+/// Each kind of violation lists the [`inputs`] from which it is inferred. It is reported only if
+/// the system reports all of them. List every kind of event whose absence the check relies on; an
+/// empty list means that the cited events prove the violation by themselves.
+///
 /// The doc comments in the declaration are shown by `squall explain`, and each must fit on one
 /// line.
 macro_rules! invariant {
-    (#[doc = $about:literal] $name:literal needs $($seen:ident),+ { $($kinds:tt)+ }) => {
-        squall_history::check! { #[doc = $about] pub(crate) enum Kind: $name { $($kinds)+ } }
+    (#[doc = $about:literal] $name:literal needs $($seen:ident),+ {
+        $(#[doc = $meaning:literal] $Value:ident = $kind:literal from [$($input:ident),*],)+
+    }) => {
+        squall_history::check! {
+            #[doc = $about]
+            pub(crate) enum Kind: $name { $(#[doc = $meaning] $Value = $kind,)+ }
+        }
 
         pub(crate) const REQUIRED_KEYS: &[crate::exercised::Prerequisite] = &[$(crate::exercised::Prerequisite::$seen),+];
+
+        pub(crate) const INPUTS: &[squall_system::RaftEventKinds] = &[
+            $(squall_system::RaftEventKinds::NONE$(.union(crate::invariants::inputs::$input))*,)+
+        ];
+
+        impl crate::invariants::Invariant for Kind {
+            fn inputs(self) -> squall_system::RaftEventKinds {
+                INPUTS[self as usize]
+            }
+        }
     };
 }
 
@@ -43,19 +62,53 @@ pub(crate) mod vote_kept;
 use squall_history::linearizability;
 use squall_history::violation::{Check, ViolationKind};
 
+use squall_system::RaftEventKinds;
+
 use crate::exercised::Prerequisite;
+
+/// A kind of violation that is inferred from Raft events.
+pub(crate) trait Invariant: ViolationKind {
+    /// Returns the kinds of Raft event that a system must report for the inference to be valid.
+    fn inputs(self) -> RaftEventKinds;
+}
+
+/// The kinds of Raft event that are needed to know each part of a node's state.
+pub(crate) mod inputs {
+    use squall_system::RaftEventKind::{
+        Append, Apply, Commit, Compact, Conf, Persisted, Read, Recovered, Role, SnapshotInstalled,
+        SnapshotTaken, Transfer, Truncate, Vote,
+    };
+    use squall_system::RaftEventKinds as Kinds;
+
+    pub(crate) const LOG: Kinds = Kinds::of(&[Append, Truncate, Recovered, SnapshotInstalled]);
+    pub(crate) const APPLY: Kinds = Kinds::of(&[Apply]);
+    pub(crate) const COMMIT: Kinds = Kinds::of(&[Commit]);
+    pub(crate) const COMPACT: Kinds = Kinds::of(&[Compact]);
+    pub(crate) const CONF: Kinds = Kinds::of(&[Conf]);
+    pub(crate) const PERSISTED: Kinds = Kinds::of(&[Persisted]);
+    pub(crate) const READ: Kinds = Kinds::of(&[Read]);
+    pub(crate) const RECOVERED: Kinds = Kinds::of(&[Recovered]);
+    pub(crate) const ROLE: Kinds = Kinds::of(&[Role]);
+    pub(crate) const SNAPSHOT_INSTALLED: Kinds = Kinds::of(&[SnapshotInstalled]);
+    pub(crate) const SNAPSHOT_TAKEN: Kinds = Kinds::of(&[SnapshotTaken]);
+    pub(crate) const TRANSFER: Kinds = Kinds::of(&[Transfer]);
+    pub(crate) const TRUNCATE: Kinds = Kinds::of(&[Truncate]);
+    pub(crate) const VOTE: Kinds = Kinds::of(&[Vote]);
+}
 
 macro_rules! checks {
     ($($invariant:ident,)+) => {
         &[
-            (linearizability::AnomalyKind::CHECK, &[Prerequisite::Write]),
-            $(($invariant::Kind::CHECK, $invariant::REQUIRED_KEYS),)+
+            (linearizability::AnomalyKind::CHECK, &[Prerequisite::Write], &[]),
+            $(($invariant::Kind::CHECK, $invariant::REQUIRED_KEYS, $invariant::INPUTS),)+
         ]
     };
 }
 
-/// Every check, with the prerequisites that must occur for it to be exercised.
-pub(crate) const CHECKS: &[(Check, &[Prerequisite])] = checks![
+/// Every check, with the prerequisites that must occur for it to be exercised and the inputs of
+/// each of its kinds of violation. The list of inputs is empty for a check that reads no Raft
+/// events.
+pub(crate) const CHECKS: &[(Check, &[Prerequisite], &[RaftEventKinds])] = checks![
     election_safety,
     leader_append_only,
     log_matching,

@@ -16,7 +16,7 @@ invariant! {
     /// a read reflects all entries committed before it was received (thesis §6.4)
     "read-freshness" needs Read, Commit {
         /// a node served a read from a state that lacked earlier commits
-        Stale = "stale",
+        Stale = "stale" from [READ, COMMIT],
     }
 }
 

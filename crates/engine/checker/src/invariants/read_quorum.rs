@@ -22,7 +22,7 @@ invariant! {
     /// a quorum confirms the leader before it serves a ReadIndex read (thesis §6.4)
     "read-quorum" needs IndexRead, Members {
         /// a leader served a ReadIndex read without hearing from a quorum
-        Unconfirmed = "unconfirmed",
+        Unconfirmed = "unconfirmed" from [READ, ROLE, CONF],
     }
 }
 

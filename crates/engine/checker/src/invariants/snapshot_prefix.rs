@@ -13,11 +13,11 @@ invariant! {
     /// a snapshot is equivalent to the log prefix that it replaces (Raft §7)
     "snapshot-prefix" needs Snapshot {
         /// a snapshot differs from another report of the state at the same index
-        Differs = "differs",
+        Differs = "differs" from [],
         /// a node took a snapshot at an index that it had not applied
-        Ahead = "ahead",
+        Ahead = "ahead" from [SNAPSHOT_TAKEN, APPLY, RECOVERED, SNAPSHOT_INSTALLED],
         /// a node compacted entries that its snapshot does not cover
-        CompactedBeyond = "compacted-beyond",
+        CompactedBeyond = "compacted-beyond" from [COMPACT, SNAPSHOT_TAKEN, RECOVERED, SNAPSHOT_INSTALLED],
     }
 }
 

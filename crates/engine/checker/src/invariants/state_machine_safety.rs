@@ -10,17 +10,17 @@ invariant! {
     /// all nodes apply the same entry at each index (Raft §5.4.3)
     "state-machine-safety" needs Apply {
         /// two nodes applied different entries, or reached different states, at one index
-        ApplyMismatch = "apply-mismatch",
+        ApplyMismatch = "apply-mismatch" from [APPLY],
     }
 }
 
 /// Reports that two nodes applied the entry at the same index and ended up in different states.
 pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
-    let what = if mismatch.terms_differ() {
+    let what = if let Some((old_term, new_term)) = mismatch.different_terms() {
         format!(
-            "n{} applied an entry from term {}, and n{} an entry from term {}",
-            old.node, old.term, new.node, new.term
+            "n{} applied an entry from term {old_term}, and n{} an entry from term {new_term}",
+            old.node, new.node
         )
     } else {
         format!(

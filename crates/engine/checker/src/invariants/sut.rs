@@ -10,9 +10,9 @@ invariant! {
     /// no node panics, halts unexpectedly or refuses to start
     "sut" needs Start {
         /// a node panicked; the signature ends in `#` and the source location
-        Panic = "panic",
+        Panic = "panic" from [],
         /// a node halted or refused to start; the signature ends in `#` and the reason
-        Halt = "halt",
+        Halt = "halt" from [],
     }
 }
 

@@ -10,7 +10,7 @@ invariant! {
     /// a node's term never decreases, except to its persisted term on restart (Raft §5.1)
     "term-monotonic" needs Term {
         /// a node's term decreased, or it recovered a lower term than it had persisted
-        Decreased = "decreased",
+        Decreased = "decreased" from [],
     }
 }
 
@@ -44,7 +44,9 @@ impl TermMonotonic {
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>, findings: &mut ViolationLog) {
         let node = event.node;
         let (term, bound, how) = match *event.note {
-            RaftEvent::Recovered { term, .. } => (term, self.durable[node], "recovered"),
+            RaftEvent::Recovered { term: Some(term), .. } => {
+                (term, self.durable[node], "recovered")
+            }
             RaftEvent::Role { term, .. } | RaftEvent::Vote { term, .. } => {
                 (term, self.current[node], "moved to")
             }

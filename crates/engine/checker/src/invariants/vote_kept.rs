@@ -12,9 +12,9 @@ invariant! {
     /// a node votes at most once per term, even across restarts (Raft §5.2)
     "vote-persistence" needs Vote {
         /// a node voted for two different candidates in the same term
-        Changed = "changed",
+        Changed = "changed" from [],
         /// a node restarted without a vote that it had already persisted or sent
-        Forgotten = "forgotten",
+        Forgotten = "forgotten" from [],
     }
 }
 
@@ -51,12 +51,12 @@ impl VoteKept {
     pub(crate) fn send(&mut self, node: NodeId, seq: u64, summary: &MessageSummary) {
         let shows = match summary.kind {
             MessageKind::Vote => true,
-            MessageKind::VoteResponse => !summary.reject,
+            MessageKind::VoteResponse => summary.reject == Some(false),
             _ => false,
         };
         let place = node;
         let decided = self.decided[place];
-        if shows && decided.term == summary.term && decided.term > self.binding[place].term {
+        if shows && Some(decided.term) == summary.term && decided.term > self.binding[place].term {
             self.binding[place] = VoteRecord { seq, ..decided };
         }
     }
@@ -77,7 +77,9 @@ impl VoteKept {
                     self.binding[node] = new;
                 }
             }
-            RaftEvent::Recovered { term, vote, .. } => self.recover(event, term, vote, findings),
+            RaftEvent::Recovered { term: Some(term), vote, .. } => {
+                self.recover(event, term, vote, findings)
+            }
             _ => {}
         }
     }

@@ -35,16 +35,16 @@ use squall_history::OpId;
 use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage, RandomSource};
 use squall_sim::{Disk, RngStream, SharedDisk, StreamKey};
 use squall_system::options::SECOND;
+use squall_system::panics::{Panic, guard};
 use squall_system::{
     ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, Effects, FileEffect,
     Halt, HaltReason, Input, Nanos, NodeId, RaftEvent, Refusal, Reply, Request, RequestId, Role,
     System, Timer,
 };
-use squall_trace::{CrashKind, Event, EventKind, FaultId, PanicInfo};
+use squall_trace::{CrashKind, Event, EventKind, FaultId};
 
 use crate::cluster::clock::Clock;
 use crate::cluster::timers::Timers;
-use crate::panics::guard;
 use crate::plan;
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
 
@@ -198,8 +198,6 @@ pub(super) struct ReportedInfo {
     role_events: bool,
     /// Whether the node has ever revealed its role, through an event or its status.
     pub(super) role: bool,
-    /// Whether the node has ever reported its recovered state.
-    pub(super) recovery: bool,
 }
 
 impl<S: System> SimNode<S> {
@@ -281,8 +279,8 @@ impl<S: System> SimNode<S> {
             && let Some(system) = &self.system
         {
             let status = system.status();
-            (self.role, self.term) = (status.role, status.term);
-            self.reported.role |= status.role != Role::Follower || status.leader != 0;
+            (self.role, self.term) = (status.role.unwrap_or_default(), status.term.unwrap_or(0));
+            self.reported.role |= status.role.is_some();
         }
     }
 
@@ -379,7 +377,7 @@ impl<S: System> SimNode<S> {
         self.cause = cause;
         let (now, effects) = (self.clock.read(world.now()), &self.effects);
         let system = self.system.as_mut().expect("a running node has a system instance");
-        let result = guard(|| {
+        let result = world.call_node(self.id, || {
             system.handle(now, input(), effects);
             system.flush(now, effects);
         });
@@ -434,7 +432,7 @@ impl<S: System> SimNode<S> {
         self.timers.mailbox_drained();
         let system = self.system.as_mut().expect("a running node has a system instance");
         let effects = &self.effects;
-        let result = guard(|| {
+        let result = world.call_node(self.id, || {
             while let Some(QueuedInput { input, cause }) = self.mailbox.pop_front() {
                 self.cause = cause;
                 system.handle(now, input, effects);
@@ -558,13 +556,9 @@ impl<S: System> SimNode<S> {
     }
 
     fn record_raft_event(&mut self, world: &mut World<'_, S::Message>, note: RaftEvent) {
-        match note {
-            RaftEvent::Role { role, term, .. } => {
-                (self.role, self.term) = (role, term);
-                (self.reported.role_events, self.reported.role) = (true, true);
-            }
-            RaftEvent::Recovered { .. } => self.reported.recovery = true,
-            _ => {}
+        if let RaftEvent::Role { role, term, .. } = note {
+            (self.role, self.term) = (role, term);
+            (self.reported.role_events, self.reported.role) = (true, true);
         }
         let seq = world.record_raft_event(self.cause, self.id, note);
         if let RaftEvent::Role { role: Role::Leader, .. } = note {
@@ -918,7 +912,8 @@ impl<S: System> SimNode<S> {
         }
         let summary = S::summary(&message);
         self.charge_cpu(world, summary.bytes.into());
-        if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
+        let description = (summary, world.message_contents::<S>(&message));
+        if let Some(loss) = world.send((self.id, to), message, description, report, self.cause) {
             self.report_delivery(world, to, report, false, loss);
         }
     }
@@ -981,7 +976,7 @@ impl<S: System> SimNode<S> {
         if world.scenario().net.checksum && !is_intact {
             return None;
         }
-        match guard(|| S::decode(bytes)) {
+        match world.call_node(self.id, || S::decode(bytes)) {
             Ok(decoded) => decoded.ok(),
             Err(panic) => {
                 self.panicked(world, panic);
@@ -1122,10 +1117,10 @@ impl<S: System> SimNode<S> {
     }
 
     /// Records a panic in the node's code, which fails the run. The node is not restarted.
-    pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: PanicInfo) {
+    pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: Panic) {
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
-        world.record(self.cause, EventKind::Panic { node: self.id, panic: Box::new(panic) });
+        world.record_panic(self.cause, self.id, panic);
     }
 
     /// Requests a graceful stop, unless one is already in progress.

@@ -3,7 +3,7 @@
 use squall_scenario::{FaultTarget, LinkOptions, Scenario};
 use squall_sim::network::MessageScope;
 use squall_sim::{KeyedRng, Network, RngStream, StreamKey};
-use squall_system::{LinkContract, MessageKind, NodeId, NodeSet};
+use squall_system::{LinkContract, MessageKind, MessageName, NodeId, NodeSet};
 use squall_trace::{FaultId, MessageId};
 
 use crate::nemesis::network::{message_mask, resolve_shape};
@@ -12,6 +12,7 @@ use crate::nemesis::network::{message_mask, resolve_shape};
 pub(crate) struct Arrival<M> {
     pub(crate) message: MessageId,
     pub(crate) kind: MessageKind,
+    pub(crate) name: Option<MessageName>,
     pub(crate) body: M,
     pub(crate) cause: u64,
     /// The token for the delivery report, if the sender requested one.

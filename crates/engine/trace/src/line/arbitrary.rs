@@ -11,8 +11,8 @@ use proptest::sample::select;
 use squall_history::{CowStr, OpId, Outcome, Violation};
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, DiskFault, EffectKind, EntryKind,
-    HaltReason, MessageKind, MessageSummary, NodeSet, Op, OpKind, Output, RaftEvent, ReadPath,
-    Role,
+    HaltReason, MessageKind, MessageName, MessageSummary, NodeSet, Op, OpKind, Output, RaftEvent,
+    RaftEventKind, RaftEventKinds, ReadPath, Role,
 };
 
 use crate::codec::DISK_KINDS;
@@ -49,6 +49,11 @@ macro_rules! any {
 
 any! {
     u64: prop_oneof![1..64_u64, any::<u64>()];
+    Option<u64>: option::of(u64::any());
+    Option<Role>: option::of(Role::any());
+    Option<Box<str>>: option::of(Box::<str>::any());
+    Option<MessageName>: String::any().prop_map(|name| MessageName::new(&name));
+    RaftEventKinds: vec(select(RaftEventKind::ALL.to_vec()), 0..4).prop_map(RaftEventKinds::from_iter);
     u32: any::<u32>();
     bool: any::<bool>();
     NodeSet: any::<u64>().prop_map(NodeSet::from_bits);
@@ -136,10 +141,10 @@ fn admin() -> BoxedStrategy<AdminRequest> {
 }
 
 fn summary() -> BoxedStrategy<MessageSummary> {
-    let head = (MessageKind::any(), any::<bool>(), any::<u32>(), any::<u32>());
-    (head, any::<[u64; 4]>())
-        .prop_map(|((kind, reject, entries, bytes), [term, index, log_term, commit])| {
-            MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit }
+    let head = (MessageKind::any(), any::<Option<bool>>(), any::<Option<u32>>(), any::<u32>());
+    (head, Option::<MessageName>::any(), any::<[Option<u64>; 4]>())
+        .prop_map(|((kind, reject, entries, bytes), name, [term, index, log_term, commit])| {
+            MessageSummary { kind, name, reject, entries, bytes, term, index, log_term, commit }
         })
         .boxed()
 }

@@ -49,6 +49,16 @@ pub trait AsyncSystem: 'static {
 
     /// Summarizes a message for traces; see [`System::summary`].
     fn summary(message: &Self::Message) -> MessageSummary;
+
+    /// Writes the contents of a message for traces; see [`System::describe`].
+    ///
+    /// # Errors
+    ///
+    /// Returns any error from the formatter.
+    fn describe(message: &Self::Message, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let _ = (message, f);
+        Ok(())
+    }
 }
 
 /// A node's handle to the simulator. Clones refer to the same node.
@@ -282,5 +292,9 @@ impl<P: AsyncSystem> System for AsyncNode<P> {
 
     fn summary(message: &P::Message) -> MessageSummary {
         P::summary(message)
+    }
+
+    fn describe(message: &P::Message, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        P::describe(message, f)
     }
 }

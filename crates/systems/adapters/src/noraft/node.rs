@@ -9,8 +9,8 @@ use bytes::Bytes;
 use squall_kit::{RaftState, Replica, Snapshot};
 use squall_system::{
     AdminRequest, Boot, Capabilities, ConfigOverrides, Contract, Effects, EntryFingerprint, Halt,
-    Input, LinkContract, MessageKind, MessageSummary, Nanos, NodeStatus, PortableSettings, Random,
-    Refusal, Reply, Request, Role, StartMode, System, Timer,
+    Input, LinkContract, MessageKind, MessageSummary, Nanos, NodeStatus, PortableSettings,
+    RaftStatus, Random, Refusal, Reply, Request, Role, StartMode, System, Timer,
 };
 
 use super::library::{self, Action, ClusterConfig, LogPosition, Message, NodeId};
@@ -102,7 +102,7 @@ impl System for Node {
             }
             Input::Message { message: Packet::Snapshot(snapshot), .. } => {
                 let (at, config) = (stored::position(&snapshot), stored::config(&snapshot.context));
-                if snapshot.index > self.status().applied
+                if snapshot.index > self.replica.raft_status().applied
                     && self.raft.handle_snapshot_installed(at, config)
                 {
                     self.replica.install_snapshot(snapshot, Vec::new(), effects);
@@ -131,30 +131,44 @@ impl System for Node {
     }
 
     fn summary(packet: &Packet) -> MessageSummary {
-        let Packet::Message(message, commands) = packet else {
-            return MessageSummary::new(MessageKind::Snapshot, 0);
+        let (message, commands) = match packet {
+            Packet::Message(message, commands) => (message, commands),
+            Packet::Snapshot(Snapshot { index, term, .. }) => {
+                let summary = MessageSummary::new(MessageKind::Snapshot);
+                return summary.with_index(*index).with_log_term(*term);
+            }
         };
-        let term = message.term().get();
-        let at = |kind, position: &LogPosition| MessageSummary {
-            index: position.index.get(),
-            log_term: position.term.get(),
-            ..MessageSummary::new(kind, term)
+        let new =
+            |kind, name| MessageSummary::new(kind).with_name(name).with_term(message.term().get());
+        let at = |kind, name, position: &LogPosition| {
+            new(kind, name).with_index(position.index.get()).with_log_term(position.term.get())
         };
         match message {
-            Message::RequestVoteCall { last_position, .. } => at(MessageKind::Vote, last_position),
-            Message::RequestVoteReply { vote_granted, .. } => MessageSummary {
-                reject: !vote_granted,
-                ..MessageSummary::new(MessageKind::VoteResponse, term)
-            },
-            Message::AppendEntriesCall { commit_index, entries, .. } => MessageSummary {
-                entries: entries.len() as u32,
-                bytes: 64 + commands.iter().map(|data| 16 + data.len() as u32).sum::<u32>(),
-                commit: commit_index.get(),
-                ..at(MessageKind::Append, &entries.prev_position())
-            },
-            Message::AppendEntriesReply { last_position, .. } => {
-                at(MessageKind::AppendResponse, last_position)
+            Message::RequestVoteCall { last_position, .. } => {
+                at(MessageKind::Vote, "RequestVoteCall", last_position)
             }
+            Message::RequestVoteReply { vote_granted, .. } => {
+                new(MessageKind::VoteResponse, "RequestVoteReply").with_reject(!vote_granted)
+            }
+            Message::AppendEntriesCall { commit_index, entries, .. } => {
+                at(MessageKind::Append, "AppendEntriesCall", &entries.prev_position())
+                    .with_entries(entries.len() as u32)
+                    .with_bytes(
+                        64 + commands.iter().map(|data| 16 + data.len() as u32).sum::<u32>(),
+                    )
+                    .with_commit(commit_index.get())
+            }
+            // The reply doesn't say whether the entries were accepted.
+            Message::AppendEntriesReply { last_position, .. } => {
+                at(MessageKind::AppendResponse, "AppendEntriesReply", last_position)
+            }
+        }
+    }
+
+    fn describe(message: &Packet, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match message {
+            Packet::Message(message, _) => write!(f, "{message:?}"),
+            Packet::Snapshot(_) => Ok(()),
         }
     }
 }
@@ -179,7 +193,9 @@ impl Node {
         };
         let now = self.replica.membership();
         let next = now.with_changes(&changes)?;
-        if self.replica.last_conf_index(self.replica.last_index()) > self.replica.status().commit {
+        if self.replica.last_conf_index(self.replica.last_index())
+            > self.replica.raft_status().commit
+        {
             // The library would accept a second change before the first one commits.
             return Err(Refusal::ChangePending);
         }
@@ -253,7 +269,7 @@ impl Node {
     /// the only voter. It has then committed the later entries on its own, and their commit must be
     /// reported after the membership change.
     fn commit_index_before_append(&self, commit: u64) -> u64 {
-        let NodeStatus { term, last_index, outgoing, .. } = self.status();
+        let RaftStatus { term, last_index, outgoing, .. } = self.replica.raft_status();
         if commit <= last_index || outgoing.is_empty() {
             return commit.min(last_index);
         }
@@ -264,7 +280,7 @@ impl Node {
     /// Takes a snapshot if one is due, or if the library has compacted its log past the adapter's
     /// latest snapshot.
     fn compact(&mut self, effects: &Effects<Packet>) {
-        let (log, applied) = (self.raft.log(), self.status().applied);
+        let (log, applied) = (self.raft.log(), self.replica.raft_status().applied);
         let last = self.replica.snapshot().index;
         if (is_snapshot_due(&self.settings, applied - last)
             || log.snapshot_position().index.get() > last)
@@ -302,7 +318,7 @@ impl Node {
             library::Role::Follower => (Role::Follower, vote),
         };
         // Version 0.7 overwrites the vote with the leader's ID. Don't report that as a second vote.
-        let (term, before) = (self.raft.current_term().get(), self.status());
+        let (term, before) = (self.raft.current_term().get(), self.replica.raft_status());
         let is_kept = (term, vote) == self.last_leader && before.term == term && before.vote != 0;
         RaftState { role, term, vote: if is_kept { before.vote } else { vote }, leader }
     }

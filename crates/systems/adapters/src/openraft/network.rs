@@ -4,6 +4,7 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::rc::Rc;
 
 use openraft::error::{
@@ -32,8 +33,13 @@ pub(crate) struct Message {
     pub(super) summary: MessageSummary,
     /// The library's request or response, whose type is determined by `summary.kind`. It is behind
     /// an `Rc` because some of these types aren't `Clone`.
-    body: Rc<Cell<Option<Box<dyn Any>>>>,
+    body: Rc<Cell<Option<Box<dyn Body>>>>,
 }
+
+/// A request or response of any type.
+trait Body: Any + fmt::Debug {}
+
+impl<T: Any + fmt::Debug> Body for T {}
 
 /// A client for one peer. All clones share the node's table of pending RPCs.
 #[derive(Clone)]
@@ -48,12 +54,19 @@ pub(super) struct Network {
 type Callers = BTreeMap<(NodeId, u64), oneshot::Sender<Message>>;
 
 impl Message {
-    fn new(call: u64, summary: MessageSummary, body: impl Any) -> Self {
+    fn new(call: u64, summary: MessageSummary, body: impl Body) -> Self {
         Message { call, summary, body: Rc::new(Cell::new(Some(Box::new(body)))) }
     }
 
+    pub(super) fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let body = self.body.take();
+        let result = body.as_ref().map_or(Ok(()), |body| write!(f, "{body:?}"));
+        self.body.set(body);
+        result
+    }
+
     fn body<T: Any>(&self) -> T {
-        let body = self.body.take().expect("messages are never duplicated");
+        let body: Box<dyn Any> = self.body.take().expect("messages are never duplicated");
         *body.downcast().expect("the body's type matches the message kind")
     }
 }
@@ -74,25 +87,42 @@ impl Network {
     /// Handles an incoming message: passes a request to the library, or a response to the waiting
     /// caller.
     pub(super) async fn receive(self, from: NodeId, message: Message, raft: Raft) {
-        let Message { call, summary: MessageSummary { kind, term, .. }, .. } = message;
-        let summary = |kind, is_ok: bool| MessageSummary {
-            reject: !is_ok,
-            ..MessageSummary::new(kind, term)
+        let call = message.call;
+        let summary = |kind, name, term: Option<u64>, reject| MessageSummary {
+            term,
+            reject,
+            ..MessageSummary::new(kind).with_name(name)
         };
-        let response = match kind {
+        let response = match message.summary.kind {
             MessageKind::Vote => {
                 let response = raft.vote(message.body()).await;
-                let is_ok = response.as_ref().is_ok_and(|response| response.vote_granted);
-                Message::new(call, summary(MessageKind::VoteResponse, is_ok), response)
+                let reply = response.as_ref().ok();
+                let term = reply.map(|reply| term(&reply.vote.leader_id));
+                let reject = Some(!reply.is_some_and(|reply| reply.vote_granted));
+                let summary = summary(MessageKind::VoteResponse, "VoteResponse", term, reject);
+                Message::new(call, summary, response)
             }
             MessageKind::Append => {
                 let response = raft.append_entries(message.body()).await;
-                let is_ok = response.as_ref().is_ok_and(AppendEntriesResponse::is_success);
-                Message::new(call, summary(MessageKind::AppendResponse, is_ok), response)
+                let term = match &response {
+                    Ok(AppendEntriesResponse::HigherVote(vote)) => Some(term(&vote.leader_id)),
+                    Ok(_) => message.summary.term,
+                    Err(_) => None,
+                };
+                let reject = Some(!response.as_ref().is_ok_and(AppendEntriesResponse::is_success));
+                let name = "AppendEntriesResponse";
+                Message::new(
+                    call,
+                    summary(MessageKind::AppendResponse, name, term, reject),
+                    response,
+                )
             }
             MessageKind::Snapshot => {
                 let response = raft.install_snapshot(message.body()).await;
-                Message::new(call, summary(MessageKind::Other, response.is_ok()), response)
+                let term = response.as_ref().ok().map(|reply| term(&reply.vote.leader_id));
+                let reject = response.is_err().then_some(true);
+                let summary = summary(MessageKind::Other, "InstallSnapshotResponse", term, reject);
+                Message::new(call, summary, response)
             }
             _ => {
                 if let Some(caller) = self.callers.borrow_mut().remove(&(from, call)) {
@@ -104,7 +134,7 @@ impl Network {
         self.store.host.send(from, response);
     }
 
-    async fn call<T: Any, E>(&self, summary: MessageSummary, request: impl Any) -> RpcResult<T, E>
+    async fn call<T: Any, E>(&self, summary: MessageSummary, request: impl Body) -> RpcResult<T, E>
     where
         E: Any + std::error::Error,
     {
@@ -136,14 +166,14 @@ impl RaftNetwork<Types> for Network {
         if is_deposed && self.store.workarounds >= Workarounds::StaleAppends {
             return Err(Unreachable::from(AnyError::error("no longer the leader")).into());
         }
-        let summary = MessageSummary {
-            entries: request.entries.len() as u32,
-            bytes: 64 + request.entries.iter().map(bytes).sum::<u32>(),
-            index: index(request.prev_log_id),
-            log_term: log_term(request.prev_log_id),
-            commit: index(request.leader_commit),
-            ..MessageSummary::new(MessageKind::Append, term(&request.vote.leader_id))
-        };
+        let summary = MessageSummary::new(MessageKind::Append)
+            .with_name("AppendEntriesRequest")
+            .with_term(term(&request.vote.leader_id))
+            .with_entries(request.entries.len() as u32)
+            .with_bytes(64 + request.entries.iter().map(bytes).sum::<u32>())
+            .with_index(index(request.prev_log_id))
+            .with_log_term(log_term(request.prev_log_id))
+            .with_commit(index(request.leader_commit));
         self.call(summary, request).await
     }
 
@@ -152,9 +182,13 @@ impl RaftNetwork<Types> for Network {
         request: InstallSnapshotRequest<Types>,
         _: RPCOption,
     ) -> RpcResult<InstallSnapshotResponse<NodeId>, InstallSnapshotError> {
-        let (bytes, index) = (128 + request.data.len() as u32, index(request.meta.last_log_id));
-        let summary = MessageSummary::new(MessageKind::Snapshot, term(&request.vote.leader_id));
-        self.call(MessageSummary { bytes, index, ..summary }, request).await
+        let summary = MessageSummary::new(MessageKind::Snapshot)
+            .with_name("InstallSnapshotRequest")
+            .with_term(term(&request.vote.leader_id))
+            .with_bytes(128 + request.data.len() as u32)
+            .with_index(index(request.meta.last_log_id))
+            .with_log_term(log_term(request.meta.last_log_id));
+        self.call(summary, request).await
     }
 
     async fn vote(
@@ -162,8 +196,11 @@ impl RaftNetwork<Types> for Network {
         request: VoteRequest<NodeId>,
         _: RPCOption,
     ) -> RpcResult<VoteResponse<NodeId>> {
-        let (index, log_term) = (index(request.last_log_id), log_term(request.last_log_id));
-        let summary = MessageSummary::new(MessageKind::Vote, term(&request.vote.leader_id));
-        self.call(MessageSummary { index, log_term, ..summary }, request).await
+        let summary = MessageSummary::new(MessageKind::Vote)
+            .with_name("VoteRequest")
+            .with_term(term(&request.vote.leader_id))
+            .with_index(index(request.last_log_id))
+            .with_log_term(log_term(request.last_log_id));
+        self.call(summary, request).await
     }
 }

@@ -22,7 +22,7 @@ use squall_kit::machine::ReplicatedState;
 use squall_kit::runtime::program::Host;
 use squall_kit::{DurableState, Wal, frame};
 use squall_system::{
-    Effect, Effects, EntryFingerprint, EntryKind, Halt, HaltReason, NodeId, NodeStatus, RaftEvent,
+    Effect, Effects, EntryFingerprint, EntryKind, Halt, HaltReason, NodeId, RaftEvent, RaftStatus,
     ReadPath, Reply, Response, Role,
 };
 use tokio::sync::{Mutex, Notify};
@@ -143,11 +143,11 @@ impl Store {
     /// Publishes the node's current status to the simulator.
     pub(super) fn publish_status(&self) {
         let status = self.state().status(self.host.id());
-        self.host.set_status(status);
+        self.host.set_status(status.into());
     }
 
     pub(super) fn report_role(&self) {
-        let NodeStatus { role, term, leader, .. } = self.state().status(self.host.id());
+        let RaftStatus { role, term, leader, .. } = self.state().status(self.host.id());
         self.host.emit(RaftEvent::Role { role, term, leader });
         self.publish_status();
     }
@@ -180,7 +180,7 @@ impl Store {
 
     fn report_recovery(&self) {
         let state = self.state();
-        let NodeStatus { term, vote, commit, applied, digest, .. } = state.status(self.host.id());
+        let RaftStatus { term, vote, commit, applied, digest, .. } = state.status(self.host.id());
         // A snapshot from the leader that is ahead of the log replaces the whole log, which the
         // library purges next.
         let (base, base_term) = match applied > state.last_index() {
@@ -189,13 +189,13 @@ impl Store {
         };
         drop(state);
         self.host.emit(RaftEvent::Recovered {
-            term,
+            term: Some(term),
             vote,
             commit,
             first_index: base + 1,
             base_term,
             snapshot_index: applied,
-            snapshot_digest: if applied > 0 { digest } else { 0 },
+            snapshot_digest: (applied > 0).then_some(digest),
         });
         self.report_entries(base);
         self.report_membership(0);
@@ -243,7 +243,7 @@ impl Store {
         }
         state.applied = Some(id);
         let (term, digest) = (term(&id.leader_id), state.machine.digest());
-        self.host.emit(RaftEvent::Apply { index: at, term, digest });
+        self.host.emit(RaftEvent::Apply { index: at, term: Some(term), digest: Some(digest) });
         reply
     }
 
@@ -286,7 +286,7 @@ impl State {
         self.log.log.get(usize::try_from(offset).ok()?).map(squall_kit::WalEntry::fingerprint)
     }
 
-    pub(super) fn status(&self, id: NodeId) -> NodeStatus {
+    pub(super) fn status(&self, id: NodeId) -> RaftStatus {
         let Vote { leader_id, committed } = self.vote();
         let is_used = self.abandoned_vote != Some(self.vote());
         let squall_kit::ClusterConfig { voters, outgoing, learners } = self.current_config.1;
@@ -296,7 +296,7 @@ impl State {
             (false, _) => Role::Follower,
         };
         let applied = index(self.applied);
-        NodeStatus {
+        RaftStatus {
             role,
             term: self.log.term,
             vote: leader_id.node_id,
@@ -528,7 +528,11 @@ impl RaftStateMachine<Types> for Store {
         self.state().restore(&snapshot);
         let (index, term) = (index(meta.last_log_id), log_term(meta.last_log_id));
         let digest = self.state().machine.digest();
-        self.host.emit(RaftEvent::SnapshotInstalled { index, term, digest });
+        self.host.emit(RaftEvent::SnapshotInstalled {
+            index,
+            term: Some(term),
+            digest: Some(digest),
+        });
         self.report_entries(index);
         self.report_membership(0);
         self.notify_applied();
@@ -547,7 +551,11 @@ impl RaftSnapshotBuilder<Types> for Builder {
         if store.save_snapshot(snapshot.clone()).await? {
             let last = snapshot.meta.last_log_id;
             let (index, term) = (index(last), log_term(last));
-            store.host.emit(RaftEvent::SnapshotTaken { index, term, digest: *digest });
+            store.host.emit(RaftEvent::SnapshotTaken {
+                index,
+                term: Some(term),
+                digest: Some(*digest),
+            });
         }
         Ok(snapshot.to_library())
     }

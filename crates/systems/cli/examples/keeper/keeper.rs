@@ -73,25 +73,16 @@ impl System for Keeper {
 
     fn status(&self) -> NodeStatus {
         NodeStatus {
-            role: if self.id == 1 { Role::Leader } else { Role::Follower },
-            term: 1,
-            leader: 1,
+            role: Some(if self.id == 1 { Role::Leader } else { Role::Follower }),
+            term: Some(1),
+            leader: Some(1),
             voters: [1].into_iter().collect(),
             ..NodeStatus::default()
         }
     }
 
     fn summary(message: &u64) -> MessageSummary {
-        MessageSummary {
-            kind: MessageKind::Other,
-            reject: false,
-            entries: 0,
-            bytes: 8,
-            term: *message,
-            index: 0,
-            log_term: 0,
-            commit: 0,
-        }
+        MessageSummary::new(MessageKind::Other).with_bytes(8).with_term(*message)
     }
 
     fn encode(message: &u64, out: &mut Vec<u8>) {

@@ -94,7 +94,7 @@ impl AsyncSystem for Quorum {
             Message::Store { .. } => MessageKind::Append,
             Message::Reply { .. } => MessageKind::AppendResponse,
         };
-        MessageSummary::new(kind, 0)
+        MessageSummary::new(kind)
     }
 }
 

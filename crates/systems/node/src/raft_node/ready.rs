@@ -449,7 +449,7 @@ impl RaftNode {
             let command = if is_command { self.command(&entry) } else { None };
             let reply = command.as_ref().map(|command| self.machine.apply(index, command));
             let digest = self.machine.digest();
-            effects.emit(RaftEvent::Apply { index, term: entry.term, digest });
+            effects.emit(RaftEvent::Apply { index, term: Some(entry.term), digest: Some(digest) });
             let context = if is_command { None } else { ChangeContext::decode(&entry.context) };
             let id = command.as_ref().map(|command| command.id).or(context.map(|c| c.id));
             let request = id.and_then(|id| self.proposals.take(id));

@@ -80,7 +80,11 @@ impl RaftNode {
         (self.applied, self.reported.last_index) = (index, index);
         self.applied_bytes = 0;
         self.deferred_entries.clear();
-        effects.emit(RaftEvent::SnapshotInstalled { index, term, digest: self.machine.digest() });
+        effects.emit(RaftEvent::SnapshotInstalled {
+            index,
+            term: Some(term),
+            digest: Some(self.machine.digest()),
+        });
         let conf = Conf::new(conf_index, metadata.get_conf_state().clone());
         self.enter_conf(conf, effects);
         self.abandon_covered_proposals(index, effects);
@@ -137,7 +141,11 @@ impl RaftNode {
         }
         let data = self.state();
         self.raw.mut_store().take_snapshot(&SnapshotFile { index, term, conf_state, data });
-        effects.emit(RaftEvent::SnapshotTaken { index, term, digest: self.machine.digest() });
+        effects.emit(RaftEvent::SnapshotTaken {
+            index,
+            term: Some(term),
+            digest: Some(self.machine.digest()),
+        });
         self.compact(index, effects);
     }
 
@@ -286,7 +294,7 @@ impl RaftNode {
         );
         let cleanup_from = self.raw.mut_store().publish_snapshot(&temp_file);
         effects.submit_queued_from(cleanup_from, self.next_background_token());
-        effects.emit(RaftEvent::SnapshotTaken { index, term, digest });
+        effects.emit(RaftEvent::SnapshotTaken { index, term: Some(term), digest: Some(digest) });
         self.compact(index, effects);
     }
 

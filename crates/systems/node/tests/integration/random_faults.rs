@@ -8,7 +8,7 @@ use crate::cluster_support::TestCluster;
 use squall_node::Config;
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{
-    AdminRequest, ConfChange, ConfTransition, NodeSet, NodeStatus, Op, ReadMode, Request,
+    AdminRequest, ConfChange, ConfTransition, NodeSet, Op, RaftStatus, ReadMode, Request,
     SessionSeq, StartMode,
 };
 
@@ -166,7 +166,7 @@ fn request(rng: &mut RngStream) -> Request {
 /// Asserts that all nodes have the same state at the same applied index.
 fn check(cluster: &TestCluster, states: &mut BTreeMap<u64, u64>, seed: u64) {
     for id in cluster.ids() {
-        let Some(NodeStatus { applied, digest, .. }) = cluster.view(id) else { continue };
+        let Some(RaftStatus { applied, digest, .. }) = cluster.view(id) else { continue };
         let first = *states.entry(applied).or_insert(digest);
         assert!(first == digest, "seed {seed}: n{id} differs at {applied}");
     }

@@ -320,7 +320,7 @@ mod tests {
                 session: None,
             };
             for number in 0..200 {
-                let leads = node.status().role == Role::Leader;
+                let leads = node.raft_status().role == Role::Leader;
                 let input = if leads && number % 2 == 0 {
                     Input::Request { id: number, request: put(number) }
                 } else {
@@ -335,7 +335,7 @@ mod tests {
                 }
             }
             assert!(
-                node.status().applied > 60 * (incarnation + 1),
+                node.raft_status().applied > 60 * (incarnation + 1),
                 "the node made too little progress"
             );
         }

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use squall_system::{NodeId, System};
+use squall_system::NodeId;
 
 use super::Driver;
 use crate::peers::PeerFrame;
@@ -85,7 +85,7 @@ impl Driver {
                 );
             }
         }
-        let voters = self.node.status().voters;
+        let voters = self.node.raft_status().voters;
         let lacks_majority = !voters.has_majority_in(voters.difference(differing));
         self.shared.set_comparison(StateComparison { differing, lacks_majority });
         // Send even if this node is about to halt, because the peers may not have its digest yet.

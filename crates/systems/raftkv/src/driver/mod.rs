@@ -106,7 +106,7 @@ pub(crate) fn run(
         Err(halt) => return Ok(halt),
     };
     let is_forced = !shared.settings.config.forced_members.is_empty();
-    if is_forced && node.status().last_index == 0 {
+    if is_forced && node.raft_status().last_index == 0 {
         return Err(format!(
             "{}: the log is empty; --force-new-cluster needs the data of a surviving member",
             root.display()
@@ -169,7 +169,7 @@ impl Driver {
             if let Some(halt) = self.perform() {
                 return halt;
             }
-            self.shared.set_view(self.node.status());
+            self.shared.set_view(self.node.raft_status());
             self.shared.state_bytes.store(self.node.state_bytes(), Relaxed);
             self.shared.log_bytes.store(self.node.log_bytes(), Relaxed);
             if let Some(halt) = self.halt.take() {
@@ -262,7 +262,7 @@ impl Driver {
                 Input::Request { id, request }
             }
             DriverEvent::Pairs { from, reply_to } => {
-                let index = self.node.status().applied;
+                let index = self.node.raft_status().applied;
                 let pairs = Box::new(self.node.pairs(&from));
                 // The client may have disconnected.
                 return drop(reply_to.send(StoreScan { index, pairs }));
@@ -316,7 +316,7 @@ impl Driver {
                 Effect::CancelTimer { timer } => self.timers.cancel(timer),
                 Effect::Submit { token, effects } => self.submit(token, effects),
                 Effect::Halt(halt) => {
-                    self.shared.set_view(self.node.status());
+                    self.shared.set_view(self.node.raft_status());
                     return Some(halt);
                 }
                 effect => {
@@ -423,7 +423,7 @@ impl Driver {
     fn observe(&mut self, note: RaftEvent) {
         let Shared { metrics, log, .. } = &*self.shared;
         match note {
-            RaftEvent::Apply { index, digest, .. } => {
+            RaftEvent::Apply { index, digest: Some(digest), .. } => {
                 metrics.applied.add(1);
                 self.digests.push(index, digest);
             }
@@ -438,15 +438,15 @@ impl Driver {
                 slog::info!(log, "role changed"; "role" => role.name(), "term" => term, "leader" => leader);
             }
             RaftEvent::Recovered {
-                term,
+                term: Some(term),
                 commit,
                 first_index,
                 snapshot_index,
                 snapshot_digest,
                 ..
             } => {
-                if snapshot_index > 0 {
-                    self.digests.push(snapshot_index, snapshot_digest);
+                if let Some(digest) = snapshot_digest {
+                    self.digests.push(snapshot_index, digest);
                 }
                 slog::info!(
                     log,
@@ -474,7 +474,7 @@ impl Driver {
                 metrics.snapshots_sent.add(1);
                 slog::info!(log, "snapshot sent"; "index" => index, "peer" => to);
             }
-            RaftEvent::SnapshotInstalled { index, digest, .. } => {
+            RaftEvent::SnapshotInstalled { index, digest: Some(digest), .. } => {
                 self.digests.push(index, digest);
                 metrics.snapshots_installed.add(1);
                 slog::info!(log, "snapshot installed"; "index" => index);
@@ -498,7 +498,7 @@ impl Driver {
     /// next restart.
     fn finish_forcing(&mut self) {
         let forced = self.shared.settings.config.forced_members;
-        let view = self.node.status();
+        let view = self.node.raft_status();
         let has_caught_up = view.role == Role::Leader && view.applied == view.last_index;
         if forced.is_empty() || self.node.is_membership_forced() || !has_caught_up {
             return;
@@ -559,7 +559,7 @@ impl Driver {
     }
 
     fn members(&self) -> NodeSet {
-        let view = self.node.status();
+        let view = self.node.raft_status();
         view.voters.union(view.outgoing).union(view.learners)
     }
 

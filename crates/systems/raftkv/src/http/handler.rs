@@ -15,7 +15,7 @@ use hyper::header::HeaderMap;
 use hyper::{Request as HttpRequest, StatusCode};
 use serde_json::{Value, json};
 use squall_system::{
-    AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, NodeStatus, Op, OpKind, ReadMode,
+    AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, Op, OpKind, RaftStatus, ReadMode,
     Refusal, Reply, Request, SessionSeq,
 };
 use tokio::sync::{SemaphorePermit, oneshot};
@@ -260,7 +260,7 @@ async fn propose_change(shared: &Shared, change: ConfChange, url: Option<Url>) -
 
 /// Returns whether the node named in `change` is already a voter or learner as requested, so that
 /// only its address needs updating.
-fn is_already_applied(view: &NodeStatus, change: ConfChange) -> bool {
+fn is_already_applied(view: &RaftStatus, change: ConfChange) -> bool {
     match change {
         ConfChange::AddVoter(id) => view.voters.contains(id),
         ConfChange::AddLearner(id) => view.learners.contains(id),
@@ -362,12 +362,12 @@ pub(super) fn health(shared: &Shared) -> HttpResponse {
     response::body(StatusCode::OK, "text/plain; charset=utf-8", "ok\n")
 }
 
-fn member_list(shared: &Shared, view: &NodeStatus) -> Vec<Value> {
+fn member_list(shared: &Shared, view: &RaftStatus) -> Vec<Value> {
     let members = view.voters.union(view.outgoing).union(view.learners);
     members.iter().map(|id| member(shared, view, id)).collect()
 }
 
-fn member(shared: &Shared, view: &NodeStatus, id: NodeId) -> Value {
+fn member(shared: &Shared, view: &RaftStatus, id: NodeId) -> Value {
     let is_self = id == shared.settings.id;
     let (address, client) = shared
         .book(|book| (book.url(id).map(ToString::to_string), book.client(id).map(str::to_owned)));

@@ -155,7 +155,7 @@ impl Simulated {
         let node = RaftNode::boot(&Config::default(), boot, &effects).unwrap();
         let mut simulated = Simulated { disk, effects, node, replies: Vec::new(), now: 0 };
         simulated.perform();
-        while simulated.node.status().role != Role::Leader {
+        while simulated.node.raft_status().role != Role::Leader {
             simulated.deliver(Input::Timer(squall_system::Timer("tick")));
             assert!(simulated.now < 10_000, "the node never elected itself");
         }
@@ -228,7 +228,7 @@ fn files_are_interchangeable_with_the_simulator() {
     }
     let put = Op::Put { key: "key-1".into(), value: "from the simulator".into() };
     assert!(matches!(simulated.request(put, ReadMode::Log), Reply::Ok { .. }));
-    let term = simulated.node.status().term;
+    let term = simulated.node.raft_status().term;
 
     for part in ["wal", "snap"] {
         let _ = fs::remove_dir_all(node.directory.join(part));

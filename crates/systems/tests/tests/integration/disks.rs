@@ -175,7 +175,7 @@ fn restore_copies_files_of_another_node() {
     });
     let (before, after) = events.split_at(at.expect("the restore fault takes effect"));
     let recovered = after.iter().find_map(|event| match event.kind {
-        EventKind::Note { node: 2, note: RaftEvent::Recovered { term, vote, .. } } => {
+        EventKind::Note { node: 2, note: RaftEvent::Recovered { term: Some(term), vote, .. } } => {
             Some((term, vote))
         }
         _ => None,

@@ -23,6 +23,7 @@ mod liveness;
 mod long;
 mod missed;
 mod node_model;
+mod partial_reports;
 mod redb_engine;
 mod releases;
 mod reported;

@@ -70,7 +70,7 @@ impl ModelComparison {
             return;
         }
         self.compared += 1;
-        let (mut picture, view) = (self.judge.status(id), node.status());
+        let (mut picture, view) = (self.judge.status(id), node.raft_status());
         if picture.digest == 0 {
             picture.digest = view.digest;
         }

@@ -94,7 +94,7 @@ fn chaos_exercises_every_counter() {
             total.1 += count;
         }
         ok.push(report.counters.ok);
-        elections.push(report.counters.elections);
+        elections.push(report.counters.elections.expect("the node reports its role"));
     }
     // Disk faults are covered by other scenarios.
     reached.retain(|(name, _)| !name.starts_with("disk-"));

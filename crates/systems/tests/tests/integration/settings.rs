@@ -8,8 +8,8 @@ use squall_node::Config;
 use squall_scenario::{Fault, Scenario, case_schema, parse_scenario, scenario_schema};
 use squall_system::options::{OptionValue, SECOND};
 use squall_system::{
-    Boot, Contract, Effects, Halt, Input, MessageKind, MessageSummary, Nanos, NodeStatus,
-    RestartContract, SettingsSupport, Support, System,
+    Boot, Contract, Effects, Halt, Input, Nanos, NodeStatus, RestartContract, SettingsSupport,
+    Support, System,
 };
 use squall_testbed::EffectivePlan;
 
@@ -58,10 +58,6 @@ impl System for Idle {
 
     fn status(&self) -> NodeStatus {
         NodeStatus::default()
-    }
-
-    fn summary((): &()) -> MessageSummary {
-        MessageSummary::new(MessageKind::Other, 0)
     }
 }
 

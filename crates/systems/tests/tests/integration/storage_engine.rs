@@ -7,8 +7,8 @@ use std::ops::Range;
 use squall_scenario::{DiskFaultKind, Scenario};
 use squall_system::{
     Boot, Capabilities, Contract, DiskHandle, Effects, Halt, HaltReason, Input, Key, LinkContract,
-    MessageKind, MessageSummary, Nanos, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal,
-    Reply, Request, Response, RestartContract, Role, System, Value,
+    Nanos, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal, Reply, Request, Response,
+    RestartContract, Role, System, Value,
 };
 use squall_trace::{Event, EventKind, Verdict};
 
@@ -105,24 +105,11 @@ impl<E: Engine> System for EngineNode<E> {
     fn status(&self) -> NodeStatus {
         let voters = [1].into_iter().collect();
         NodeStatus {
-            role: Role::Leader,
-            term: self.term,
-            leader: 1,
+            role: Some(Role::Leader),
+            term: Some(self.term),
+            leader: Some(1),
             voters,
             ..NodeStatus::default()
-        }
-    }
-
-    fn summary((): &()) -> MessageSummary {
-        MessageSummary {
-            kind: MessageKind::Other,
-            reject: false,
-            entries: 0,
-            bytes: 0,
-            term: 0,
-            index: 0,
-            log_term: 0,
-            commit: 0,
         }
     }
 

@@ -53,8 +53,10 @@ pub fn write(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
 fn line(event: &Event) -> Option<(Vec<String>, String)> {
     let what = match &event.kind {
         // The arrow already shows the sender and the receiver.
-        EventKind::Receive { kind, .. } => kind.name().to_owned(),
-        EventKind::Drop { kind, why, .. } => format!("{} dropped: {}", kind.name(), why.name()),
+        EventKind::Receive { kind, name, .. } => kind.label(name).to_owned(),
+        EventKind::Drop { kind, name, why, .. } => {
+            format!("{} dropped: {}", kind.label(name), why.name())
+        }
         other => text::describe(other),
     };
     let what = escape_label(&format!("{} {what}", text::time(event.at)));

@@ -23,12 +23,12 @@ pub(crate) fn explain_commit(trace: &TraceIndex<'_>, violation: &Violation) -> O
         .iter()
         .filter(|voter| *voter != node)
         .filter_map(|voter| acknowledged(trace, node, voter, index, commit.seq))
-        .filter(|ack| trace.state(ack.from, ack.sent.seq).synced < index)
+        .filter(|ack| trace.state(ack.from, ack.sent.seq).synced.unwrap_or(0) < index)
         .collect();
     if !early.is_empty() {
         return Some(acknowledged_early(trace, commit, (node, index), &early));
     }
-    if trace.state(node, commit.seq).role != Role::Leader {
+    if trace.state(node, commit.seq).role != Some(Role::Leader) {
         return follower_committed_early(trace, commit, node, index);
     }
     if let Some(mut why) = members::explain_stale_configuration(trace, node, commit.seq) {
@@ -73,7 +73,11 @@ fn acknowledged<'a>(
 ) -> Option<Received<'a>> {
     let from = trace.start_seq(leader, until);
     let mut acks = trace.received(leader, MessageKind::AppendResponse, from..until);
-    acks.find(|ack| ack.from == voter && !ack.summary.reject && ack.summary.index >= index)
+    acks.find(|ack| {
+        ack.from == voter
+            && ack.summary.reject == Some(false)
+            && ack.summary.index.unwrap_or(0) >= index
+    })
 }
 
 fn acknowledged_early(
@@ -91,7 +95,7 @@ fn acknowledged_early(
     );
     let mut reasons = vec![Reason::of(commit)];
     for ack in early {
-        let synced = trace.state(ack.from, ack.sent.seq).synced;
+        let synced = trace.state(ack.from, ack.sent.seq).synced.unwrap_or(0);
         let later = trace.raft_events(ack.from, ack.sent.seq..u64::MAX).find(
             |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if *last_index >= index),
         );
@@ -123,8 +127,9 @@ fn follower_committed_early(
     let from = trace.start_seq(node, commit.seq);
     let spread = [MessageKind::Append, MessageKind::Heartbeat, MessageKind::Snapshot];
     let received = spread.into_iter().flat_map(|kind| trace.received(node, kind, from..commit.seq));
-    let received = received.max_by_key(|message| (message.summary.commit, message.event.seq));
-    let highest = received.map_or(0, |message| message.summary.commit);
+    let received =
+        received.max_by_key(|message| (message.summary.commit.unwrap_or(0), message.event.seq));
+    let highest = received.map_or(0, |message| message.summary.commit.unwrap_or(0));
     if highest >= index {
         return None;
     }

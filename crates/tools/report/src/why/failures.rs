@@ -52,10 +52,10 @@ fn log_shrank(trace: &TraceIndex<'_>, node: NodeId, panic: &Event) -> Option<Exp
         }
         EventKind::Send { summary, .. }
             if summary.kind == MessageKind::AppendResponse
-                && !summary.reject
-                && summary.index > now =>
+                && summary.reject == Some(false)
+                && summary.index.unwrap_or(0) > now =>
         {
-            Some((event, summary.index))
+            Some((event, summary.index.unwrap_or(0)))
         }
         _ => None,
     })?;

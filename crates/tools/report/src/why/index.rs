@@ -232,7 +232,7 @@ impl<'a> TraceIndex<'a> {
         seqs: Range<u64>,
     ) -> impl DoubleEndedIterator<Item = Received<'a>> + use<'a, '_> {
         self.at_node(node, seqs).filter_map(move |event| match &event.kind {
-            EventKind::Receive { message, kind: found } if *found == kind => {
+            EventKind::Receive { message, kind: found, .. } if *found == kind => {
                 let (sent, summary) = self.sent(*message)?;
                 Some(Received { event, from: message.from, sent, summary })
             }

@@ -148,15 +148,17 @@ impl ClusterState<'_, '_> {
     /// Explains a leader that accepts requests faster than it can commit them.
     fn backlog(&self, node: NodeId) -> Option<Explanation> {
         let state = self.state(node)?;
-        let waiting =
-            self.last_index(node).checked_sub(state.commit).filter(|waiting| *waiting > 0)?;
+        let waiting = self
+            .last_index(node)
+            .checked_sub(state.commit.unwrap_or(0))
+            .filter(|waiting| *waiting > 0)?;
         let notes = || self.trace.raft_events(node, 0..self.seq).rev();
         let commit = notes().find(|(_, note)| matches!(note, RaftEvent::Commit { .. }));
         let last = notes().find(|(_, note)| matches!(note, RaftEvent::Append { .. }))?;
         let sentence = format!(
             "Leader n{node} has {waiting} uncommitted entries, starting at index {}, and keeps \
              accepting requests without applying backpressure.",
-            state.commit + 1
+            state.commit.unwrap_or(0) + 1
         );
         let others = usize::try_from(waiting - 1).unwrap_or_default();
         let reasons = [
@@ -179,7 +181,7 @@ impl ClusterState<'_, '_> {
             .find(|event| matches!(event.kind, EventKind::Request { id, .. } if id == op))?;
         let read_index_request =
             self.trace.at_node(node, taken.seq..self.seq).find_map(|event| match &event.kind {
-                EventKind::Send { message, summary }
+                EventKind::Send { message, summary, .. }
                     if summary.kind == MessageKind::ReadIndex && event.cause == taken.cause =>
                 {
                     Some((event, *message))
@@ -230,7 +232,7 @@ impl ClusterState<'_, '_> {
         let last = self.last_index(node);
         let (event, summary) = self.sent(leader, node).find(|(_, summary)| {
             summary.kind == MessageKind::Snapshot
-                || summary.kind == MessageKind::Append && summary.entries > 0
+                || summary.kind == MessageKind::Append && summary.entries.unwrap_or(0) > 0
         })?;
         if event.seq >= self.from {
             return self.explain_rejected_snapshots(leader, node);
@@ -323,17 +325,19 @@ impl ClusterState<'_, '_> {
         let (voter, state) = voters
             .iter()
             .find_map(|voter| Some((voter, self.state(voter).filter(|state| state.up)?)))?;
-        if state.role == Role::Learner {
+        if state.role == Some(Role::Learner) {
             return Some(self.unaware_voter(halt, left, (node, voter)));
         }
-        if state.commit >= left.index {
+        if state.commit.unwrap_or(0) >= left.index {
             return None;
         }
         let sentence = format!(
             "Leader n{node} was removed by entry {} and halted immediately. n{voter} never \
              learned that entry {} was committed (its commit index is {}), so it still needs the \
              vote of n{node} to elect a leader.",
-            left.index, left.index, state.commit
+            left.index,
+            left.index,
+            state.commit.unwrap_or(0)
         );
         let last_sent = self.sent(node, voter).next().map(|(event, _)| Reason::of(event));
         let absent = format!("no message to n{voter} with commit index {}", left.index);
@@ -386,7 +390,7 @@ impl ClusterState<'_, '_> {
             .raft_events(leader, members.event.seq..self.seq)
             .filter(|(_, note)| {
                 matches!(note, RaftEvent::Append { kind: EntryKind::Conf, index, .. }
-                    if *index <= state.commit)
+                    if *index <= state.commit.unwrap_or(0))
             })
             .map(|(event, _)| event)
             .collect();
@@ -424,9 +428,9 @@ impl ClusterState<'_, '_> {
                 "n{leader} is leader in term {}, but {} moved on to term {}. Messages from the \
                  older term are dropped without a response, so n{leader} never learns that it \
                  must step down.",
-                state.term,
+                state.term.unwrap_or(0),
                 nodes(later.iter().copied()),
-                self.state(first)?.term
+                self.state(first)?.term?
             );
             let raised = self
                 .trace
@@ -460,7 +464,7 @@ impl ClusterState<'_, '_> {
             "n{leader} is leader in term {} but cannot reach a quorum, because no messages from \
              {} arrive. It does not step down, and its heartbeats prevent the other nodes from \
              electing a new leader.",
-            state.term,
+            state.term.unwrap_or(0),
             nodes(silent.iter()),
         );
         let beat = self.sent(leader, voter).next().map(|(event, _)| Reason::of(event));
@@ -505,8 +509,8 @@ impl<'a> ClusterState<'a, '_> {
 
     pub(super) fn leader(&self) -> Option<(NodeId, &NodeState)> {
         let leaders =
-            self.states.iter().filter(|(_, state)| state.up && state.role == Role::Leader);
-        leaders.max_by_key(|(_, state)| state.term).map(|(node, state)| (*node, state))
+            self.states.iter().filter(|(_, state)| state.up && state.role == Some(Role::Leader));
+        leaders.max_by_key(|(_, state)| state.term.unwrap_or(0)).map(|(node, state)| (*node, state))
     }
 
     pub(super) fn last_index(&self, node: NodeId) -> u64 {
@@ -520,7 +524,9 @@ impl<'a> ClusterState<'a, '_> {
         to: NodeId,
     ) -> impl Iterator<Item = (&'a Event, &'a MessageSummary)> {
         self.trace.at_node(from, 0..self.seq).rev().filter_map(move |event| match &event.kind {
-            EventKind::Send { message, summary } if message.to == to && message.from == from => {
+            EventKind::Send { message, summary, .. }
+                if message.to == to && message.from == from =>
+            {
                 Some((event, summary))
             }
             _ => None,

@@ -210,7 +210,7 @@ fn sent_before_sync(
     promise: &Event,
     start: u64,
 ) -> Option<Explanation> {
-    let EventKind::Send { message, summary } = &promise.kind else {
+    let EventKind::Send { message, summary, .. } = &promise.kind else {
         return None;
     };
     // The node may have restarted several times since, so find the first restart.
@@ -234,7 +234,7 @@ fn sent_before_sync(
     let sentence = format!(
         "n{node} sent its {what} for term {} to n{} before persisting the state that the message \
          depends on. {} before the sync, and it restarted without that state.",
-        summary.term,
+        summary.term.unwrap_or(0),
         message.to,
         ended_by(trace, node, next),
     );

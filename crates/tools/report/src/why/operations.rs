@@ -105,27 +105,32 @@ fn explain_early_ack(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Ex
     let proposed = trace.raft_events(node, taken.seq..over).find(
         |(_, note)| matches!(note, RaftEvent::Proposed { request, .. } if OpId::from_request_id(*request) == op),
     );
-    if index != 0 && state.applied >= index {
+    if index != 0 && state.applied.unwrap_or(0) >= index {
         return None;
     }
-    let what = if state.synced >= index && index > 0 { "committed" } else { "durable on a quorum" };
+    let what = if state.synced.unwrap_or(0) >= index && index > 0 {
+        "committed"
+    } else {
+        "durable on a quorum"
+    };
     let sentence = match index {
         0 => format!(
             "n{node} acknowledged op {op} as soon as it had proposed it, before the entry was \
              committed."
         ),
-        _ if state.commit >= index => format!(
+        _ if state.commit.unwrap_or(0) >= index => format!(
             "n{node} acknowledged op {op} before applying its entry {index}: it had only applied \
              up to index {}.",
-            state.applied
+            state.applied.unwrap_or(0)
         ),
         _ => format!(
             "n{node} acknowledged op {op} before its entry {index} was {what}: it had synced up \
              to index {} and committed up to index {}.",
-            state.synced, state.commit
+            state.synced.unwrap_or(0),
+            state.commit.unwrap_or(0)
         ),
     };
-    let missing = match index > 0 && state.commit >= index {
+    let missing = match index > 0 && state.commit.unwrap_or(0) >= index {
         true => "the entry is not applied",
         false => "the entry is not committed",
     };
@@ -138,7 +143,7 @@ fn explain_early_ack(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Ex
         .find(is_end)
         .filter(|event| event.at <= end.at + 1_000_000_000);
     let sentence = match lost {
-        Some(event) if index > state.synced => {
+        Some(event) if index > state.synced.unwrap_or(0) => {
             reasons.insert(0, trace.reason_with_fault(event));
             format!("{sentence} n{node} then went down, and the entry was lost.")
         }
@@ -152,7 +157,7 @@ fn explain_early_ack(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Ex
 fn proposal_reason(trace: &TraceIndex<'_>, node: NodeId, proposed: &Event) -> Reason {
     let sent =
         trace.at_node(node, proposed.seq..u64::MAX).take(20).find_map(|event| match &event.kind {
-            EventKind::Send { message, summary } if summary.kind == MessageKind::Propose => {
+            EventKind::Send { message, summary, .. } if summary.kind == MessageKind::Propose => {
                 Some((event, *message))
             }
             _ => None,

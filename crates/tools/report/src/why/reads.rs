@@ -108,7 +108,7 @@ fn follower(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, op, index, .. } = *read;
     let answers = trace.received(node, MessageKind::ReadIndexResponse, 0..read.event.seq);
     let answer = answers.into_iter().next_back()?;
-    let confirmed = answer.summary.index;
+    let confirmed = answer.summary.index.unwrap_or(0);
     if answer.sent.seq < read.taken.seq {
         let sentence = format!(
             "n{node} mistook an old ReadIndex response from n{} for the response to op {op}: n{} \
@@ -139,13 +139,14 @@ fn arrived(message: &Received<'_>) -> Reason {
 fn leader(trace: &TraceIndex<'_>, read: &Read<'_>) -> Option<Explanation> {
     let Read { node, op, index, .. } = *read;
     let state = trace.state(node, read.event.seq);
-    (state.commit > index).then(|| {
+    (state.commit.unwrap_or(0) > index).then(|| {
         let sentence = format!(
             "n{node} had commit index {}, but served op {op} from its state at index {index} \
              instead of waiting until it had applied the remaining entries.",
-            state.commit
+            state.commit.unwrap_or(0)
         );
-        let absent = format!("index {} is not applied before the response", state.commit);
+        let absent =
+            format!("index {} is not applied before the response", state.commit.unwrap_or(0));
         Explanation::new(sentence, vec![Reason::missing(node, absent)])
     })
 }

@@ -95,7 +95,7 @@ fn explain(trace: &TraceIndex<'_>, op: OpId, entries: &[Proposed<'_>]) -> Explan
 fn entry(trace: &TraceIndex<'_>, proposed: &Event) -> Option<u64> {
     let after = trace.range(proposed.seq..proposed.seq.saturating_add(5_000));
     let forwarded = after.iter().take(100).find_map(|event| match &event.kind {
-        EventKind::Send { message, summary }
+        EventKind::Send { message, summary, .. }
             if summary.kind == MessageKind::Propose && event.cause == proposed.cause =>
         {
             Some(*message)

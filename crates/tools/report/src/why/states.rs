@@ -36,9 +36,9 @@ fn reported_state<'a>(event: &'a Event) -> Option<ReportedState<'a>> {
         return None;
     };
     let (index, digest) = match note {
-        RaftEvent::Apply { index, digest, .. }
-        | RaftEvent::SnapshotTaken { index, digest, .. }
-        | RaftEvent::SnapshotInstalled { index, digest, .. } => (index, digest),
+        RaftEvent::Apply { index, digest: Some(digest), .. }
+        | RaftEvent::SnapshotTaken { index, digest: Some(digest), .. }
+        | RaftEvent::SnapshotInstalled { index, digest: Some(digest), .. } => (index, digest),
         _ => return None,
     };
     Some(ReportedState { event, node, index, digest })
@@ -143,13 +143,13 @@ fn rolled_back(trace: &TraceIndex<'_>, until: u64) -> Option<Explanation> {
             continue;
         };
         match note {
-            RaftEvent::Recovered { snapshot_index: index, snapshot_digest: digest, .. }
-                if index > 0 =>
-            {
+            RaftEvent::Recovered {
+                snapshot_index: index, snapshot_digest: Some(digest), ..
+            } if index > 0 => {
                 snapshots.insert(node, ReportedState { event, node, index, digest });
                 last.insert(node, digest);
             }
-            RaftEvent::Apply { index, digest, .. } => {
+            RaftEvent::Apply { index, digest: Some(digest), .. } => {
                 let before = last.insert(node, digest);
                 let from = snapshots.get(&node).filter(|from| from.digest == digest);
                 if let Some(from) =

@@ -134,7 +134,7 @@ impl<'a> Election<'a> {
             }
         }
         for vote in trace.received(node, MessageKind::VoteResponse, from..leads.seq) {
-            if vote.summary.term == term && !vote.summary.reject {
+            if vote.summary.term.unwrap_or(0) == term && vote.summary.reject == Some(false) {
                 votes.insert(vote.from, vote.sent);
             }
         }
@@ -145,8 +145,8 @@ impl<'a> Election<'a> {
     fn old_vote(&self, trace: &TraceIndex<'_>, leads: &Event) -> Option<Explanation> {
         let Election { node, term, .. } = *self;
         let vote = trace.received(node, MessageKind::VoteResponse, 0..leads.seq).next_back()?;
-        let (from, given) = (vote.from, vote.summary.term);
-        let is_cause = vote.event.seq == leads.cause && !vote.summary.reject;
+        let (from, given) = (vote.from, vote.summary.term.unwrap_or(0));
+        let is_cause = vote.event.seq == leads.cause && vote.summary.reject == Some(false);
         let sentence = format!(
             "n{node} became leader in term {term} by counting a vote that n{from} had granted in \
              term {given}."

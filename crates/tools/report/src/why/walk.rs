@@ -66,9 +66,9 @@ pub(crate) fn event(trace: &TraceIndex<'_>, event: &Event) -> Explanation {
              {}, applied {}).",
             trace.describe_role(node, event.seq),
             trace.last_index(node, event.seq),
-            state.synced,
-            state.commit,
-            state.applied
+            state.synced.unwrap_or(0),
+            state.commit.unwrap_or(0),
+            state.applied.unwrap_or(0)
         )
     });
     let began = first.filter(|first| first.seq != Some(event.seq)).map_or(String::new(), |first| {

@@ -74,7 +74,7 @@ fn states_agree(browser: &mut Browser, events: &[Event]) {
             let shown = &shown[format!("n{id}")];
             let expected = json!([
                 state.up,
-                state.role.name(),
+                state.role.map(|role| role.name()),
                 state.term,
                 state.commit,
                 state.applied,

@@ -7,7 +7,7 @@ use serde::Serialize;
 use squall_scenario::{Plan, Scenario};
 use squall_system::Nanos;
 use squall_testbed::RunReport;
-use squall_trace::{BuildInfo, TraceHeader};
+use squall_trace::{BuildInfo, Event, RunHash, TraceHeader};
 
 use crate::cli::output::{self, CommandError, Style};
 use crate::cli::{format, program, runs};
@@ -117,6 +117,16 @@ impl TraceDifference {
     }
 }
 
+/// Returns whether a trace line describes `event`, ignoring annotations such as message contents.
+fn is_same_event(line: &str, event: &Event) -> bool {
+    let hash = |event: &Event| {
+        let mut hash = RunHash::new();
+        hash.update(event);
+        hash
+    };
+    matches!(squall_trace::parse_line(line), Ok(Some(other)) if hash(&other) == hash(event))
+}
+
 /// Runs a plan and compares each event with the next line of `recorded`. Returns the run's report
 /// and the first difference, if any.
 pub(crate) fn run_compared(
@@ -132,7 +142,7 @@ pub(crate) fn run_compared(
         line.clear();
         squall_trace::write_line(event, &mut line);
         let other = recorded.next();
-        if other.as_deref() != Some(&line) {
+        if !other.as_ref().is_some_and(|other| *other == line || is_same_event(other, event)) {
             difference = Some(TraceDifference {
                 seq: event.seq,
                 at: event.at,

@@ -23,7 +23,11 @@ impl Script {
         let members = InitialMembers { voters: NodeSet::first_n(3), learners: set(&[4]) };
         let script = Script { tracker: CoverageTracker::new(members), seq: 0 };
         (1..=3).fold(script, |script, node| {
-            let script = script.event(EventKind::Start { node, incarnation: 0 });
+            let script = script.event(EventKind::Start {
+                node,
+                incarnation: 0,
+                reports: squall_system::RaftEventKinds::ALL,
+            });
             script.role(node, Role::Follower, 0)
         })
     }
@@ -120,15 +124,21 @@ impl Script {
     /// Restarts the node with a snapshot at the index `snapshot` and a log that ends at `last`.
     pub(crate) fn restart(self, node: NodeId, term: u64, snapshot: u64, last: u64) -> Script {
         let recovered = RaftEvent::Recovered {
-            term,
+            term: Some(term),
             vote: 0,
             commit: snapshot,
             first_index: snapshot + 1,
             base_term: 0,
             snapshot_index: snapshot,
-            snapshot_digest: 0,
+            snapshot_digest: None,
         };
-        let script = self.event(EventKind::Start { node, incarnation: 1 }).report(node, recovered);
+        let script = self
+            .event(EventKind::Start {
+                node,
+                incarnation: 1,
+                reports: squall_system::RaftEventKinds::ALL,
+            })
+            .report(node, recovered);
         let script = (snapshot + 1..=last).fold(script, |script, index| script.append(node, index));
         script.follow(node, term)
     }
@@ -160,20 +170,28 @@ impl Script {
     }
 
     pub(crate) fn install(self, node: NodeId, index: u64) -> Script {
-        self.report(node, RaftEvent::SnapshotInstalled { index, term: 1, digest: 0 })
+        self.report(node, RaftEvent::SnapshotInstalled { index, term: Some(1), digest: Some(0) })
     }
 
     pub(crate) fn receive(self, from: NodeId, to: NodeId, kind: MessageKind) -> Script {
-        self.event(EventKind::Receive { message: MessageId { from, to, number: 1 }, kind })
+        self.event(EventKind::Receive {
+            message: MessageId { from, to, number: 1 },
+            kind,
+            name: None,
+        })
     }
 
     pub(crate) fn lose(self, kind: MessageKind, why: DropReason) -> Script {
         let message = MessageId { from: 1, to: 2, number: 1 };
-        self.event(EventKind::Drop { message, kind, why, fault: 0 })
+        self.event(EventKind::Drop { message, kind, name: None, why, fault: 0 })
     }
 
     pub(crate) fn double(self, kind: MessageKind) -> Script {
-        self.event(EventKind::Duplicate { message: MessageId { from: 1, to: 2, number: 1 }, kind })
+        self.event(EventKind::Duplicate {
+            message: MessageId { from: 1, to: 2, number: 1 },
+            kind,
+            name: None,
+        })
     }
 
     /// Invokes operation `number` of client 1.

@@ -48,7 +48,7 @@ impl Run {
 
 /// Returns a three-node run in which the initial configuration has been reported.
 fn configured() -> Run {
-    let mut run = Run::new();
+    let mut run = Run::with_log();
     run.conf(1, 0, &[1, 2, 3], &[]);
     run
 }

@@ -6,7 +6,7 @@ use super::run::Run;
 
 /// Returns a run in which `holders` have persisted one entry from term 1.
 fn held(holders: &[u64]) -> Run {
-    let mut run = Run::new();
+    let mut run = Run::with_log();
     run.conf(1, 0, &[1, 2, 3], &[]).lead(1, 1);
     for &node in holders {
         run.append(node, 1, 1).sync(node, 1);
@@ -65,7 +65,7 @@ fn recovered_commit_is_not_blamed_on_follower() {
     // The leader was a quorum by itself. It persisted its commit index but crashed before reporting
     // it.
     let alone = |commit| {
-        let mut run = Run::new();
+        let mut run = Run::with_log();
         run.lead(1, 1).append(1, 1, 1).sync(1, 1);
         run.crash(1).start(1).recover_committed(1, 1, 1, commit).append(1, 1, 1);
         run.conf(2, 1, &[1, 2], &[]).append(2, 1, 1).sync(2, 0).commit(2, 1);
@@ -110,7 +110,7 @@ fn truncated_or_replaced_entries_are_not_durable() {
     run.sync(2, 3).commit(1, 3).assert_ok();
     // A snapshot replaces n2's log, so n2 no longer has index 3.
     let mut run = long();
-    run.report(2, RaftEvent::SnapshotInstalled { index: 2, term: 2, digest: 7 });
+    run.report(2, RaftEvent::SnapshotInstalled { index: 2, term: Some(2), digest: Some(7) });
     run.commit(1, 3).assert_violation(quorum);
     // While n2 is restarting, its disk still has the entries from the old term.
     long().crash(2).start(2).commit(1, 3).assert_violation(quorum);
@@ -141,6 +141,6 @@ fn entry_from_different_term_does_not_count() {
 
 #[test]
 fn system_without_persistence_reports_is_not_checked() {
-    let mut run = Run::new();
+    let mut run = Run::with_log();
     run.conf(1, 0, &[1, 2, 3], &[]).lead(1, 1).append(1, 1, 1).commit(1, 1).assert_ok();
 }

@@ -6,7 +6,7 @@ use super::run::Run;
 
 /// Returns a run with three initial voters that have reported their configuration.
 fn cluster() -> Run {
-    let mut run = Run::new();
+    let mut run = Run::with_log();
     for node in 1..=3 {
         run.conf(node, 0, &[1, 2, 3], &[]);
     }
@@ -87,7 +87,7 @@ fn leader_has_at_most_one_uncommitted_change() {
     run.append_kind(1, 1, 1, EntryKind::Command)
         .append_kind(1, 2, 1, EntryKind::Command)
         .change(1, 3, 1);
-    run.report(1, RaftEvent::SnapshotInstalled { index: 2, term: 2, digest: 7 });
+    run.report(1, RaftEvent::SnapshotInstalled { index: 2, term: Some(2), digest: Some(7) });
     run.append_kind(1, 3, 2, EntryKind::Empty).lead(1, 3).change(1, 4, 3).assert_ok();
     // A new leader inherits an uncommitted change and appends another.
     cluster()
@@ -147,6 +147,6 @@ fn snapshot_discards_uncommitted_configuration() {
     let mut run = cluster();
     run.change(1, 1, 1).conf(1, 1, &four, &[]);
     run.change(2, 1, 2).conf(2, 1, &five, &[]).commit(2, 1);
-    run.report(1, RaftEvent::SnapshotInstalled { index: 1, term: 2, digest: 7 });
+    run.report(1, RaftEvent::SnapshotInstalled { index: 1, term: Some(2), digest: Some(7) });
     run.conf(1, 1, &five, &[]).commit(1, 1).assert_ok();
 }

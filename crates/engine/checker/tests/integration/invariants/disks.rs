@@ -52,7 +52,7 @@ fn persisted_entries_survive_restart() {
     run.assert_violation("log-persistence/forgotten");
     // A snapshot replaced the whole log.
     let mut run = three_entries(3);
-    run.report(1, RaftEvent::SnapshotInstalled { index: 2, term: 1, digest: 5 });
+    run.report(1, RaftEvent::SnapshotInstalled { index: 2, term: Some(1), digest: Some(5) });
     restart(&mut run, 2);
     run.assert_ok();
 }
@@ -106,27 +106,27 @@ fn recovered_entries_match_persisted_ones() {
         [(2, &[1, 1, 1][..], true), (3, &[1, 1, 1], true), (2, &[1], false)]
     {
         let mut run = three_entries(3);
-        run.report(1, RaftEvent::SnapshotInstalled { index, term: 2, digest: 5 });
+        run.report(1, RaftEvent::SnapshotInstalled { index, term: Some(2), digest: Some(5) });
         recovers(&mut run, terms);
         if is_right { run.assert_ok() } else { run.assert_violation("log-persistence/forgotten") }
     }
     // The term of the entry just before the start of the log is checked too.
     let mut run = replaced(3);
     let predecessor = RaftEvent::Recovered {
-        term: 2,
+        term: Some(2),
         vote: 0,
         commit: 3,
         first_index: 4,
         base_term: 1,
         snapshot_index: 3,
-        snapshot_digest: 5,
+        snapshot_digest: Some(5),
     };
     run.crash(1).start(1).report(1, predecessor).assert_violation(changed);
     // If that term came from an installed snapshot, it is checked only once the snapshot is
     // durable.
     for is_durable in [true, false] {
         let mut run = three_entries(3);
-        run.report(1, RaftEvent::SnapshotInstalled { index: 3, term: 2, digest: 5 });
+        run.report(1, RaftEvent::SnapshotInstalled { index: 3, term: Some(2), digest: Some(5) });
         if is_durable {
             run.sync(1, 3);
         }
@@ -179,7 +179,7 @@ fn verdict_includes_linearizability() {
 }
 
 fn committed_run() -> Run {
-    let mut run = Run::new();
+    let mut run = Run::with_log();
     run.lead(1, 1).append(1, 1, 1).append(2, 1, 1).commit(1, 1).apply(1, 1, 1, 5);
     run
 }
@@ -230,8 +230,8 @@ fn snapshot_with_correct_digest_covers_write() {
         run.event(EventKind::DiskContents { node: 2, found });
         signature(run, 1)
     };
-    assert_eq!(snapshot(5), None);
-    assert_eq!(snapshot(6), Some("durability/acked-write-lost".to_owned()));
+    assert_eq!(snapshot(Some(5)), None);
+    assert_eq!(snapshot(Some(6)), Some("durability/acked-write-lost".to_owned()));
 }
 
 #[test]

@@ -15,15 +15,15 @@ fn append(index: u64, term: u64) -> RaftEvent {
 }
 
 fn applied(index: u64) -> RaftEvent {
-    RaftEvent::Apply { index, term: 1, digest: index }
+    RaftEvent::Apply { index, term: Some(1), digest: Some(index) }
 }
 
 fn installed(index: u64) -> RaftEvent {
-    RaftEvent::SnapshotInstalled { index, term: 1, digest: index }
+    RaftEvent::SnapshotInstalled { index, term: Some(1), digest: Some(index) }
 }
 
 fn taken(index: u64) -> RaftEvent {
-    RaftEvent::SnapshotTaken { index, term: 1, digest: index }
+    RaftEvent::SnapshotTaken { index, term: Some(1), digest: Some(index) }
 }
 
 /// Returns the signatures that result if n1 reports each group of events in `turns` at its own

@@ -11,7 +11,7 @@ fn evidence_for_leaders_and_votes() {
     assert_eq!(Run::new().vote(1, 2, 3).vote(1, 2, 2).evidence(), (vec![1], vec![3, 4]));
     assert_eq!(Run::new().follow(1, 3).follow(1, 2).evidence(), (vec![1], vec![3, 4]));
     // The evidence is the configuration, the only vote, and the role change.
-    let evidence = Run::new().conf(1, 0, &[1, 2, 3], &[]).vote(1, 2, 1).lead(1, 2).evidence();
+    let evidence = Run::with_log().conf(1, 0, &[1, 2, 3], &[]).vote(1, 2, 1).lead(1, 2).evidence();
     assert_eq!(evidence, (vec![1], vec![3, 4, 5]));
     // n2 becomes leader without the entry that n1 committed. Its start event is the evidence that
     // its log is empty.
@@ -21,12 +21,12 @@ fn evidence_for_leaders_and_votes() {
 
 #[test]
 fn evidence_for_configurations() {
-    let evidence = Run::new().conf(1, 0, &[1, 2, 3], &[]).conf(2, 5, &[1], &[]).evidence();
+    let evidence = Run::with_log().conf(1, 0, &[1, 2, 3], &[]).conf(2, 5, &[1], &[]).evidence();
     assert_eq!(evidence, (vec![1, 2], vec![3, 4]));
     // The initial configuration was never reported, so there is no event to cite for it.
-    assert_eq!(Run::new().conf(2, 5, &[1], &[]).evidence(), (vec![2], vec![3]));
+    assert_eq!(Run::with_log().conf(2, 5, &[1], &[]).evidence(), (vec![2], vec![3]));
     let change = |index| RaftEvent::Append { index, term: 1, kind: EntryKind::Conf, digest: index };
-    let evidence = Run::new().lead(1, 1).report(1, change(1)).report(1, change(2)).evidence();
+    let evidence = Run::with_log().lead(1, 1).report(1, change(1)).report(1, change(2)).evidence();
     assert_eq!(evidence, (vec![1], vec![3, 4, 5]));
 }
 
@@ -67,7 +67,7 @@ fn evidence_for_states() {
     let mut run = Run::new();
     run.append(1, 1, 1).append(1, 2, 1).commit(1, 1).apply(1, 1, 1, 5).apply(1, 2, 1, 6);
     assert_eq!(run.evidence(), (vec![1], vec![5, 7]));
-    let taken = RaftEvent::SnapshotTaken { index: 2, term: 1, digest: 6 };
+    let taken = RaftEvent::SnapshotTaken { index: 2, term: Some(1), digest: Some(6) };
     assert_eq!(Run::new().apply(1, 1, 1, 5).report(1, taken).evidence(), (vec![1], vec![3, 4]));
     let mut run = Run::new();
     run.apply(1, 1, 1, 5).apply(2, 1, 1, 6);

@@ -16,8 +16,11 @@ mod states;
 use run::Run;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
-use squall_system::{DiskFault, HaltReason, MessageKind, RaftEvent, ReadPath};
-use squall_trace::{EventKind, PanicInfo, Phase};
+use squall_system::{
+    DiskFault, HaltReason, MessageKind, MessageSummary, RaftEvent, RaftEventKind, RaftEventKinds,
+    ReadPath,
+};
+use squall_trace::{EventKind, MessageId, PanicInfo, Phase};
 
 #[test]
 fn at_most_one_leader_per_term() {
@@ -136,7 +139,7 @@ fn terms_in_log_never_decrease() {
     Run::new().append(1, 1, 2).append(1, 2, 2).append(1, 3, 3).assert_ok();
     Run::new().append(1, 1, 2).append(1, 2, 1).assert_violation("log-matching/term-decreased");
     // The preceding term comes from a snapshot.
-    let installed = RaftEvent::SnapshotInstalled { index: 4, term: 3, digest: 9 };
+    let installed = RaftEvent::SnapshotInstalled { index: 4, term: Some(3), digest: Some(9) };
     Run::new().report(1, installed).append(1, 5, 2).assert_violation("log-matching/term-decreased");
 }
 
@@ -155,7 +158,7 @@ fn leader_has_entries_committed_in_earlier_terms() {
         .assert_violation("leader-completeness/missing-committed");
     // A commit in term 5 puts no requirement on a stale leader of term 4.
     Run::new().lead(1, 5).append(1, 1, 5).commit(1, 1).lead(3, 4).assert_ok();
-    let installed = RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 9 };
+    let installed = RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: Some(9) };
     committed().report(3, installed).lead(3, 2).assert_ok();
 }
 
@@ -185,7 +188,7 @@ fn late_commit_is_checked_against_later_leaders() {
     // The leader's snapshot covers the entry.
     let mut run = Run::new();
     run.lead(1, 1).append(1, 1, 1).append(2, 1, 1);
-    run.report(3, RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 9 });
+    run.report(3, RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: Some(9) });
     run.lead(3, 3).commit(1, 1).assert_ok();
     // A commit reported in a later term may have happened after the election.
     elected(&[(1, 1)]).follow(1, 4).commit(1, 2).assert_ok();
@@ -195,7 +198,7 @@ fn late_commit_is_checked_against_later_leaders() {
 fn commit_index_stays_within_log() {
     let beyond = "commit-monotonic/beyond-log";
     let entries = || {
-        let mut run = Run::new();
+        let mut run = Run::with_log();
         run.append(1, 1, 1).append(1, 2, 1);
         run
     };
@@ -211,9 +214,41 @@ fn commit_index_stays_within_log() {
     recovered(3).assert_violation(beyond);
     // A snapshot may cover the commit index, and a system that doesn't report its log is not
     // checked.
-    let installed = RaftEvent::SnapshotInstalled { index: 3, term: 1, digest: 9 };
+    let installed = RaftEvent::SnapshotInstalled { index: 3, term: Some(1), digest: Some(9) };
     entries().report(1, installed).commit(1, 3).assert_ok();
     Run::new().commit(1, 3).assert_ok();
+}
+
+#[test]
+fn gap_in_applied_indexes_is_a_violation_only_if_snapshots_are_reported() {
+    let gap = |mut run: Run| {
+        run.apply(1, 1, 1, 1).apply(1, 3, 1, 3);
+        run
+    };
+    gap(Run::new()).assert_violation("apply-order/gap");
+    gap(Run::declaring(RaftEventKinds::NONE)).assert_ok();
+    // A node that doesn't report its recovery may resume at any index.
+    let snapshots = RaftEventKinds::of(&[RaftEventKind::SnapshotInstalled]);
+    Run::declaring(snapshots).apply(1, 7, 1, 7).apply(1, 8, 1, 8).assert_ok();
+    gap(Run::declaring(snapshots)).assert_violation("apply-order/gap");
+}
+
+#[test]
+fn configurations_are_compared_only_if_they_are_known_to_be_committed() {
+    // Either configuration may still be overwritten.
+    Run::new().conf(1, 1, &[1, 2], &[]).conf(2, 1, &[2, 3], &[]).assert_ok();
+    let mut run = Run::new();
+    run.apply(1, 1, 1, 1).conf(1, 1, &[1, 2], &[]).apply(2, 1, 1, 1).conf(2, 1, &[2, 3], &[]);
+    run.assert_violation("config-safety/diverged");
+}
+
+#[test]
+fn vote_response_with_unreported_outcome_is_not_binding() {
+    let summary = MessageSummary::new(MessageKind::VoteResponse).with_term(2);
+    let message = MessageId { from: 1, to: 3, number: 1 };
+    let mut run = Run::new();
+    run.vote(1, 2, 3).event(EventKind::Send { message, summary, contents: None });
+    run.crash(1).start(1).recover(1, 1, 0).assert_ok();
 }
 
 #[test]
@@ -245,7 +280,7 @@ fn commit_index_never_decreases_within_incarnation() {
     // Installing a snapshot advances the commit index.
     let installed = || {
         let mut run = entries();
-        run.report(1, RaftEvent::SnapshotInstalled { index: 5, term: 1, digest: 9 })
+        run.report(1, RaftEvent::SnapshotInstalled { index: 5, term: Some(1), digest: Some(9) })
             .append(1, 6, 1);
         run
     };

@@ -14,7 +14,7 @@ const LAST: u64 = 6000;
 /// pruning. n3 stops after index 1000. The put at index 500 is acknowledged with the index
 /// `claimed`.
 fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
-    let (mut run, mut history) = (Run::new(), HistoryBuilder::new());
+    let (mut run, mut history) = (Run::with_log(), HistoryBuilder::new());
     for index in 1..=LAST {
         let nodes = if index <= 1000 { 1..=3 } else { 1..=2 };
         for node in nodes.clone() {
@@ -22,7 +22,10 @@ fn long_run(claimed: u64) -> (Run, HistoryBuilder) {
         }
         for node in nodes {
             run.commit(node, index).apply(node, index, 1, index);
-            run.report(node, RaftEvent::SnapshotTaken { index, term: 1, digest: index });
+            run.report(
+                node,
+                RaftEvent::SnapshotTaken { index, term: Some(1), digest: Some(index) },
+            );
             run.report(node, RaftEvent::Compact { first_index: index + 1 });
         }
         let put = Op::Put { key: "x".into(), value: index.to_string().into() };
@@ -62,7 +65,7 @@ fn snapshot() -> DiskContents {
     DiskContents {
         first_index: LAST + 1,
         snapshot_index: LAST,
-        snapshot_digest: LAST,
+        snapshot_digest: Some(LAST),
         ..DiskContents::default()
     }
 }
@@ -81,7 +84,7 @@ fn lagging_node_is_still_checked_after_pruning() {
 #[test]
 fn report_of_pruned_index_prevents_pass() {
     let mut long = long_run(500);
-    long.0.report(3, RaftEvent::SnapshotInstalled { index: 3000, term: 1, digest: 7 });
+    long.0.report(3, RaftEvent::SnapshotInstalled { index: 3000, term: Some(1), digest: Some(7) });
     assert!(unknown_reason(long, &snapshot()).contains("had already discarded"));
 }
 
@@ -99,8 +102,9 @@ fn pruned_writes_must_be_durable() {
         first_index: 4000,
         entries,
         snapshot_index: 1256,
-        snapshot_digest: 1256,
+        snapshot_digest: Some(1256),
         ..snapshot()
     };
-    assert!(unknown_reason(long_run(500), &gap).contains("pruned writes may be missing"));
+    let reason = unknown_reason(long_run(500), &gap);
+    assert!(reason.contains("may be missing from the disks"), "{reason}");
 }

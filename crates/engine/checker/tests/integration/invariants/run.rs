@@ -3,7 +3,8 @@
 use squall_checker::{Checker, InitialMembers};
 use squall_history::OpId;
 use squall_system::{
-    EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, ReadPath, Role,
+    EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, RaftEventKind,
+    RaftEventKinds, ReadPath, Role,
 };
 use squall_trace::{CrashKind, DiskContents, Event, EventKind, MessageId};
 
@@ -11,17 +12,40 @@ fn set(ids: &[NodeId]) -> NodeSet {
     ids.iter().copied().collect()
 }
 
+/// The kinds of Raft event that the nodes declare. The others count as reported once they occur, so
+/// a test doesn't have to satisfy the checks that it isn't about.
+const DECLARED: RaftEventKinds = RaftEventKinds::of(&[
+    RaftEventKind::Recovered,
+    RaftEventKind::Truncate,
+    RaftEventKind::Apply,
+    RaftEventKind::SnapshotTaken,
+    RaftEventKind::SnapshotInstalled,
+    RaftEventKind::Transfer,
+]);
+
 /// A scripted run of a three-node cluster.
 pub(crate) struct Run {
     pub(crate) checker: Checker,
+    declared: RaftEventKinds,
     seq: u64,
 }
 
 impl Run {
     pub(crate) fn new() -> Run {
+        Run::declaring(DECLARED)
+    }
+
+    /// Creates a run whose nodes also declare that they report their log, commit index and
+    /// configuration.
+    pub(crate) fn with_log() -> Run {
+        use RaftEventKind::{Append, Commit, Conf};
+        Run::declaring(DECLARED.union(RaftEventKinds::of(&[Append, Commit, Conf])))
+    }
+
+    pub(crate) fn declaring(declared: RaftEventKinds) -> Run {
         let checker =
             Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
-        let mut run = Run { checker, seq: 0 };
+        let mut run = Run { checker, declared, seq: 0 };
         for node in 1..=3 {
             run.start(node);
         }
@@ -44,7 +68,7 @@ impl Run {
     }
 
     pub(crate) fn start(&mut self, node: NodeId) -> &mut Self {
-        self.event(EventKind::Start { node, incarnation: 0 })
+        self.event(EventKind::Start { node, incarnation: 0, reports: self.declared })
     }
 
     pub(crate) fn crash(&mut self, node: NodeId) -> &mut Self {
@@ -106,13 +130,13 @@ impl Run {
         self.report(
             node,
             RaftEvent::Recovered {
-                term,
+                term: Some(term),
                 vote,
                 commit,
                 first_index: 1,
                 base_term: 0,
                 snapshot_index: 0,
-                snapshot_digest: 0,
+                snapshot_digest: None,
             },
         )
     }
@@ -141,17 +165,12 @@ impl Run {
         kind: MessageKind,
         term: u64,
     ) -> &mut Self {
-        let summary = MessageSummary {
-            kind,
-            reject: false,
-            entries: 0,
-            bytes: 0,
-            term,
-            index: 0,
-            log_term: 0,
-            commit: 0,
-        };
-        self.event(EventKind::Send { message: MessageId { from, to, number: 1 }, summary })
+        let summary = MessageSummary::new(kind).with_term(term).with_reject(false);
+        self.event(EventKind::Send {
+            message: MessageId { from, to, number: 1 },
+            summary,
+            contents: None,
+        })
     }
 
     /// Sends a heartbeat response from `to` back to `from`, and delivers it immediately.
@@ -159,7 +178,7 @@ impl Run {
         let kind = MessageKind::HeartbeatResponse;
         self.send(to, from, kind, 1);
         let message = MessageId { from: to, to: from, number: 1 };
-        self.caused(self.seq - 1, EventKind::Receive { message, kind })
+        self.caused(self.seq - 1, EventKind::Receive { message, kind, name: None })
     }
 
     pub(crate) fn commit(&mut self, node: NodeId, index: u64) -> &mut Self {
@@ -184,7 +203,7 @@ impl Run {
     }
 
     pub(crate) fn apply(&mut self, node: NodeId, index: u64, term: u64, digest: u64) -> &mut Self {
-        self.report(node, RaftEvent::Apply { index, term, digest })
+        self.report(node, RaftEvent::Apply { index, term: Some(term), digest: Some(digest) })
     }
 
     pub(crate) fn final_disk(&mut self, node: NodeId, entries: &[(u64, u64)]) -> &mut Self {

@@ -17,7 +17,7 @@ fn entries_are_applied_in_order() {
     Run::new().apply(1, 1, 1, 1).apply(1, 3, 1, 3).assert_violation("apply-order/gap");
     Run::new().apply(1, 1, 1, 1).apply(1, 1, 1, 1).assert_violation("apply-order/again");
     Run::new().apply(1, 1, 1, 1).crash(1).start(1).apply(1, 1, 1, 1).assert_ok();
-    let installed = |index| RaftEvent::SnapshotInstalled { index, term: 1, digest: 5 };
+    let installed = |index| RaftEvent::SnapshotInstalled { index, term: Some(1), digest: Some(5) };
     Run::new().report(1, installed(5)).apply(1, 6, 1, 6).assert_ok();
     Run::new().report(1, installed(5)).apply(1, 5, 1, 5).assert_violation("apply-order/again");
     Run::new().report(1, installed(5)).apply(1, 7, 1, 5).assert_violation("apply-order/gap");
@@ -42,8 +42,10 @@ fn only_committed_entries_are_applied() {
 #[test]
 fn snapshot_matches_applied_state() {
     let differs = "snapshot-prefix/differs";
-    let taken = |index, digest| RaftEvent::SnapshotTaken { index, term: 1, digest };
-    let installed = |digest| RaftEvent::SnapshotInstalled { index: 1, term: 1, digest };
+    let taken =
+        |index, digest| RaftEvent::SnapshotTaken { index, term: Some(1), digest: Some(digest) };
+    let installed =
+        |digest| RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: Some(digest) };
     let applied = || {
         let mut run = Run::new();
         run.apply(1, 1, 1, 10);
@@ -53,19 +55,19 @@ fn snapshot_matches_applied_state() {
     applied().report(1, taken(1, 11)).assert_violation(differs);
     applied().report(2, installed(11)).assert_violation(differs);
     // The snapshot has the right digest but the wrong term.
-    let other = RaftEvent::SnapshotInstalled { index: 1, term: 2, digest: 10 };
+    let other = RaftEvent::SnapshotInstalled { index: 1, term: Some(2), digest: Some(10) };
     applied().report(2, other).assert_violation(differs);
     // The snapshot is reported before the entry is applied.
     Run::new().report(2, installed(11)).apply(1, 1, 1, 10).assert_violation(differs);
     // The snapshot is recovered from disk.
     let recovered = |snapshot_digest| RaftEvent::Recovered {
-        term: 1,
+        term: Some(1),
         vote: 0,
         commit: 1,
         first_index: 2,
         base_term: 1,
         snapshot_index: 1,
-        snapshot_digest,
+        snapshot_digest: Some(snapshot_digest),
     };
     applied().crash(2).start(2).report(2, recovered(10)).assert_ok();
     applied().crash(2).start(2).report(2, recovered(11)).assert_violation(differs);
@@ -73,7 +75,7 @@ fn snapshot_matches_applied_state() {
 
 #[test]
 fn snapshot_index_is_between_compacted_and_applied() {
-    let taken = |index| RaftEvent::SnapshotTaken { index, term: 1, digest: 20 };
+    let taken = |index| RaftEvent::SnapshotTaken { index, term: Some(1), digest: Some(20) };
     let compact = |first_index| RaftEvent::Compact { first_index };
     let applied = || {
         let mut run = Run::new();

@@ -14,7 +14,7 @@ use raft::eraftpb::Message;
 use squall_node::{Config, RaftNode};
 use squall_sim::{Delay, Disk, DiskOptions, KeyedRng, RngStream, SharedDisk, StreamKey};
 use squall_system::{
-    Boot, Effect, Effects, FileEffect, Input, Nanos, NodeId, NodeStatus, RaftEvent, Random, Reply,
+    Boot, Effect, Effects, FileEffect, Input, Nanos, NodeId, RaftEvent, RaftStatus, Random, Reply,
     Request, RequestId, StartMode, System, Timer,
 };
 
@@ -154,8 +154,8 @@ impl TestCluster {
         self.hosts.keys().copied().collect()
     }
 
-    pub(crate) fn view(&self, id: NodeId) -> Option<NodeStatus> {
-        self.hosts[&id].node.as_ref().map(RaftNode::status)
+    pub(crate) fn view(&self, id: NodeId) -> Option<RaftStatus> {
+        self.hosts[&id].node.as_ref().map(RaftNode::raft_status)
     }
 
     pub(crate) fn node(&self, id: NodeId) -> Option<&RaftNode> {
@@ -311,7 +311,7 @@ fn describe(transcript: &mut String, id: NodeId, effect: &Effect<Box<Message>>, 
         },
         Effect::Send { to, message, .. } if all => {
             let summary = RaftNode::summary(message);
-            format!("send n{to} {} t{}", summary.kind.name(), summary.term)
+            format!("send n{to} {} t{}", summary.kind.name(), message.term)
         }
         Effect::Submit { effects, .. } if all => {
             format!("submits {}", effects.iter().map(Effect::name).collect::<Vec<_>>().join(", "))
@@ -327,8 +327,9 @@ fn event_text(event: &RaftEvent, all: bool) -> Option<String> {
         RaftEvent::Role { role, term, leader: 0 } => format!("{} t{term}", role.name()),
         RaftEvent::Role { role, term, leader } => format!("{} t{term} of n{leader}", role.name()),
         RaftEvent::Recovered { term, vote, commit, first_index, snapshot_index, .. } => format!(
-            "recovered t{term} vote={vote} commit={commit} first={first_index} \
-             snapshot={snapshot_index}"
+            "recovered t{} vote={vote} commit={commit} first={first_index} \
+             snapshot={snapshot_index}",
+            term?
         ),
         RaftEvent::TornTail { bytes } => format!("cut {bytes} bytes"),
         RaftEvent::Truncate { from } => format!("truncates from {from}"),

@@ -38,16 +38,7 @@ impl System for ClockProbe {
     }
 
     fn summary(message: &u64) -> MessageSummary {
-        MessageSummary {
-            kind: MessageKind::Other,
-            reject: false,
-            entries: 0,
-            bytes: 8,
-            term: *message,
-            index: 0,
-            log_term: 0,
-            commit: 0,
-        }
+        MessageSummary::new(MessageKind::Other).with_bytes(8).with_term(*message)
     }
 
     fn encode(message: &u64, out: &mut Vec<u8>) {
@@ -93,8 +84,8 @@ pub(crate) fn watch_for(duration: &str, lines: &str) -> Vec<Event> {
 /// Returns `(virtual time, local time)` for each message that `node` sent.
 pub(crate) fn clock_of(events: &[Event], node: u64) -> Vec<(u64, u64)> {
     let sent = events.iter().filter_map(|event| match &event.kind {
-        EventKind::Send { message, summary } if message.from == node => {
-            Some((event.at, summary.term))
+        EventKind::Send { message, summary, .. } if message.from == node => {
+            Some((event.at, summary.term?))
         }
         _ => None,
     });

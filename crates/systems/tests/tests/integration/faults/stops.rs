@@ -48,7 +48,7 @@ fn crashes(events: &[Event]) -> Vec<(u64, CrashKind)> {
 /// Returns the times at which the given node restarted.
 fn starts(events: &[Event], wanted: u64) -> Vec<u64> {
     let starts = events.iter().filter_map(|event| match event.kind {
-        EventKind::Start { node, incarnation: 1.. } if node == wanted => Some(event.at),
+        EventKind::Start { node, incarnation: 1.., .. } if node == wanted => Some(event.at),
         _ => None,
     });
     starts.collect()

@@ -44,7 +44,11 @@ impl TraceBuilder {
     }
 
     pub(crate) fn start(&mut self, node: NodeId, incarnation: u64) -> u64 {
-        self.add(EventKind::Start { node, incarnation })
+        self.add(EventKind::Start {
+            node,
+            incarnation,
+            reports: squall_system::RaftEventKinds::ALL,
+        })
     }
 
     pub(crate) fn note(&mut self, node: NodeId, note: RaftEvent) -> u64 {
@@ -56,13 +60,13 @@ impl TraceBuilder {
         self.note(
             node,
             RaftEvent::Recovered {
-                term,
+                term: Some(term),
                 vote,
                 commit: 0,
                 first_index: 1,
                 base_term: 0,
                 snapshot_index: 0,
-                snapshot_digest: 0,
+                snapshot_digest: None,
             },
         )
     }
@@ -120,15 +124,17 @@ impl TraceBuilder {
         self.messages += 1;
         let message = MessageId { from, to, number: self.messages };
         let entries = u32::from(kind == MessageKind::Append);
-        let (reject, bytes, log_term, commit) = (false, 40, 0, 0);
-        let summary =
-            MessageSummary { kind, reject, entries, bytes, term, index, log_term, commit };
-        self.add(EventKind::Send { message, summary });
+        let summary = MessageSummary::new(kind)
+            .with_reject(false)
+            .with_entries(entries)
+            .with_term(term)
+            .with_index(index);
+        self.add(EventKind::Send { message, summary, contents: None });
         message
     }
 
     pub(crate) fn receive(&mut self, message: MessageId, kind: MessageKind) -> u64 {
-        self.add(EventKind::Receive { message, kind })
+        self.add(EventKind::Receive { message, kind, name: None })
     }
 
     /// Sends a message and delivers it immediately.
@@ -144,7 +150,7 @@ impl TraceBuilder {
     }
 
     pub(crate) fn lose(&mut self, message: MessageId, kind: MessageKind) -> u64 {
-        self.add(EventKind::Drop { message, kind, why: DropReason::Loss, fault: 0 })
+        self.add(EventKind::Drop { message, kind, name: None, why: DropReason::Loss, fault: 0 })
     }
 
     /// Invokes an operation and delivers its first attempt to `node`.

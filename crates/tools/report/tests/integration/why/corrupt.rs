@@ -32,8 +32,8 @@ fn everything() -> Vec<Event> {
     }
     trace.failed(1, EffectKind::Sync, "wal/1.wal");
     trace.persisted(1, 1, 1);
-    trace.note(1, RaftEvent::SnapshotTaken { index: 1, term: 1, digest: 7 });
-    trace.note(2, RaftEvent::SnapshotInstalled { index: 1, term: 1, digest: 8 });
+    trace.note(1, RaftEvent::SnapshotTaken { index: 1, term: Some(1), digest: Some(7) });
+    trace.note(2, RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: Some(8) });
     trace.disk_fault(1, DiskFault::BitRot);
     trace.crash(1, CrashKind::Power);
     trace.start(1, 1);

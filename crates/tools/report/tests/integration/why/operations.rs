@@ -102,7 +102,7 @@ fn explains_retry_applied_twice() {
             RaftEvent::Proposed { request: request(WRITE, attempt.into()), forwarded: false },
         );
         trace.append(1, index);
-        trace.note(1, RaftEvent::Apply { index, term: 1, digest: index });
+        trace.note(1, RaftEvent::Apply { index, term: Some(1), digest: Some(index) });
     }
     let answered = trace.respond(WRITE, 1, ReadPath::Log, 4);
     trace.violation("exactly-once", "appended-twice", &[answered], &[WRITE]);

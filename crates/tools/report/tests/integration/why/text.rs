@@ -74,9 +74,10 @@ fn renders_lease_read_after_transfer() {
 fn renders_mislabeled_snapshot() {
     let mut trace = TraceBuilder::cluster(1);
     for index in 1..=3 {
-        trace.note(1, RaftEvent::Apply { index, term: 1, digest: index });
+        trace.note(1, RaftEvent::Apply { index, term: Some(1), digest: Some(index) });
     }
-    let taken = trace.note(1, RaftEvent::SnapshotTaken { index: 2, term: 1, digest: 3 });
+    let taken =
+        trace.note(1, RaftEvent::SnapshotTaken { index: 2, term: Some(1), digest: Some(3) });
     trace.violation("snapshot-prefix", "differs", &[taken], &[]);
     check(&trace, include_str!("golden/mislabeled_snapshot.txt"));
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use squall_history::Violation;
 use squall_scenario::Plan;
-use squall_system::Nanos;
+use squall_system::{Nanos, RaftEventKind};
 use squall_testbed::{MissedFault, MissedOperation, RunReport, Unsupported};
 use squall_trace::Verdict;
 
@@ -130,19 +130,40 @@ impl RunResult<'_> {
     fn format_counts(&self) -> String {
         let counters = &self.report.counters;
         let dropped = counters.lost + counters.cut + counters.undelivered;
+        let elections = counters.elections.map(|n| count(n, "election", "elections") + ", ");
+        let snapshots = counters.snapshots_installed.map(|n| count(n, "snapshot", "snapshots"));
         format!(
-            "          {}, {}, {}, {},\n          {} dropped, {} duplicated, {} installed\n{}{}{}",
-            count(counters.elections, "election", "elections"),
+            "          {}{}, {}, {},\n          {} dropped, {} duplicated{}\n{}{}{}{}",
+            elections.unwrap_or_default(),
             count(counters.faults, "fault", "faults"),
             count(counters.power_losses + counters.kills, "crash", "crashes"),
             count(counters.torn_writes, "torn write", "torn writes"),
             count(dropped, "message", "messages"),
             format_thousands(counters.duplicated),
-            count(counters.snapshots_installed, "snapshot", "snapshots"),
+            snapshots.map_or(String::new(), |snapshots| format!(", {snapshots} installed")),
             self.format_coverage(),
             self.format_unexercised_checks(),
+            self.format_unreported(),
             self.format_skipped()
         )
+    }
+
+    /// If some violations were undetectable for lack of Raft events, says which events the system
+    /// reports.
+    fn format_unreported(&self) -> String {
+        let RunReport { raft_events, undetectable, .. } = self.report;
+        if undetectable.is_empty() {
+            return String::new();
+        }
+        let lost = count(undetectable.len() as u64, "kind of violation", "kinds of violation");
+        let names: Vec<&str> = raft_events.iter().map(RaftEventKind::name).collect();
+        let message = match names.is_empty() {
+            true => format!("not checked: {lost}, because the system reports no Raft events"),
+            false => {
+                format!("not checked: {lost}, because the system reports only {}", names.join(", "))
+            }
+        };
+        format!("          {}\n", wrap(&message, TEXT_COLUMN, TEXT_COLUMN + 13))
     }
 
     /// Lists as many of the reached coverage points as fit on one line.
@@ -311,6 +332,8 @@ impl RunResult<'_> {
             let seen = json!({ "hits": reached.hits, "faults": reached.faults });
             (reached.point.name(), seen)
         });
+        let known = report.counters.entries().into_iter().map(|(name, count)| (name, Some(count)));
+        let counters = known.chain(report.counters.unreported().map(|name| (name, None)));
         let set = self.overrides.iter().map(|(key, value)| format!("{key}={value}"));
         json!({
             "type": "run",
@@ -330,10 +353,12 @@ impl RunResult<'_> {
             "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
             "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
             "checks": report.exercised.iter().map(check).collect::<BTreeMap<_, _>>(),
+            "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
+            "undetectable": report.undetectable,
             "t": report.end_time,
             "events": report.events,
             "hash": format!("{:016x}", report.hash),
-            "counters": report.counters.entries().into_iter().collect::<BTreeMap<_, _>>(),
+            "counters": counters.collect::<BTreeMap<_, _>>(),
             "coverage": coverage.collect::<BTreeMap<_, _>>(),
             "verified": verified,
             "diverged": diverged,

@@ -36,6 +36,7 @@ impl System for Node {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
             capabilities: Replica::CAPABILITIES,
+            raft_events: Replica::RAFT_EVENTS,
             ..Contract::MINIMAL
         }
     }
@@ -79,9 +80,14 @@ impl System for Node {
         self.replica.entry(index)
     }
 
-    /// 8. Summarize a message for traces and reports.
+    /// 8. Summarize a message for traces and reports. Add the fields that it has, for example with
+    ///    `with_term` and `with_reject`; the others are treated as unknown.
     fn summary(_: &()) -> MessageSummary {
-        MessageSummary::new(MessageKind::Other, 0)
+        MessageSummary::new(MessageKind::Other).with_name("Message")
+    }
+
+    fn describe(message: &(), f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{message:?}")
     }
 }
 

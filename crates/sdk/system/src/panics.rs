@@ -1,0 +1,140 @@
+//! Captures panics in the system under test, so that they fail the run instead of aborting the
+//! simulator.
+
+use std::any::Any;
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Arc, Once};
+
+thread_local! {
+    /// Whether this thread is currently executing code of the system under test.
+    static GUARDED: Cell<bool> = const { Cell::new(false) };
+    /// Whether `FIRST` is set. This is cheaper to check after every call.
+    static HAS_PANICKED: Cell<bool> = const { Cell::new(false) };
+    /// The first panic since the current guard was entered.
+    static FIRST: RefCell<Option<Panic>> = const { RefCell::new(None) };
+}
+
+/// A panic in the system under test.
+#[derive(Clone, Debug)]
+pub struct Panic {
+    /// The source file and line, without the build machine's directory prefix. Empty if unknown.
+    pub place: String,
+    /// The panic message.
+    pub message: String,
+    /// The stack at the time of the panic, if `RUST_BACKTRACE` is set.
+    pub backtrace: Option<Arc<Backtrace>>,
+}
+
+impl Panic {
+    /// Continues unwinding, so that an enclosing [`guard`] returns this panic. Use this to pass on
+    /// a panic from another thread.
+    pub fn resume(self) -> ! {
+        resume_unwind(Box::new(self))
+    }
+
+    /// Describes a panic that bypassed the hook, as `resume_unwind` does.
+    fn from_payload(payload: Box<dyn Any + Send>) -> Panic {
+        payload.downcast().map_or_else(
+            |other| Panic { place: String::new(), message: message(&*other), backtrace: None },
+            |panic| *panic,
+        )
+    }
+}
+
+/// Calls into the system under test, and catches any panic without printing it.
+///
+/// # Errors
+///
+/// If `call` unwinds, returns the first panic that occurred during the call. Later panics are
+/// usually its consequences, such as a poisoned lock or a closed channel.
+#[inline]
+pub fn guard<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(install_hook);
+    let was_guarded = GUARDED.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(call));
+    GUARDED.set(was_guarded);
+    // A panic that the system caught must not be blamed for a failure in a later call.
+    let first = take_first();
+    result.map_err(|payload| first.unwrap_or_else(|| Panic::from_payload(payload)))
+}
+
+/// Takes the first panic that has occurred on this thread inside the current [`guard`], even if it
+/// was caught, for example by an async runtime.
+#[inline]
+#[must_use]
+pub fn take_first() -> Option<Panic> {
+    if HAS_PANICKED.replace(false) { FIRST.take() } else { None }
+}
+
+/// Installs a panic hook that captures guarded panics and forwards all others to the previous hook.
+fn install_hook() {
+    let before = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        if !GUARDED.get() {
+            return before(panic);
+        }
+        if HAS_PANICKED.replace(true) {
+            return;
+        }
+        let place = panic
+            .location()
+            .map(|location| format!("{}:{}", short_path(location.file()), location.line()))
+            .unwrap_or_default();
+        // Symbols are resolved only if the backtrace is displayed.
+        let backtrace = Backtrace::capture();
+        let backtrace =
+            (backtrace.status() == BacktraceStatus::Captured).then(|| Arc::new(backtrace));
+        FIRST.set(Some(Panic { place, message: message(panic.payload()), backtrace }));
+    }));
+}
+
+fn message(payload: &(dyn Any + Send)) -> String {
+    let text = payload.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("a panic without a message").to_owned()
+}
+
+/// Returns the last three components of a path, so that failure signatures don't depend on the
+/// build directory.
+fn short_path(file: &str) -> String {
+    let segments: Vec<&str> = file.split(['/', '\\']).collect();
+    segments[segments.len().saturating_sub(3)..].join("/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guard_captures_message_and_location() {
+        let panic = guard(|| panic!("to_commit {} is out of range", 7)).unwrap_err();
+        assert_eq!(panic.message, "to_commit 7 is out of range");
+        assert!(panic.place.starts_with("system/src/panics.rs:"), "{}", panic.place);
+    }
+
+    #[test]
+    fn guard_reports_the_first_panic_of_its_own_call() {
+        let swallow = |message: &str| drop(catch_unwind(|| panic!("{message}")));
+        assert!(guard(|| swallow("handled")).is_ok());
+        let panic = guard(|| {
+            swallow("the cause");
+            panic!("a consequence")
+        });
+        assert_eq!(panic.unwrap_err().message, "the cause");
+    }
+
+    #[test]
+    fn resumed_panic_keeps_its_location() {
+        let first = guard(|| panic!("in a task")).unwrap_err();
+        let resumed = guard(|| first.clone().resume()).unwrap_err();
+        assert_eq!((resumed.place, resumed.message), (first.place, first.message));
+    }
+
+    #[test]
+    fn guard_passes_through_return_value() {
+        assert_eq!(guard(|| 7).ok(), Some(7));
+    }
+}
