@@ -198,6 +198,10 @@ impl<O: System, N: System> System for MixedVersion<O, N> {
         }
     }
 
+    fn clock_jumped(&mut self, by: i64) {
+        either!(self, node => node.clock_jumped(by));
+    }
+
     fn status(&self) -> NodeStatus {
         either!(self, node => node.status())
     }

@@ -27,6 +27,9 @@ pub struct Contract {
     pub link: LinkContract,
     /// Whether nodes can recover from a crash.
     pub restart: RestartContract,
+    /// Whether nodes keep their files on the simulated disk. If false, they use storage outside the
+    /// simulation, and disk faults are skipped.
+    pub uses_simulated_disk: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
     /// The kinds of [`crate::RaftEvent`] that the system reports whenever they happen. Include a
@@ -141,6 +144,7 @@ impl Contract {
     pub const MINIMAL: Contract = Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
+        uses_simulated_disk: true,
         capabilities: Capabilities::NONE,
         raft_events: RaftEventKinds::NONE,
         min_voters: 1,

@@ -180,6 +180,12 @@ pub trait System: Sized {
         let _ = (now, effects);
     }
 
+    /// Called when the node's clock jumps by `by` nanoseconds, so that a node can derive a monotonic
+    /// clock from `now`. A jump is otherwise indistinguishable from a pause.
+    fn clock_jumped(&mut self, by: i64) {
+        let _ = by;
+    }
+
     /// Returns the node's current Raft state. Called frequently, so it must be cheap.
     ///
     /// The default implementation reports nothing. Faults then cannot target the leader unless the

@@ -121,6 +121,7 @@ impl System for RaftNode {
             restart: RestartContract::Durable,
             raft_events: RaftEventKinds::ALL,
             min_voters: 1,
+            uses_simulated_disk: true,
             files: FilePrefixes::DEFAULT,
             overrides: &[ConfigOverrides::MEMBERS_KEY],
             settings: Config::SUPPORT,

@@ -1214,6 +1214,18 @@ impl<S: System> SimNode<S> {
         }
     }
 
+    /// Moves the node's clock by `by` nanoseconds, and tells the system how far it actually moved.
+    pub(crate) fn jump_clock(&mut self, world: &mut World<'_, S::Message>, by: i64) {
+        let before = self.clock.read(world.now());
+        self.clock.jump(world.now(), by);
+        let by = self.clock.read(world.now()).wrapping_sub(before).cast_signed();
+        if let Some(system) = &mut self.system
+            && let Err(panic) = world.call_node(self.id, || system.clock_jumped(by))
+        {
+            self.panicked(world, panic);
+        }
+    }
+
     /// Lets the timers fire again if they were stalled by `fault`.
     pub(crate) fn resume_timers(&mut self, fault: FaultId) {
         if self.timers_stalled_by == fault {

@@ -41,12 +41,11 @@ impl<S: System> Inject<S> for Jump {
 
     fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
         let stream = &mut injection.stream;
-        let now = injector.world.now();
         let mut detail = FaultDetail::default();
         for id in injector.require_targets(self.target, stream)?.iter() {
             let amount = stream.between(self.by.0, self.by.1);
             let by = signed(amount, *stream.pick(&self.directions));
-            injector.cluster[id].clock.jump(now, by);
+            injector.cluster[id].jump_clock(injector.world, by);
             detail = detail.with_number(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }
