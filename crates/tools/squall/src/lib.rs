@@ -167,6 +167,7 @@
 //!
 //! * `cli`: the `cli` module and `squall::main`, which give your system the full command line, with
 //!   parallel sweeps, replay, shrinking and trace inspection.
+//! * `tokio`: the `tokio` module, which runs unmodified tokio applications as systems under test.
 //! * `tls`: TLS for the clients of the `torture` command. Implies `cli`.
 
 // This crate runs outside the simulation, so it may use files, the environment and the real clock.
@@ -197,6 +198,9 @@ pub use report::SimulationReport;
 pub use simulation::Simulation;
 pub use squall_history::Violation;
 pub use squall_scenario::Scenario;
+#[cfg(feature = "tokio")]
+#[doc(inline)]
+pub use squall_tokio as tokio;
 pub use squall_trace::Verdict;
 pub use sut::Sut;
 

@@ -5,7 +5,7 @@
 //!
 //! * `keeper`: an unreplicated in-memory store. With `--set workload.model=bank`, clients use the
 //!   custom bank model instead of key-value operations.
-//! * `quorum`: leaderless replicated registers, written as async code.
+//! * `quorum`: leaderless replicated registers, written on tokio.
 //! * `my-raft`: the unmodified template from `squall init --system`.
 //! * `counters`: the reference node with a custom state machine.
 //! * `raft-rs`: the reference node.
@@ -28,6 +28,7 @@ mod quorum;
 use keeper::{Keeper, Options};
 use squall::Sut;
 use squall_node::{Config, Replicated};
+use squall_tokio::TokioNode;
 
 fn main() -> std::process::ExitCode {
     let bugs = std::env::var("KEEPER").unwrap_or_default();
@@ -37,7 +38,7 @@ fn main() -> std::process::ExitCode {
     squall::main([
         Sut::new::<Keeper>("keeper", "1", move |_| options).with_models(&[&bank::Bank]),
         squall_bugs::reference_node(),
-        Sut::new::<quorum::Node>("quorum", "1", move |_| quorum::Options {
+        Sut::new::<TokioNode<quorum::Quorum>>("quorum", "1", move |_| quorum::Options {
             skip_write_back: asks_once,
         }),
         my_raft::sut(),

@@ -1,24 +1,25 @@
-//! Leaderless replicated registers, using the ABD algorithm (*Attiya, Bar-Noy and Dolev 1995*).
+//! Leaderless replicated registers on tokio, using the ABD algorithm (*Attiya, Bar-Noy and Dolev
+//! 1995*).
 //!
 //! Each operation has two phases. It first queries a majority for the newest value, and then stores
 //! a value on a majority: the new one for a write, or the one just read for a read.
 
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use squall::system::{
-    Capabilities, Contract, EntryKind, Halt, HaltReason, Input, Key, LinkContract, MessageKind,
-    MessageSummary, NodeId, Op, Output, ReadPath, Refusal, Reply, Request, Response,
-    RestartContract, StartMode, Value,
+    Capabilities, Contract, Halt, HaltReason, Key, LinkContract, MessageKind, MessageSummary,
+    NodeId, NodeSet, Op, Output, ReadPath, Refusal, Reply, Request, Response, StartMode, Value,
 };
 use squall_kit::codec::{Reader, put_bytes, put_varint};
-use squall_kit::runtime::program::{self, AsyncSystem, Host};
-use squall_kit::runtime::{Receiver, Sender, channel, spawn, timeout};
-use squall_kit::{Wal, WalEntry};
-
-pub(crate) type Node = program::AsyncNode<Quorum>;
+use squall_system::Digest;
+use squall_tokio::{Application, BoxError, Message, Node, Rpc};
+use tokio::fs::{self, File};
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 
 /// Bugs that can be enabled for demonstration.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,226 +27,178 @@ pub(crate) struct Options {
     pub(crate) skip_write_back: bool,
 }
 
-/// How long to wait for responses before resending a request.
+/// How long to wait for a response before resending a request.
 const RESEND_TIMEOUT: Duration = Duration::from_millis(60);
 
-/// A write's logical timestamp: a counter, with the writer and its operation number as
-/// tie-breakers.
-type Timestamp = (u64, NodeId, u64);
-
-/// A register's value, paired with the timestamp of the write that stored it.
-type Versioned = (Timestamp, Option<Value>);
-
-#[derive(Clone, Debug)]
-pub(crate) enum Message {
-    /// Requests the recipient's current value.
-    Query { operation: u64, key: Key },
-    /// Requests that the recipient store a value, unless it has a newer one.
-    Store { operation: u64, key: Key, held: Versioned },
-    /// The response to a `Query` or `Store` request, containing the sender's current value.
-    Reply { operation: u64, held: Versioned },
+/// A register's value, with the logical timestamp of the write that stored it. The timestamp is a
+/// counter, with the writer and its operation number as tie-breakers.
+#[derive(Clone, Debug, Default)]
+struct Versioned {
+    timestamp: (u64, NodeId, u64),
+    value: Option<Value>,
 }
 
-pub(crate) struct Quorum;
+/// Asks a replica to store a value unless it has a newer one, and to return the value that it has.
+/// A query is a request with the oldest possible timestamp.
+#[derive(Clone, Debug)]
+struct Exchange(Key, Versioned);
 
-impl AsyncSystem for Quorum {
+impl Message for Exchange {
+    fn summary(&self) -> MessageSummary {
+        let is_query = self.1.timestamp.0 == 0;
+        MessageSummary::new(if is_query { MessageKind::ReadIndex } else { MessageKind::Append })
+    }
+}
+
+impl Message for Versioned {
+    fn summary(&self) -> MessageSummary {
+        MessageSummary::new(MessageKind::AppendResponse)
+    }
+}
+
+impl Rpc for Exchange {
+    type Response = Versioned;
+}
+
+type Registers = BTreeMap<Key, Versioned>;
+
+/// One replica.
+pub(crate) struct Quorum {
+    options: Options,
+    node: Node,
+    members: NodeSet,
+    registers: Mutex<Registers>,
+    operations: AtomicU64,
+}
+
+impl Application for Quorum {
     type Config = Options;
-    type Message = Message;
 
     fn contract(_: &Options) -> Contract {
         let capabilities =
             Capabilities { delete: true, always_replies: true, ..Capabilities::NONE };
-        let (link, restart) = (LinkContract::DATAGRAMS, RestartContract::Durable);
-        Contract { link, restart, capabilities, ..Contract::MINIMAL }
+        Contract { link: LinkContract::DATAGRAMS, capabilities, ..squall_tokio::CONTRACT }
     }
 
-    async fn run(options: Options, host: Host<Message>) -> Halt {
-        let mut inputs = host.inputs();
-        let member = match AbdReplica::open(options, host) {
-            Ok(member) => member,
-            Err(halt) => return halt,
+    async fn run(options: Options, node: Node) -> Result<(), BoxError> {
+        let registers = match fs::read(node.data_dir().join("registers")).await {
+            Ok(bytes) => decode(bytes),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
+            Err(_) => (!node.has_prior_state()).then(Registers::new),
         };
-        while let Some(input) = inputs.next().await {
-            let member = Rc::clone(&member);
-            match input {
-                Input::Message { from, message } => {
-                    spawn(async move { member.receive(from, message).await });
-                }
-                Input::Request { id, request: Request::Op { op, .. } } => {
-                    spawn(async move {
-                        let output = member.operate(op).await;
-                        let (response, path) = (Response::Output(output), ReadPath::ReadIndex);
-                        member.host.reply(id, Reply::Ok { response, index: 0, path });
-                    });
-                }
-                Input::Request { id, .. } => {
-                    member.host.reply(id, Reply::Failed(Refusal::Unsupported));
-                }
-                Input::Stop => break,
-                _ => {}
-            }
-        }
-        Halt { reason: HaltReason::Stopped, detail: "stop requested".to_owned() }
-    }
-
-    fn summary(message: &Message) -> MessageSummary {
-        let kind = match message {
-            Message::Query { .. } => MessageKind::ReadIndex,
-            Message::Store { .. } => MessageKind::Append,
-            Message::Reply { .. } => MessageKind::AppendResponse,
+        let Some(registers) = registers else {
+            let detail = "the registers are missing or damaged".to_owned();
+            node.halt(Halt { reason: HaltReason::Corrupt, detail });
+            return Ok(());
         };
-        MessageSummary::new(kind)
-    }
-}
-
-/// One replica, with its registers and the operations that it is coordinating.
-struct AbdReplica {
-    options: Options,
-    host: Host<Message>,
-    members: Vec<NodeId>,
-    store: RefCell<BTreeMap<Key, Versioned>>,
-    journal: RefCell<Wal>,
-    records: Cell<u64>,
-    operations: Cell<u64>,
-    pending: RefCell<BTreeMap<u64, Sender<(NodeId, Versioned)>>>,
-}
-
-impl AbdReplica {
-    fn open(options: Options, host: Host<Message>) -> Result<Rc<AbdReplica>, Halt> {
-        let (journal, past) = Wal::open(host.effects())?;
-        if past.is_none() && host.has_prior_state() {
-            let detail = "the data directory was lost".to_owned();
-            return Err(Halt { reason: HaltReason::Inconsistent, detail });
-        }
-        let log = past.unwrap_or_default().log;
-        let records = log.len() as u64;
-        let mut store: BTreeMap<Key, Versioned> = BTreeMap::new();
-        for (key, held) in log.into_iter().filter_map(|entry| record(Reader::new(entry.data))) {
-            keep_newest(store.entry(key).or_default(), held);
-        }
-        let members = match host.start_mode() {
-            StartMode::Bootstrap { voters, .. } => voters.iter().collect(),
-            StartMode::Join => Vec::new(),
-        };
-        Ok(Rc::new(AbdReplica {
+        save(&node, &registers).await?;
+        let replica = Arc::new(Quorum {
             options,
-            members,
-            store: RefCell::new(store),
-            journal: RefCell::new(journal),
-            records: Cell::new(records),
+            members: match node.start_mode() {
+                StartMode::Bootstrap { voters, .. } => voters,
+                StartMode::Join => NodeSet::EMPTY,
+            },
+            registers: Mutex::new(registers),
             // Include the incarnation, so that operation numbers stay unique across restarts.
-            operations: Cell::new(host.incarnation() << 32),
-            pending: RefCell::default(),
-            host,
-        }))
-    }
-
-    fn get(&self, key: &Key) -> Versioned {
-        self.store.borrow().get(key).cloned().unwrap_or_default()
-    }
-
-    async fn receive(&self, from: NodeId, message: Message) {
-        let (operation, key) = match message {
-            Message::Query { operation, key } => (operation, key),
-            Message::Store { operation, key, held } => {
-                self.store_if_newer(&key, held).await;
-                (operation, key)
-            }
-            Message::Reply { operation, held } => {
-                if let Some(waits) = self.pending.borrow().get(&operation) {
-                    let _ = waits.send((from, held));
-                }
-                return;
-            }
-        };
-        self.host.send(from, Message::Reply { operation, held: self.get(&key) });
-    }
-
-    /// Stores a value if it is newer than the current one, and waits until it is durable.
-    async fn store_if_newer(&self, key: &Key, held: Versioned) {
-        if held.0 <= self.get(key).0 {
-            return;
-        }
-        let data = encode_record(key, &held).into();
-        let record = WalEntry { term: 0, kind: EntryKind::Command, data };
-        let number = self.records.get() + 1;
-        self.records.set(number);
-        let saved = self.host.save(|effects| {
-            let mut journal = self.journal.borrow_mut();
-            journal.write_entries(number, &[record], effects);
-            journal.sync(effects);
+            operations: AtomicU64::new(node.incarnation() << 32),
+            node: node.clone(),
         });
-        if let Err(failure) = saved.await {
-            return self.host.effects().halt(Halt::disk_failed(&failure));
+        let server = Arc::clone(&replica);
+        node.serve(move |_, request| Arc::clone(&server).exchange(request));
+        node.serve_clients(move |request| Arc::clone(&replica).execute(request));
+        node.stopped().await;
+        Ok(())
+    }
+}
+
+impl Quorum {
+    async fn exchange(self: Arc<Self>, Exchange(key, offered): Exchange) -> Versioned {
+        let mut registers = self.registers.lock().await;
+        let current = registers.get(&key).cloned().unwrap_or_default();
+        if offered.timestamp <= current.timestamp {
+            return current;
         }
-        keep_newest(self.store.borrow_mut().entry(key.clone()).or_default(), held);
+        registers.insert(key, offered.clone());
+        if let Err(error) = save(&self.node, &registers).await {
+            self.node.halt(Halt { reason: HaltReason::DiskFailed, detail: error.to_string() });
+        }
+        offered
     }
 
-    async fn operate(&self, op: Op) -> Output {
-        let key = op.key().clone();
-        let operation = self.operations.get() + 1;
-        self.operations.set(operation + 1);
-        let ask = Message::Query { operation, key: key.clone() };
-        let newest = self.majority(operation, &key, ask).await;
-        let held = match &op {
-            Op::Get { .. } if self.options.skip_write_back => return Output::Value(newest.1),
-            Op::Get { .. } => newest,
+    async fn execute(self: Arc<Self>, request: Request) -> Reply {
+        let Request::Op { op, .. } = request else { return Reply::Failed(Refusal::Unsupported) };
+        if self.members.is_empty() {
+            return Reply::Failed(Refusal::Stopping);
+        }
+        let newest = self.majority(Exchange(op.key().clone(), Versioned::default())).await;
+        let (stored, output) = match &op {
+            Op::Get { .. } => (newest.clone(), Output::Value(newest.value)),
             _ => {
-                let stamp = (newest.0.0 + 1, self.host.id(), operation);
-                (stamp, op.value().cloned())
+                let operation = self.operations.fetch_add(1, Ordering::Relaxed);
+                let timestamp = (newest.timestamp.0 + 1, self.node.id(), operation);
+                (Versioned { timestamp, value: op.value().cloned() }, Output::Done)
             }
         };
-        let operation = operation + 1;
-        self.store_if_newer(&key, held.clone()).await;
-        let hold = Message::Store { operation, key: key.clone(), held: held.clone() };
-        self.majority(operation, &key, hold).await;
-        if op.is_read() { Output::Value(held.1) } else { Output::Done }
-    }
-
-    /// Sends `message` to the other replicas until a majority, including this one, has responded.
-    /// Returns the newest value among the responses.
-    async fn majority(&self, operation: u64, key: &Key, message: Message) -> Versioned {
-        let (sender, mut answers) = channel();
-        self.pending.borrow_mut().insert(operation, sender);
-        let mut heard = BTreeMap::from([(self.host.id(), self.get(key))]);
-        while heard.len() <= self.members.len() / 2 {
-            for member in self.members.iter().filter(|member| !heard.contains_key(member)) {
-                self.host.send(*member, message.clone());
-            }
-            while heard.len() <= self.members.len() / 2 {
-                match next(&mut answers).await {
-                    Some((from, held)) => drop(heard.insert(from, held)),
-                    None => break,
-                }
-            }
+        if !(op.is_read() && self.options.skip_write_back) {
+            self.majority(Exchange(op.key().clone(), stored)).await;
         }
-        self.pending.borrow_mut().remove(&operation);
-        heard.into_values().max_by_key(|held| held.0).expect("a majority is not empty")
+        Reply::Ok { response: Response::Output(output), index: 0, path: ReadPath::ReadIndex }
+    }
+
+    /// Sends `request` to all replicas until a majority has responded. Returns the newest value
+    /// among the responses.
+    async fn majority(&self, request: Exchange) -> Versioned {
+        let mut calls = JoinSet::new();
+        for member in self.members.iter() {
+            let (node, request) = (self.node.clone(), request.clone());
+            calls.spawn(async move {
+                loop {
+                    tokio::select! {
+                        Ok(response) = node.call(member, request.clone()) => return response,
+                        () = tokio::time::sleep(RESEND_TIMEOUT) => {}
+                    }
+                }
+            });
+        }
+        let mut newest = Versioned::default();
+        for _ in 0..self.members.majority() {
+            let response = calls.join_next().await.expect("a call remains").expect("calls succeed");
+            newest = std::cmp::max_by_key(newest, response, |version| version.timestamp);
+        }
+        newest
     }
 }
 
-fn keep_newest(now: &mut Versioned, held: Versioned) {
-    if held.0 > now.0 {
-        *now = held;
+/// Atomically replaces the file that holds all registers, followed by a checksum.
+async fn save(node: &Node, registers: &Registers) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    put_varint(&mut bytes, registers.len() as u64);
+    for (key, Versioned { timestamp, value }) in registers {
+        put_bytes(&mut bytes, key);
+        for number in [timestamp.0, timestamp.1, timestamp.2, value.is_some().into()] {
+            put_varint(&mut bytes, number);
+        }
+        put_bytes(&mut bytes, value.as_deref().unwrap_or_default());
     }
+    bytes.extend(Digest::new().bytes(&bytes).finish().to_le_bytes());
+    let dir = node.data_dir();
+    fs::write(dir.join("new"), bytes).await?;
+    File::open(dir.join("new")).await?.sync_all().await?;
+    fs::rename(dir.join("new"), dir.join("registers")).await?;
+    File::open(dir).await?.sync_all().await
 }
 
-async fn next(answers: &mut Receiver<(NodeId, Versioned)>) -> Option<(NodeId, Versioned)> {
-    timeout(RESEND_TIMEOUT, answers.next()).await.ok().flatten()
-}
-
-fn encode_record(key: &Key, (stamp, value): &Versioned) -> Vec<u8> {
-    let mut data = Vec::new();
-    put_bytes(&mut data, key);
-    [stamp.0, stamp.1, stamp.2].into_iter().for_each(|number| put_varint(&mut data, number));
-    if let Some(value) = value {
-        put_bytes(&mut data, value);
+fn decode(bytes: Vec<u8>) -> Option<Registers> {
+    let (contents, checksum) = bytes.split_last_chunk()?;
+    if Digest::new().bytes(contents).finish() != u64::from_le_bytes(*checksum) {
+        return None;
     }
-    data
-}
-
-fn record(mut data: Reader) -> Option<(Key, Versioned)> {
-    let key = data.bytes()?;
-    let stamp = (data.u64()?, data.u64()?, data.u64()?);
-    Some((key, (stamp, data.bytes())))
+    let mut data = Reader::new(bytes.into());
+    let count = data.u64()?;
+    let register = |_| {
+        let (key, timestamp) = (data.bytes()?, (data.u64()?, data.u64()?, data.u64()?));
+        let (is_present, value) = (data.u64()? != 0, data.bytes()?);
+        Some((key, Versioned { timestamp, value: is_present.then_some(value) }))
+    };
+    (0..count).map(register).collect()
 }

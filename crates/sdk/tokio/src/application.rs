@@ -1,0 +1,91 @@
+//! The trait that describes an application to the simulator.
+
+use squall_system::{ConfigOverrides, Contract, LinkContract, RestartContract};
+
+use crate::Node;
+
+/// The error that ends [`Application::run`]. Any error type converts to it with `?`.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The contract of a typical application: it recovers from crashes, tolerates lost and reordered
+/// messages, and supports put and get.
+///
+/// Messages are never duplicated, because RPC frameworks don't deliver a request twice.
+pub const CONTRACT: Contract = Contract {
+    link: LinkContract { duplicates: false, ..LinkContract::DATAGRAMS },
+    restart: RestartContract::Durable,
+    ..Contract::MINIMAL
+};
+
+/// An application whose nodes run on tokio.
+///
+/// [`TokioNode`](crate::TokioNode) turns an application into a system under test. See the
+/// [crate documentation](crate) for an example.
+pub trait Application: 'static {
+    /// The configuration of one node, usually built from the scenario's
+    /// [`NodeSettings`](squall_system::NodeSettings). Cloned on every start.
+    type Config: Clone + Send + 'static;
+
+    /// Returns the faults that the application tolerates, the operations it supports and the
+    /// settings it honors. The simulator stays within this contract.
+    ///
+    /// Most applications start from [`CONTRACT`].
+    fn contract(config: &Self::Config) -> Contract;
+
+    /// Returns the kind of storage behind [`Node::data_dir`]. The default is
+    /// [`Storage::Simulated`].
+    fn storage(config: &Self::Config) -> Storage {
+        let _ = config;
+        Storage::Simulated
+    }
+
+    /// Returns the configuration for a node that restarts with `overrides` applied. The default
+    /// implementation ignores the overrides.
+    #[must_use]
+    fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
+        let _ = overrides;
+        config.clone()
+    }
+
+    /// Runs one node, like the application's `main` function. Called on every start and restart,
+    /// on a new thread with a new runtime.
+    ///
+    /// The future need not be `Send`, and runs inside a [`LocalSet`](tokio::task::LocalSet). The
+    /// node exits when the future completes, so it normally ends with
+    /// [`node.stopped().await`](Node::stopped).
+    ///
+    /// # Errors
+    ///
+    /// An error halts the node. If the disk has returned an error since the node started, the
+    /// reason is [`DiskFailed`](squall_system::HaltReason::DiskFailed) and the simulator restarts
+    /// the node, as a supervisor would. Any other error is unexpected, and fails the run. Call
+    /// [`Node::halt`] to exit for a different reason.
+    fn run(config: Self::Config, node: Node) -> impl Future<Output = Result<(), BoxError>>;
+}
+
+/// The kind of storage behind a node's [data directory](Node::data_dir).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Storage {
+    /// The simulated disk. Operations take simulated time and can fail, the node can crash during
+    /// any of them, and a power failure loses or tears unsynced data.
+    ///
+    /// As on ext4, XFS and Btrfs, syncing a new file also makes its name durable. A rename or
+    /// removal is only durable once the directory has been synced.
+    #[default]
+    Simulated,
+    /// The simulated disk with only the guarantees of POSIX: a new file can disappear in a power
+    /// failure until its directory has been synced, even if the file itself was synced.
+    SimulatedPosix,
+    /// A real temporary directory, for engines that use memory maps or background threads, such as
+    /// RocksDB, sled, LMDB and SQLite.
+    ///
+    /// Network, clock and process faults apply. Disk faults are skipped and reported as
+    /// unsupported, and a crash keeps everything that had been written, whether it was synced or
+    /// not.
+    ///
+    /// Threads other than those of [`spawn_blocking`](tokio::task::spawn_blocking) run outside the
+    /// simulation, in real time. Runs are deterministic as long as the timing of those threads
+    /// doesn't affect the results of the engine's calls.
+    RealDirectory,
+}

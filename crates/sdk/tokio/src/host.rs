@@ -1,0 +1,162 @@
+//! The [`System`] implementation that connects an application to the simulator.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::rc::Rc;
+
+use squall_system::options::SECOND;
+use squall_system::panics::Panic;
+use squall_system::{
+    Boot, ConfigOverrides, Contract, Effect, Effects, EntryFingerprint, Halt, Input, MessageKind,
+    MessageSummary, Nanos, NodeStatus, System, Timer,
+};
+
+use crate::net::Segment;
+use crate::node::Exit;
+use crate::process::Process;
+use crate::rpc::Envelope;
+use crate::{Application, Storage};
+
+const WAKE: Timer = Timer("tokio");
+
+/// The longest timer that is passed to the simulator. Applications sleep for centuries to mean
+/// "forever".
+const MAX_TIMER: Nanos = 86_400 * SECOND;
+
+/// A node of the application `A`, as a [`System`].
+///
+/// Pass this type to `squall::Sut::new`. Its configuration is [`Application::Config`].
+pub struct TokioNode<A> {
+    process: Rc<Process>,
+    /// The uptime at which the timer fires, if it is running.
+    timer: Option<Nanos>,
+    application: PhantomData<A>,
+}
+
+/// A message between two [`TokioNode`]s: a [`Message`](crate::Message) or a TCP segment.
+#[derive(Clone)]
+pub struct Packet(pub(crate) Body);
+
+#[derive(Clone)]
+pub(crate) enum Body {
+    Rpc(Envelope),
+    Tcp(Segment),
+}
+
+impl<A> TokioNode<A> {
+    /// Runs the node until all its threads are waiting, and queues its effects. Returns the reason
+    /// if the node has halted.
+    fn run(&mut self, now: Nanos, effects: &Effects<Packet>) -> Option<Halt> {
+        let (process, node) = (&self.process, &self.process.node);
+        let uptime = process.advance(now);
+        node.with_sockets(|sockets| sockets.advance(uptime));
+        let deadline = process.run().into_iter().chain(node.state().sockets.deadline()).min();
+        node.flush_effects(effects);
+        // Most timeouts are cancelled or postponed, so a timer that is too early is left running.
+        if let Some(at) = deadline.filter(|at| self.timer.is_none_or(|timer| *at < timer)) {
+            let after = at.saturating_sub(uptime).clamp(1, MAX_TIMER);
+            self.timer = Some(at.min(uptime + after));
+            // The timer has to start now, and not after the turn's writes have completed.
+            effects.push_front(Effect::SetTimer { timer: WAKE, after, periodic: false });
+        }
+        match node.take_exit()? {
+            Exit::Halt(mut halt) => {
+                process.redact(&mut halt.detail);
+                Some(halt)
+            }
+            Exit::Panic(mut panic) => {
+                process.redact(&mut panic.message);
+                panic.resume()
+            }
+            Exit::Failure(message) => {
+                Panic { place: String::new(), message, backtrace: None }.resume()
+            }
+            Exit::Killed => None,
+        }
+    }
+}
+
+impl<A: Application> System for TokioNode<A> {
+    type Config = A::Config;
+    type Message = Packet;
+
+    fn contract(config: &A::Config) -> Contract {
+        let uses_simulated_disk = A::storage(config) != Storage::RealDirectory;
+        Contract { uses_simulated_disk, ..A::contract(config) }
+    }
+
+    fn apply_overrides(config: &A::Config, overrides: &ConfigOverrides) -> A::Config {
+        A::apply_overrides(config, overrides)
+    }
+
+    fn boot(config: &A::Config, boot: Boot, effects: &Effects<Packet>) -> Result<Self, Halt> {
+        let now = boot.now;
+        let process = Process::start::<A>(config, boot, effects);
+        let mut node = TokioNode { process, timer: None, application: PhantomData };
+        node.run(now, effects).map_or(Ok(node), Err)
+    }
+
+    fn handle(&mut self, now: Nanos, input: Input<Packet>, _: &Effects<Packet>) {
+        match input {
+            Input::Timer(_) => self.timer = None,
+            Input::Completed { failure, .. } => {
+                self.process.sync_completed(failure.map_or(Ok(()), |failure| Err(failure.error)));
+            }
+            input => self.process.node.deliver(self.process.advance(now), input),
+        }
+    }
+
+    fn flush(&mut self, now: Nanos, effects: &Effects<Packet>) {
+        if let Some(halt) = self.run(now, effects) {
+            effects.halt(halt);
+        }
+    }
+
+    fn clock_jumped(&mut self, by: i64) {
+        self.process.clock_jumped(by);
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.process.node.status()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        // The lookup might need a lock that the syncing thread holds.
+        if self.process.is_syncing() { None } else { self.process.node.entry(index) }
+    }
+
+    fn summary(Packet(body): &Packet) -> MessageSummary {
+        match body {
+            Body::Rpc(envelope) => match envelope.payload() {
+                Some(payload) => payload.summarize(),
+                None => MessageSummary::new(MessageKind::Other).with_name("NoResponse"),
+            },
+            Body::Tcp(segment) => segment.summary(),
+        }
+    }
+
+    fn describe(Packet(body): &Packet, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match body {
+            Body::Rpc(envelope) => envelope.payload().map_or(Ok(()), |body| write!(f, "{body:?}")),
+            Body::Tcp(segment) => write!(f, "{segment}"),
+        }
+    }
+}
+
+impl<A> Drop for TokioNode<A> {
+    fn drop(&mut self) {
+        self.process.kill();
+    }
+}
+
+impl<A> fmt::Debug for TokioNode<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TokioNode").field(&self.process.node).finish()
+    }
+}
+
+impl fmt::Debug for Packet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Packet").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,396 @@
+//! TCP over the simulated network.
+//!
+//! [`TcpListener`] and [`TcpStream`] mirror their counterparts in `tokio::net`, and implement
+//! [`AsyncRead`] and [`AsyncWrite`], so hyper, axum and tonic can run on them. Make the application
+//! generic over its transport, or select the types with a feature:
+//!
+//! ```
+//! #[cfg(test)]
+//! use squall_tokio::net::{TcpListener, TcpStream};
+//! #[cfg(not(test))]
+//! use tokio::net::{TcpListener, TcpStream};
+//! ```
+//!
+//! # Addresses
+//!
+//! The node with ID 3 has the host name `n3` and the [IP address](ip) `10.0.0.3`. `localhost` and
+//! `127.0.0.1` refer to the calling node, and bypass the network.
+//!
+//! ```no_run
+//! use squall_tokio::net::{TcpListener, TcpStream};
+//! use tokio::io::AsyncWriteExt;
+//!
+//! # async fn example() -> std::io::Result<()> {
+//! // On n1:
+//! let listener = TcpListener::bind("0.0.0.0:8080").await?;
+//! let (stream, peer) = listener.accept().await?;
+//!
+//! // On another node:
+//! let mut stream = TcpStream::connect("n1:8080").await?;
+//! stream.write_all(b"hello").await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Faults
+//!
+//! A stream delivers its bytes once and in order, or fails. Network faults show up as they do with
+//! real TCP:
+//!
+//! | Cause | Effect |
+//! |---|---|
+//! | Loss or a partition | The connection stalls. Data is retransmitted after 200 ms, backing off to 800 ms. |
+//! | No response for 15 s | The connection fails with [`TimedOut`](io::ErrorKind::TimedOut). |
+//! | The peer crashed | The next data sent causes [`ConnectionReset`](io::ErrorKind::ConnectionReset). A node that only reads never notices. |
+//! | The peer is down or not listening | Connecting fails with [`ConnectionRefused`](io::ErrorKind::ConnectionRefused). |
+//! | The peer doesn't read | Writes wait once 512 KiB are buffered. |
+//!
+//! The simulator can't see Raft messages inside a stream, so a fault that targets one kind of
+//! message matches nothing. [`Node::call`] and [`Node::send`] don't have this limitation.
+
+mod connection;
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use squall_system::{Effect, NodeId, NodeSet};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use self::connection::{Key, PollIo};
+pub(crate) use self::connection::{Segment, Sockets};
+use crate::Node;
+use crate::host::{Body, Packet};
+
+/// Returns the IP address of a node, which is `10.0.0.ID`.
+///
+/// # Panics
+///
+/// Panics if `node` is greater than 255.
+#[must_use]
+pub fn ip(node: NodeId) -> IpAddr {
+    Ipv4Addr::new(10, 0, 0, node.try_into().expect("a node ID is at most 255")).into()
+}
+
+/// Returns the ID of the node with this [IP address](ip), if any node can have it.
+#[must_use]
+pub fn node_id(ip: IpAddr) -> Option<NodeId> {
+    let IpAddr::V4(ip) = ip else { return None };
+    let [10, 0, 0, id] = ip.octets() else { return None };
+    Some(id.into()).filter(|id| (1..=NodeSet::MAX).contains(id))
+}
+
+/// Resolves a host name such as `n3` or `localhost`, or parses an IP address.
+///
+/// # Errors
+///
+/// Returns [`ErrorKind::NotFound`] for any other name.
+pub fn lookup(host: &str) -> io::Result<IpAddr> {
+    let node = host.strip_prefix('n').and_then(|id| id.parse::<u8>().ok());
+    let address = match host {
+        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
+        _ => node.map(|id| ip(id.into())).or(host.trim_matches(['[', ']']).parse().ok()),
+    };
+    address.ok_or_else(|| {
+        let message = format!("unknown host `{host}`; simulated nodes are named n1, n2 and so on");
+        io::Error::new(ErrorKind::NotFound, message)
+    })
+}
+
+/// A value that denotes a socket address, such as `"n1:8080"`, `("n1", 8080)` or a [`SocketAddr`].
+pub trait ToSocketAddrs {
+    /// Returns the address, resolving any host name with [`lookup`].
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the host is unknown or the port is invalid.
+    fn to_socket_addr(&self) -> io::Result<SocketAddr>;
+}
+
+impl ToSocketAddrs for str {
+    fn to_socket_addr(&self) -> io::Result<SocketAddr> {
+        let parts = self.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let (host, port) = parts.ok_or_else(|| {
+            let message = format!("invalid socket address `{self}`; expected `HOST:PORT`");
+            io::Error::new(ErrorKind::InvalidInput, message)
+        })?;
+        Ok(SocketAddr::new(lookup(host)?, port))
+    }
+}
+
+macro_rules! to_socket_addrs {
+    ($($($Type:ty),+ => |$address:ident| $convert:expr;)*) => {$($(
+        impl ToSocketAddrs for $Type {
+            fn to_socket_addr(&self) -> io::Result<SocketAddr> {
+                let $address = self;
+                $convert
+            }
+        }
+    )+)*};
+}
+
+to_socket_addrs! {
+    String => |text| text.as_str().to_socket_addr();
+    (&str, u16) => |pair| Ok(SocketAddr::new(lookup(pair.0)?, pair.1));
+    (String, u16) => |pair| Ok(SocketAddr::new(lookup(&pair.0)?, pair.1));
+    (IpAddr, u16), (Ipv4Addr, u16), (Ipv6Addr, u16) => |pair| Ok((*pair).into());
+    SocketAddr => |address| Ok(*address);
+    SocketAddrV4 => |address| Ok((*address).into());
+}
+
+impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
+    fn to_socket_addr(&self) -> io::Result<SocketAddr> {
+        (**self).to_socket_addr()
+    }
+}
+
+impl Node {
+    /// Calls `run` with the node's sockets, and sends the resulting segments.
+    pub(crate) fn with_sockets<T>(&self, run: impl FnOnce(&mut Sockets) -> T) -> T {
+        let state = &mut *self.state();
+        let result = run(&mut state.sockets);
+        while let Some((to, segment)) = state.sockets.outgoing.pop_front() {
+            if to == self.id() {
+                state.sockets.receive(to, self.incarnation(), to, segment);
+            } else if !self.has_exited() {
+                let report = segment.syn_token().filter(|_| state.unreachable.contains(to));
+                state.outbox.push(Effect::Send { to, message: Packet(Body::Tcp(segment)), report });
+            }
+        }
+        result
+    }
+}
+
+fn current_node() -> io::Result<Node> {
+    Node::try_current()
+        .ok_or_else(|| io::Error::other("simulated sockets can only be opened by a simulated node"))
+}
+
+/// A simulated TCP server socket. Dropping it refuses further connections.
+#[derive(Debug)]
+pub struct TcpListener {
+    node: Node,
+    address: SocketAddr,
+}
+
+impl TcpListener {
+    /// Listens on a port of the calling node. Port 0 selects a free port. A listener on a loopback
+    /// address only accepts connections from its own node.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the port is in use, or if the address belongs to another node.
+    pub async fn bind(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
+        let (node, address) = (current_node()?, address.to_socket_addr()?);
+        let host = address.ip();
+        if !host.is_unspecified() && !host.is_loopback() && host != ip(node.id()) {
+            return Err(ErrorKind::AddrNotAvailable.into());
+        }
+        let port = node.with_sockets(|sockets| sockets.bind(address.port(), host.is_loopback()))?;
+        Ok(TcpListener { node, address: SocketAddr::new(host, port) })
+    }
+
+    /// Waits for a connection, and returns it with the peer's address. This method is cancel safe.
+    ///
+    /// # Errors
+    ///
+    /// Never fails. The signature matches tokio's.
+    pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        std::future::poll_fn(|context| self.poll_accept(context)).await
+    }
+
+    /// Polls for a connection. See [`TcpListener::accept`].
+    pub fn poll_accept(
+        &self,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
+        let (node, port) = (self.node.clone(), self.address.port());
+        let (key, peer_port) = ready!(node.with_sockets(|all| all.poll_accept(port, context)));
+        let stream = TcpStream::new(node, key, port, peer_port);
+        let peer = stream.0.peer;
+        Poll::Ready(Ok((stream, peer)))
+    }
+
+    /// Returns the address that the listener is bound to.
+    ///
+    /// # Errors
+    ///
+    /// Never fails. The signature matches tokio's.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+}
+
+impl Drop for TcpListener {
+    fn drop(&mut self) {
+        self.node.with_sockets(|sockets| sockets.unbind(self.address.port()));
+    }
+}
+
+/// A simulated TCP connection. Dropping it closes the connection after the data that has been
+/// written.
+#[derive(Debug)]
+pub struct TcpStream(Socket);
+
+/// The reading half of a [`TcpStream`], created by [`TcpStream::into_split`].
+#[derive(Debug)]
+pub struct OwnedReadHalf(Arc<Socket>);
+
+/// The writing half of a [`TcpStream`], created by [`TcpStream::into_split`]. Dropping it shuts
+/// down the writing direction.
+#[derive(Debug)]
+pub struct OwnedWriteHalf(Arc<Socket>);
+
+#[derive(Debug)]
+struct Socket {
+    node: Node,
+    key: Key,
+    local: SocketAddr,
+    peer: SocketAddr,
+}
+
+impl TcpStream {
+    fn new(node: Node, key: Key, local_port: u16, peer_port: u16) -> TcpStream {
+        let local = SocketAddr::new(ip(node.id()), local_port);
+        TcpStream(Socket { node, key, local, peer: SocketAddr::new(ip(key.peer), peer_port) })
+    }
+
+    /// Opens a connection from the calling node.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the address is not that of a node, if the node is down or not listening
+    /// on the port, or if it doesn't respond for 15 seconds.
+    pub async fn connect(address: impl ToSocketAddrs) -> io::Result<TcpStream> {
+        let (node, address) = (current_node()?, address.to_socket_addr()?);
+        let peer = match address.ip() {
+            host if host.is_loopback() || host.is_unspecified() => node.id(),
+            host => node_id(host).ok_or(ErrorKind::HostUnreachable)?,
+        };
+        let id = node.unique_id();
+        let (key, port) = node.with_sockets(|sockets| sockets.connect(id, peer, address.port()));
+        let stream = TcpStream::new(node, key, port, address.port());
+        std::future::poll_fn(|context| stream.0.poll(context, Sockets::poll_connected)).await?;
+        Ok(stream)
+    }
+
+    /// Returns the address of this end of the connection.
+    ///
+    /// # Errors
+    ///
+    /// Never fails. The signature matches tokio's.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.0.local)
+    }
+
+    /// Returns the address of the other end of the connection.
+    ///
+    /// # Errors
+    ///
+    /// Never fails. The signature matches tokio's.
+    pub fn peer_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.0.peer)
+    }
+
+    /// Does nothing, because simulated connections never delay small writes.
+    ///
+    /// # Errors
+    ///
+    /// Never fails. The signature matches tokio's.
+    pub fn set_nodelay(&self, _nodelay: bool) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Splits the stream into halves that different tasks can use.
+    #[must_use]
+    pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
+        let socket = Arc::new(self.0);
+        (OwnedReadHalf(Arc::clone(&socket)), OwnedWriteHalf(socket))
+    }
+}
+
+impl Socket {
+    /// Polls an operation. Like a real socket, it counts toward the task's budget, so a task that
+    /// always has data still yields to others.
+    fn poll<T>(
+        &self,
+        context: &mut Context<'_>,
+        poll: impl FnOnce(&mut Sockets, Key, &Context<'_>) -> PollIo<T>,
+    ) -> Poll<io::Result<T>> {
+        let budget = ready!(tokio::task::coop::poll_proceed(context));
+        let result = ready!(self.node.with_sockets(|sockets| poll(sockets, self.key, context)));
+        budget.made_progress();
+        Poll::Ready(result.map_err(io::Error::from))
+    }
+
+    fn shut_down(&self) {
+        self.node.with_sockets(|sockets| sockets.shut_down(self.key));
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.node.with_sockets(|sockets| sockets.close(self.key));
+    }
+}
+
+impl Drop for OwnedWriteHalf {
+    fn drop(&mut self) {
+        self.0.shut_down();
+    }
+}
+
+macro_rules! async_read {
+    ($($Type:ty),*) => {$(
+        impl AsyncRead for $Type {
+            fn poll_read(
+                self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                out: &mut ReadBuf<'_>,
+            ) -> Poll<io::Result<()>> {
+                self.0.poll(context, |sockets, key, context| sockets.poll_read(key, context, out))
+            }
+        }
+    )*};
+}
+
+macro_rules! async_write {
+    ($($Type:ty),*) => {$(
+        impl AsyncWrite for $Type {
+            fn poll_write(
+                self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                data: &[u8],
+            ) -> Poll<io::Result<usize>> {
+                self.poll_write_vectored(context, &[IoSlice::new(data)])
+            }
+
+            fn poll_write_vectored(
+                self: Pin<&mut Self>,
+                context: &mut Context<'_>,
+                parts: &[IoSlice<'_>],
+            ) -> Poll<io::Result<usize>> {
+                let parts = parts.iter().map(|part| &**part);
+                self.0.poll(context, |sockets, key, context| sockets.poll_write(key, context, parts))
+            }
+
+            fn is_write_vectored(&self) -> bool {
+                true
+            }
+
+            fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+                Poll::Ready(Ok(()))
+            }
+
+            fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+                self.0.shut_down();
+                Poll::Ready(Ok(()))
+            }
+        }
+    )*};
+}
+
+async_read!(TcpStream, OwnedReadHalf);
+async_write!(TcpStream, OwnedWriteHalf);

@@ -1,0 +1,372 @@
+//! The handle through which an application interacts with the simulation.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use squall_system::panics::{self, Panic};
+use squall_system::{
+    Boot, Effect, Effects, EntryFingerprint, Halt, Input, Nanos, NodeId, NodeSet, NodeStatus,
+    RaftEvent, Reply, Request, RequestId, StartMode,
+};
+use tokio::sync::watch;
+
+use crate::host::{Body, Packet};
+use crate::incoming::{Incoming, Queue};
+use crate::net::Sockets;
+use crate::rpc::Endpoints;
+
+thread_local! {
+    static CURRENT: RefCell<Option<Node>> = const { RefCell::new(None) };
+}
+
+type StatusFn = Arc<dyn Fn() -> NodeStatus + Send + Sync>;
+type EntryFn = Arc<dyn Fn(u64) -> Option<EntryFingerprint> + Send + Sync>;
+
+/// A handle to one incarnation of a simulated node. Clones refer to the same node.
+///
+/// Messages, replies, Raft events and file operations take effect in the order in which the
+/// application issues them, and the node can crash between any two. A message that is sent after
+/// an fsync has returned therefore never leaves before the data is durable. Once the node has
+/// crashed, its handles have no effect.
+#[derive(Clone)]
+pub struct Node(Arc<Shared>);
+
+struct Shared {
+    id: NodeId,
+    incarnation: u64,
+    start_mode: StartMode,
+    has_prior_state: bool,
+    data_dir: PathBuf,
+    has_disk_failed: AtomicBool,
+    has_exited: AtomicBool,
+    stop: watch::Sender<bool>,
+    state: Mutex<State>,
+}
+
+/// The mutable state of a node. Application code must not run while it is locked.
+#[derive(Default)]
+pub(crate) struct State {
+    /// The effects that have not been passed to the simulator yet.
+    pub(crate) outbox: Vec<Effect<Packet>>,
+    pub(crate) endpoints: Endpoints,
+    pub(crate) sockets: Sockets,
+    requests: Queue<(RequestId, Request)>,
+    status: NodeStatus,
+    status_fn: Option<StatusFn>,
+    entry_fn: Option<EntryFn>,
+    handles_stop: bool,
+    /// The peers that the simulator has reported as down. It only reports changes, so a request to
+    /// such a peer needs its own delivery report in order to fail.
+    pub(crate) unreachable: NodeSet,
+    ids_assigned: u64,
+    exit: Option<Exit>,
+}
+
+/// The reason that an incarnation ended.
+pub(crate) enum Exit {
+    Halt(Halt),
+    Panic(Panic),
+    /// The application can't be simulated any further, for the given reason.
+    Failure(String),
+    /// The simulator crashed the node.
+    Killed,
+}
+
+/// Identity and environment.
+impl Node {
+    /// Returns the node that the calling code runs on.
+    ///
+    /// # Panics
+    ///
+    /// Panics if called outside a simulated node.
+    #[must_use]
+    #[track_caller]
+    pub fn current() -> Node {
+        Node::try_current().expect("this function must be called from a simulated node")
+    }
+
+    /// Returns the node that the calling code runs on, or `None` outside a simulated node.
+    #[must_use]
+    pub fn try_current() -> Option<Node> {
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
+    }
+
+    /// Returns the node's ID. IDs start at 1 and stay the same across restarts.
+    #[must_use]
+    pub fn id(&self) -> NodeId {
+        self.0.id
+    }
+
+    /// Returns the number of times that this node has started before.
+    #[must_use]
+    pub fn incarnation(&self) -> u64 {
+        self.0.incarnation
+    }
+
+    /// Returns whether the node should bootstrap a new cluster or wait to be added to an existing
+    /// one. Only relevant if its data directory is empty.
+    #[must_use]
+    pub fn start_mode(&self) -> StartMode {
+        self.0.start_mode
+    }
+
+    /// Returns `true` if this node sent messages or replies in an earlier incarnation. If its data
+    /// directory is empty anyway, a Raft node has lost its vote and log, and must refuse to start.
+    #[must_use]
+    pub fn has_prior_state(&self) -> bool {
+        self.0.has_prior_state
+    }
+
+    /// Returns the directory in which the node keeps its files. It already exists, and its contents
+    /// survive restarts as described for each kind of [`Storage`](crate::Storage).
+    #[must_use]
+    pub fn data_dir(&self) -> &Path {
+        &self.0.data_dir
+    }
+
+    /// Returns `true` if the simulated disk has failed an operation with `EIO` or `ENOSPC` since
+    /// the node started.
+    #[must_use]
+    pub fn has_disk_failed(&self) -> bool {
+        self.0.has_disk_failed.load(Ordering::Relaxed)
+    }
+}
+
+/// Clients.
+impl Node {
+    /// Handles each client or admin request by calling `handler` in a new task, and replies with
+    /// the result.
+    ///
+    /// Return [`Reply::Failed`] only if the request can never take effect. After a timeout or a
+    /// lost leadership, return [`Reply::Unknown`].
+    ///
+    /// # Panics
+    ///
+    /// Panics if the requests are already being received.
+    #[track_caller]
+    pub fn serve_clients<F>(&self, handler: impl Fn(Request) -> F + Send + 'static)
+    where
+        F: Future<Output = Reply> + Send + 'static,
+    {
+        let (node, mut requests) = (self.clone(), self.client_requests());
+        tokio::spawn(async move {
+            loop {
+                let (id, request) = requests.recv().await;
+                let (node, reply) = (node.clone(), handler(request));
+                tokio::spawn(async move { node.reply(id, reply.await) });
+            }
+        });
+    }
+
+    /// Returns the queue of client and admin requests, for applications with their own event loop.
+    /// Respond with [`Node::reply`].
+    ///
+    /// # Panics
+    ///
+    /// Panics if the requests are already being received.
+    #[must_use]
+    #[track_caller]
+    pub fn client_requests(&self) -> Incoming<(RequestId, Request)> {
+        let incoming = self.state().requests.take_receiver();
+        incoming.expect("client requests are already being received")
+    }
+
+    /// Replies to a request from [`Node::client_requests`]. Replying twice fails the run.
+    pub fn reply(&self, request: RequestId, reply: Reply) {
+        self.push(Effect::Reply { request, reply });
+    }
+}
+
+/// Reporting to the checkers. All of this is optional, but enables more checks and more faults.
+impl Node {
+    /// Reports a Raft event. Emit each event at the point where it becomes true.
+    ///
+    /// The final durability check restarts each node and runs it only until all its tasks are
+    /// waiting. An application that emits [`RaftEvent::Recovered`] must therefore do so without
+    /// waiting for a timer or a message.
+    pub fn emit(&self, event: RaftEvent) {
+        self.push(Effect::RaftEvent(event));
+    }
+
+    /// Sets the Raft state that the simulator sees, for example to find the leader.
+    pub fn set_status(&self, status: NodeStatus) {
+        self.state().status = status;
+    }
+
+    /// Calls `status` to [set the status](Node::set_status) whenever all the node's tasks are
+    /// waiting. The function must be cheap.
+    pub fn set_status_fn(&self, status: impl Fn() -> NodeStatus + Send + Sync + 'static) {
+        let _previous = self.state().status_fn.replace(Arc::new(status));
+    }
+
+    /// Sets the function that returns the term and digest of the log entry at an index, or `None`
+    /// if the node doesn't have that entry.
+    ///
+    /// The simulator calls the function from outside the node, so it must not block or access
+    /// files.
+    pub fn set_entry_lookup(
+        &self,
+        entry: impl Fn(u64) -> Option<EntryFingerprint> + Send + Sync + 'static,
+    ) {
+        let _previous = self.state().entry_fn.replace(Arc::new(entry));
+    }
+}
+
+/// Shutdown.
+impl Node {
+    /// Waits until the simulator asks the node to shut down gracefully, like `SIGTERM`.
+    ///
+    /// The application then has five seconds to return from
+    /// [`Application::run`](crate::Application::run) before it is killed. A node that has never
+    /// awaited this method exits immediately, like a process without a signal handler.
+    pub async fn stopped(&self) {
+        self.state().handles_stop = true;
+        // The node owns the sender, so the channel cannot close.
+        let _ = self.0.stop.subscribe().wait_for(|stop| *stop).await;
+    }
+
+    /// Exits the node, like [`std::process::exit`]. The call returns, but nothing that the
+    /// application does afterwards has any effect.
+    pub fn halt(&self, halt: Halt) {
+        self.exit(Exit::Halt(halt));
+    }
+}
+
+/// The simulator's side of the node.
+impl Node {
+    pub(crate) fn new(boot: &Boot, data_dir: PathBuf) -> Node {
+        Node(Arc::new(Shared {
+            id: boot.id,
+            incarnation: boot.incarnation,
+            start_mode: boot.start,
+            has_prior_state: boot.has_prior_state,
+            data_dir,
+            has_disk_failed: AtomicBool::new(false),
+            has_exited: AtomicBool::new(false),
+            stop: watch::Sender::new(false),
+            state: Mutex::default(),
+        }))
+    }
+
+    /// Makes this the calling thread's [current](Node::current) node.
+    pub(crate) fn set_current(&self) {
+        CURRENT.set(Some(self.clone()));
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn push(&self, effect: Effect<Packet>) {
+        if !self.has_exited() {
+            self.state().outbox.push(effect);
+        }
+    }
+
+    /// Passes the queued effects to the simulator.
+    pub(crate) fn flush_effects(&self, effects: &Effects<Packet>) {
+        self.state().outbox.drain(..).for_each(|effect| effects.push(effect));
+    }
+
+    /// Ends the incarnation, unless it has already ended. If the calling thread has panicked, that
+    /// panic is the real reason.
+    pub(crate) fn exit(&self, exit: Exit) {
+        if !self.0.has_exited.swap(true, Ordering::Relaxed) {
+            let panic = if let Exit::Killed = exit { None } else { panics::take_first() };
+            self.state().exit = Some(panic.map_or(exit, Exit::Panic));
+        }
+    }
+
+    pub(crate) fn has_exited(&self) -> bool {
+        self.0.has_exited.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn take_exit(&self) -> Option<Exit> {
+        self.state().exit.take()
+    }
+
+    /// Returns an ID for a call or a connection that no incarnation of this node has used before.
+    pub(crate) fn unique_id(&self) -> u64 {
+        let mut state = self.state();
+        state.ids_assigned += 1;
+        self.incarnation() << 40 | state.ids_assigned
+    }
+
+    pub(crate) fn record_disk_failure(&self) {
+        self.0.has_disk_failed.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.0.stop.borrow()
+    }
+
+    /// Passes an input to the task that is waiting for it. `now` is the node's uptime.
+    pub(crate) fn deliver(&self, now: Nanos, input: Input<Packet>) {
+        let handles_stop = self.state().handles_stop;
+        match input {
+            Input::Request { id, request } => self.state().requests.push((id, request)),
+            Input::Message { from, message: Packet(Body::Rpc(envelope)) } => {
+                self.deliver_envelope(from, envelope);
+            }
+            Input::Message { from, message: Packet(Body::Tcp(segment)) } => {
+                self.with_sockets(|sockets| {
+                    sockets.set_time(now);
+                    sockets.receive(self.id(), self.incarnation(), from, segment);
+                });
+            }
+            Input::Link { peer, up: true } => self.state().unreachable.remove(peer),
+            Input::Link { peer, up: false } => {
+                let state = &mut *self.state();
+                state.unreachable.insert(peer);
+                state.endpoints.peer_down(peer);
+                state.sockets.peer_down(peer);
+            }
+            Input::Delivery { token, to, delivered: false } => {
+                let state = &mut *self.state();
+                state.endpoints.fail_call(to, token);
+                state.sockets.syn_undelivered(to, token);
+            }
+            Input::Stop if handles_stop => drop(self.0.stop.send_replace(true)),
+            Input::Stop => self.halt(Halt::stopped()),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn refresh_status(&self) {
+        let status_fn = self.state().status_fn.clone();
+        if let Some(status) = status_fn {
+            self.set_status(status());
+        }
+    }
+
+    pub(crate) fn status(&self) -> NodeStatus {
+        self.state().status
+    }
+
+    pub(crate) fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        let entry_fn = self.state().entry_fn.clone();
+        entry_fn?(index)
+    }
+
+    /// Drops the callbacks and queued messages, which may own handles to this node and would
+    /// otherwise form a cycle.
+    pub(crate) fn clear(&self) {
+        let mut state = self.state();
+        let callbacks = (state.status_fn.take(), state.entry_fn.take());
+        let queues = (std::mem::take(&mut state.endpoints), std::mem::take(&mut state.sockets));
+        drop(state);
+        drop((callbacks, queues));
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node")
+            .field("id", &self.id())
+            .field("incarnation", &self.incarnation())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,110 @@
+//! The background threads of real storage engines, which run outside the simulation.
+//!
+//! A task may hand work to such a thread and await the result. If the simulation went on in the
+//! meantime, the result would arrive at an arbitrary virtual time. The scheduler therefore lets the
+//! background threads *settle* whenever one may have been woken: it waits in real time until all of
+//! them are asleep again, so that their work appears to take no time.
+//!
+//! The state is process-wide, because engines share their thread pools between instances.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::ffi::c_long;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use super::sys::{self, Errno, NewThread};
+
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The kernel's IDs of the background threads that are running.
+static THREADS: Mutex<BTreeSet<c_long>> = Mutex::new(BTreeSet::new());
+/// The number of threads that have been created, but are not in [`THREADS`] yet.
+static STARTING: AtomicUsize = AtomicUsize::new(0);
+/// Counts the events that may have woken a background thread.
+static ACTIVITY: AtomicU64 = AtomicU64::new(0);
+/// The value of [`ACTIVITY`] when the threads were last seen asleep.
+static SETTLED: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Returns whether the calling thread is a background thread.
+pub(super) fn is_current() -> bool {
+    IS_BACKGROUND.get()
+}
+
+pub(super) fn note_activity() {
+    ACTIVITY.fetch_add(1, SeqCst);
+}
+
+/// Called after every real `syscall`. A background thread that returns from a futex operation has
+/// either been woken, or has woken another.
+pub(super) fn after_syscall(number: c_long) {
+    if number == libc::SYS_futex && is_current() {
+        note_activity();
+    }
+}
+
+pub(super) fn spawn(thread: &NewThread) -> Result<(), Errno> {
+    STARTING.fetch_add(1, SeqCst);
+    note_activity();
+    thread.create_guarded(Registration::new).inspect_err(|_| {
+        STARTING.fetch_sub(1, SeqCst);
+    })
+}
+
+/// Waits until all background threads are asleep. Returns `false` if they never are.
+pub(super) fn settle() -> bool {
+    let start = Instant::now();
+    while start.elapsed() < SETTLE_TIMEOUT {
+        let activity = ACTIVITY.load(SeqCst);
+        if activity == SETTLED.load(SeqCst) {
+            return true;
+        }
+        let is_starting = STARTING.load(SeqCst) > 0;
+        let ids = threads().clone();
+        if !is_starting && ids.into_iter().all(is_asleep) {
+            // If there was activity during the scan, the next iteration repeats it.
+            SETTLED.store(activity, SeqCst);
+        } else {
+            std::thread::sleep(Duration::from_micros(20));
+        }
+    }
+    false
+}
+
+/// Returns whether a thread is neither runnable (`R`) nor waiting for the disk (`D`).
+fn is_asleep(id: c_long) -> bool {
+    let status = std::fs::read(format!("/proc/self/task/{id}/stat")).unwrap_or_default();
+    // The state follows the thread's name, which is in parentheses.
+    let after_name = status.rsplit(|&byte| byte == b')').next().unwrap_or_default();
+    !matches!(after_name.get(1), Some(b'R' | b'D'))
+}
+
+fn threads() -> MutexGuard<'static, BTreeSet<c_long>> {
+    THREADS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Marks the calling thread as a background thread.
+struct Registration(c_long);
+
+impl Registration {
+    fn new() -> Registration {
+        let id = sys::thread_id();
+        threads().insert(id);
+        IS_BACKGROUND.set(true);
+        note_activity();
+        STARTING.fetch_sub(1, SeqCst);
+        Registration(id)
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        threads().remove(&self.0);
+    }
+}

@@ -1,0 +1,108 @@
+//! A node's monotonic clock and wall clock.
+
+use std::cell::Cell;
+
+use squall_system::Nanos;
+use squall_system::options::{MILLI, SECOND};
+
+/// The monotonic clock's value when a node starts. It is large, so that applications can subtract
+/// durations from an `Instant`.
+const MONOTONIC_START: Nanos = 1_000_000 * SECOND;
+
+/// The wall clock's value when a run starts: 2024-01-01T00:00:00Z.
+const WALL_START: Nanos = 1_704_067_200 * SECOND;
+
+/// The number of readings between two waits after which a thread is assumed to be spinning.
+const SPIN_READINGS: u64 = 50_000;
+
+/// The clocks of one incarnation. Both follow the machine's clock, including its drift, but only
+/// the wall clock follows its jumps.
+///
+/// Computation takes no simulated time, with three exceptions that keep real code from looping
+/// forever: see [`Clock::tick`] and [`Clock::read`].
+pub(super) struct Clock {
+    /// The monotonic time since the node started.
+    uptime: Cell<Nanos>,
+    /// The machine's clock minus the uptime.
+    offset: Cell<i128>,
+    wall_readings: Cell<u64>,
+    readings_since_tick: Cell<u64>,
+}
+
+impl Clock {
+    pub(super) fn new(machine: Nanos) -> Clock {
+        Clock {
+            uptime: Cell::new(0),
+            offset: Cell::new(machine.into()),
+            wall_readings: Cell::new(0),
+            readings_since_tick: Cell::new(0),
+        }
+    }
+
+    /// Returns the time since the node started. All deadlines are expressed in this time.
+    pub(super) fn uptime(&self) -> Nanos {
+        self.uptime.get()
+    }
+
+    /// Converts a reading of the machine's clock to the uptime.
+    pub(super) fn to_uptime(&self, machine: Nanos) -> Nanos {
+        saturate(i128::from(machine) - self.offset.get())
+    }
+
+    pub(super) fn advance_to(&self, uptime: Nanos) {
+        self.uptime.set(self.uptime().max(uptime));
+    }
+
+    /// Accounts for a jump of the machine's clock.
+    pub(super) fn jump(&self, by: i64) {
+        self.offset.set(self.offset.get() + i128::from(by));
+    }
+
+    /// Advances the time by a nanosecond. Called after every wait, so that a task that sleeps until
+    /// a deadline finds the deadline in the past.
+    pub(super) fn tick(&self) {
+        self.uptime.set(self.uptime().saturating_add(1));
+        self.readings_since_tick.set(0);
+    }
+
+    /// Reads the clock with the given POSIX ID.
+    ///
+    /// No two readings of the wall clock are equal, because applications use them as IDs. The
+    /// monotonic clock can't advance on every reading, because memory allocators read it at
+    /// unpredictable points. It only starts to move once a thread is evidently waiting for it.
+    pub(super) fn read(&self, id: libc::clockid_t) -> Nanos {
+        let readings = self.readings_since_tick.get() + 1;
+        self.readings_since_tick.set(readings);
+        if readings >= SPIN_READINGS && readings.is_multiple_of(100) {
+            self.advance_to(self.after(MILLI / 10));
+        }
+        self.wall_readings.set(self.wall_readings.get() + u64::from(is_wall_clock(id)));
+        saturate(self.origin(id) + i128::from(self.uptime()))
+    }
+
+    /// Returns the deadline that is `delay` from now.
+    pub(super) fn after(&self, delay: Nanos) -> Nanos {
+        self.uptime().saturating_add(delay)
+    }
+
+    /// Returns the deadline at which the clock with the given POSIX ID shows `time`.
+    pub(super) fn at(&self, id: libc::clockid_t, time: Nanos) -> Nanos {
+        saturate(i128::from(time) - self.origin(id))
+    }
+
+    /// Returns what a clock would have shown at an uptime of zero.
+    fn origin(&self, id: libc::clockid_t) -> i128 {
+        match is_wall_clock(id) {
+            true => i128::from(WALL_START + self.wall_readings.get()) + self.offset.get(),
+            false => MONOTONIC_START.into(),
+        }
+    }
+}
+
+fn is_wall_clock(id: libc::clockid_t) -> bool {
+    matches!(id, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI)
+}
+
+fn saturate(time: i128) -> Nanos {
+    Nanos::try_from(time.max(0)).unwrap_or(Nanos::MAX)
+}

@@ -1,0 +1,413 @@
+//! A simulated process: the threads, clocks and files of one incarnation of a node.
+//!
+//! The application runs on a thread of its own, which calls `block_on` once. That thread and all
+//! that it spawns are [coroutines](sys::Coroutine): the simulator's thread, the *host*, resumes one
+//! at a time, and gets control back when the thread would block in the kernel.
+//!
+//! ```text
+//!   host                        runtime thread              blocking thread
+//!   deliver a message
+//!   resume -------------------> runs tasks
+//!                               spawn_blocking (futex wake)
+//!          <------------------- epoll_wait(50 ms)
+//!   resume -----------------------------------------------> write, fsync
+//!          <-----------------------------------------------
+//!   set a timer for 50 ms, and pass the effects to the simulator
+//! ```
+//!
+//! A *turn* ends when no thread is runnable. The earliest deadline of any thread then becomes the
+//! node's only timer. Threads are never preempted, and run in the order in which they were woken.
+
+mod background;
+mod clock;
+mod fs;
+mod real_dir;
+mod sys;
+mod thread;
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use squall_system::diagnostics::Session;
+use squall_system::{Boot, DiskError, Effects, Halt, HaltReason, Nanos, panics};
+use tokio::runtime::Builder;
+use tokio::sync::oneshot;
+use tokio::task::LocalSet;
+
+use self::clock::Clock;
+use self::fs::FileSystem;
+use self::real_dir::RealDir;
+use self::sys::Errno;
+use self::thread::{Thread, Wait};
+use crate::host::Packet;
+use crate::node::Exit;
+use crate::{Application, BoxError, Node, Storage};
+
+/// The stack size of the runtime's thread, which is the default for a main thread on Linux.
+const MAIN_STACK_BYTES: usize = 8 << 20;
+
+/// The number of context switches in one turn after which the threads are assumed to never stop.
+const MAX_SWITCHES_PER_TURN: u64 = 1_000_000;
+
+/// The number of timeouts that the threads of a crashed process get to notice that they should exit.
+const MAX_TIMEOUTS_AFTER_EXIT: usize = 100;
+
+/// One incarnation of a node. [`Process::kill`] must be called to release it.
+pub(crate) struct Process {
+    pub(crate) node: Node,
+    clock: Clock,
+    seed: u64,
+    diagnostics: Session,
+    /// Exactly one of these two is set.
+    file_system: Option<FileSystem>,
+    real_dir: Option<RealDir>,
+    /// The threads that have not finished, oldest first.
+    threads: RefCell<Vec<Rc<Thread>>>,
+    runnable: RefCell<VecDeque<Rc<Thread>>>,
+    threads_started: Cell<u64>,
+    /// Set by tokio just before it starts a thread for `spawn_blocking`.
+    is_spawning_blocking: Arc<AtomicBool>,
+    has_runtime: Cell<bool>,
+    /// Whether the first turn is in progress.
+    is_booting: Cell<bool>,
+    /// The result for the thread that is in [`Thread::sync`], once the disk has delivered it.
+    sync_result: Cell<Option<Result<(), DiskError>>>,
+    /// Makes the runtime drop its tasks.
+    shutdown: Cell<Option<oneshot::Sender<()>>>,
+}
+
+/// The host's side of the process.
+impl Process {
+    /// Creates the process and its main thread, which starts in the first turn.
+    pub(crate) fn start<A: Application>(
+        config: &A::Config,
+        mut boot: Boot,
+        effects: &Effects<Packet>,
+    ) -> Rc<Process> {
+        sys::raise_descriptor_limit();
+        let (storage, (shutdown, killed)) = (A::storage(config), oneshot::channel());
+        let real_dir = (storage == Storage::RealDirectory).then(|| RealDir::open(&boot));
+        let data_dir = match &real_dir {
+            Some(dir) => dir.path().to_owned(),
+            None => PathBuf::from(format!("/squall-n{}", boot.id)),
+        };
+        let process = Rc::new(Process {
+            file_system: real_dir.is_none().then(|| FileSystem::new(effects, &data_dir, storage)),
+            real_dir,
+            clock: Clock::new(boot.now),
+            seed: boot.random.next_u64(),
+            node: Node::new(&boot, data_dir),
+            diagnostics: Session::current(),
+            threads: RefCell::default(),
+            runnable: RefCell::default(),
+            threads_started: Cell::new(0),
+            is_spawning_blocking: Arc::new(AtomicBool::new(true)),
+            has_runtime: Cell::new(false),
+            is_booting: Cell::new(true),
+            sync_result: Cell::new(None),
+            shutdown: Cell::new(Some(shutdown)),
+        });
+        let builder = process.runtime_builder(boot.random.next_u64());
+        let (config, node) = (config.clone(), process.node.clone());
+        let main = move || {
+            // Without the overrides, this would be an ordinary thread.
+            if Node::try_current().is_some() {
+                main::<A>(builder, config, &node, killed);
+            }
+        };
+        let thread = std::thread::Builder::new().name("main".into()).stack_size(MAIN_STACK_BYTES);
+        let spawned = sys::simulate(&Thread::new(&process, u64::MAX), || thread.spawn(main));
+        if let Err(error) = spawned {
+            panic!("cannot create a thread for the node: {error}");
+        }
+        assert!(
+            process.threads_started.get() == 1 && sys::are_overrides_exported(),
+            "squall-tokio's libc overrides are not in effect; it must be linked into the executable, \
+             and not into a shared library"
+        );
+        process
+    }
+
+    fn runtime_builder(&self, seed: u64) -> Builder {
+        let mut builder = Builder::new_current_thread();
+        let (node, is_spawning) = (self.node.clone(), Arc::clone(&self.is_spawning_blocking));
+        builder.enable_all().on_thread_park(move || node.refresh_status()).thread_name_fn(
+            move || {
+                is_spawning.store(true, Ordering::Relaxed);
+                "tokio-blocking".to_owned()
+            },
+        );
+        #[cfg(tokio_unstable)]
+        builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+        assert!(
+            cfg!(tokio_unstable) || sys::seed_runtime(&mut builder, seed),
+            "cannot seed `select!` in this version of tokio; build with \
+             RUSTFLAGS=\"--cfg tokio_unstable\""
+        );
+        builder
+    }
+
+    /// Advances the clocks to `now` on the machine's clock, and returns the node's uptime.
+    pub(crate) fn advance(&self, now: Nanos) -> Nanos {
+        let uptime = self.clock.to_uptime(now);
+        self.clock.advance_to(uptime);
+        uptime
+    }
+
+    pub(crate) fn clock_jumped(&self, by: i64) {
+        self.clock.jump(by);
+    }
+
+    /// Delivers the result of the syncs that a thread submitted.
+    pub(crate) fn sync_completed(&self, result: Result<(), DiskError>) {
+        self.sync_result.set(Some(result));
+        if let Some(thread) = self.find_thread(|thread| thread.is_syncing.get())
+            && thread.wait.get().is_some()
+        {
+            self.make_runnable(&thread, usize::MAX);
+        }
+    }
+
+    /// Returns whether a thread is suspended in a file operation, where it may be holding locks.
+    pub(crate) fn is_syncing(&self) -> bool {
+        self.has_thread(|thread| thread.is_syncing.get())
+    }
+
+    /// Runs one turn, and returns the uptime at which a thread has to be woken.
+    pub(crate) fn run(&self) -> Option<Nanos> {
+        self.run_threads(|| self.node.has_exited());
+        self.is_booting.set(false);
+        let deadline = self.next_deadline();
+        let is_blocked = |thread: &Thread| {
+            thread.is_runtime() && !matches!(thread.wait.get(), Some(Wait::Idle(_)))
+        };
+        if deadline.is_none() && !self.is_syncing() && self.has_thread(is_blocked) {
+            self.node.exit(Exit::Failure(
+                "the runtime's thread is blocked forever: it waits for a lock, a channel or another \
+                 thread, and no other thread can run"
+                    .to_owned(),
+            ));
+        }
+        deadline
+    }
+
+    /// Resumes threads until none is runnable or `is_done` returns `true`.
+    fn run_threads(&self, is_done: impl Fn() -> bool) {
+        for _ in 0..MAX_SWITCHES_PER_TURN {
+            if self.runnable.borrow().is_empty() {
+                self.settle();
+                self.wake_ready_threads();
+            }
+            if is_done() {
+                return;
+            }
+            let Some(thread) = self.runnable.borrow_mut().pop_front() else { return };
+            self.clock.tick();
+            thread.coroutine.resume();
+            if thread.coroutine.is_finished() {
+                self.threads.borrow_mut().retain(|other| !Rc::ptr_eq(other, &thread));
+                self.wake_all(|wait| matches!(wait, Wait::Join(id) if id == thread.id.get()));
+            }
+        }
+        self.node.exit(Exit::Failure(format!(
+            "the node's threads woke each other {MAX_SWITCHES_PER_TURN} times without waiting for a \
+             timer, a message or the disk"
+        )));
+    }
+
+    /// Wakes the threads whose deadline has passed, or whose wait was ended by the host or by a
+    /// thread outside the simulation.
+    fn wake_ready_threads(&self) {
+        for thread in self.threads.borrow().iter() {
+            let is_ready = match thread.wait.get() {
+                Some(Wait::Idle(epoll)) => sys::take_epoll_events(epoll),
+                Some(Wait::Futex(futex, _)) => futex.has_changed(),
+                _ => false,
+            };
+            let is_due = thread.deadline.get().is_some_and(|at| at <= self.clock.uptime());
+            if is_due && !is_ready {
+                thread.deadline.set(None);
+            }
+            if is_due || is_ready {
+                self.make_runnable(thread, usize::MAX);
+            }
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Nanos> {
+        self.threads.borrow().iter().filter_map(|thread| thread.deadline.get()).min()
+    }
+
+    /// Replaces the random path of a real directory in `text`, which is about to enter the trace.
+    pub(crate) fn redact(&self, text: &mut String) {
+        if let Some(path) = self.real_dir.as_ref().and_then(|dir| dir.path().to_str()) {
+            *text = text.replace(path, "$DATA_DIR");
+        }
+    }
+
+    /// Ends the process as a crash would.
+    ///
+    /// Destructors do run, because a sweep would otherwise leak every node's memory. However, the
+    /// node has been disconnected from its disk and the network by then.
+    pub(crate) fn kill(&self) {
+        self.node.exit(Exit::Killed);
+        match &self.file_system {
+            Some(file_system) => file_system.disconnect(),
+            None => self.settle(),
+        }
+        self.real_dir.iter().for_each(RealDir::save);
+        drop(self.shutdown.take());
+        self.sync_completed(Ok(()));
+        for _ in 0..MAX_TIMEOUTS_AFTER_EXIT {
+            self.run_threads(|| false);
+            let Some(deadline) = self.next_deadline() else { break };
+            if !self.runnable.borrow().is_empty() {
+                break;
+            }
+            self.clock.advance_to(deadline);
+        }
+        self.runnable.take();
+        self.threads.take().iter().for_each(|thread| thread.coroutine.abandon());
+        self.node.clear();
+        self.settle();
+        self.real_dir.iter().for_each(RealDir::remove);
+    }
+}
+
+/// Scheduling, and other services for the process's threads.
+impl Process {
+    fn add_thread(&self, thread: Rc<Thread>) {
+        self.make_runnable(&thread, usize::MAX);
+        self.threads.borrow_mut().push(thread);
+    }
+
+    fn find_thread(&self, is_match: impl Fn(&Thread) -> bool) -> Option<Rc<Thread>> {
+        self.threads.borrow().iter().find(|thread| is_match(thread)).cloned()
+    }
+
+    fn has_thread(&self, is_match: impl Fn(&Thread) -> bool) -> bool {
+        self.find_thread(is_match).is_some()
+    }
+
+    /// Ends a thread's wait, and inserts it into the run queue at `position` or at the end.
+    fn make_runnable(&self, thread: &Rc<Thread>, position: usize) {
+        thread.wait.set(None);
+        let mut runnable = self.runnable.borrow_mut();
+        let position = position.min(runnable.len());
+        runnable.insert(position, Rc::clone(thread));
+    }
+
+    /// Puts the running thread back into the run queue.
+    fn schedule(&self, thread: &Thread, position: usize) {
+        if let Some(thread) = self.find_thread(|other| std::ptr::eq(other, thread)) {
+            self.make_runnable(&thread, position);
+        }
+    }
+
+    fn wake_all(&self, is_match: impl Fn(Wait) -> bool) {
+        while let Some(thread) = self.find_thread(|thread| thread.wait.get().is_some_and(&is_match))
+        {
+            self.make_runnable(&thread, usize::MAX);
+        }
+    }
+
+    /// Wakes up to `count` threads that wait on a futex. Returns their number, and whether one of
+    /// them has to run before the caller continues.
+    fn wake_futex(&self, address: usize, count: usize) -> (usize, bool) {
+        let (mut woken, mut preempts) = (0, false);
+        for thread in self.threads.borrow().iter() {
+            if let Some(Wait::Futex(futex, runs_first)) = thread.wait.get()
+                && futex.address() == address
+                && woken < count
+            {
+                self.make_runnable(thread, if runs_first { 0 } else { usize::MAX });
+                (woken, preempts) = (woken + 1, preempts || runs_first);
+            }
+        }
+        (woken, preempts)
+    }
+
+    /// Returns whether the thread that is being created belongs to a real storage engine.
+    fn runs_next_thread_outside(&self) -> bool {
+        !self.is_spawning_blocking.swap(false, Ordering::Relaxed) && self.real_dir.is_some()
+    }
+
+    /// Waits in real time until the background threads of a real storage engine are idle.
+    fn settle(&self) {
+        if self.real_dir.is_some() && !background::settle() {
+            self.unsupported("a background thread kept running for ten seconds without waiting");
+        }
+    }
+
+    /// Allows only the node's own runtime to create an epoll instance.
+    fn create_epoll(&self) {
+        if self.has_runtime.replace(true) {
+            self.unsupported(
+                "the node created a second runtime or event loop (`epoll_create1`); spawn tasks on \
+                 the existing runtime instead",
+            );
+        }
+    }
+
+    /// Fails the run because the application did something that can't be simulated. Returns the
+    /// error for the call in question.
+    fn unsupported(&self, what: &str) -> Errno {
+        self.node.exit(Exit::Failure(format!("unsupported in a simulation: {what}")));
+        Errno(libc::EPERM)
+    }
+
+    /// Fails the run because of a panic inside an override, which must not unwind into its caller.
+    fn panicked(&self, payload: Box<dyn Any + Send>) -> Errno {
+        let Err(panic) = panics::guard::<Infallible>(|| std::panic::resume_unwind(payload));
+        self.node.exit(Exit::Panic(panic));
+        Errno(libc::EIO)
+    }
+}
+
+/// Runs the application on the node's main thread, until it returns or `killed` completes.
+fn main<A: Application>(
+    mut builder: Builder,
+    config: A::Config,
+    node: &Node,
+    mut killed: oneshot::Receiver<()>,
+) {
+    let runtime = builder.build().unwrap_or_else(|error| panic!("cannot start tokio: {error}"));
+    let tasks = LocalSet::new();
+    tasks.block_on(&runtime, async {
+        let mut application = pin!(A::run(config, node.clone()));
+        let result = std::future::poll_fn(|context| match pin!(&mut killed).poll(context) {
+            Poll::Ready(_) => Poll::Ready(Ok(())),
+            Poll::Pending => application.as_mut().poll(context),
+        });
+        node.halt(exit_reason(node, result.await));
+    });
+    {
+        let _context = runtime.enter();
+        node.clear();
+        drop(tasks);
+    }
+    runtime.shutdown_timeout(Duration::ZERO);
+}
+
+fn exit_reason(node: &Node, result: Result<(), BoxError>) -> Halt {
+    match result {
+        Ok(()) if node.is_stopping() => Halt::stopped(),
+        Ok(()) => Halt::library(&"`Application::run` returned before the node was asked to stop"),
+        Err(error) => {
+            let causes = std::iter::successors(error.source(), |cause| cause.source());
+            let detail = causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"));
+            let reason =
+                if node.has_disk_failed() { HaltReason::DiskFailed } else { HaltReason::Library };
+            Halt { reason, detail }
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The temporary directory of a node with [`Storage::RealDirectory`](crate::Storage::RealDirectory).
+//!
+//! The directory only exists while the node is running. When the node crashes, its contents are
+//! copied into memory *before* any destructor runs, and the next incarnation starts from that copy.
+//! Anything that the engine flushes while it is dropped is therefore lost, and so are its locks.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use squall_system::{Boot, NodeId};
+
+const BLOCK_BYTES: usize = 64 << 10;
+
+thread_local! {
+    /// The directories of the crashed nodes in this thread's current run.
+    static SAVED: RefCell<BTreeMap<NodeId, Image>> = RefCell::default();
+}
+
+/// A copy of a directory tree. Parents precede their children.
+struct Image {
+    root: PathBuf,
+    entries: io::Result<Vec<(PathBuf, Entry)>>,
+}
+
+enum Entry {
+    Dir,
+    /// The length, and the blocks that are not all zeros, by offset.
+    File(u64, Vec<(u64, Vec<u8>)>),
+    Symlink(PathBuf),
+    HardLink(PathBuf),
+}
+
+pub(super) struct RealDir {
+    node: NodeId,
+    path: PathBuf,
+}
+
+impl RealDir {
+    /// Creates the directory, with the contents that it had when the node last crashed.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the temporary directory is not usable.
+    pub(super) fn open(boot: &Boot) -> RealDir {
+        let saved = SAVED.with_borrow_mut(|saved| saved.remove(&boot.id));
+        let path = match saved.filter(|_| boot.incarnation > 0) {
+            Some(image) => restore(image),
+            None => create(),
+        };
+        let path = path.unwrap_or_else(|error| {
+            let parent = std::env::temp_dir();
+            panic!("cannot create the node's data directory in {}: {error}", parent.display())
+        });
+        RealDir { node: boot.id, path }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn save(&self) {
+        let mut entries = Vec::new();
+        let entries = read_tree(&self.path, &mut entries, &mut BTreeMap::new()).map(|()| entries);
+        let image = Image { root: self.path.clone(), entries };
+        SAVED.with_borrow_mut(|saved| saved.insert(self.node, image));
+    }
+
+    pub(super) fn remove(&self) {
+        let _ = fs::remove_dir_all(&self.path);
+    }
+}
+
+fn create() -> io::Result<PathBuf> {
+    static COUNTER: AtomicU64 = AtomicU64::new(0);
+    loop {
+        // The length is constant, in case the engine stores the path.
+        let number = COUNTER.fetch_add(1, Ordering::Relaxed);
+        let name = format!("squall-{:08x}-{number:08x}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        match fs::DirBuilder::new().mode(0o700).create(&path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            result => return result.map(|()| path),
+        }
+    }
+}
+
+fn read_tree(
+    dir: &Path,
+    entries: &mut Vec<(PathBuf, Entry)>,
+    inodes: &mut BTreeMap<u64, PathBuf>,
+) -> io::Result<()> {
+    for child in fs::read_dir(dir)? {
+        let path = child?.path();
+        let entry = fs::symlink_metadata(&path).and_then(|metadata| {
+            Ok(if metadata.is_dir() {
+                Entry::Dir
+            } else if metadata.is_symlink() {
+                Entry::Symlink(fs::read_link(&path)?)
+            } else if let Some(first) = inodes.get(&metadata.ino()) {
+                Entry::HardLink(first.clone())
+            } else {
+                let file = read_file(&path)?;
+                inodes.insert(metadata.ino(), path.clone());
+                file
+            })
+        });
+        match entry {
+            // A background thread has just removed the file.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Ok(Entry::Dir) => {
+                entries.push((path.clone(), Entry::Dir));
+                read_tree(&path, entries, inodes)?;
+            }
+            entry => entries.push((path, entry?)),
+        }
+    }
+    Ok(())
+}
+
+fn read_file(path: &Path) -> io::Result<Entry> {
+    static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+    let (file, mut len, mut blocks) = (File::open(path)?, 0, Vec::new());
+    let mut block = Vec::with_capacity(BLOCK_BYTES);
+    while (&file).take(BLOCK_BYTES as u64).read_to_end(&mut block)? > 0 {
+        if block != ZEROS[..block.len()] {
+            blocks.push((len, block.clone()));
+        }
+        len += block.len() as u64;
+        block.clear();
+    }
+    Ok(Entry::File(len, blocks))
+}
+
+fn restore(Image { root, entries }: Image) -> io::Result<PathBuf> {
+    // A background thread may have recreated a file after the directory was removed.
+    let _ = fs::remove_dir_all(&root);
+    fs::DirBuilder::new().mode(0o700).create(&root)?;
+    for (path, entry) in entries? {
+        match entry {
+            Entry::Dir => fs::create_dir(path)?,
+            Entry::Symlink(target) => std::os::unix::fs::symlink(target, path)?,
+            Entry::HardLink(first) => fs::hard_link(first, path)?,
+            Entry::File(len, blocks) => {
+                let file = File::create(path)?;
+                file.set_len(len)?;
+                blocks.iter().try_for_each(|(offset, block)| file.write_all_at(block, *offset))?;
+            }
+        }
+    }
+    Ok(root)
+}

@@ -1,0 +1,388 @@
+//! Definitions of libc functions that take precedence over glibc's in the whole executable.
+//!
+//! Each override checks a thread-local, and calls the real function unless a node's application
+//! code is running on the calling thread. The overrides only translate arguments; the behavior is
+//! implemented in safe code, in [`Thread`] and [`FileSystem`](crate::process::fs::FileSystem).
+//!
+//! # Safety
+//!
+//! Every override has the preconditions of the function that it replaces, and relies on nothing
+//! else. Variadic functions are defined with fixed parameters, which is compatible on x86-64 and
+//! AArch64 Linux. On these targets, the `*64` functions are aliases of those without the suffix.
+
+use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{mem, slice};
+
+use libc::{AT_FDCWD, DIR, dirent64, iovec, mode_t, off_t, pthread_t, timespec};
+use squall_system::Nanos;
+use squall_system::options::SECOND;
+
+use super::{Errno, Futex, NewThread, StartRoutine, real_syscall, with_current};
+use crate::process::background;
+use crate::process::fs::{File, Metadata};
+use crate::process::thread::Thread;
+
+/// The result of an override, or `None` to call the real function.
+type Outcome = Option<Result<usize, Errno>>;
+
+/// Calls `run` if the caller is application code, and converts its result to libc's convention.
+#[inline]
+fn intercept(failure: isize, run: impl FnOnce(&Thread) -> Outcome) -> Option<isize> {
+    with_current(|thread| {
+        // SAFETY: `errno` is a thread-local integer.
+        let (errno, before) = unsafe { (libc::__errno_location(), *libc::__errno_location()) };
+        let outcome = catch_unwind(AssertUnwindSafe(|| run(thread)));
+        let outcome = outcome.unwrap_or_else(|panic| Some(Err(thread.process().panicked(panic))));
+        // SAFETY: As above.
+        unsafe { *errno = if let Some(Err(Errno(error))) = outcome { error } else { before } };
+        Some(outcome?.map_or(failure, usize::cast_signed))
+    })?
+}
+
+/// Defines overrides. The body of each evaluates to an [`Outcome`]. Errors are returned as -1 and
+/// the real function is the one with the same name, unless `fails` or `else` say otherwise.
+macro_rules! overrides {
+    ($(fn $($name:ident)|+ ($($parameters:tt)*) -> $Return:ty $(, fails $failure:literal)?
+        = |$thread:pat_param| $body:expr $(, else $real:expr)?;)*) => {
+        $(overrides!(@each [$($name)+] ($($parameters)*) $Return, [$($failure)?] $thread, $body, [$($real)?]);)*
+    };
+    (@each [$($name:ident)+] $parameters:tt $Return:ty, $failure:tt $thread:pat_param, $body:expr, $real:tt) => {
+        $(overrides!(@one $name $parameters $Return, $failure $thread, $body, $real);)+
+    };
+    (@one $name:ident ($($argument:ident: $Type:ty),*) $Return:ty, [$($failure:literal)?]
+        $thread:pat_param, $body:expr, [$($real:expr)?]) => {
+        #[unsafe(no_mangle)]
+        unsafe extern "C" fn $name($($argument: $Type),*) -> $Return {
+            // SAFETY: See the module documentation.
+            unsafe {
+                match intercept([$($failure,)? -1][0], |$thread| $body) {
+                    Some(result) => result as $Return,
+                    None => overrides!(@first $($real,)?
+                        real!($name as unsafe extern "C" fn($($Type),*) -> $Return)($($argument),*),),
+                }
+            }
+        }
+    };
+    (@first $first:expr, $($rest:expr,)*) => { $first };
+}
+
+// Time and randomness.
+overrides! {
+    fn clock_gettime(clock: c_int, out: *mut timespec) -> c_int = |thread| {
+        let now = thread.read_clock(clock);
+        put(out, timespec { tv_sec: (now / SECOND) as _, tv_nsec: (now % SECOND) as _ })
+    };
+    fn gettimeofday(out: *mut libc::timeval, zone: *mut c_void) -> c_int = |thread| {
+        let now = thread.read_clock(libc::CLOCK_REALTIME);
+        put(out, libc::timeval { tv_sec: (now / SECOND) as _, tv_usec: (now % SECOND / 1000) as _ })
+    };
+    fn nanosleep(time: *const timespec, rest: *mut timespec) -> c_int =
+        |thread| sleep(thread, thread.process().clock.after(nanos(time)?));
+    fn clock_nanosleep(clock: c_int, flags: c_int, time: *const timespec, rest: *mut timespec)
+        -> c_int = |thread| {
+        let (time, clocks) = (nanos(time)?, &thread.process().clock);
+        let is_absolute = flags & libc::TIMER_ABSTIME != 0;
+        sleep(thread, if is_absolute { clocks.at(clock, time) } else { clocks.after(time) })
+    };
+    fn getrandom(out: *mut u8, len: usize, flags: c_uint) -> isize =
+        |thread| Some(Ok(thread.fill_random(bytes_mut(out, len), flags)));
+}
+
+// Threads and waiting.
+overrides! {
+    fn pthread_create(id: *mut pthread_t, attributes: *const libc::pthread_attr_t,
+        start: StartRoutine, argument: *mut c_void) -> c_int =
+        |thread| Some(Ok(error_number(thread.spawn(&NewThread { id, attributes, start, argument })))),
+        else create_real_thread(&NewThread { id, attributes, start, argument });
+    fn pthread_join(id: pthread_t, result: *mut *mut c_void) -> c_int = |thread| {
+        thread.join(id);
+        None
+    };
+    // The kernel would rename the host's thread.
+    fn pthread_setname_np(id: pthread_t, name: *const c_char) -> c_int = |_| Some(Ok(0));
+    fn sched_yield() -> c_int = |thread| thread.yield_now().then_some(Ok(0));
+    fn epoll_create1(flags: c_int) -> c_int = |thread| {
+        thread.process().create_epoll();
+        None
+    };
+    fn epoll_wait(epoll: c_int, events: *mut c_void, capacity: c_int, millis: c_int) -> c_int = |thread| {
+        thread.park_runtime(epoll, u64::try_from(millis).ok());
+        Some(Ok(0))
+    };
+    fn pthread_cond_wait(condition: *mut c_void, mutex: *mut c_void) -> c_int =
+        |thread| thread.block_in_libc("pthread_cond_wait");
+    fn pthread_cond_timedwait(condition: *mut c_void, mutex: *mut c_void, time: *const timespec)
+        -> c_int = |thread| thread.block_in_libc("pthread_cond_timedwait");
+    fn pthread_cond_clockwait(condition: *mut c_void, mutex: *mut c_void, clock: c_int,
+        time: *const timespec) -> c_int = |thread| thread.block_in_libc("pthread_cond_clockwait");
+    fn sem_wait(semaphore: *mut c_void) -> c_int = |thread| thread.block_in_libc("sem_wait");
+    fn poll(descriptors: *mut c_void, count: libc::nfds_t, millis: c_int) -> c_int =
+        |thread| if millis == 0 { None } else { thread.block_in_libc("poll") };
+    // The standard library and `parking_lot` wait through this function, and `rand` 0.8 seeds itself.
+    fn syscall(number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize)
+        -> c_long = |thread| match number {
+            libc::SYS_futex => futex(thread, [a, b, c, d, e, f]),
+            libc::SYS_getrandom => Some(Ok(thread.fill_random(bytes_mut(a as _, b), c as _))),
+            _ => None,
+        },
+        else {
+            let result = real_syscall(number, [a, b, c, d, e, f]);
+            background::after_syscall(number);
+            result
+        };
+}
+
+// Access to the world outside the simulation.
+overrides! {
+    fn socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int = |thread| refuse(thread, SOCKET);
+    fn getaddrinfo(host: *const c_char, service: *const c_char, hints: *const c_void,
+        out: *mut c_void) -> c_int = |thread| refuse(thread, DNS);
+    fn fork() -> c_int = |thread| refuse(thread, CHILD);
+    fn posix_spawnp(id: *mut c_int, file: *const c_char, actions: *const c_void,
+        attributes: *const c_void, arguments: *const c_void, environment: *const c_void) -> c_int =
+        |thread| Some(Ok(error_number(Err(thread.process().unsupported(CHILD)))));
+}
+
+const SOCKET: &str = "the node opened a real socket (`socket`); use `squall_tokio::net` instead";
+const DNS: &str = "the node resolved a host name (`getaddrinfo`); use `squall_tokio::net` instead";
+const CHILD: &str = "the node started a child process (`posix_spawn` or `fork`)";
+
+// Files, by path.
+overrides! {
+    fn open | open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int =
+        |thread| thread.files()?.open(AT_FDCWD, text(path)?, flags);
+    fn openat | openat64(dir: c_int, path: *const c_char, flags: c_int, mode: mode_t) -> c_int =
+        |thread| thread.files()?.open(dir, text(path)?, flags);
+    fn statx(dir: c_int, path: *const c_char, flags: c_int, mask: c_uint, out: *mut libc::statx)
+        -> c_int = |thread| put_with(out, thread.files()?.metadata(dir, text(path)?)?, to_statx);
+    fn fstatat | fstatat64(dir: c_int, path: *const c_char, out: *mut libc::stat, flags: c_int)
+        -> c_int = |thread| put_with(out, thread.files()?.metadata(dir, text(path)?)?, to_stat),
+        else real_stat(dir, path, out, flags);
+    fn stat | stat64(path: *const c_char, out: *mut libc::stat) -> c_int =
+        |_| None, else fstatat(AT_FDCWD, path, out, 0);
+    fn lstat | lstat64(path: *const c_char, out: *mut libc::stat) -> c_int =
+        |_| None, else fstatat(AT_FDCWD, path, out, libc::AT_SYMLINK_NOFOLLOW);
+    fn access(path: *const c_char, mode: c_int) -> c_int =
+        |thread| Some(thread.files()?.metadata(AT_FDCWD, text(path)?)?.map(|_| 0));
+    fn chmod(path: *const c_char, mode: mode_t) -> c_int =
+        |thread| Some(thread.files()?.metadata(AT_FDCWD, text(path)?)?.map(|_| 0));
+    fn realpath(path: *const c_char, out: *mut c_char) -> *mut c_char, fails 0 = |thread| {
+        Some(thread.files()?.canonicalize(text(path)?)?.map(|path| match out.is_null() {
+            true => libc::strdup(path.as_ptr()) as usize,
+            false => libc::strncpy(out, path.as_ptr(), libc::PATH_MAX as usize) as usize,
+        }))
+    };
+    fn mkdir(path: *const c_char, mode: mode_t) -> c_int =
+        |thread| thread.files()?.create_dir(AT_FDCWD, text(path)?);
+    fn mkdirat(dir: c_int, path: *const c_char, mode: mode_t) -> c_int =
+        |thread| thread.files()?.create_dir(dir, text(path)?);
+    fn rmdir(path: *const c_char) -> c_int =
+        |thread| thread.files()?.remove(AT_FDCWD, text(path)?, true);
+    fn unlink(path: *const c_char) -> c_int =
+        |thread| thread.files()?.remove(AT_FDCWD, text(path)?, false);
+    fn unlinkat(dir: c_int, path: *const c_char, flags: c_int) -> c_int =
+        |thread| thread.files()?.remove(dir, text(path)?, flags & libc::AT_REMOVEDIR != 0);
+    fn rename(from: *const c_char, to: *const c_char) -> c_int =
+        |thread| thread.files()?.rename((AT_FDCWD, text(from)?), (AT_FDCWD, text(to)?));
+    fn renameat(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char) -> c_int =
+        |thread| thread.files()?.rename((from_dir, text(from)?), (to_dir, text(to)?));
+    fn link | symlink(from: *const c_char, to: *const c_char) -> c_int =
+        |thread| thread.files().and_then(|_| refuse(thread, LINK));
+    fn linkat(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char, flags: c_int)
+        -> c_int = |thread| thread.files().and_then(|_| refuse(thread, LINK));
+    fn opendir(path: *const c_char) -> *mut DIR, fails 0 = |thread| {
+        let opened = thread.files()?.open(AT_FDCWD, text(path)?, libc::O_DIRECTORY)?;
+        Some(opened.map(|fd| libc::fdopendir(fd as c_int) as usize))
+    };
+}
+
+const LINK: &str =
+    "the node created a link (`link` or `symlink`); use `Storage::RealDirectory` instead";
+const MMAP: &str =
+    "the node mapped a simulated file into memory (`mmap`); use `Storage::RealDirectory` instead";
+
+// Files, by descriptor.
+overrides! {
+    fn close(fd: c_int) -> c_int = |thread| thread.files()?.close(fd);
+    fn closedir(dir: *mut DIR) -> c_int = |thread| thread.files()?.close(libc::dirfd(dir));
+    fn readdir | readdir64(dir: *mut DIR) -> *mut dirent64, fails 0 = |thread| {
+        let entry = thread.file(libc::dirfd(dir))?.next_entry(mem::zeroed());
+        Some(entry.map(|entry| entry.map_or(0, |entry| entry as usize)))
+    };
+    fn read(fd: c_int, out: *mut u8, len: usize) -> isize =
+        |thread| Some(thread.file(fd)?.read(bytes_mut(out, len), None));
+    fn pread | pread64(fd: c_int, out: *mut u8, len: usize, at: off_t) -> isize =
+        |thread| Some(thread.file(fd)?.read(bytes_mut(out, len), Some(at)));
+    fn readv(fd: c_int, parts: *const iovec, count: c_int) -> isize =
+        |thread| Some(scatter(&thread.file(fd)?, parts, count, None));
+    fn preadv | preadv64(fd: c_int, parts: *const iovec, count: c_int, at: off_t) -> isize =
+        |thread| Some(scatter(&thread.file(fd)?, parts, count, Some(at)));
+    fn write(fd: c_int, data: *const u8, len: usize) -> isize =
+        |thread| Some(thread.file(fd)?.write(bytes(data, len), None));
+    fn pwrite | pwrite64(fd: c_int, data: *const u8, len: usize, at: off_t) -> isize =
+        |thread| Some(thread.file(fd)?.write(bytes(data, len), Some(at)));
+    fn writev(fd: c_int, parts: *const iovec, count: c_int) -> isize =
+        |thread| Some(thread.file(fd)?.write(&gather(parts, count), None));
+    fn pwritev | pwritev64(fd: c_int, parts: *const iovec, count: c_int, at: off_t) -> isize =
+        |thread| Some(thread.file(fd)?.write(&gather(parts, count), Some(at)));
+    fn lseek | lseek64(fd: c_int, offset: off_t, whence: c_int) -> off_t =
+        |thread| Some(thread.file(fd)?.seek(offset, whence));
+    fn fstat | fstat64(fd: c_int, out: *mut libc::stat) -> c_int =
+        |thread| put_with(out, thread.file(fd)?.metadata(), to_stat),
+        else real_syscall(libc::SYS_fstat, [fd as _, out as _, 0, 0, 0, 0]) as c_int;
+    // Real files never suffer a simulated power failure, so syncing them would only waste time.
+    fn fsync | fdatasync(fd: c_int) -> c_int =
+        |thread| Some(thread.file(fd).map_or(Ok(0), |file| file.sync())),
+        else if background::is_current() { 0 } else {
+            real_syscall(libc::SYS_fsync, [fd as _, 0, 0, 0, 0, 0]) as c_int
+        };
+    fn ftruncate | ftruncate64(fd: c_int, len: off_t) -> c_int =
+        |thread| Some(thread.file(fd)?.set_len(len));
+    fn fallocate | fallocate64(fd: c_int, mode: c_int, at: off_t, len: off_t) -> c_int =
+        |thread| Some(thread.file(fd)?.allocate(mode, at.saturating_add(len)));
+    fn posix_fallocate | posix_fallocate64(fd: c_int, at: off_t, len: off_t) -> c_int = |thread| {
+        Some(Ok(error_number(thread.file(fd)?.allocate(0, at.saturating_add(len)).map(drop))))
+    };
+    fn sync_file_range(fd: c_int, at: off_t, len: off_t, flags: c_uint) -> c_int =
+        |thread| thread.file(fd).map(|_| Ok(0));
+    fn dup(fd: c_int) -> c_int = |thread| Some(thread.file(fd)?.duplicate());
+    fn fcntl | fcntl64(fd: c_int, command: c_int, argument: usize) -> c_int = |thread| match command {
+        libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => Some(thread.file(fd)?.duplicate()),
+        libc::F_GETFL => Some(Ok(thread.file(fd)?.flags() as usize)),
+        _ => None,
+    };
+    // `EINVAL` makes `std::io::copy` fall back to reading and writing.
+    fn sendfile | sendfile64(to: c_int, from: c_int, at: *mut off_t, len: usize) -> isize =
+        |thread| thread.file(to).or(thread.file(from)).map(|_| Err(Errno(libc::EINVAL)));
+    fn mmap | mmap64(at: *mut c_void, len: usize, protection: c_int, flags: c_int, fd: c_int,
+        offset: off_t) -> *mut c_void = |thread| thread.file(fd).and_then(|_| refuse(thread, MMAP));
+}
+
+unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6]) -> Outcome {
+    let futex = Futex { word: word as _, expected: value as u32 };
+    let (operation, clock) = (operation as c_int, &thread.process().clock);
+    let is_realtime = operation & libc::FUTEX_CLOCK_REALTIME != 0;
+    let id = if is_realtime { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
+    // SAFETY: For a wait, the fourth argument is null or points to a timeout.
+    let time = || unsafe { nanos(time as _) };
+    let result = match operation & libc::FUTEX_CMD_MASK {
+        libc::FUTEX_WAIT => thread.wait(futex, time().map(|time| clock.after(time)), true),
+        libc::FUTEX_WAIT_BITSET => thread.wait(futex, time().map(|time| clock.at(id, time)), false),
+        libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET => {
+            let count = i32::try_from(futex.expected).unwrap_or(i32::MAX);
+            // A lock in a `static` may also have waiters outside the simulation.
+            futex.wake(count);
+            return Some(Ok(thread.wake(futex.address(), count as usize)));
+        }
+        _ => return None,
+    };
+    Some(result.map(|()| 0))
+}
+
+unsafe fn create_real_thread(thread: &NewThread) -> c_int {
+    let result = match background::is_current() {
+        true => background::spawn(thread),
+        // SAFETY: These are the caller's own arguments.
+        false => unsafe { thread.create(thread.start, thread.argument) }.map(drop),
+    };
+    error_number(result) as c_int
+}
+
+/// Calls `fstatat`, which glibc only exports since 2.33.
+unsafe fn real_stat(dir: c_int, path: *const c_char, out: *mut libc::stat, flags: c_int) -> c_int {
+    // SAFETY: These are the caller's own arguments.
+    unsafe {
+        real_syscall(libc::SYS_newfstatat, [dir as _, path as _, out as _, flags as _, 0, 0]) as _
+    }
+}
+
+fn sleep(thread: &Thread, deadline: Nanos) -> Outcome {
+    thread.sleep(deadline);
+    Some(Ok(0))
+}
+
+fn refuse(thread: &Thread, what: &str) -> Outcome {
+    Some(Err(thread.process().unsupported(what)))
+}
+
+/// Converts a result for a function that returns its error instead of setting `errno`.
+fn error_number(result: Result<(), Errno>) -> usize {
+    result.map_or_else(|Errno(error)| error as usize, |()| 0)
+}
+
+unsafe fn put<T>(out: *mut T, value: T) -> Outcome {
+    // SAFETY: `out` is null or writable.
+    (!out.is_null()).then(|| unsafe { out.write(value) }).map(|()| Ok(0))
+}
+
+unsafe fn put_with<T>(
+    out: *mut T,
+    result: Result<Metadata, Errno>,
+    map: fn(Metadata) -> T,
+) -> Outcome {
+    // SAFETY: `out` is null or writable.
+    result.map_or_else(|error| Some(Err(error)), |metadata| unsafe { put(out, map(metadata)) })
+}
+
+fn to_stat(metadata: Metadata) -> libc::stat {
+    // SAFETY: The structure consists of integers.
+    let mut out: libc::stat = unsafe { mem::zeroed() };
+    (out.st_mode, out.st_ino, out.st_nlink) = (metadata.mode(), metadata.inode, 1);
+    (out.st_size, out.st_blocks) = (metadata.len as _, metadata.len.div_ceil(512) as _);
+    out.st_blksize = 4096;
+    out
+}
+
+fn to_statx(metadata: Metadata) -> libc::statx {
+    // SAFETY: The structure consists of integers.
+    let mut out: libc::statx = unsafe { mem::zeroed() };
+    (out.stx_mode, out.stx_ino, out.stx_nlink) = (metadata.mode() as u16, metadata.inode, 1);
+    (out.stx_size, out.stx_blocks) = (metadata.len, metadata.len.div_ceil(512));
+    (out.stx_blksize, out.stx_mask) = (4096, libc::STATX_BASIC_STATS | libc::STATX_BTIME);
+    out
+}
+
+unsafe fn nanos(time: *const timespec) -> Option<Nanos> {
+    // SAFETY: `time` is null or readable.
+    let time = unsafe { time.as_ref() }?;
+    Some((time.tv_sec.max(0) as u64).saturating_mul(SECOND).saturating_add(time.tv_nsec as u64))
+}
+
+unsafe fn text<'a>(path: *const c_char) -> Option<&'a CStr> {
+    // SAFETY: `path` is null or null-terminated.
+    (!path.is_null()).then(|| unsafe { CStr::from_ptr(path) })
+}
+
+unsafe fn bytes<'a, T>(data: *const T, len: usize) -> &'a [T] {
+    // SAFETY: `data` has `len` elements. It may be null if there are none.
+    if len == 0 { &[] } else { unsafe { slice::from_raw_parts(data, len) } }
+}
+
+unsafe fn bytes_mut<'a>(out: *mut u8, len: usize) -> &'a mut [u8] {
+    // SAFETY: `out` has room for `len` bytes. They may be uninitialized, but are never read.
+    if len == 0 { &mut [] } else { unsafe { slice::from_raw_parts_mut(out, len) } }
+}
+
+unsafe fn gather(parts: *const iovec, count: c_int) -> Vec<u8> {
+    // SAFETY: There are `count` parts, and each describes a readable buffer.
+    unsafe {
+        let parts = bytes(parts, count.max(0) as usize).iter();
+        parts.flat_map(|part| bytes(part.iov_base.cast::<u8>(), part.iov_len)).copied().collect()
+    }
+}
+
+unsafe fn scatter(
+    file: &File<'_>,
+    parts: *const iovec,
+    count: c_int,
+    at: Option<off_t>,
+) -> Result<usize, Errno> {
+    let mut total = 0;
+    // SAFETY: There are `count` parts, and each describes a writable buffer.
+    for part in unsafe { bytes(parts, count.max(0) as usize) } {
+        let out = unsafe { bytes_mut(part.iov_base.cast(), part.iov_len) };
+        total += file.read(out, at.map(|at| at + total as off_t))?;
+    }
+    Ok(total)
+}

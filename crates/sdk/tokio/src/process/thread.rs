@@ -1,0 +1,332 @@
+//! A thread of a simulated process, and the ways in which it can wait.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::fd::RawFd;
+use std::rc::Rc;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use squall_system::options::MILLI;
+use squall_system::{DiskError, Effect, FileEffect, Nanos, panics};
+
+use super::fs::{File, Files};
+use super::sys::{self, Coroutine, Errno, Futex, NewThread};
+use super::{Process, background};
+use crate::node::Exit;
+
+/// How long to wait in real time for a lock that a thread outside the simulation may be holding.
+const LONG_WAIT: Duration = Duration::from_secs(1);
+const SHORT_WAIT: Duration = Duration::from_millis(5);
+
+/// The value of a contended [`std::sync::Mutex`].
+const CONTENDED_MUTEX: u32 = 2;
+
+/// The number of times that the runtime may poll for events without going idle, before its tasks
+/// are considered to be busy-waiting. From then on, every [`BUSY_POLLS`] polls take a millisecond.
+const POLLS_UNTIL_BUSY: u64 = 10_000;
+const BUSY_POLLS: u64 = 16;
+
+/// The number of calls to `sched_yield` after which a thread is considered to be waiting for
+/// another simulated thread. Locks yield fewer times than this before they wait on a futex.
+const YIELDS_UNTIL_BUSY: u32 = 64;
+
+/// The condition that a suspended thread is waiting for.
+#[derive(Clone, Copy)]
+pub(super) enum Wait {
+    /// A wake-up on a futex. If the flag is set, the thread runs as soon as it is woken.
+    Futex(Futex, bool),
+    /// The runtime has no tasks to run, and waits for an event on this epoll instance.
+    Idle(RawFd),
+    /// Only the deadline.
+    Sleep,
+    /// The exit of another thread.
+    Join(libc::pthread_t),
+    /// The end of the fsync that is in flight.
+    Disk,
+}
+
+/// A thread of a simulated process.
+///
+/// The methods implement libc calls. They run on the thread itself,
+/// and may suspend it.
+pub(super) struct Thread {
+    process: Rc<Process>,
+    /// The number of threads that the process started before this one. The runtime's thread is 0.
+    number: u64,
+    pub(super) id: Cell<libc::pthread_t>,
+    pub(super) coroutine: Coroutine,
+    /// `None` while the thread is running or runnable.
+    pub(super) wait: Cell<Option<Wait>>,
+    /// The end of the current wait. The scheduler clears it if the wait times out.
+    pub(super) deadline: Cell<Option<Nanos>>,
+    /// The number of calls to `getrandom` so far, by length and flags.
+    random_calls: RefCell<BTreeMap<(usize, u32), u64>>,
+    pub(super) is_syncing: Cell<bool>,
+    busy_polls: Cell<u64>,
+    yields: Cell<u32>,
+}
+
+impl Thread {
+    pub(super) fn new(process: &Rc<Process>, number: u64) -> Thread {
+        Thread {
+            process: Rc::clone(process),
+            number,
+            id: Cell::new(0),
+            coroutine: Coroutine::new(),
+            wait: Cell::new(None),
+            deadline: Cell::new(None),
+            random_calls: RefCell::default(),
+            is_syncing: Cell::new(false),
+            busy_polls: Cell::new(0),
+            yields: Cell::new(0),
+        }
+    }
+
+    pub(super) fn process(&self) -> &Process {
+        &self.process
+    }
+
+    pub(super) fn is_runtime(&self) -> bool {
+        self.number == 0
+    }
+
+    /// Returns the simulated file system, or `None` if the node uses a real directory.
+    pub(super) fn files(&self) -> Option<Files<'_>> {
+        Some(self.process.file_system.as_ref()?.accessed_by(self))
+    }
+
+    /// Returns the simulated file with this descriptor, if there is one.
+    pub(super) fn file(&self, fd: RawFd) -> Option<File<'_>> {
+        self.files()?.get(fd)
+    }
+
+    pub(super) fn read_clock(&self, id: libc::clockid_t) -> Nanos {
+        self.process.clock.read(id)
+    }
+
+    /// Fills `out` with random bytes, and returns its length.
+    ///
+    /// Each combination of length and flags has its own stream. A library that seeds itself once
+    /// per process therefore doesn't shift the numbers that other callers get in the first run.
+    pub(super) fn fill_random(&self, out: &mut [u8], flags: u32) -> usize {
+        let mut calls = self.random_calls.borrow_mut();
+        let count = calls.entry((out.len(), flags)).or_default();
+        *count += 1;
+        let key = [self.number, out.len() as u64, flags.into(), *count];
+        let mut state = key.into_iter().fold(self.process.seed, |state, part| mix(state ^ part));
+        for chunk in out.chunks_mut(8) {
+            state = mix(state);
+            chunk.copy_from_slice(&state.to_le_bytes()[..chunk.len()]);
+        }
+        out.len()
+    }
+
+    pub(super) fn spawn(&self, new: &NewThread) -> Result<(), Errno> {
+        let process = &self.process;
+        if process.runs_next_thread_outside() {
+            return background::spawn(new);
+        }
+        let number = process.threads_started.replace(process.threads_started.get() + 1);
+        let thread = Rc::new(Thread::new(process, number));
+        let (this, routine) = (Rc::clone(&thread), new.routine());
+        let id = thread.coroutine.start(new, Box::new(move || this.start(routine)))?;
+        thread.id.set(id);
+        process.add_thread(thread);
+        Ok(())
+    }
+
+    /// Runs a new thread's code inside the simulation.
+    fn start<T>(&self, routine: impl FnOnce() -> T) -> T {
+        let process = &self.process;
+        process.node.set_current();
+        let mut result = None;
+        process.diagnostics.scope(|| {
+            let _ = panics::guard(|| {
+                result = Some(sys::simulate(self, routine));
+                self.report_panic();
+            });
+        });
+        sys::simulate(self, sys::destroy_thread_locals);
+        result.expect("a thread's start routine cannot unwind")
+    }
+
+    /// Fails the run if this thread has panicked, even if the panic was caught.
+    fn report_panic(&self) {
+        if let Some(panic) = panics::take_first() {
+            self.process.node.exit(Exit::Panic(panic));
+        }
+    }
+
+    /// Returns control to the scheduler until `wait` or `deadline` ends the wait. Returns `false`
+    /// if the deadline did.
+    fn suspend(&self, wait: Option<Wait>, deadline: Option<Nanos>) -> bool {
+        self.report_panic();
+        self.wait.set(wait);
+        self.deadline.set(deadline);
+        self.yields.set(0);
+        self.coroutine.suspend();
+        self.deadline.take() == deadline
+    }
+
+    pub(super) fn sleep(&self, deadline: Nanos) {
+        self.suspend(Some(Wait::Sleep), Some(deadline));
+    }
+
+    /// Waits until the thread `id` has finished, if it is a simulated thread.
+    pub(super) fn join(&self, id: libc::pthread_t) {
+        if self.process.has_thread(|thread| thread.id.get() == id) {
+            self.suspend(Some(Wait::Join(id)), None);
+        }
+    }
+
+    /// Lets time pass if the thread is spinning. Returns `false` if it should yield for real.
+    pub(super) fn yield_now(&self) -> bool {
+        self.yields.set(self.yields.get() + 1);
+        let is_spinning = self.yields.get() > YIELDS_UNTIL_BUSY;
+        if is_spinning {
+            self.sleep(self.process.clock.after(MILLI));
+        }
+        is_spinning
+    }
+
+    /// Implements `epoll_wait`, which tokio calls between batches of tasks. The timeout is the time
+    /// until its next timer, or zero if there are more tasks to run.
+    pub(super) fn park_runtime(&self, epoll: RawFd, millis: Option<u64>) {
+        let clock = &self.process.clock;
+        // tokio counts whole milliseconds since the runtime was created.
+        let after = |millis: u64| (clock.uptime() / MILLI + millis) * MILLI;
+        if millis != Some(0) {
+            self.busy_polls.set(0);
+            self.suspend(Some(Wait::Idle(epoll)), millis.map(after));
+            return;
+        }
+        let polls = self.busy_polls.get() + 1;
+        self.busy_polls.set(polls);
+        clock.tick();
+        if polls >= POLLS_UNTIL_BUSY && polls.is_multiple_of(BUSY_POLLS) {
+            self.sleep(after(1));
+        }
+    }
+
+    /// Waits on a futex. `is_parking_lot` is set for `FUTEX_WAIT`; the standard library uses
+    /// `FUTEX_WAIT_BITSET`.
+    pub(super) fn wait(
+        &self,
+        futex: Futex,
+        deadline: Option<Nanos>,
+        is_parking_lot: bool,
+    ) -> Result<(), Errno> {
+        self.process.settle();
+        if futex.has_changed() {
+            return Err(Errno(libc::EAGAIN));
+        }
+        if deadline.is_none()
+            && let Some(timeout) = self.time_to_wait_for_outside(futex, is_parking_lot)
+        {
+            if futex.wait(Some(timeout)) {
+                return Ok(());
+            }
+            if futex.is_static() {
+                static_futexes().insert(futex.address());
+            }
+        }
+        // `parking_lot` sometimes hands a lock directly to the thread that it wakes, depending on
+        // process-wide state. That makes no difference if the woken thread always runs first.
+        let is_woken = self.suspend(Some(Wait::Futex(futex, is_parking_lot)), deadline);
+        if is_woken { Ok(()) } else { Err(Errno(libc::ETIMEDOUT)) }
+    }
+
+    /// Returns how long to wait in real time, in case a thread outside the simulation is holding
+    /// the lock that this thread needs. That happens when parallel tests share a global lock, and
+    /// running another simulated thread in the meantime would make the schedule depend on it.
+    fn time_to_wait_for_outside(&self, futex: Futex, is_parking_lot: bool) -> Option<Duration> {
+        let process = &self.process;
+        let is_global = futex.is_static() && !static_futexes().contains(&futex.address());
+        // Only the internal locks of `parking_lot`'s global table keep their futex on the stack.
+        if is_global || is_parking_lot && self.coroutine.is_on_stack(futex.address()) {
+            return Some(LONG_WAIT);
+        }
+        let may_hold_lock = |other: &Thread| {
+            other.number != self.number
+                && matches!(other.wait.get(), None | Some(Wait::Disk | Wait::Sleep))
+        };
+        if process.has_thread(may_hold_lock) || process.node.has_exited() {
+            return None;
+        }
+        // This may also be a condition variable, on which worker threads wait all the time.
+        let is_mutex = !is_parking_lot && futex.expected == CONTENDED_MUTEX;
+        if !self.is_runtime() {
+            return is_mutex.then_some(SHORT_WAIT);
+        }
+        (is_mutex || process.real_dir.is_some() || process.next_deadline().is_none())
+            .then_some(LONG_WAIT)
+    }
+
+    /// Wakes up to `count` threads that wait on the futex at `address`, and returns their number.
+    pub(super) fn wake(&self, address: usize, count: usize) -> usize {
+        let process = &self.process;
+        if process.real_dir.is_some() {
+            background::note_activity();
+            process.settle();
+        }
+        let (woken, preempts) = process.wake_futex(address, count);
+        if preempts {
+            process.schedule(self, 1);
+            self.suspend(None, None);
+        }
+        woken
+    }
+
+    /// Handles a call that would block inside libc, where the scheduler can't see it. With a real
+    /// directory, the call is assumed to wait for a background thread, and is allowed.
+    pub(super) fn block_in_libc(&self, function: &str) -> Option<Result<usize, Errno>> {
+        self.files()?;
+        self.process.unsupported(&format!(
+            "the node blocked in `{function}`; an engine with native background threads needs \
+             `Storage::RealDirectory`"
+        ));
+        loop {
+            self.suspend(Some(Wait::Sleep), None);
+        }
+    }
+
+    /// Waits until this thread may modify the disk.
+    ///
+    /// Other threads first let the runtime go on, as it would while they are in a system call. If
+    /// a task doesn't wait for a write that it started, its next message overtakes the write.
+    pub(super) fn wait_for_disk(&self) {
+        if !self.is_runtime() {
+            self.process.schedule(self, usize::MAX);
+            self.suspend(None, None);
+        }
+        while self.process.is_syncing() {
+            self.suspend(Some(Wait::Disk), None);
+        }
+    }
+
+    /// Executes syncs in the background, and waits for their result. The disk must be idle.
+    pub(super) fn sync(&self, effects: Vec<FileEffect>) -> Result<(), DiskError> {
+        let process = &self.process;
+        self.is_syncing.set(true);
+        process.node.push(Effect::Submit { token: 0, effects });
+        self.suspend(Some(Wait::Disk), None);
+        self.is_syncing.set(false);
+        process.wake_all(|wait| matches!(wait, Wait::Disk));
+        process.sync_result.take().expect("the sync has completed")
+    }
+}
+
+/// Returns the addresses of the futexes in statics that simulated threads use among themselves.
+fn static_futexes() -> MutexGuard<'static, BTreeSet<usize>> {
+    static ADDRESSES: Mutex<BTreeSet<usize>> = Mutex::new(BTreeSet::new());
+    ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the next output of SplitMix64 (*Steele, Lea and Flood 2014*) for this state.
+fn mix(state: u64) -> u64 {
+    let mut bits = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
+}

@@ -1,0 +1,287 @@
+//! Typed messages and remote procedure calls between nodes.
+
+use std::any::{Any, TypeId, type_name};
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
+use std::marker::PhantomData;
+
+use squall_system::{Effect, MessageKind, MessageSummary, NodeId};
+use tokio::sync::oneshot;
+
+use crate::Node;
+use crate::host::{Body, Packet};
+use crate::incoming::{Incoming, Queue};
+
+/// A value that can be sent to another node.
+///
+/// Messages are not serialized: the recipient gets the value itself, or a clone if the network
+/// duplicates it. A message must therefore not share mutable state with its sender. To test your
+/// codec as well, send a type that wraps the encoded bytes.
+///
+/// Recipients select messages by type, so a node can use any number of message types. The `Debug`
+/// output appears in recorded traces.
+pub trait Message: Clone + Debug + Send + 'static {
+    /// Describes the message for traces, and for faults that target one kind of message. The
+    /// default implementation reports only the name of the type.
+    fn summary(&self) -> MessageSummary {
+        let path = type_name::<Self>().split('<').next().unwrap_or_default();
+        MessageSummary::new(MessageKind::Other).with_name(path.rsplit("::").next().unwrap_or(path))
+    }
+}
+
+/// The response to a call that returns nothing.
+impl Message for () {}
+
+/// A message that expects a response. See [`Node::call`].
+pub trait Rpc: Message {
+    /// The type of the response.
+    type Response: Message;
+}
+
+/// The reason that a [call](Node::call) returned no response. In either case, the recipient may
+/// have executed the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RpcError {
+    /// The recipient is down, or the connection to it was lost.
+    #[error("n{0} is unreachable")]
+    Unreachable(NodeId),
+    /// The recipient dropped the [`Responder`].
+    #[error("n{0} dropped the request without responding")]
+    NoResponse(NodeId),
+}
+
+/// Messages and calls between nodes.
+///
+/// The network delays, loses, duplicates and reorders messages as far as the application's
+/// [`LinkContract`](squall_system::LinkContract) allows. Messages from a node to itself bypass the
+/// network.
+impl Node {
+    /// Sends a one-way message, which the recipient takes from [`Node::messages`].
+    pub fn send<M: Message>(&self, to: NodeId, message: M) {
+        self.send_envelope(to, Envelope::OneWay(Box::new(message)), None);
+    }
+
+    /// Returns the queue of one-way messages of type `M`, each with its sender.
+    ///
+    /// # Panics
+    ///
+    /// Panics if messages of this type are already being received.
+    #[must_use]
+    #[track_caller]
+    pub fn messages<M: Message>(&self) -> Incoming<(NodeId, M)> {
+        let incoming =
+            self.state().endpoints.messages.entry(TypeId::of::<M>()).or_default().take_receiver();
+        let Some(incoming) = incoming else {
+            panic!("`{}` messages are already being received", type_name::<M>())
+        };
+        incoming.map(|(from, payload)| (from, downcast(payload)))
+    }
+
+    /// Sends a request to another node and waits for the response. The recipient handles it with
+    /// [`Node::serve`] or [`Node::calls`].
+    ///
+    /// If the request or the response is lost, or the recipient crashes, the call may never
+    /// complete. Wrap it in [`tokio::time::timeout`], as you would on a real network. If the
+    /// network duplicates the request, the recipient handles it twice and the first response wins.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the recipient is known to be unreachable, or doesn't respond.
+    pub async fn call<R: Rpc>(&self, to: NodeId, request: R) -> Result<R::Response, RpcError> {
+        let (sender, response) = oneshot::channel();
+        let id = self.unique_id();
+        self.state().endpoints.pending.insert((to, id), sender);
+        let report = self.state().unreachable.contains(to).then_some(id);
+        let _pending = PendingCall { node: self, key: (to, id) };
+        self.send_envelope(to, Envelope::Request(id, Box::new(request)), report);
+        match response.await {
+            Ok(Some(payload)) => Ok(downcast(payload)),
+            Ok(None) => Err(RpcError::NoResponse(to)),
+            Err(_) => Err(RpcError::Unreachable(to)),
+        }
+    }
+
+    /// Handles each call of type `R` by calling `handler` with the caller's ID and the request in a
+    /// new task, and responds with the result.
+    ///
+    /// # Panics
+    ///
+    /// Panics if calls of this type are already being received.
+    #[track_caller]
+    pub fn serve<R: Rpc, F>(&self, handler: impl Fn(NodeId, R) -> F + Send + 'static)
+    where
+        F: Future<Output = R::Response> + Send + 'static,
+    {
+        let mut calls = self.calls::<R>();
+        tokio::spawn(async move {
+            loop {
+                let (request, responder) = calls.recv().await;
+                let response = handler(responder.caller(), request);
+                tokio::spawn(async move { responder.respond(response.await) });
+            }
+        });
+    }
+
+    /// Returns the queue of calls of type `R`, for applications with their own event loop.
+    ///
+    /// # Panics
+    ///
+    /// Panics if calls of this type are already being received.
+    #[must_use]
+    #[track_caller]
+    pub fn calls<R: Rpc>(&self) -> Incoming<(R, Responder<R::Response>)> {
+        let incoming =
+            self.state().endpoints.requests.entry(TypeId::of::<R>()).or_default().take_receiver();
+        let Some(incoming) = incoming else {
+            panic!("`{}` calls are already being received", type_name::<R>())
+        };
+        let node = self.clone();
+        incoming.map(move |(caller, id, payload)| {
+            let (node, response) = (node.clone(), None);
+            (downcast(payload), Responder { node, caller, id, response, marker: PhantomData })
+        })
+    }
+
+    fn send_envelope(&self, to: NodeId, envelope: Envelope, report: Option<u64>) {
+        if to == self.id() {
+            return self.deliver_envelope(to, envelope);
+        }
+        self.push(Effect::Send { to, message: Packet(Body::Rpc(envelope)), report });
+    }
+
+    pub(crate) fn deliver_envelope(&self, from: NodeId, envelope: Envelope) {
+        let endpoints = &mut self.state().endpoints;
+        match envelope {
+            Envelope::OneWay(payload) => {
+                let queue = endpoints.messages.entry(payload.message_type()).or_default();
+                queue.push((from, payload));
+            }
+            Envelope::Request(id, payload) => {
+                let queue = endpoints.requests.entry(payload.message_type()).or_default();
+                queue.push((from, id, payload));
+            }
+            Envelope::Response(id, payload) => {
+                if let Some(caller) = endpoints.pending.remove(&(from, id)) {
+                    let _ = caller.send(payload);
+                }
+            }
+        }
+    }
+}
+
+/// Sends the response to a call. Dropping it fails the call with [`RpcError::NoResponse`].
+pub struct Responder<M> {
+    node: Node,
+    caller: NodeId,
+    id: u64,
+    response: Option<AnyMessage>,
+    marker: PhantomData<fn(M)>,
+}
+
+impl<M: Message> Responder<M> {
+    /// Returns the ID of the node that made the call.
+    #[must_use]
+    pub fn caller(&self) -> NodeId {
+        self.caller
+    }
+
+    /// Sends the response.
+    pub fn respond(mut self, response: M) {
+        self.response = Some(Box::new(response));
+    }
+}
+
+impl<M> Drop for Responder<M> {
+    fn drop(&mut self) {
+        let response = Envelope::Response(self.id, self.response.take());
+        self.node.send_envelope(self.caller, response, None);
+    }
+}
+
+impl<M> Debug for Responder<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Responder").field("caller", &self.caller).finish_non_exhaustive()
+    }
+}
+
+type AnyMessage = Box<dyn Payload>;
+
+/// A [`Message`] with its type erased.
+pub(crate) trait Payload: Any + Debug + Send {
+    fn message_type(&self) -> TypeId;
+    fn summarize(&self) -> MessageSummary;
+    fn duplicate(&self) -> AnyMessage;
+}
+
+impl<M: Message> Payload for M {
+    fn message_type(&self) -> TypeId {
+        TypeId::of::<M>()
+    }
+
+    fn summarize(&self) -> MessageSummary {
+        self.summary()
+    }
+
+    fn duplicate(&self) -> AnyMessage {
+        Box::new(self.clone())
+    }
+}
+
+impl Clone for AnyMessage {
+    fn clone(&self) -> Self {
+        self.duplicate()
+    }
+}
+
+fn downcast<M: Message>(payload: AnyMessage) -> M {
+    let payload: Box<dyn Any> = payload;
+    *payload.downcast().expect("payloads are routed by type")
+}
+
+/// A message on the simulated network. Requests and responses carry the ID of their call.
+#[derive(Clone)]
+pub(crate) enum Envelope {
+    OneWay(AnyMessage),
+    Request(u64, AnyMessage),
+    Response(u64, Option<AnyMessage>),
+}
+
+impl Envelope {
+    pub(crate) fn payload(&self) -> Option<&dyn Payload> {
+        match self {
+            Envelope::OneWay(payload) | Envelope::Request(_, payload) => Some(&**payload),
+            Envelope::Response(_, payload) => payload.as_deref(),
+        }
+    }
+}
+
+/// A node's message queues, by type, and its calls in flight.
+#[derive(Default)]
+pub(crate) struct Endpoints {
+    messages: BTreeMap<TypeId, Queue<(NodeId, AnyMessage)>>,
+    requests: BTreeMap<TypeId, Queue<(NodeId, u64, AnyMessage)>>,
+    pending: BTreeMap<(NodeId, u64), oneshot::Sender<Option<AnyMessage>>>,
+}
+
+impl Endpoints {
+    pub(crate) fn peer_down(&mut self, peer: NodeId) {
+        self.pending.retain(|(to, _), _| *to != peer);
+    }
+
+    pub(crate) fn fail_call(&mut self, to: NodeId, id: u64) {
+        self.pending.remove(&(to, id));
+    }
+}
+
+/// Forgets a call when its future completes or is cancelled.
+struct PendingCall<'a> {
+    node: &'a Node,
+    key: (NodeId, u64),
+}
+
+impl Drop for PendingCall<'_> {
+    fn drop(&mut self) {
+        self.node.state().endpoints.pending.remove(&self.key);
+    }
+}

@@ -1,0 +1,213 @@
+//! The simulated file system and real directories.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Instant;
+
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{Rng, SeedableRng};
+use squall_tokio::Storage;
+use tokio::time::sleep;
+
+use crate::script::{Script, millis, script};
+
+const POWER_FAILURE: &str = "crash = { at = '500ms', for = '100ms', target = 'n1', how = 'power' }";
+
+/// Performs a random operation on a path, and describes its result.
+fn path_operation(dir: &Path, files: &mut Vec<File>, rng: &mut StdRng) -> io::Result<String> {
+    let parent = dir.join(["", "", "d", "d/e%2F", "d/../d"].choose(rng).unwrap());
+    let [path, other] = [(); 2].map(|()| parent.join(["a", "b", "c"].choose(rng).unwrap()));
+    let any = dir.join(["a", "d", "d/a", "d/e%2F", "a/b"].choose(rng).unwrap());
+    match rng.gen_range(0..12) {
+        0..=2 => {
+            let mut options = File::options();
+            options.read(rng.gen_bool(0.8)).write(rng.gen_bool(0.8)).append(rng.gen_bool(0.2));
+            options.create(rng.gen_bool(0.7)).truncate(rng.gen_bool(0.2));
+            files.push(options.create_new(rng.gen_bool(0.1)).open(path)?);
+        }
+        3 => fs::rename(path, other)?,
+        4 => fs::remove_file(any)?,
+        5 => fs::create_dir_all(parent)?,
+        6 if rng.gen_bool(0.2) => fs::remove_dir_all(any)?,
+        6 => fs::remove_dir(any)?,
+        7 if path != other => return Ok(fs::copy(path, other)?.to_string()),
+        8 => return Ok(format!("{:?}", fs::read(any)?)),
+        9 => return Ok(format!("{:?}", any.canonicalize()?.strip_prefix(dir))),
+        _ => {
+            let mut names = Vec::new();
+            for entry in fs::read_dir(parent)? {
+                let entry = entry?;
+                let len = entry.file_type()?.is_file().then_some(entry.metadata()?.len());
+                names.push((entry.file_name(), len));
+            }
+            names.sort();
+            return Ok(format!("{names:?}"));
+        }
+    }
+    Ok(String::new())
+}
+
+/// Performs a random operation on an open file, and describes its result.
+fn file_operation(files: &mut Vec<File>, rng: &mut StdRng) -> io::Result<String> {
+    let index = rng.gen_range(0..files.len());
+    let (mut file, at) = (&files[index], rng.gen_range(0..40));
+    let mut data: Vec<u8> = (0..rng.gen_range(1..12)).map(|_| rng.r#gen()).collect();
+    let number = match rng.gen_range(0..12) {
+        0 | 1 => file.write(&data)? as u64,
+        2 => file.write_at(&data, at)? as u64,
+        3 => file.write_vectored(&[io::IoSlice::new(&data), io::IoSlice::new(b"!")])? as u64,
+        4 => file.read(&mut data)? as u64,
+        5 => file.read_at(&mut data, at)? as u64,
+        6 => file.seek(SeekFrom::End(10 - at.cast_signed()))?,
+        7 => file.set_len(at).map(|()| 0)?,
+        8 => file.sync_data().map(|()| 0)?,
+        9 => file.metadata()?.len(),
+        10 => file.try_clone().map(|clone| files.push(clone)).map(|()| 0)?,
+        _ => files.swap_remove(index).stream_position()?,
+    };
+    Ok(format!("{number} {data:?}"))
+}
+
+#[test]
+fn simulated_file_system_behaves_like_a_real_one() {
+    let scale = std::env::var("SQUALL_TEST_SCALE").map_or(1, |scale| scale.parse().unwrap());
+    for seed in 0..10 * scale {
+        let operations = script(move |node, log| async move {
+            let (mut rng, mut files) = (StdRng::seed_from_u64(seed), Vec::new());
+            sleep(millis(1)).await;
+            for _ in 0..400 {
+                files.truncate(6);
+                let result = match files.is_empty() || rng.gen_bool(0.5) {
+                    true => path_operation(node.data_dir(), &mut files, &mut rng),
+                    false => file_operation(&mut files, &mut rng),
+                };
+                log.push(result.map_err(|error| error.kind()));
+            }
+            Ok(())
+        });
+        let (simulated, real) =
+            (operations.log(), operations.storage(Storage::RealDirectory).log());
+        assert_eq!((simulated.len(), real.len()), (400, 400));
+        for (step, (simulated, real)) in simulated.iter().zip(&real).enumerate() {
+            assert_eq!(simulated, real, "seed {seed}, step {step}");
+        }
+    }
+}
+
+/// Calls `write` in the first incarnation, and logs the file `dir/a` after a power failure that
+/// loses everything that isn't durable.
+fn after_power_failure(write: fn(&Path) -> io::Result<()>) -> Script {
+    let script = script(move |node, log| async move {
+        let dir = node.data_dir().join("dir");
+        if node.incarnation() > 0 {
+            log.push((dir.is_dir(), fs::read_to_string(dir.join("a")).ok()));
+            return Ok(());
+        }
+        sleep(millis(1)).await;
+        fs::create_dir(&dir)?;
+        Ok(write(&dir)?)
+    });
+    script.set("disk = { survive = 0, tear = 0 }").fault(POWER_FAILURE)
+}
+
+fn write_and_sync(path: &Path, text: &str) -> io::Result<File> {
+    let mut file = File::create(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all().map(|()| file)
+}
+
+#[test]
+fn power_failure_keeps_only_synced_data() {
+    let appends =
+        after_power_failure(|dir| write_and_sync(&dir.join("a"), "old")?.write_all(b"new"));
+    assert_eq!(appends.log(), ["(true, Some(old))"]);
+    assert_eq!(appends.clone().storage(Storage::SimulatedPosix).log(), ["(true, None)"]);
+    assert_eq!(appends.storage(Storage::RealDirectory).log(), ["(true, Some(oldnew))"]);
+}
+
+#[test]
+fn rename_is_durable_only_after_the_directory_is_synced() {
+    fn replace(dir: &Path) -> io::Result<()> {
+        write_and_sync(&dir.join("a"), "old")?;
+        let file = write_and_sync(&dir.join("b"), "new")?;
+        fs::rename(dir.join("b"), dir.join("a"))?;
+        file.sync_all()
+    }
+    assert_eq!(after_power_failure(replace).log(), ["(true, Some(old))"]);
+    let synced = after_power_failure(|dir| replace(dir).and_then(|()| File::open(dir)?.sync_all()));
+    assert_eq!(synced.log(), ["(true, Some(new))"]);
+}
+
+#[test]
+fn fsync_blocks_only_its_own_thread() {
+    let syncs = script(|node, log| async move {
+        sleep(millis(1)).await;
+        let file = tokio::fs::File::create(node.data_dir().join("a")).await?;
+        file.sync_all().await?;
+        let (start, timer_log) = (Instant::now(), log.clone());
+        tokio::spawn(async move {
+            sleep(millis(10)).await;
+            timer_log.push("timer");
+        });
+        file.sync_all().await?;
+        log.push(start.elapsed().as_millis() / 10);
+        Ok(())
+    });
+    assert_eq!(syncs.set("disk.sync = '105ms'").log(), ["timer", "10"]);
+}
+
+#[test]
+fn disk_error_reaches_the_application_and_restarts_the_node() {
+    let writer = script(|node, log| async move {
+        log.push(node.incarnation());
+        loop {
+            tokio::fs::write(node.data_dir().join("a"), "data").await?;
+            sleep(millis(100)).await;
+        }
+    });
+    let fault =
+        "disk = { at = '250ms', for = '200ms', target = 'n1', what = 'io-error', chance = 1 }";
+    let run = writer.clone().fault(fault).run();
+    assert_eq!(run.exits, ["disk-failed: Input/output error (os error 5)"]);
+    assert_eq!(run.log, ["0", "1"]);
+
+    let real = writer.storage(Storage::RealDirectory).fault(fault).run();
+    assert_eq!(real.exits, [""; 0]);
+    let mut skipped = real.report.unsupported.keys();
+    assert!(skipped.any(|skipped| skipped.reason.contains("does not use the simulated disk")));
+}
+
+#[test]
+fn real_directory_is_removed_and_kept_out_of_the_trace() {
+    let names_path = script(|node, log| async move {
+        log.push(node.data_dir());
+        Err(format!("cannot open {}", node.data_dir().display()).into())
+    });
+    let run = names_path.storage(Storage::RealDirectory).run();
+    assert_eq!(run.exits[0], "library: cannot open $DATA_DIR");
+    assert!(!Path::new(&run.log[0]).exists());
+}
+
+#[test]
+fn work_on_a_background_thread_takes_no_virtual_time() {
+    let offloads = script(|_, log| async move {
+        let (jobs, queue) = std::sync::mpsc::channel::<tokio::sync::oneshot::Sender<bool>>();
+        std::thread::spawn(move || {
+            queue
+                .iter()
+                .for_each(|job| job.send(squall_tokio::Node::try_current().is_some()).unwrap());
+        });
+        let start = Instant::now();
+        for _ in 0..20 {
+            let (job, is_simulated) = tokio::sync::oneshot::channel();
+            jobs.send(job)?;
+            assert!(!is_simulated.await?);
+        }
+        log.push(start.elapsed().as_millis());
+        Ok(())
+    });
+    assert_eq!(offloads.storage(Storage::RealDirectory).log(), ["0"]);
+}

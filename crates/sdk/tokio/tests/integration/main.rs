@@ -1,0 +1,10 @@
+//! Integration tests. The `squall-ecosystem` workspace also runs them, with all of tokio's features.
+
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+mod files;
+mod network;
+mod runtime;
+mod script;
+mod store;

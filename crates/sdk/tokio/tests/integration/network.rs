@@ -1,0 +1,166 @@
+//! Messages, calls and TCP.
+
+use std::time::Instant;
+
+use squall_tokio::net::{TcpListener, TcpStream};
+use squall_tokio::{Message, Rpc};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::sleep;
+
+use crate::script::{Script, millis, script};
+
+const CRASH: &str = "crash = { at = '300ms', for = '1s', target = 'n1', how = 'kill' }";
+
+#[derive(Clone, Debug)]
+struct Number(u64);
+
+impl Message for Number {}
+
+impl Rpc for Number {
+    type Response = Number;
+}
+
+#[test]
+fn messages_and_calls_are_routed_by_type() {
+    let exchange = script(|node, log| async move {
+        if node.id() == 1 {
+            // Nothing is lost while the node is starting.
+            sleep(millis(100)).await;
+            log.push(node.messages::<Number>().recv().await);
+            node.serve(|from, Number(number)| async move { Number(10 * number + from) });
+            log.push(node.call(1, Number(5)).await);
+            return Ok(());
+        }
+        node.send(1, ());
+        node.send(1, Number(7));
+        log.push(node.call(1, Number(4)).await);
+        Ok(())
+    });
+    assert_eq!(exchange.nodes(2).log(), ["(2, Number(7))", "Ok(Number(51))", "Ok(Number(42))"]);
+}
+
+#[test]
+fn call_fails_if_the_peer_is_down_or_does_not_respond() {
+    let calls = script(|node, log| async move {
+        if node.id() == 1 {
+            drop(node.calls::<Number>().recv().await);
+            return Ok(());
+        }
+        log.push(node.call(1, Number(1)).await);
+        sleep(millis(400)).await;
+        log.push(node.call(1, Number(2)).await);
+        log.push(node.call(1, Number(3)).await);
+        Ok(())
+    });
+    let expected = ["Err(NoResponse(1))", "Err(Unreachable(1))", "Err(Unreachable(1))"];
+    assert_eq!(calls.nodes(2).fault(CRASH).log(), expected);
+}
+
+/// Runs an echo server on port 7 of n1, and `client` on n2.
+fn with_echo_server<F>(client: fn(crate::script::Log) -> F) -> Script
+where
+    F: Future<Output = crate::script::Outcome> + 'static,
+{
+    let script = script(move |node, log| async move {
+        if node.id() == 2 {
+            return client(log).await;
+        }
+        let listener = TcpListener::bind("0.0.0.0:7").await?;
+        loop {
+            let (mut reader, mut writer) = listener.accept().await?.0.into_split();
+            tokio::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
+        }
+    });
+    script.nodes(2)
+}
+
+#[test]
+fn stream_is_reliable_on_an_unreliable_network() {
+    let echo = with_echo_server(|log| async move {
+        let sent: Vec<u8> = (0..700_000_u32).map(|at| (at % 251) as u8).collect();
+        let (mut reader, mut writer) = TcpStream::connect("n1:7").await?.into_split();
+        let chunks = sent.clone();
+        tokio::spawn(async move {
+            for chunk in chunks.chunks(9_001) {
+                writer.write_all(chunk).await.unwrap();
+            }
+        });
+        sleep(millis(2000)).await;
+        let mut received = Vec::new();
+        reader.read_to_end(&mut received).await?;
+        log.push(received == sent);
+        Ok(())
+    });
+    let echo = echo.set("net = { loss = 0.2, duplicate = 0.2, reorder = 0.3 }").seconds(30);
+    for seed in 0..8 {
+        assert_eq!(echo.clone().seed(seed).log(), ["true"], "seed {seed}");
+    }
+}
+
+#[test]
+fn connections_are_refused_and_reset() {
+    let client = with_echo_server(|log| async move {
+        let connect = async |port| TcpStream::connect(("n1", port)).await.map_err(|e| e.kind());
+        log.push(connect(8).await.err());
+        let mut stream = connect(7).await.unwrap();
+        let mut survivor = connect(7).await.unwrap();
+        sleep(millis(400)).await;
+        stream.write_u8(1).await?;
+        log.push(stream.read_u8().await.map_err(|error| error.kind()));
+        log.push(connect(7).await.err());
+        sleep(millis(1000)).await;
+        log.push(survivor.write_u8(1).await.map_err(|error| error.kind()));
+        log.push(connect(7).await.unwrap().peer_addr()?);
+        Ok(())
+    });
+    let (refused, reset) = ("Some(ConnectionRefused)", "Err(ConnectionReset)");
+    assert_eq!(client.fault(CRASH).log(), [refused, reset, refused, reset, "10.0.0.1:7"]);
+}
+
+/// Echoes a byte after 1.4 s, and logs the result with the seconds that it took.
+fn late_ping() -> Script {
+    with_echo_server(|log| async move {
+        let mut stream = TcpStream::connect("n1:7").await?;
+        sleep(millis(1400)).await;
+        let start = Instant::now();
+        stream.write_u8(1).await?;
+        let echo = stream.read_u8().await.map_err(|error| error.kind());
+        log.push((echo, start.elapsed().as_secs()));
+        Ok(())
+    })
+}
+
+#[test]
+fn restarted_peer_resets_old_connections() {
+    assert_eq!(late_ping().fault(CRASH).log(), ["(Err(ConnectionReset), 0)"]);
+}
+
+#[test]
+fn partition_stalls_a_connection_until_it_times_out() {
+    let partition = |length: &str| {
+        let fault =
+            format!("partition = {{ at = '1s', for = '{length}', pairs = [['n1', 'n2']] }}");
+        late_ping().seconds(30).fault(&fault).log()
+    };
+    assert_eq!(partition("3500ms"), ["(Ok(1), 3)"]);
+    assert_eq!(partition("25s"), ["(Err(TimedOut), 15)"]);
+}
+
+#[test]
+fn writes_wait_for_a_slow_reader() {
+    let local = script(|_, log| async move {
+        let listener = TcpListener::bind("localhost:0").await?;
+        let address = listener.local_addr()?;
+        log.push(TcpListener::bind(address).await.unwrap_err().kind());
+        let mut client = TcpStream::connect(address).await?;
+        let mut written = 0;
+        while let Ok(len) = tokio::time::timeout(millis(500), client.write(&[0; 1 << 16])).await {
+            written += len?;
+        }
+        drop(client);
+        let read = listener.accept().await?.0.read_to_end(&mut Vec::new()).await?;
+        log.push((written >> 10, read >> 10));
+        Ok(())
+    });
+    assert_eq!(local.log(), ["AddrInUse", "(512, 512)"]);
+}

@@ -1,0 +1,321 @@
+//! Time, randomness, threads, crashes and unsupported behavior.
+
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::io::Read;
+use std::sync::{Arc, Condvar, Mutex, mpsc};
+use std::thread;
+use std::time::{Instant, SystemTime};
+
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::script::{Log, Script, millis, script};
+
+const CRASH: &str = "crash = { at = '500ms', for = '100ms', target = 'n1', how = 'kill' }";
+
+/// Sleeps for a second, and logs how many milliseconds passed on the monotonic and wall clocks.
+fn sleeper() -> Script {
+    script(|_, log| async move {
+        let (instant, wall) = (Instant::now(), SystemTime::now());
+        sleep(millis(1000)).await;
+        log.push((instant.elapsed().as_millis(), wall.elapsed().ok().map(|time| time.as_millis())));
+        Ok(())
+    })
+}
+
+#[test]
+fn clocks_are_virtual() {
+    assert_eq!(sleeper().log(), ["(1000, Some(1000))"]);
+}
+
+#[test]
+fn jump_moves_only_the_wall_clock() {
+    let jump = "jump = { at = '100ms', target = 'n1', by = '60s', direction = 'ahead' }";
+    assert_eq!(sleeper().fault(jump).log(), ["(1000, Some(61000))"]);
+}
+
+#[test]
+fn pause_is_visible_on_both_clocks() {
+    let pause = "pause = { at = '900ms', for = '600ms', target = 'n1' }";
+    assert_eq!(sleeper().fault(pause).log(), ["(1500, Some(1500))"]);
+}
+
+#[test]
+fn drift_changes_the_speed_of_timers() {
+    let ticks = script(|node, log| async move {
+        loop {
+            sleep(millis(100)).await;
+            log.push(node.id());
+        }
+    });
+    let drift =
+        "drift = { at = '1ms', for = '2s', target = 'n1', rate = 0.5, direction = 'ahead' }";
+    let log = ticks.nodes(2).fault(drift).log();
+    let count = |id: &str| log.iter().filter(|line| *line == id).count();
+    assert!((8..=11).contains(&(count("1") - count("2"))), "{log:?}");
+}
+
+#[test]
+fn loops_that_wait_for_the_clock_terminate() {
+    let spins = script(|_, log| async move {
+        let deadline = Instant::now() + millis(5);
+        while Instant::now() < deadline {}
+        let timer = tokio::spawn(sleep(millis(20)));
+        while !timer.is_finished() {
+            tokio::task::yield_now().await;
+        }
+        let thread = thread::spawn(|| thread::sleep(millis(5)));
+        while !thread.is_finished() {
+            thread::yield_now();
+        }
+        log.push(SystemTime::now() != SystemTime::now());
+        Ok(())
+    });
+    assert_eq!(spins.log(), ["true"]);
+}
+
+/// Logs one sample from each source of randomness.
+async fn sample_randomness(log: Log) {
+    let mut branches = 0_u64;
+    for _ in 0..64 {
+        branches = branches << 1 | tokio::select! { () = async {} => 0, () = async {} => 1 };
+    }
+    log.push(branches);
+    log.push((0..20).collect::<HashSet<_>>());
+    log.push(rand::random::<u64>());
+    log.push(rand9::random::<u64>());
+    log.push(spawn_blocking(rand::random::<u64>).await.unwrap());
+    let mut bytes = [0; 8];
+    std::fs::File::open("/dev/urandom").unwrap().read_exact(&mut bytes).unwrap();
+    log.push(bytes);
+}
+
+#[test]
+fn randomness_depends_only_on_the_seed() {
+    let random = script(|_, log| async move {
+        sample_randomness(log).await;
+        Ok(())
+    })
+    .nodes(2);
+    let (first, other_seed) = (random.log(), random.clone().seed(1).log());
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| assert_eq!(random.log(), first));
+        }
+    });
+    assert_eq!(first.iter().chain(&other_seed).collect::<HashSet<_>>().len(), 24);
+}
+
+#[test]
+fn library_that_seeds_itself_once_does_not_change_the_first_run() {
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    let lazy = script(|_, log| async move {
+        ONCE.call_once(|| rand::RngCore::fill_bytes(&mut rand::rngs::OsRng, &mut [0; 64]));
+        sample_randomness(log).await;
+        Ok(())
+    });
+    assert_eq!(lazy.log(), lazy.log());
+}
+
+#[test]
+fn other_threads_keep_the_real_clock() {
+    let now = || SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
+    let wall = script(move |_, log| async move {
+        log.push(now());
+        Ok(())
+    });
+    assert_eq!(wall.log(), ["1704067200"]);
+    assert!(now() > 1_750_000_000);
+}
+
+#[test]
+fn each_incarnation_has_fresh_thread_locals() {
+    thread_local!(static STARTS: Cell<u32> = const { Cell::new(0) });
+    let counts = script(|_, log| async move {
+        log.push(STARTS.replace(STARTS.get() + 1));
+        Ok(())
+    });
+    assert_eq!(counts.nodes(2).fault(CRASH).log(), ["0", "0", "0"]);
+}
+
+#[test]
+fn threads_block_and_sleep_in_virtual_time() {
+    let threads = script(|_, log| async move {
+        let start = Instant::now();
+        let (jobs, queue) = mpsc::channel::<tokio::sync::oneshot::Sender<u128>>();
+        let worker = thread::spawn(move || {
+            for job in queue {
+                thread::sleep(millis(100));
+                job.send(start.elapsed().as_millis()).unwrap();
+            }
+        });
+        for _ in 0..2 {
+            let (job, result) = tokio::sync::oneshot::channel();
+            jobs.send(job)?;
+            log.push(result.await?);
+        }
+        drop(jobs);
+        worker.join().unwrap();
+        let timed_out = spawn_blocking(|| {
+            let lock = Mutex::new(());
+            Condvar::new().wait_timeout(lock.lock().unwrap(), millis(50)).unwrap().1.timed_out()
+        });
+        log.push((timed_out.await?, start.elapsed().as_millis()));
+        Ok(())
+    });
+    assert_eq!(threads.log(), ["100", "200", "(true, 250)"]);
+}
+
+#[test]
+fn lock_shared_with_a_real_thread_does_not_change_the_schedule() {
+    static LOCK: Mutex<()> = Mutex::new(());
+    let (locked, is_locked) = mpsc::channel();
+    let (release, released) = mpsc::channel();
+    let holder = thread::spawn(move || {
+        let _guard = LOCK.lock().unwrap();
+        locked.send(()).unwrap();
+        released.recv().unwrap();
+        // Give the node time to block. The test also passes if it doesn't.
+        (0..1000).for_each(|_| thread::yield_now());
+    });
+    is_locked.recv().unwrap();
+    let contended = script(move |_, log| {
+        let release = release.clone();
+        async move {
+            let other = log.clone();
+            thread::spawn(move || other.push("thread"));
+            release.send(())?;
+            drop(LOCK.lock());
+            log.push("task");
+            Ok(())
+        }
+    });
+    assert_eq!(contended.log(), ["task", "thread"]);
+    holder.join().unwrap();
+}
+
+#[test]
+fn crash_releases_memory_without_letting_destructors_write() {
+    struct Flush(std::fs::File, #[expect(dead_code)] Arc<()>);
+    impl Drop for Flush {
+        fn drop(&mut self) {
+            std::io::Write::write_all(&mut self.0, b"flushed").unwrap();
+            self.0.sync_all().unwrap();
+        }
+    }
+    for storage in [squall_tokio::Storage::Simulated, squall_tokio::Storage::RealDirectory] {
+        let memory = Arc::new(());
+        let shared = Arc::clone(&memory);
+        let flushes = script(move |node, log| {
+            let memory = Arc::clone(&shared);
+            async move {
+                let path = node.data_dir().join("file");
+                log.push(std::fs::read_to_string(&path).ok());
+                std::fs::write(&path, "written")?;
+                let open = || std::fs::File::options().append(true).open(&path);
+                let [task, thread, status] =
+                    [(); 3].map(|()| Flush(open().unwrap(), memory.clone()));
+                let (sender, receiver) = mpsc::channel::<()>();
+                spawn_blocking(move || (receiver.recv(), thread));
+                tokio::spawn(async move { (std::future::pending::<()>().await, sender, task) });
+                let cycle = node.clone();
+                node.set_status_fn(move || {
+                    let _owned = (&status, &cycle);
+                    Default::default()
+                });
+                Ok(())
+            }
+        });
+        assert_eq!(flushes.storage(storage).fault(CRASH).log(), ["None", "Some(written)"]);
+        assert_eq!(Arc::strong_count(&memory), 1);
+    }
+}
+
+#[test]
+fn thread_that_never_exits_does_not_outlive_its_node() {
+    let immortal = script(|node, log| async move {
+        thread::spawn(move || {
+            loop {
+                thread::sleep(millis(400));
+                if node.incarnation() == 1 {
+                    log.push("tick");
+                }
+            }
+        });
+        thread::spawn(|| {
+            loop {
+                thread::park();
+            }
+        });
+        Ok(())
+    });
+    assert!(immortal.fault(CRASH).log().len() >= 3);
+}
+
+#[test]
+fn graceful_stop_lets_the_application_finish() {
+    let stop = "crash = { at = '500ms', for = '100ms', target = 'n1', how = 'stop' }";
+    let graceful = script(|node, log| async move {
+        node.stopped().await;
+        sleep(millis(10)).await;
+        log.push("cleaned up");
+        Ok(())
+    });
+    let run = graceful.fault(stop).run();
+    assert_eq!(
+        (&run.log[..], &run.exits[..]),
+        (&["cleaned up".into()][..], &["stopped: asked to stop".into()][..])
+    );
+    let unaware = script(|_, _| std::future::pending()).fault(stop).run();
+    assert_eq!(unaware.exits, ["stopped: asked to stop"]);
+}
+
+#[test]
+fn panic_in_any_task_or_thread_fails_the_run_with_its_location() {
+    let task = script(|_, _| async {
+        tokio::spawn(async { panic!("in a task") });
+        Ok(())
+    });
+    task.assert_fails_with("in a task");
+    task.assert_fails_with("integration/runtime.rs:");
+    let thread = script(|_, _| async { Ok(spawn_blocking(|| panic!("in a thread")).await?) });
+    thread.assert_fails_with("in a thread");
+    script(|_, _| async { panic!("in main") }).assert_fails_with("in main");
+}
+
+#[test]
+fn error_halts_the_node() {
+    script(|_, _| async { Err("out of luck".into()) }).assert_fails_with("library: out of luck");
+}
+
+#[test]
+fn unsupported_calls_are_reported_by_name() {
+    let fails = |name: &str, call: fn(&std::path::Path)| {
+        let script = script(move |node, _| async move {
+            call(node.data_dir());
+            Ok(())
+        });
+        script.assert_fails_with(name);
+    };
+    fails("`socket`", |_| drop(std::net::TcpListener::bind("127.0.0.1:0")));
+    fails("`getaddrinfo`", |_| drop(std::net::TcpStream::connect("example.com:80")));
+    fails("child process", |_| drop(std::process::Command::new("true").status()));
+    fails("second runtime", |_| {
+        let build = || drop(tokio::runtime::Builder::new_current_thread().enable_io().build());
+        thread::spawn(build);
+    });
+    fails("outside its data directory", |_| drop(std::fs::write("relative", "")));
+    fails("`symlink`", |dir| drop(std::os::unix::fs::symlink("a", dir.join("b"))));
+    fails("`rename`", |dir| {
+        std::fs::create_dir(dir.join("a")).unwrap();
+        drop(std::fs::rename(dir.join("a"), dir.join("b")));
+    });
+    fails("larger than 1 GiB", |dir| {
+        drop(std::fs::File::create(dir.join("a")).unwrap().set_len(1 << 40));
+    });
+    fails("blocked forever", |_| {
+        let (_sender, receiver) = mpsc::channel::<()>();
+        thread::spawn(move || receiver.recv()).join().unwrap().unwrap();
+    });
+}
