@@ -13,6 +13,9 @@
 //! | [`HistoryFormat::PorcupineKv`] | Porcupine's key-value tests: one EDN map per line |
 //! | [`HistoryFormat::PorcupineJson`] | A JSON array of Porcupine operations |
 //!
+//! Keys and values can be any EDN or JSON value, and are compared structurally. A value that the
+//! model can't represent, such as a fraction for a counter, is an error.
+//!
 //! If a file has no timestamps, each event's position serves as its time; see
 //! [`UNTIMED_FLAG`](crate::UNTIMED_FLAG). In Jepsen's formats, a process may have only one operation open at
 //! a time.
@@ -32,13 +35,14 @@ mod porcupine;
 #[cfg(test)]
 mod tests;
 mod unsupported;
+mod value;
 
 pub use export::{write_history_lines, write_jepsen_edn, write_porcupine_json};
 pub use model::HistoryModel;
 
 use std::fmt;
 
-use squall_system::named;
+use squall_system::{Nanos, named};
 
 use crate::operation::History;
 
@@ -84,7 +88,8 @@ pub struct FormatHints {
     pub format: Option<HistoryFormat>,
     /// The data model. Operations that it doesn't support are rejected.
     pub model: Option<HistoryModel>,
-    /// The initial value of every key.
+    /// The initial value of every key, in EDN. If all values in the file are strings, the quotes
+    /// are optional.
     pub initial: Option<String>,
     /// Whether operations have keys, for formats in which keys are optional.
     pub keyed: Option<bool>,
@@ -104,6 +109,20 @@ pub struct ImportedHistory {
     pub timed: bool,
     /// Whether the operations have keys. If not, they all apply to a single object.
     pub keyed: bool,
+    /// The events of Jepsen's nemesis, in file order. They don't affect the verdict.
+    pub nemesis: Vec<NemesisEvent>,
+}
+
+/// An event that Jepsen's nemesis logged. It normally logs each action twice: when it begins, and
+/// when it is complete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NemesisEvent {
+    /// The time of the event, in nanoseconds. See also [`UNTIMED_FLAG`](crate::UNTIMED_FLAG).
+    pub at: Nanos,
+    /// The action, which is the event's `:f` without the colon, such as `start-partition`.
+    pub name: String,
+    /// The event's `:value` as text, or an empty string if it is `nil`.
+    pub value: String,
 }
 
 /// An error in a history file.
@@ -215,6 +234,27 @@ pub fn read(bytes: &[u8], hints: &FormatHints) -> Result<ImportedHistory, Histor
 }
 
 impl ImportedHistory {
+    /// Wraps a history that Squall recorded itself, and that therefore has keys and timestamps.
+    #[must_use]
+    pub fn recorded(history: History, format: HistoryFormat) -> ImportedHistory {
+        let model = HistoryModel::infer(&history);
+        ImportedHistory { history, format, model, timed: true, keyed: true, nemesis: Vec::new() }
+    }
+
+    /// Applies the initial value in `hints`, if there is one, to a [recorded](Self::recorded)
+    /// history.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the model can't represent the value.
+    pub fn with_initial(mut self, hints: &FormatHints) -> Result<Self, HistoryFileError> {
+        if let Some(text) = &hints.initial {
+            self.history.initial =
+                self.model.parse_initial(text, &mut value::Encoder::default())?;
+        }
+        Ok(self)
+    }
+
     /// Checks that the history is consistent with `hints`, and returns it unchanged.
     ///
     /// # Errors

@@ -2,9 +2,8 @@
 
 use squall_history::HistoryBuilder;
 use squall_history::formats::{
-    self, FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory,
+    self, FormatHints, HistoryFileError, HistoryFormat, ImportedHistory,
 };
-use squall_system::Value;
 
 use crate::event::{Event, EventKind};
 use crate::read::{TraceError, reader};
@@ -57,8 +56,5 @@ fn history_from_trace(
         let missing = "the trace is truncated after this line: the footer is missing";
         return Err(HistoryFileError::new(lines, missing.to_owned()));
     }
-    let mut history = builder.finish();
-    history.initial = hints.initial.clone().map(Value::from);
-    let model = HistoryModel::infer(&history);
-    Ok(ImportedHistory { history, format: HistoryFormat::Trace, model, timed: true, keyed: true })
+    ImportedHistory::recorded(builder.finish(), HistoryFormat::Trace).with_initial(hints)
 }

@@ -12,7 +12,7 @@ function createTwin(page, document) {
   const causes = withCauses(run, [...reasonPositions(run, run.about.why?.reasons ?? []), ...steps]);
   Object.assign(twin, { run, twin: page, letter: 'B', axis: new Axis(run, Infinity),
     causes, relatedFaults: activeFaults(run), hits: [],
-    query: '', matches: undefined, showsPrefix: false, selected: -1,
+    query: '', matches: undefined, showsPoints: false, selected: -1,
     canvas: find('#other-lanes'), stage: find('#other') });
   // Use the same lane order for both runs.
   twin.nodeOrder = () => page.nodeOrder().filter((id) => run.nodes.has(id));

@@ -43,7 +43,7 @@ function renderExplored(page) {
   if (!explored) return;
   find('#jumps').replaceChildren(...explored.jumps.map(({ from, to, before, after, seq, text }) => {
     const item = element('li');
-    const button = element('button', `${exactTime(to)}  ${before}% → ${after}%: ${text}`, { type: 'button' });
+    const button = element('button', `${shortTime(to)}  ${before}% → ${after}%: ${text}`, { type: 'button' });
     button.addEventListener('click', () => {
       const [begin, end] = [page.axis.ofTime(from), page.axis.ofTime(to)];
       page.show(begin - 5e6, end + 5e6);

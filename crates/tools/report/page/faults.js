@@ -22,18 +22,22 @@ function rowsOfFaults(pen, limit) {
     let row = rows.findIndex((end) => end <= from);
     if (row < 0) row = rows.length;
     rows[row] = room + 6;
-    placed.push({ fault, from, to, row: Math.min(row, limit - 1), isHidden: row >= limit, room });
+    placed.push({ fault, from, to, row: Math.min(row, limit - 1), isHidden: row >= limit });
   }
   return { placed, count: Math.min(rows.length, limit) };
 }
 
 function drawFaults(pen, { placed }, top, bottom) {
   const { c, ink, page } = pen;
-  for (const { fault, from, to, row, isHidden, room } of placed) {
+  for (const { fault, from, to, row, isHidden } of placed) {
     if (isHidden) continue;
     const y = top + row * 18;
     const isNear = page.relatedFaults.has(fault.id);
     c.fillStyle = ink['fault-soft'];
+    // A history has no nodes on which the fault could show, so shade the operations that it overlaps.
+    c.globalAlpha = 0.55;
+    if (pen.axis.run.about.history) c.fillRect(from, y, to - from, pen.height - y);
+    c.globalAlpha = 1;
     c.fillRect(from, y, to - from, 16);
     pen.line(ink.fault, isNear ? 2 : 1, [], [from, y], [from, y + 16]);
     if (isNear) {
@@ -42,7 +46,8 @@ function drawFaults(pen, { placed }, top, bottom) {
       if (fault.lasts && to < pen.right) pen.line(ink.fault, 1, [5, 4], [to, y + 16], [to, bottom]);
       c.globalAlpha = 1;
     }
-    const limit = Math.floor((Math.max(room, to) - from) / 6.2);
+    const next = placed.find((other) => other.row === row && other.from > from)?.from ?? pen.right + 12;
+    const limit = Math.max(3, Math.floor((Math.min(next - 12, Math.max(to, from + 460)) - from) / 6.4));
     pen.label(truncate(faultText(pen.axis.run, fault), limit), from + 5, y + 8,
       { color: ink.fault, bold: isNear, rank: isNear ? 50 : 20, bare: true });
   }

@@ -3,6 +3,9 @@
 /** `isReal` is false for a history without timestamps, whose events are spaced 1 ms apart. */
 const clock = { isReal: true };
 
+/** For an imported history, `history` has the name of its model and whether it has keys. */
+const notation = { history: null };
+
 /** Formats a time at full precision, without trailing zeros: `1.303029958s`. */
 function exactTime(nanos) {
   if (!clock.isReal) return `#${Math.round(nanos / 1e6)}`;
@@ -15,6 +18,20 @@ function shortTime(nanos) {
   return clock.isReal ? `${(Math.floor(nanos / 1e6) / 1e3).toFixed(3)}s` : exactTime(nanos);
 }
 
+/** Formats a time truncated to microseconds: `1.303029s`. */
+function preciseTime(nanos) {
+  return clock.isReal ? `${(Math.floor(nanos / 1e3) / 1e6).toFixed(6)}s` : exactTime(nanos);
+}
+
+/** Formats a duration with three significant digits: `3.18s`, `250ms`. */
+function duration(nanos) {
+  const [unit, scale] = [['s', 1e9], ['ms', 1e6], ['µs', 1e3]].find(([, scale]) => nanos >= scale) ?? ['ns', 1];
+  return `${nanos >= 1e12 ? Math.round(nanos / scale) : Number((nanos / scale).toPrecision(3))}${unit}`;
+}
+
+/** Formats a number with the singular or plural form of a noun: `1 event`, `1,200 events`. */
+const quantity = (number, noun) => `${number.toLocaleString('en')} ${noun}${number === 1 ? '' : 's'}`;
+
 /** Replaces the underscores that pad generated values with an ellipsis. */
 const collapsePadding = (text) => text.replace(/_{3,}/g, '…');
 
@@ -24,25 +41,28 @@ function truncate(text, limit) {
   return all.length > limit ? `${all.slice(0, limit - 1).join('')}…` : text;
 }
 
-/** Formats a key or value, without its padding. */
-function valueText(value) {
-  if (value === null || value === undefined) return 'absent';
-  if (typeof value !== 'object') return truncate(collapsePadding(String(value)).replace(/…$/, ''), 14);
-  return truncate(`0x${value.hex}`, 14);
+/** Formats a key or value in at most `limit` characters, without its padding. */
+function valueText(value, limit = 16) {
+  if (value === null || value === undefined) return notation.history ? 'nil' : 'absent';
+  if (typeof value === 'object') return truncate(`0x${value.hex}`, limit);
+  return truncate(collapsePadding(String(value)).replace(/…$/, ''), limit) || '""';
 }
 
 /** Formats an operation and its arguments: `put k1 7`. */
-function formatCall({ invocation: event }) {
-  const parts = [event.f, valueText(event.key)];
-  if ('expect' in event) parts.push(valueText(event.expect));
-  if ('in' in event) parts.push(valueText(event.in));
-  return parts.join(' ');
+function formatCall({ invocation: event }, limit = 16) {
+  const { model, keyed = true } = notation.history ?? {};
+  const key = keyed ? [valueText(event.key, limit)] : [];
+  if (model === 'mutex') return [event.in === 'held' ? 'acquire' : 'release', ...key].join(' ');
+  if (event.f === 'call') return [...key, valueText(String(event.in).replace(/^[^.]*\./, ''), limit + 10)].join(' ');
+  const name = (!keyed && { get: 'read', put: 'write' }[event.f]) || event.f;
+  const values = ['expect', 'in'].filter((field) => field in event).map((field) => valueText(event[field], limit));
+  return [name, ...key, ...values].join(' ');
 }
 
 /** Formats the result of an operation as a suffix, such as ` → 7` or ` failed`. */
-function formatResult({ completion, status }) {
-  if (status === 'ok' && 'out' in completion) return ` → ${valueText(completion.out)}`;
-  return { ok: '', fail: ' failed', info: ' ?', open: ' ?' }[status];
+function formatResult({ completion, status }, limit = 16) {
+  const hasResult = status === 'ok' && 'out' in completion && notation.history?.model !== 'mutex';
+  return hasResult ? ` → ${valueText(completion.out, limit)}` : { ok: '', fail: ' failed', info: ' ?', open: ' ?' }[status];
 }
 
 /** Returns the description of the event at `pos`. */

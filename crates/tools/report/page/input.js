@@ -18,8 +18,7 @@ const SHORTCUTS = [
   ['o', 'Space events evenly or by time', (page) => page.toggleOrder()],
   ['g', 'Group nodes by partition side', (page) => page.toggle('grouped')],
   ['m', 'Show or hide heartbeats', (page) => page.toggle('hidesHeartbeats')],
-  ['l', 'Show the longest linearizable prefix',
-    (page) => page.run.about.proof?.order.length && page.toggle('showsPrefix')],
+  ['l', 'Show or hide linearization points', (page) => page.run.points.length && page.toggle('showsPoints')],
   ['t', 'Focus the event table', () => find('#scroll').focus()],
   ['?', 'Show this help', () => find('#help').showModal()],
 ];
@@ -90,7 +89,7 @@ function bindButtons(page) {
   on('#to-violation', () => page.toViolation());
   on('#to-fit', () => page.fit());
   on('#to-order', () => page.toggleOrder());
-  on('#to-prefix', () => page.toggle('showsPrefix'));
+  on('#to-points', () => page.toggle('showsPoints'));
   on('#to-help', () => find('#help').showModal());
   for (const button of document.querySelectorAll('[data-view]')) {
     button.addEventListener('click', () => page.setView(button.dataset.view));
@@ -116,6 +115,7 @@ function bindMouse(page, view) {
     const moved = (drag.x - event.offsetX) / drag.scale;
     if (Math.abs(drag.x - event.offsetX) > 3) page.show(drag.from + moved, drag.to + moved);
   });
+  canvas.addEventListener('pointerleave', () => (find('#tip').hidden = true));
   canvas.addEventListener('pointerup', (event) => {
     const moved = Math.abs(drag.x - event.offsetX) > 3;
     if (moved && event.shiftKey) zoomToRange(page, [drag.at, at(event)].sort((one, other) => one - other));
@@ -164,7 +164,10 @@ function nearest(page, { offsetX, offsetY }) {
   const distance = ([, { y }]) => Math.abs(y - offsetY);
   const [id] = lanes.reduce((one, other) => (distance(other) < distance(one) ? other : one), lanes[0] ?? ['']);
   const middle = page.axis.posUpTo(page.from + (offsetX - GUTTER) / pen.scale);
-  const isHere = (pos) => [page.run.events[pos].node, page.run.events[pos].client].includes(id);
+  const isHere = (pos) => [page.run.events[pos].node, page.run.laneOf.get(page.run.events[pos].client)].includes(id);
+  const isUnder = ({ client, begin, end }) => page.run.laneOf.get(client) === id && begin <= middle && middle < end;
+  const operation = page.run.about.history && [...page.run.operations.values()].find(isUnder);
+  if (operation) return operation.end;
   for (let off = 0; off < page.run.count; off++) {
     const near = [middle - off, middle + 1 + off].filter((pos) => pos >= 0 && pos < page.run.count);
     const found = near.filter(isHere).sort((one, other) =>
@@ -178,7 +181,9 @@ function nearest(page, { offsetX, offsetY }) {
 function showTip(page, event) {
   const tip = find('#tip');
   const pos = nearest(page, event);
-  const isNear = page.letter !== 'B' && pos >= 0 && Math.abs(page.drawn.pen.xOf(pos) - event.offsetX) < 8;
+  const xOf = (pos) => page.drawn.pen.xOf(pos);
+  const begin = page.run.about.history && page.run.operations.get(page.run.events[pos]?.op)?.begin;
+  const isNear = page.letter !== 'B' && pos >= 0 && event.offsetX > xOf(begin ?? pos) - 8 && event.offsetX < xOf(pos) + 8;
   tip.hidden = !isNear;
   if (!isNear) return;
   tip.textContent = `${shortTime(page.run.time[pos])} ${actor(page.run, pos)} ${describe(page.run, pos)}`;

@@ -51,7 +51,7 @@ function drawRole(pen, state, from, to, y) {
   c.globalAlpha = state.role === 'follower' ? 0.75 : 1;
   c.fillRect(from, y - half, width, 2 * half);
   c.globalAlpha = 1;
-  if (!state.role.endsWith('candidate')) return;
+  if (!state.role?.endsWith('candidate')) return;
   c.save();
   c.beginPath();
   c.rect(from, y - half, width, 2 * half);
@@ -71,7 +71,9 @@ function labelRole(pen, part, from, to, y, shown) {
     pen.label(text, from + 3, y, { color: pen.ink.fault, bold: true, rank: 30 });
     return;
   }
-  if (state.role === 'leader') {
+  if (state.role === 'leader' && !state.term) {
+    pen.label('★', from + 5, y, { color: '#10131a', rank: 60, bare: true });
+  } else if (state.role === 'leader') {
     const text = room > 120 ? `★ leader, term ${state.term}` : room > 34 ? `★T${state.term}` : '';
     if (text) pen.label(text, from + 5, y, { color: '#10131a', bold: true, rank: 60, bare: true });
     else pen.label(`★T${state.term}`, from, y - 15, { rank: 40, bold: true });
@@ -87,7 +89,7 @@ const isStart = (pen, pos) => pen.axis.run.events[pos].k === 'node.start';
 
 /** Draws dashes below the bar while the in-memory log is ahead of the disk. */
 function drawPending(pen, states, y) {
-  const isPending = (state) => state.up && state.last[0] > state.synced;
+  const isPending = (state) => state.up && unsynced(state) > 0;
   for (const { state, from, to } of segments(pen, states, (a, b) => isPending(a) === isPending(b))) {
     // Skip segments that are only a few pixels wide, such as ordinary fsync latency when zoomed
     // out.

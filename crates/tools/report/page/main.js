@@ -32,6 +32,17 @@ function exposeApi(page) {
     get hits() {
       return page.hits.length;
     },
+    /** Draws the report, and returns a summary of what was drawn. */
+    draw() {
+      page.draw();
+      const { pen, points } = page.drawn;
+      const ticks = page.axis.marks(page.from, page.to, pen.right - pen.left).map(([at, text]) => [pen.x(at), text]);
+      const { latency, throughput } = page.overview ?? {};
+      return { labels: pen.placed, ticks, points, latency, throughput, lanes: [...pen.clients.keys()] };
+    },
+    xOf: (seq) => page.drawn.pen.xOf(posOfSeq(page.run, seq)),
+    show: (from, to) => page.show(page.axis.ofTime(from), page.axis.ofTime(to)),
+    termColor,
     select: (seq) => page.select(posOfSeq(page.run, seq)),
     stateAt: (time) => Object.fromEntries(page.run.about.nodes.map((id) =>
       [id, stateAfter(page.run, id, posAtTime(page.run, time))])),
@@ -47,7 +58,8 @@ async function main() {
   renderCompared(page);
   renderExplored(page);
   renderFaults(page);
-  renderSelected(page);
+  renderClients(page);
+  renderLegend(page);
   bindKeys(page);
   bindSearch(page);
   bindButtons(page);

@@ -27,7 +27,45 @@ function drawMessages(pen, lanes) {
   pen.tier = shown.length <= ARROWS_MAX ? 'arrows' : shown.length <= linesMax ? 'lines' : 'density';
   if (pen.tier === 'density') drawDensity(pen, lanes, shown);
   else shown.forEach((at) => drawMessage(pen, lanes, at, pen.tier === 'arrows'));
+  if (pen.tier === 'arrows') labelMessages(pen, lanes, shown);
   return pen.tier === 'arrows' ? shown : [];
+}
+
+/** The horizontal distance in pixels within which a label could be taken for another arrow's. */
+const LABEL_CLEARANCE = 12;
+
+/** Labels the arrows that have room next to them. Causes of the violation take priority. */
+function labelMessages(pen, lanes, shown) {
+  const { messages, events } = pen.axis.run;
+  const arrows = shown.map((at) => ({ at, ...endsOf(pen, lanes, at) }));
+  const xAt = ({ begin, end }, y) => begin[0] + ((y - begin[1]) / (end[1] - begin[1])) * (end[0] - begin[0]);
+  const rows = lanes.map(({ y }) => y).sort((one, other) => one - other);
+  // Arrows in a burst have no room, and comparing them with each other would be slow.
+  const columnOf = ({ begin }) => Math.floor(begin[0] / 40);
+  const crowds = new Map();
+  arrows.forEach((arrow) => crowds.set(columnOf(arrow), (crowds.get(columnOf(arrow)) ?? 0) + 1));
+  for (const arrow of arrows.filter((arrow) => crowds.get(columnOf(arrow)) <= (shown.length > 200 ? 4 : 40))) {
+    const [sent, ended] = [messages.sent[arrow.at], messages.ended[arrow.at]];
+    const text = messageLabel(events[sent < 0 ? ended : sent]);
+    const spans = ({ begin, end }, y) => (y - begin[1]) * (y - end[1]) < 0;
+    // Try each gap between two lanes, on the side of the arrow that no other arrow crosses.
+    const heights = rows.slice(1).flatMap((y, at) => [0.5, 0.3, 0.7].map((part) => rows[at] + (y - rows[at]) * part));
+    const offsets = heights.filter((y) => spans(arrow, y)).flatMap((y) => {
+      const x = xAt(arrow, y);
+      const others = arrows.filter((other) => other !== arrow && spans(other, y)).map((other) => xAt(other, y) - x);
+      const isClear = (side) => others.every((gap) => gap * side < -3 || gap * side > 5.6 * text.length + LABEL_CLEARANCE);
+      return [1, -1].filter(isClear).map((side) => [x + side * 6, y, side]);
+    });
+    const isCause = pen.page.causes.has(sent) || pen.page.causes.has(ended);
+    if (!offsets.length) continue;
+    pen.label(text, 0, 0, { size: 10, rank: isCause ? 8 : 3, color: isCause ? pen.ink.ink : pen.ink.soft, offsets });
+  }
+}
+
+/** Returns the name of a message, followed by its most telling detail. */
+function messageLabel({ name, type, term, d = {} }) {
+  const detail = d.reject ? 'rejected' : d.entries ? `+${d.entries}` : type.includes('Vote') && term ? `T${term}` : '';
+  return `${name ?? type} ${detail}`.trim();
 }
 
 /** Returns the start and end points of a message, in pixels. */

@@ -6,15 +6,15 @@ class Page {
   constructor(run, other) {
     this.run = run;
     [this.canvas, this.stage] = [find('#lanes'), find('#stage')];
-    this.axis = new Axis(run, other ? Infinity : IDLE_THRESHOLD);
+    this.axis = new Axis(run, other || run.about.history ? Infinity : IDLE_THRESHOLD);
     this.ink = readColors();
-    [this.view, this.query] = [run.steps.length ? 'story' : 'all', ''];
+    [this.view, this.query] = [run.steps.length && !run.about.history ? 'story' : 'all', ''];
     // The position of the violation, or of the last event if there is none.
-    this.moment = run.about.violation ? posAtTime(run, run.about.violation.at) : run.count - 1;
+    this.moment = run.about.violation ? momentOfViolation(run) : run.count - 1;
     // If a partition separates the nodes involved in the violation, group the lanes by side.
     const sides = sidesAt(run, this.moment);
     const involved = run.about.nodes.filter((id) => this.isInvolved(id)).map((id) => sides.get(id));
-    [this.hidesHeartbeats, this.grouped, this.showsPrefix] = [true, new Set(involved).size > 1, false];
+    [this.hidesHeartbeats, this.grouped, this.showsPoints] = [true, new Set(involved).size > 1, Boolean(run.about.history)];
     this.hits = Uint32Array.from({ length: run.count }, (_, pos) => pos);
     [this.selected, this.cursor] = [-1, run.count - 1];
     this.shown = new Map();
@@ -25,8 +25,10 @@ class Page {
     if (!this.relatedFaults.size) this.relatedFaults = activeFaults(run);
     this.table = new Table(this);
     if (other) [this.letter, this.twin] = ['A', createTwin(this, other)];
+    assignTermColors(other ? [run, this.twin.run] : [run]);
     this.fit();
     this.moveTo(this.moment);
+    if (run.about.history) this.showAround(0);
     this.toViolation();
   }
 
@@ -53,11 +55,10 @@ class Page {
    * violation.
    */
   clients() {
-    const { about, steps } = this.run;
-    const involved = new Set(steps.map(({ operation }) => operation?.client));
-    if (this.showsPrefix) about.proof.part.forEach((id) => involved.add(id.split('.')[0]));
-    const some = about.clients.filter((id) => involved.has(id));
-    return this.view !== 'all' && steps.length ? some : about.clients;
+    const { lanes, laneOf, steps } = this.run;
+    const involved = new Set(steps.map(({ operation }) => laneOf.get(operation?.client)));
+    const showsAll = this.view === 'all' || this.showsPoints || !steps.length;
+    return showsAll ? lanes : lanes.filter((id) => involved.has(id));
   }
 
   nodeOrder() {
@@ -70,7 +71,7 @@ class Page {
   /** Returns true if a node or client is involved in the violation. */
   isInvolved(id) {
     return this.run.about.violation?.nodes.includes(id) || this.run.steps.some(({ pos, operation }) => operation
-      ? operation.client === id || operation.node === id : this.run.events[pos].node === id);
+      ? this.run.laneOf.get(operation.client) === id || operation.node === id : this.run.events[pos].node === id);
   }
 
   // User actions.
@@ -90,6 +91,16 @@ class Page {
     this.show(begin - (end - begin) * 0.03, end + (end - begin) * 0.03);
   }
 
+  /** Zooms in on the event at `pos`, far enough for the operations around it to be legible. */
+  showAround(pos) {
+    const { count, lanes } = this.run;
+    const events = Math.min(count - 1, Math.max(40, 10 * lanes.length));
+    const first = Math.max(0, Math.min(pos - Math.round(events * 0.75), count - 1 - events));
+    const [from, to] = [this.axis.at[first] ?? 0, this.axis.at[first + events] ?? 1];
+    this.show(from - (to - from) * 0.03, to + (to - from) * 0.03);
+    this.moveTo(pos);
+  }
+
   /** Zooms to fit all steps of the violation. */
   toViolation() {
     const { steps, about } = this.run;
@@ -98,7 +109,8 @@ class Page {
     const coordinates = [...ends.map((pos) => this.axis.at[pos]), this.axis.ofTime(about.violation.at)];
     const [from, to] = [Math.min(...coordinates), Math.max(...coordinates)];
     const room = Math.max((to - from) * 0.2, this.axis.isOrder ? 10 : 1e7);
-    this.show(from - room, to + room * 1.2);
+    if (about.history) this.showAround(this.moment);
+    if (!about.history || from < this.from) this.show(from - room, to + room * 1.2);
     this.moveTo(this.moment);
   }
 
@@ -113,7 +125,10 @@ class Page {
 
   moveTo(pos) {
     this.cursor = Math.max(0, Math.min(pos, this.run.count - 1));
+    // After the violation, the end of the logs is more informative than its index.
+    this.followsViolation = this.cursor <= this.moment;
     renderState(this);
+    renderSelected(this);
     this.redraw();
   }
 
@@ -124,7 +139,6 @@ class Page {
     const at = this.axis.at[pos];
     if (at < this.from || at > this.to) this.show(at - (this.to - this.from) / 2, at + (this.to - this.from) / 2);
     this.moveTo(pos);
-    renderSelected(this);
     this.table.reveal(pos);
     find('#live').textContent = `${actor(this.run, pos)} ${describe(this.run, pos)}, ${shortTime(this.run.time[pos])}`;
     writeHash(this);
@@ -203,9 +217,16 @@ class Page {
       button.setAttribute('aria-pressed', button.dataset.view === this.view);
     }
     find('#to-order').setAttribute('aria-pressed', this.axis.isOrder);
-    find('#to-prefix').setAttribute('aria-pressed', this.showsPrefix);
-    find('#order').hidden = !this.showsPrefix;
+    find('#point-key').hidden = !this.showsPoints || !this.run.points.length;
+    find('#to-points').setAttribute('aria-pressed', this.showsPoints);
   }
+}
+
+/** Returns the position of the last piece of evidence, or else of the last event before the violation. */
+function momentOfViolation(run) {
+  const { at } = run.about.violation;
+  const last = Math.max(-1, ...run.core);
+  return run.time[last] === at ? last : posAtTime(run, at);
 }
 
 /** Returns the key that all of the violation's operations access, if there is one. */

@@ -11,7 +11,8 @@ function renderHeader({ run }) {
   find('#sentence').textContent = collapsePadding(about.sentence);
   const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
   find('#inputs').textContent = [about.name, about.seed && `seed ${about.seed}`, about.system, bug,
-    `${run.count.toLocaleString('en')} events`, about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
+    about.history && `model ${about.history.model}`,
+    about.history ? quantity(run.operations.size, 'operation') : quantity(run.count, 'event'), about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
   find('#reproduce').textContent = about.reproduce;
   find('#again').hidden = !about.reproduce;
   find('#copy').addEventListener('click', async () => {
@@ -20,6 +21,8 @@ function renderHeader({ run }) {
   });
   find('#banner').textContent = about.elided;
   find('#banner').hidden = !about.elided;
+  find('#plan').hidden = !about.plan;
+  if (about.history) find('#query').placeholder = 'client:c1 k:op.info "text"';
   find('#plan pre').textContent = about.plan ?? '';
 }
 
@@ -59,16 +62,45 @@ function reasonTree(page, reasons) {
   return list;
 }
 
-/** Renders the longest linearizable prefix as a list. */
-function renderOrder({ about: { proof }, operations }) {
-  const showsPrefix = Boolean(proof?.order.length);
-  find('#to-prefix').hidden = !showsPrefix;
-  if (!showsPrefix) return;
-  const text = (id) => operations.has(id) ? `${id} ${formatCall(operations.get(id))}${formatResult(operations.get(id))}` : id;
-  const items = proof.order.map(([id, held]) => element('li', `${text(id)}, value afterwards: ${valueText(held)}`));
-  find('#order ol').replaceChildren(...items);
-  find('#order p').textContent = `The first ${proof.explained} of ${proof.answers} responses for this key are linearizable`
-    + ` in the order below, but ${text(proof.next)} cannot follow them.`;
+/** States how much of the history is linearizable. */
+function renderOrder({ about: { linearizability }, points }) {
+  find('#to-points').hidden = !points.length;
+  const failure = linearizability?.failure;
+  find('#order').hidden = !failure;
+  if (!failure) return;
+  find('#order').textContent = `The history of this key is linearizable before the response to ${failure.op} `
+    + `(response ${(failure.explained + 1).toLocaleString('en')} of ${failure.responses.toLocaleString('en')}).`;
+}
+
+/** Renders the totals of the client operations. */
+function renderClients({ run }) {
+  const all = [...run.operations.values()];
+  find('#clients').hidden = !all.length;
+  find('#clients').classList.toggle('untimed', !clock.isReal);
+  const groups = new Map();
+  for (const operation of all) {
+    const [first, second] = formatCall(operation).split(' ');
+    const name = operation.invocation.f === 'call' && run.about.history?.keyed !== false ? second : first;
+    if (!groups.has(name)) groups.set(name, []);
+    groups.get(name).push(operation);
+  }
+  find('#clients tbody').replaceChildren(...[...groups].map(([name, operations]) => {
+    const count = (...statuses) => operations.filter(({ status }) => statuses.includes(status)).length.toLocaleString('en');
+    const succeeded = operations.filter(({ status }) => status === 'ok' && clock.isReal);
+    const times = Float64Array.from(succeeded, ({ begin, end }) => run.time[end] - run.time[begin]).sort();
+    const latency = (part) => (times.length ? duration(times[Math.ceil(times.length * part) - 1]) : '–');
+    const row = element('tr');
+    row.append(element('th', name, { scope: 'row' }),
+      ...[count('ok'), count('fail'), count('info', 'open'), latency(0.5), latency(0.99)].map((text) => element('td', text)));
+    return row;
+  }));
+}
+
+/** Hides the entries of the legend that can't occur in this report. */
+function renderLegend({ run }) {
+  const has = { nodes: run.about.nodes.length, messages: run.messages.from.length, operations: run.operations.size,
+    faults: run.faults.length, disk: run.diskFaults.length, violation: run.about.violation };
+  for (const item of document.querySelectorAll('[data-needs]')) item.hidden = !has[item.dataset.needs];
 }
 
 function operationSummary(run, operation) {
@@ -86,97 +118,16 @@ function eventSummary(run, pos) {
     element('time', shortTime(run.time[pos]))];
 }
 
-/** Renders the state of every node at the cursor, marking the values that have changed. */
-function renderState(page) {
-  const { run, cursor, twin } = page;
-  find('#states').hidden = !run.about.nodes.length;
-  find('#moment').textContent = cursor < 0 ? 'the start' : exactTime(run.time[cursor]);
-  const rows = run.about.nodes.flatMap((id) => {
-    const row = rowOfState(page, twin ? `${id} A` : id, id, stateAfter(run, id, cursor));
-    const has = twin?.run.nodes.has(id);
-    return has ? [row, rowOfState(page, `${id} B`, id, stateAfter(twin.run, id, twin.cursor))] : [row];
-  });
-  find('#state tbody').replaceChildren(...rows);
-  renderLogs(page);
-}
-
-function rowOfState(page, name, id, state) {
-  const row = element('tr', undefined, page.isInvolved(id) ? { class: 'named' } : {});
-  row.append(element('th', name, { scope: 'row' }));
-  const cells = state ? cellsOf(state) : ['-', '', '', '', '', ''];
-  const before = page.shown.get(name);
-  cells.forEach((text, at) => {
-    const cell = element('td', text);
-    if (at === 1 && state?.term) {
-      const color = element('span', undefined, { class: 'term' });
-      color.style.background = termColor(state.term);
-      cell.prepend(color);
-    }
-    if (before && before[at] !== text) cell.className = 'changed';
-    if (at === 5 && state && (!state.up || state.error)) cell.classList.add('warn');
-    row.append(cell);
-  });
-  page.shown.set(name, cells);
-  return row;
-}
-
-/** The number of log indexes to show. */
-const LOG_COLUMNS = 12;
-
-/** Renders the tails of all logs, aligned by index, with each entry's term and durability. */
-function renderLogs({ run, cursor }) {
-  const states = run.about.nodes.map((id) => [id, stateAfter(run, id, cursor)]).filter(([, state]) => state?.terms);
-  find('#logs').hidden = !states.length;
-  const last = Math.max(0, ...states.map(([, state]) => state.last[0]));
-  const indexes = Array.from({ length: Math.min(LOG_COLUMNS, last) }, (_, at) => last - Math.min(LOG_COLUMNS, last) + 1 + at);
-  const terms = new Map(states.map(([id, state]) => [id, indexes.map((index) => termOf(state, index))]));
-  const differ = indexes.map((_, at) => new Set([...terms.values()].map((of) => of[at]).filter(Boolean)).size > 1);
-  const head = element('tr');
-  head.append(element('th', '#', { title: 'index' }), ...indexes.map((index) => element('th', index, { scope: 'col' })));
-  const rows = states.map(([id, state]) => {
-    const row = element('tr');
-    row.append(element('th', id, { scope: 'row' }));
-    indexes.forEach((index, at) => {
-      const term = terms.get(id)[at];
-      const cell = element('td', term ? `T${term}` : '');
-      if (term) cell.style.background = termColor(term);
-      cell.classList.toggle('committed', Boolean(term) && index <= state.commit);
-      cell.classList.toggle('pending', Boolean(term) && index > state.synced);
-      cell.classList.toggle('differs', Boolean(term) && differ[at]);
-      row.append(cell);
-    });
-    return row;
-  });
-  find('#logs tbody').replaceChildren(head, ...rows);
-}
-
-/** Returns the term of the entry at `index`, or 0 if it is not in the log. */
-function termOf({ terms, last }, index) {
-  if (index > last[0] || index < terms[0]?.[0]) return 0;
-  return terms.findLast(([first]) => first <= index)?.[1] ?? 0;
-}
-
-function cellsOf(state) {
-  const names = { leader: '★ leader', 'pre-candidate': 'pre-cand.' };
-  const role = state.up ? names[state.role] ?? state.role : '✖ down';
-  const missing = state.last[0] - state.synced;
-  const disk = !state.up ? state.down : state.error ? `failed: ${state.error}`
-    : missing > 0 ? `${missing} unsynced` : 'synced';
-  return [role, ...[state.term, state.commit, state.applied, state.last[0]].map(String), disk];
-}
-
+/** Renders the selected event, or the one at the cursor if there is no selection. */
 function renderSelected(page) {
-  const { run, selected } = page;
-  const box = find('#selected');
-  if (selected < 0) {
-    box.replaceChildren(element('p', 'Click an event in the timeline or the table.'));
-    return;
-  }
-  const event = run.events[selected];
+  const { run } = page;
+  const selected = page.selected < 0 ? page.cursor : page.selected;
+  const [box, event] = [find('#selected'), run.events[selected]];
+  if (!event) return;
   const cause = event.cause === undefined ? -1 : posOfSeq(run, event.cause);
   const effect = run.effects.get(event.seq);
   const parts = [element('strong', `${actor(run, selected)} ${describe(run, selected)}`), element('br'),
-    element('time', `seq ${event.seq}, ${exactTime(event.t)}`), element('br')];
+    element('time', `${preciseTime(event.t)}, seq ${event.seq}`), element('br')];
   const step = (label, pos) => {
     const button = element('button', label, { type: 'button', title: `${actor(run, pos)} ${describe(run, pos)}` });
     button.addEventListener('click', () => page.select(pos));
@@ -184,8 +135,28 @@ function renderSelected(page) {
   };
   if (cause >= 0) step('← cause', cause);
   if (effect !== undefined) step('effect →', effect);
-  parts.push(element('pre', JSON.stringify(event)));
-  box.replaceChildren(...parts);
+  const operation = run.operations.get(event.op);
+  if (operation && selected !== operation.begin) step('← invocation', operation.begin);
+  if (operation?.end > selected) step('completion →', operation.end);
+  const fields = element('dl');
+  for (const [name, value] of [...(operation ? operationFields(run, operation) : []), ...eventFields(run, event)]) {
+    const field = element('div');
+    field.append(element('dt', name), element('dd', collapsePadding(typeof value === 'string' ? value : JSON.stringify(value))));
+    fields.append(field);
+  }
+  box.replaceChildren(...parts, fields);
+}
+
+/** Returns the fields of an event as in the trace, except for those that are shown elsewhere. */
+function eventFields(run, { seq, t, cause, d, ...fields }) {
+  return run.about.history ? [] : Object.entries({ ...fields, ...d });
+}
+
+/** Returns the latency of an operation and its place in the linearization. */
+function operationFields(run, { begin, end, point }) {
+  return [end >= 0 && clock.isReal && ['latency', duration(run.time[end] - run.time[begin])],
+    point && ['linearized as', `number ${point.number}`],
+    point?.state !== undefined && ['state afterward', valueText(point.state, 80)]].filter(Boolean);
 }
 
 function renderFaults(page) {

@@ -3,12 +3,36 @@
 // Labels are queued and drawn last, in order of priority. A label that would overlap one that is
 // already placed is skipped.
 
-/**
- * Term colors, based on the colorblind-safe Okabe-Ito palette. Terms are also labeled by number.
- */
-const TERM_COLORS = ['#56b4e9', '#e69f00', '#2ba883', '#c9bb20', '#6f8fe0', '#b98a5e'];
+/** Term colors, based on the colorblind-safe Okabe-Ito palette. Terms are also labeled by number. */
+const TERM_COLORS = ['#56b4e9', '#e69f00', '#35b58f', '#a996e8', '#dccf3c', '#e8825a', '#9fb86a', '#7f9be6'];
 
-const termColor = (term) => (term ? TERM_COLORS[term % TERM_COLORS.length] : '#a9b0bd');
+/** The index in `TERM_COLORS` of each term that occurs. */
+const termColors = new Map();
+
+const termColor = (term) => (term ? TERM_COLORS[termColors.get(term) ?? term % TERM_COLORS.length] : '#a9b0bd');
+
+/**
+ * Gives each term the next color that differs from those of its neighbors: the terms that are next
+ * to it in a lane or a log, where a node may have skipped any number of terms.
+ */
+function assignTermColors(runs) {
+  const neighbors = new Map();
+  const link = (terms) => terms.filter(Boolean).forEach((term, at, all) => {
+    if (!neighbors.has(term)) neighbors.set(term, new Set());
+    [all[at - 1], all[at + 1]].forEach((other) => neighbors.get(term).add(other));
+  });
+  for (const states of runs.flatMap((run) => [...run.nodes.values()])) {
+    link(states.map(({ term }) => term));
+    states.forEach(({ terms }) => terms?.length > 1 && link(terms.map(([, , term]) => term)));
+  }
+  let next = 0;
+  for (const term of [...neighbors.keys()].sort((one, other) => one - other)) {
+    const taken = new Set([...neighbors.get(term)].map((other) => termColors.get(other)));
+    const order = TERM_COLORS.map((_, at) => (next + at) % TERM_COLORS.length);
+    termColors.set(term, order.find((color) => !taken.has(color)) ?? next);
+    next = (termColors.get(term) + 1) % TERM_COLORS.length;
+  }
+}
 
 const SANS = 'system-ui, "Segoe UI", "DejaVu Sans", sans-serif';
 
@@ -16,7 +40,7 @@ const SANS = 'system-ui, "Segoe UI", "DejaVu Sans", sans-serif';
 function readColors() {
   const style = getComputedStyle(document.documentElement);
   const names = ['paper', 'panel', 'ink', 'soft', 'line', 'bad', 'bad-ink', 'fault', 'fault-soft',
-    'message', 'pick', 'op', 'op-line'];
+    'message', 'pick', 'op', 'op-line', 'unknown', 'failed', 'point'];
   return Object.fromEntries(names.map((name) => [name, style.getPropertyValue(`--${name}`).trim()]));
 }
 
@@ -39,6 +63,8 @@ class Pen {
     [this.left, this.right, this.height] = [GUTTER, width - 12, height];
     this.scale = (this.right - this.left) / (page.to - page.from);
     this.labels = [];
+    // The texts of the labels that had room.
+    this.placed = [];
     // Callbacks that draw on top of the labels.
     this.last = [];
   }
@@ -51,6 +77,11 @@ class Pen {
   /** Returns the x coordinate of the event at `pos`, in pixels. */
   xOf(pos) {
     return this.x(this.axis.at[pos]);
+  }
+
+  /** Returns the lane of a client, or undefined if it isn't shown. */
+  laneOfClient(id) {
+    return this.clients.get(this.axis.run.laneOf.get(id));
   }
 
   line(color, width, dash, ...points) {
@@ -86,6 +117,7 @@ class Pen {
       const box = boxes.find(isFree);
       if (!box) continue;
       taken.push(box);
+      this.placed.push(label.text);
       this.drawLabel({ ...label, y: (box[1] + box[3]) / 2 }, box[0] + 2, width);
     }
     this.last.forEach((draw) => draw());
@@ -97,8 +129,8 @@ class Pen {
   boxesOf({ x, y, size, keep, inside = Infinity, offsets }, width) {
     const boxAt = (x, y) => [x - 2, y - size * 0.7, x + width + 2, y + size * 0.7];
     if (offsets) {
-      // A negative horizontal offset right-aligns the label.
-      const boxes = offsets.map(([right, down]) => boxAt(right < 0 ? x + right - width : x + right, y + down));
+      // A negative side, which defaults to the horizontal offset, right-aligns the label.
+      const boxes = offsets.map(([right, down, side = right]) => boxAt(x + right - (side < 0 ? width : 0), y + down));
       const isWhole = ([left, , right]) => left >= this.left && right <= this.right + 4;
       return boxes.some(isWhole) ? boxes.filter(isWhole) : boxes;
     }

@@ -18,14 +18,18 @@ async function unpack(text) {
 /** Builds the in-memory model of a run from its document. */
 function readRun({ about, events, texts, states }) {
   clock.isReal = about.timed;
+  notation.history = about.history;
   about.nodes = about.nodes.filter((id) => states[id]);
   const run = { about, events, texts, count: events.length };
   run.time = Float64Array.from(events, (event) => event.t);
   run.end = run.count ? run.time[run.count - 1] : 0;
   run.nodes = new Map(about.nodes.map((id) => [id, readStates(states[id] ?? [])]));
   run.operations = readOperations(events);
+  if (about.history) describeHistory(run);
+  run.lanes = assignLanes(run);
+  run.points = readPoints(run);
   run.messages = readMessages(events, about.nodes);
-  run.faults = readFaults(events);
+  run.faults = readFaults(events, Boolean(about.history));
   const { violation } = about;
   // If the violation lists no nodes, use the ones that its message mentions.
   if (violation && !violation.nodes.length) violation.nodes = violation.msg.match(/\bn\d+\b/g) ?? [];
@@ -84,6 +88,11 @@ function readStates(changes) {
 function stateAfter(run, node, pos) {
   const states = run.nodes.get(node);
   return states[lastIndexWhere(states.length, (at) => states[at].pos <= pos)];
+}
+
+/** Returns the number of a node's log entries that aren't durable, or undefined if that is unknown. */
+function unsynced({ last, synced }) {
+  return Number.isInteger(last?.[0]) && Number.isInteger(synced) ? last[0] - synced : undefined;
 }
 
 /** Returns the client operations by ID. `end` is -1 for an operation that never completed. */
@@ -164,8 +173,11 @@ function readMessages(events, nodes) {
 /** The fault kinds that have a duration. All others are instantaneous. */
 const LASTING = /^(partition|links|disk|clog|flap|pause|crash-loop|drift|tick-stall)$/;
 
-/** Returns the injected faults, with the positions at which each one starts and ends. */
-function readFaults(events) {
+/**
+ * Returns the injected faults, with the positions at which each one starts and ends. With
+ * `areLasting`, every fault that doesn't end is active until the last event.
+ */
+function readFaults(events, areLasting) {
   const faults = new Map();
   events.forEach((event, pos) => {
     if (event.k === 'fault.start') {
@@ -176,7 +188,7 @@ function readFaults(events) {
   });
   const all = [...faults.values()];
   for (const fault of all) {
-    fault.lasts = fault.end >= 0 || LASTING.test(fault.kind);
+    fault.lasts = fault.end >= 0 || areLasting || LASTING.test(fault.kind);
     fault.last = fault.end >= 0 ? fault.end : fault.lasts ? events.length - 1 : fault.begin;
   }
   return all;

@@ -42,7 +42,7 @@ class Table {
       'aria-selected': pos === selected });
     if (run.core.has(pos)) row.className = 'core';
     const mark = run.core.has(pos) ? '✗ ' : '';
-    for (const text of [mark + run.events[pos].seq, exactTime(run.time[pos]), actor(run, pos), describe(run, pos)]) {
+    for (const text of [mark + run.events[pos].seq, preciseTime(run.time[pos]), actor(run, pos), describe(run, pos)]) {
       row.append(element('td', text));
     }
     return row;

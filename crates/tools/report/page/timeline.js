@@ -23,6 +23,7 @@ function drawTimeline(page) {
   const order = page.nodeOrder();
   pen.nodes = new Map(order.map((id, at) => [id, { y: top + gap * (at + 0.45) }]));
   pen.clients = new Map(clients.map((id, at) => [id, { y: nodesEnd + step * (at + 0.65) }]));
+  pen.hasRoomyLanes = step >= 46;
   drawAxis(pen);
   drawFaults(pen, faults, 26, nodesEnd);
   pen.c.save();
@@ -33,12 +34,12 @@ function drawTimeline(page) {
   drawDifferences(pen);
   for (const [id, { y }] of pen.nodes) drawLane(pen, id, y);
   drawPartitionLines(pen, pen.nodes);
-  page.drawn = { pen, messages: drawMessages(pen, run.about.nodes.map((id) => pen.nodes.get(id))) };
+  page.drawn = { pen, points: 0, messages: drawMessages(pen, run.about.nodes.map((id) => pen.nodes.get(id))) };
   drawDiskFaults(pen, pen.nodes);
-  drawOperations(pen, pen.clients);
+  drawOperations(pen);
   drawHits(pen);
-  drawViolation(pen, pen.nodes, pen.clients, top - 14);
-  if (page.showsPrefix) drawLinearization(pen, pen.clients);
+  drawViolation(pen, pen.nodes, top - 14);
+  if (page.showsPoints) drawLinearization(pen);
   drawCursor(pen);
   drawDivergence(pen);
   pen.c.restore();
@@ -48,8 +49,8 @@ function drawTimeline(page) {
 
 /** Returns the heights of a node lane and a client lane. Spare space goes to the nodes. */
 function heightsOf(room, nodes, clients) {
-  const step = Math.max(29, Math.min(38, room / Math.max(1, clients + 1.2 * nodes)));
-  return [Math.max(35, Math.min(96, (room - step * clients) / Math.max(1, nodes))), step];
+  const step = Math.max(31, Math.min(nodes ? 48 : 72, room / Math.max(1, clients + 1.6 * nodes)));
+  return [Math.max(35, Math.min(150, (room - step * clients) / Math.max(1, nodes))), step];
 }
 
 function drawAxis(pen) {
@@ -58,10 +59,23 @@ function drawAxis(pen) {
     pen.line(ink.line, 1, [], [pen.x(at), 4], [pen.x(at), pen.height]);
     pen.label(text, pen.x(at) + 4, 11, { color: ink.soft, rank: 90, inside: pen.right + 12 });
   }
+  drawPauses(pen, 22, pen.height, 11);
+}
+
+/** Draws each collapsed period as a hatched band, with its duration at height `labelY`. */
+function drawPauses(pen, top, bottom, labelY) {
+  const { c, ink } = pen;
   for (const pause of pen.axis.isOrder ? [] : pen.axis.pauses) {
-    const x = pen.x(pause.at + COLLAPSED_GAP / 2);
-    const turns = Array.from({ length: 12 }, (_, at) => [x + (at % 2 ? 4 : -4), 16 + at * 5]);
-    if (x > pen.left && x < pen.right) pen.line(ink.soft, 1.5, [], ...turns);
+    const [from, to] = [Math.max(pen.x(pause.at), pen.left), Math.min(pen.x(pause.at + COLLAPSED_GAP), pen.right)];
+    if (from >= to) continue;
+    c.save();
+    c.beginPath();
+    c.rect(from, top, to - from, bottom - top);
+    c.clip();
+    for (let x = from - bottom; x < to; x += 7) pen.line(ink.line, 1.5, [], [x, bottom], [x + bottom, 0]);
+    c.restore();
+    const text = `${duration(pause.to - pause.from)} idle`;
+    pen.label(text, (from + to) / 2 - 3 * text.length, labelY, { color: ink.soft, bold: true, size: 10, rank: 95, keep: true });
   }
 }
 
@@ -80,7 +94,9 @@ function drawNames(pen) {
     const isNamed = page.isInvolved(id);
     c.font = `${isNamed ? '700' : '500'} 13px ${SANS}`;
     c.fillStyle = isNamed ? ink.bad : ink.ink;
-    c.fillText(isNamed ? `✗ ${id}` : id, isNamed ? 22 : 36, y);
+    const cited = run.steps.findLast(({ operation }) => run.laneOf.get(operation?.client) === id);
+    const name = cited?.operation.client ?? (run.sharedLanes?.has(id) ? `${id}…` : id);
+    c.fillText(isNamed ? `✗ ${name}` : name, name.length > 4 ? 6 : isNamed ? 18 : 33, y);
     if (!sides.has(id)) continue;
     c.fillStyle = ink.fault;
     c.fillRect(6, y - 16, 4, 32);
@@ -97,7 +113,7 @@ function drawHits(pen) {
   for (const pos of page.hits) {
     const x = pen.xOf(pos);
     const event = page.run.events[pos];
-    const lane = pen.nodes.get(event.node) ?? pen.clients.get(event.client);
+    const lane = pen.nodes.get(event.node) ?? pen.laneOfClient(event.client);
     if (!lane || x < pen.left || x > pen.right || x < (reach.get(lane) ?? -1) + 1) continue;
     reach.set(lane, x);
     pen.line(ink.pick, 2, [], [x, lane.y - 11], [x, lane.y + 11]);
@@ -111,7 +127,7 @@ function drawCursor(pen) {
   if (x < pen.left || x > pen.right || (page.selected < 0 && Math.abs(x - bad) < 2)) return;
   pen.line(ink.pick, 1.5, [2, 3], [x, 16], [x, pen.height]);
   const event = page.run.events[page.cursor];
-  const lane = pen.nodes.get(event?.node) ?? pen.clients.get(event?.client);
+  const lane = pen.nodes.get(event?.node) ?? pen.laneOfClient(event?.client);
   if (!lane) return;
   c.fillStyle = ink.pick;
   c.beginPath();

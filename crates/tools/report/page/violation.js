@@ -1,12 +1,13 @@
 // Highlights the violation in a color that is used for nothing else. Its steps are outlined, joined
 // by lines, and numbered as in the side panel.
 
-function drawViolation(pen, nodes, clients, top) {
+function drawViolation(pen, nodes, top) {
   const { axis, ink } = pen;
   const { violation } = axis.run.about;
   if (!violation) return;
-  const marks = axis.run.steps.map((step) => markOf(pen, step, nodes, clients)).filter(Boolean);
-  for (let at = 1; at < marks.length; at++) {
+  const marks = axis.run.steps.map((step) => markOf(pen, step, nodes)).filter(Boolean);
+  // The links would be hard to tell from the line that joins the linearization points.
+  for (let at = 1; at < marks.length && !pen.page.showsPoints; at++) {
     const [one, next] = [marks[at - 1], marks[at]];
     // If this operation overlaps the next step, start the line where the next step begins.
     const from = [Math.min(one.to, next.from), one.y];
@@ -24,14 +25,14 @@ function drawViolation(pen, nodes, clients, top) {
 /**
  * Returns where a step is drawn: on its client's lane for an operation, or else on its node's lane.
  */
-function markOf(pen, step, nodes, clients) {
+function markOf(pen, step, nodes) {
   const { run } = pen.axis;
   if (step.operation) {
-    const lane = clients.get(step.operation.client);
+    const lane = pen.laneOfClient(step.operation.client);
     return lane && { step, ...boxOf(pen, step.operation, lane) };
   }
   const event = run.events[step.pos];
-  const lane = nodes.get(event.node) ?? clients.get(event.client);
+  const lane = nodes.get(event.node) ?? pen.laneOfClient(event.client);
   const x = pen.xOf(step.pos);
   return lane && { step, from: x, to: x, y: lane.y };
 }
@@ -57,28 +58,27 @@ function drawMark(pen, { step, from, to, y, isOpen }) {
     drawServed(pen, operation, y);
     c.strokeStyle = ink.bad;
     c.lineWidth = 2.5;
-    c.strokeRect(from, y - 9, Math.min(to, pen.right + 20) - from, 18);
+    c.strokeRect(from, y - 8, Math.min(to, pen.right + 20) - from, 16);
     text = `${operation.id} ${formatCall(operation)}${formatResult(operation)}`;
   } else {
     text = describe(axis.run, step.pos);
   }
-  if (pen.page.showsPrefix) return;
   const x = operation ? Math.max(from, pen.left + 2) : from;
-  drawNumber(pen, number, x, operation ? y - 9 : y);
-  const offsets = operation ? [[12, -18], [-12, -18], [12, 18], [-12, 18]]
+  drawNumber(pen, number, operation ? x - 5 : x, operation ? y - 13 : y);
+  const offsets = operation ? [[8, -18], [-18, -18], [0, 18], [-12, 18]]
     : [[8, 19], [-8, 19], [8, -19], [-8, -19], [8, 33], [-8, 33]];
   pen.label(truncate(text, 64), x, y, { color: ink.bad, bold: true, size: 12, rank: 140 - number / 100, offsets });
 }
 
 /** Draws a number in a circle, on top of the labels. */
-function drawNumber(pen, number, x, y, color = pen.ink.bad) {
+function drawNumber(pen, number, x, y) {
   const { c, ink } = pen;
   pen.last.push(() => {
     c.fillStyle = ink.paper;
     c.beginPath();
     c.arc(x, y, 11, 0, 7);
     c.fill();
-    c.fillStyle = color;
+    c.fillStyle = ink.bad;
     c.beginPath();
     c.arc(x, y, 9, 0, 7);
     c.fill();

@@ -123,9 +123,10 @@ fn totals(a: &[Event], b: &[Event]) -> Vec<(String, [u64; 2])> {
 #[must_use]
 pub fn render(found: &RunDiff<'_>, [a, b]: [&[Event]; 2], lines_max: usize) -> String {
     let mut out = String::new();
-    let _ = write!(out, "    same  {} events", found.common_prefix_len);
+    let noun = if found.common_prefix_len == 1 { "event" } else { "events" };
+    let _ = write!(out, "    same  {} {noun}", found.common_prefix_len);
     if let Some(last) = found.common_prefix_len.checked_sub(1).and_then(|last| a.get(last)) {
-        let _ = write!(out, ", up to {}", text::format_exact_time(last.at));
+        let _ = write!(out, ", up to {}", text::time(last.at));
     }
     let _ = writeln!(out, "  (A has {}, B has {})", a.len(), b.len());
     if found.is_identical() {

@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
-use squall_history::linearizability::{ExplainedVerdict, SearchLimits, explain};
+use squall_history::linearizability::{
+    Counterexample, ExplainedVerdict, Linearization, SearchLimits, explain, linearizations,
+};
 use squall_history::{History, HistoryBuilder, OpId, Violation};
 use squall_system::{Nanos, NodeId};
 use squall_trace::{Event, EventKind, NodeState, StateTable, format_hash, text, write_line};
@@ -27,9 +29,9 @@ const LINES_MAX: usize = 40;
 /// verdict is already known, so reaching the limit only omits the drawing.
 const SEARCH_BUDGET: u64 = 2_000_000;
 
-/// The number of most recent Raft terms to include for each node's log. Older terms aren't needed,
-/// because the report draws only the end of the log.
-const MAX_TERMS: usize = 8;
+/// The number of log entries on either side of the violation's index, and at the end of the log,
+/// whose terms the report includes.
+const LOG_WINDOW: u64 = 16;
 
 /// Returns the JSON data for a report that compares two runs. It is the data for run `a`, with the
 /// data for run `b` nested under the key `other`.
@@ -57,7 +59,10 @@ fn run_fields(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
     let elided = elide(&input.events, last, MAX_EVENTS, &input.commands.inspect);
     let mut lines = String::new();
     let mut texts = String::new();
-    let mut states = StateChanges::default();
+    let mut states = StateChanges {
+        focus: input.violations.first().and_then(focus_index),
+        ..StateChanges::default()
+    };
     let mut count = 0;
     for (event, keep) in input.events.iter().zip(&elided.keep) {
         if *keep {
@@ -91,6 +96,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
             "ops": found.ops.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "nodes": found.nodes.iter().map(|id| format!("n{id}")).collect::<Vec<_>>(),
             "core": found.core,
+            "index": focus_index(found),
             "at": moment,
         })
     });
@@ -112,7 +118,12 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "explored": input.curve.as_ref().map(curve::document),
         "why": explanation(input),
         "violation": violation,
-        "proof": first.map(|found| counterexample(&input.events, found)),
+        "linearizability": linearizability(input),
+        "history": input.history.as_ref().map(|history| json!({
+            "model": history.model,
+            "keyed": history.is_keyed,
+            "faults": history.fault_values,
+        })),
         "plan": header.map(|header| serde_json::to_string_pretty(&header.scenario).unwrap_or_default()),
     })
 }
@@ -189,9 +200,9 @@ impl Comparison {
         let sentence = match at {
             None => "The two runs have identical events.".to_owned(),
             Some(at) => format!(
-                "The runs are identical for {} events and diverge at {}. Run A: {}. Run B: {}.",
-                found.common_prefix_len,
+                "The runs diverge at {} (event {}). Run A: {}. Run B: {}.",
                 text::time(at),
+                found.common_prefix_len,
                 first(0),
                 first(1)
             ),
@@ -209,30 +220,48 @@ impl Comparison {
     }
 }
 
-/// Returns the counterexample for a linearizability violation, as JSON. It consists of a minimal
-/// set of operations that is not linearizable, and an ordering of them that explains every response
-/// except the last.
+/// Returns the log index on which the report centers its table of logs.
+fn focus_index(violation: &Violation) -> Option<u64> {
+    // A linearizability violation lists the indexes of all its operations, and the last one failed.
+    let indexes = &violation.indexes;
+    if violation.check == "linearizable" { indexes.last() } else { indexes.first() }.copied()
+}
+
+/// Returns the linearizations to draw and the counterexample, if there is one.
 ///
-/// Returns null for other violations, or if the search exceeds its budget.
-pub(crate) fn counterexample(events: &[Event], violation: &Violation) -> Value {
-    if violation.check != "linearizable" {
-        return Value::Null;
+/// For a run, this covers only the key of a linearizability violation, and returns null for other
+/// violations or if the search exceeds its budget.
+fn linearizability(input: &ReportInput) -> Value {
+    if let Some(history) = &input.history {
+        return orders_to_json(&history.linearizations, history.counterexample.as_deref());
     }
-    let history = key_history(events, &violation.ops);
-    let ExplainedVerdict::No(proof) =
-        explain(&history, SearchLimits::new(SEARCH_BUDGET), &mut |_, _| true)
+    let Some(violation) = input.violations.first().filter(|found| found.check == "linearizable")
     else {
         return Value::Null;
     };
-    let held = |held: &Option<Vec<u8>>| held.as_deref().map(squall_trace::text::bytes);
-    let order =
-        proof.order.iter().map(|placed| json!([placed.id.to_string(), held(&placed.value)]));
+    let history = key_history(&input.events, &violation.ops);
+    let limits = SearchLimits::new(SEARCH_BUDGET);
+    let ExplainedVerdict::No(proof) = explain(&history, limits, &mut |_, _| true) else {
+        return Value::Null;
+    };
+    orders_to_json(&linearizations(&history, limits, &mut |_, _| true), Some(&proof))
+}
+
+fn orders_to_json(orders: &[Linearization], proof: Option<&Counterexample>) -> Value {
+    let order = |found: &Linearization| {
+        let states = found.states.iter().map(|state| state.as_deref().map(String::from_utf8_lossy));
+        json!({
+            "ops": found.order.iter().map(OpId::to_string).collect::<Vec<_>>(),
+            "states": states.collect::<Vec<_>>(),
+        })
+    };
     json!({
-        "part": proof.operations.iter().map(OpId::to_string).collect::<Vec<_>>(),
-        "next": proof.failing_op.to_string(),
-        "explained": proof.explained_response_count,
-        "answers": proof.response_count,
-        "order": order.collect::<Vec<_>>(),
+        "orders": orders.iter().map(order).collect::<Vec<_>>(),
+        "failure": proof.map(|proof| json!({
+            "op": proof.failing_op.to_string(),
+            "explained": proof.explained_response_count,
+            "responses": proof.response_count,
+        })),
     })
 }
 
@@ -255,6 +284,8 @@ type Fields = Map<String, Value>;
 #[derive(Default)]
 pub(crate) struct StateChanges {
     table: StateTable,
+    /// The log index of the violation.
+    focus: Option<u64>,
     last: BTreeMap<NodeId, Fields>,
     changes: BTreeMap<NodeId, Vec<Value>>,
 }
@@ -267,7 +298,7 @@ impl StateChanges {
         self.table.observe(event);
         let Some(node) = event.kind.subject().node else { return };
         let Some(state) = self.table.node(node) else { return };
-        let now = fields(state);
+        let now = fields(state, self.focus);
         let before = self.last.entry(node).or_default();
         let is_new = |(key, value): &(&String, &Value)| before.get(*key) != Some(*value);
         let change: Fields =
@@ -286,7 +317,20 @@ impl StateChanges {
     }
 }
 
-fn fields(state: &NodeState) -> Fields {
+/// Returns the runs of equal terms that are near the end of the log or near `focus`, each as its
+/// first index, last index and term.
+fn visible_terms(state: &NodeState, focus: Option<u64>) -> Vec<[u64; 3]> {
+    let last = state.last_index.unwrap_or(0);
+    let ends = state.terms.iter().skip(1).map(|(next, _)| next.saturating_sub(1)).chain([last]);
+    let runs = state.terms.iter().zip(ends).map(|(&(first, term), end)| [first, end, term]);
+    let is_near = |[first, end, _]: &[u64; 3], index: u64| {
+        *first <= index + LOG_WINDOW && index <= end + LOG_WINDOW
+    };
+    runs.filter(|run| is_near(run, last) || focus.is_some_and(|index| is_near(run, index)))
+        .collect()
+}
+
+fn fields(state: &NodeState, focus: Option<u64>) -> Fields {
     let fields = json!({
         "up": state.up,
         "inc": state.incarnation,
@@ -297,7 +341,7 @@ fn fields(state: &NodeState) -> Fields {
         "commit": state.commit,
         "applied": state.applied,
         "last": state.last_entry(),
-        "terms": state.terms[state.terms.len().saturating_sub(MAX_TERMS)..],
+        "terms": visible_terms(state, focus),
         "synced": state.synced,
         "snapshot": state.snapshot_index,
         "error": state.disk_error.map(|error| error.name()),

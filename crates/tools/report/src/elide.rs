@@ -48,7 +48,7 @@ pub(crate) fn elide(events: &[Event], focus: usize, limit: usize, inspect: &str)
         _ => "are not shown".to_owned(),
     };
     let banner = format!(
-        "This run has {} events, and {missing} of them are omitted: messages, disk writes and \
+        "This report omits {missing} of the run's {} events: messages, disk writes and \
          log entries {kept}. To see all events, run: {inspect}",
         events.len()
     );
@@ -102,9 +102,7 @@ mod tests {
         assert_eq!(kept.len(), 300);
         assert!((0..1000).step_by(10).all(|at| elided.keep[at]));
         assert!((600..720).all(|at| elided.keep[at]));
-        assert!(
-            elided.banner.contains("700 of them are omitted") && elided.banner.ends_with("look")
-        );
+        assert!(elided.banner.contains("omits 700 of") && elided.banner.ends_with("look"));
     }
 
     #[test]

@@ -23,8 +23,9 @@ const STYLE: &str = include_str!("../page/page.css");
 
 /// The JavaScript files of the report, which are concatenated into one module in this order.
 /// Top-level code in each file may refer only to earlier files.
-const SCRIPT: [&str; 19] = [
+const SCRIPT: [&str; 21] = [
     include_str!("../page/format.js"),
+    include_str!("../page/history.js"),
     include_str!("../page/run.js"),
     include_str!("../page/axis.js"),
     include_str!("../page/pen.js"),
@@ -40,6 +41,7 @@ const SCRIPT: [&str; 19] = [
     include_str!("../page/query.js"),
     include_str!("../page/table.js"),
     include_str!("../page/panel.js"),
+    include_str!("../page/cluster.js"),
     include_str!("../page/page.js"),
     include_str!("../page/input.js"),
     include_str!("../page/main.js"),
@@ -113,6 +115,6 @@ mod tests {
     fn report_assets_are_small() {
         let bytes =
             TEMPLATE.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
-        assert!(bytes < 120_000, "the template, style sheet and script total {bytes} bytes");
+        assert!(bytes < 150_000, "the template, style sheet and script total {bytes} bytes");
     }
 }

@@ -1,13 +1,12 @@
 //! The input to an HTML report: a trace or an imported history.
 
+use squall_history::Violation;
 use squall_history::formats::ImportedHistory;
-use squall_history::linearizability::ExplainedVerdict;
-use squall_history::operation::UNTIMED_FLAG;
-use squall_history::{Outcome, Violation};
-use squall_system::Nanos;
-use squall_trace::{Event, EventKind, LoadedTrace, TraceHeader};
+use squall_history::linearizability::{ExplainedVerdict, Linearization};
+use squall_trace::{Event, LoadedTrace, TraceHeader};
 
 use crate::curve::FailureCurve;
+use crate::imported::{self, HistoryDetails};
 
 /// Shell commands that a report shows for the reader to copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +37,8 @@ pub struct ReportInput {
     /// Whether the events have real timestamps. If not, their times are synthetic and only indicate
     /// their order.
     pub is_timed: bool,
+    /// The details of an imported history, or `None` if the report is for a run.
+    pub history: Option<HistoryDetails>,
     /// The failure rate over time as measured by `squall explore`, if that command was used.
     pub curve: Option<FailureCurve>,
     /// The commands to show in the report.
@@ -64,68 +65,46 @@ impl ReportInput {
             header: Some(header),
             events,
             is_timed: true,
+            history: None,
             curve: None,
             commands,
         }
     }
 
     /// Creates the input for a report on an imported history, which has client operations but no
-    /// nodes.
+    /// nodes. The report draws the linearization points of `linearizations`.
     #[must_use]
     pub fn from_history(
         name: &str,
         found: &ImportedHistory,
-        explained: &ExplainedVerdict,
+        explained: ExplainedVerdict,
+        linearizations: Vec<Linearization>,
     ) -> ReportInput {
-        let (verdict, sentence, violations) = match explained {
-            ExplainedVerdict::Yes => ("pass", String::new(), Vec::new()),
-            ExplainedVerdict::Unknown(reason) => ("unknown", reason.clone(), Vec::new()),
-            ExplainedVerdict::No(proof) => {
-                let at = display_time(proof.violation.at);
-                let violation = Violation { at, ..proof.violation.clone() };
-                ("fail", violation.message.clone(), vec![violation])
-            }
+        let (verdict, reason, counterexample) = match explained {
+            ExplainedVerdict::Yes => ("pass", "The history is linearizable".to_owned(), None),
+            ExplainedVerdict::Unknown(reason) => ("unknown", reason, None),
+            ExplainedVerdict::No(proof) => ("fail", proof.violation.message.clone(), Some(proof)),
         };
+        let mut violation = counterexample.as_ref().map(|proof| proof.violation.clone());
+        let faults = imported::faults(&found.nemesis);
         ReportInput {
             name: name.to_owned(),
             verdict: verdict.to_owned(),
-            reason: sentence,
-            violations,
+            reason,
+            events: imported::events(found, &faults, violation.as_mut()),
+            violations: violation.into_iter().collect(),
             header: None,
             hash: None,
-            events: events_of(found),
             is_timed: found.timed,
+            history: Some(HistoryDetails {
+                model: found.model.name(),
+                is_keyed: found.keyed,
+                fault_values: faults.iter().map(|fault| fault.value.to_owned()).collect(),
+                counterexample,
+                linearizations,
+            }),
             curve: None,
             commands: SuggestedCommands::default(),
         }
     }
-}
-
-/// Converts a history timestamp to the time at which it is drawn. In a history without timestamps,
-/// events are drawn one millisecond apart.
-fn display_time(at: Nanos) -> Nanos {
-    if at & UNTIMED_FLAG == 0 { at } else { (at ^ UNTIMED_FLAG) * 1_000_000 }
-}
-
-/// Converts a history to invocation and completion events, in order.
-fn events_of(found: &ImportedHistory) -> Vec<Event> {
-    let mut events = Vec::new();
-    let mut add = |seq: u64, at: Nanos, kind: EventKind| {
-        events.push(Event { seq, at: display_time(at), cause: Event::NO_CAUSE, kind });
-    };
-    for operation in &found.history.operations {
-        let id = operation.id;
-        let op = Box::new(operation.op.clone());
-        add(operation.invoked_seq, operation.invoked_at, EventKind::Invoke { id, op });
-        if !matches!(operation.outcome, Outcome::Unknown(_)) {
-            let outcome = Box::new(operation.outcome.clone());
-            add(
-                operation.returned_seq,
-                operation.returned_at,
-                EventKind::Return { node: 0, id, outcome },
-            );
-        }
-    }
-    events.sort_by_key(|event| event.seq);
-    events
 }

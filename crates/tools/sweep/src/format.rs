@@ -32,6 +32,12 @@ pub fn format_thousands(number: u64) -> String {
     text
 }
 
+/// Formats a number with the singular or plural form of a noun, such as `1,200 runs`.
+#[must_use]
+pub fn count(number: u64, one: &str, many: &str) -> String {
+    format!("{} {}", format_thousands(number), if number == 1 { one } else { many })
+}
+
 /// Wraps text to 80 columns. The first line starts in column `from`, after a prefix that the caller
 /// prints, and later lines are indented to column `indent`.
 ///

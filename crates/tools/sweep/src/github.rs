@@ -4,7 +4,7 @@
 //! GitHub shows at most ten errors per step and silently drops the rest, so the tenth annotation
 //! reports how many were omitted.
 
-use crate::format::format_thousands;
+use crate::format::count;
 use crate::summary::{SweepSummary, SweepVerdict};
 
 /// The maximum number of problems to annotate. GitHub shows ten annotations, and the last one
@@ -24,8 +24,8 @@ pub fn annotations(
         found.push(("nondeterminism".to_owned(), one.run.scenario.clone(), message));
     }
     for signature in summary.failures() {
-        let seeds = format_thousands(signature.seeds);
-        let message = format!("{}\n{seeds} seeds; {}", signature.message, signature.reproduce);
+        let seeds = count(signature.seeds, "seed", "seeds");
+        let message = format!("{}\n{seeds}; {}", signature.message, signature.reproduce);
         found.push((signature.sig.clone(), signature.earliest.scenario.clone(), message));
     }
     for (scenario, sentence) in summary.missed_expected_failures() {
@@ -42,7 +42,7 @@ pub fn annotations(
     if summary.conclusion == SweepVerdict::Vacuous {
         for (scenario, name) in summary.missed_coverage() {
             let message =
-                format!("{name} was not reached in {} runs", format_thousands(scenario.run));
+                format!("{name} was not reached in {}", count(scenario.run, "run", "runs"));
             found.push(("coverage point not reached".to_owned(), scenario.name.clone(), message));
         }
         for scenario in summary.scenarios.iter().filter(|scenario| scenario.skipped_every_fault()) {

@@ -1,54 +1,349 @@
-//! Renders a sweep summary as a standalone HTML page, by converting the Markdown report.
+//! Renders a sweep summary as a standalone HTML page.
+//!
+//! The page leads with the new and the known failures, followed by charts. It has no scripts, so
+//! the charts consist of plain elements. Passages of text are shared with the Markdown report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use pulldown_cmark::{CowStr, Event, Options, Parser, html::push_html};
+use pulldown_cmark::{Event, Options, Parser, html::push_html};
+use squall_trace::text::duration;
 
-use crate::markdown::markdown;
-use crate::summary::{SweepSummary, SweepVerdict};
+use crate::format::{count, format_thousands};
+use crate::markdown;
+use crate::summary::{FAILURE_TIME_BUCKET_MILLIS, FailureGroup, SweepSummary, SweepVerdict};
+use crate::view::{self, CoverageRow, format_percent, ppm};
 
 /// The start of the page. Its content security policy forbids scripts and external resources.
 const PAGE_HEADER: &str = include_str!("html/before.html");
 
 /// The raw HTML that the Markdown report itself emits. Any other HTML comes from untrusted data and
 /// is escaped.
-const TRUSTED_HTML: [&str; 3] = ["<details>", "<details open>", "</details>"];
+const TRUSTED_HTML: [&str; 2] = ["<details><summary>Statistics per run", "</details>"];
+
+/// The number of new failures whose details are expanded initially.
+const EXPANDED_MAX: usize = 3;
+
+/// The maximum number of columns in the histogram of failure times.
+const COLUMNS_MAX: u64 = 40;
+
+/// The maximum number of correlations that are shown for one failure.
+const CORRELATIONS_MAX: usize = 4;
 
 /// Renders the summary as an HTML page. `pages` maps signatures to the URLs of their failure
 /// reports, which become links.
 #[must_use]
 pub fn html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> String {
-    let (word, class) = match summary.conclusion {
-        SweepVerdict::Pass => ("PASS", "pass"),
-        SweepVerdict::Failure | SweepVerdict::Nondeterminism => ("FAIL", "fail"),
-        _ => ("INCONCLUSIVE", "open"),
+    let class = match summary.conclusion {
+        SweepVerdict::Pass => "pass",
+        SweepVerdict::Failure | SweepVerdict::Nondeterminism => "fail",
+        _ => "open",
     };
+    let word = markdown::verdict_word(summary.conclusion);
     let names: Vec<&str> = summary.scenarios.iter().map(|one| &*one.name).collect();
-    let title = format!("{word} squall sweep {}", names.join(" "));
-    let mut page = PAGE_HEADER.replace("{class}", class).replace("{title}", &escape_html(&title));
-    let report = markdown(summary);
-    let events = Parser::new_ext(&report, Options::ENABLE_TABLES).map(|event| match event {
+    let title = escape(&format!("{word} squall sweep {}", names.join(" ")));
+    let mut page = PAGE_HEADER.replace("{class}", class).replace("{title}", &title);
+    page += &header(summary, word);
+    page += "<main>\n";
+    page += &passages(summary, &[markdown::alerts, markdown::nondeterminism]);
+    if summary.conclusion == SweepVerdict::Vacuous {
+        page += &(missed_coverage(summary) + &passages(summary, &[markdown::unexercised]));
+    }
+    page += &failures(summary, false, pages);
+    page += &failures(summary, true, pages);
+    page += &passages(summary, &[markdown::unknowns]);
+    page += &format!("<div class=\"columns\">{}{}</div>\n", outcomes(summary), recoveries(summary));
+    page += &coverage(summary);
+    page += &coverage_by_fault(summary);
+    page += &passages(summary, markdown::NOTES);
+    page + "</main>\n"
+}
+
+/// Converts sections of the Markdown report to HTML.
+fn passages(summary: &SweepSummary, sections: &[markdown::Section]) -> String {
+    let mut text = String::new();
+    sections.iter().for_each(|section| section(&mut text, summary));
+    let events = Parser::new_ext(&text, Options::ENABLE_TABLES).map(|event| match event {
         Event::Html(text) if TRUSTED_HTML.iter().any(|own| text.starts_with(own)) => {
             Event::Html(text)
         }
         Event::Html(text) | Event::InlineHtml(text) => Event::Text(text),
-        Event::Code(text) => match pages.get(&*text) {
-            Some(page) => Event::InlineHtml(link(page, &text)),
-            None => Event::Code(text),
-        },
         other => other,
     });
-    push_html(&mut page, events);
-    page.push_str("</main>\n");
-    page
+    let mut html = String::new();
+    push_html(&mut html, events);
+    html
 }
 
-fn link(page: &str, text: &str) -> CowStr<'static> {
-    format!("<a href=\"{}\"><code>{}</code></a>", escape_html(page), escape_html(text)).into()
+fn header(summary: &SweepSummary, word: &str) -> String {
+    let new = summary.failures().count() as u64;
+    let known = summary.signatures.len() as u64 - new;
+    let mut headline = match new {
+        0 => "No new failures".to_owned(),
+        _ => count(new, "new failure", "new failures"),
+    };
+    if known > 0 {
+        headline += &format!(" and {}", count(known, "known failure", "known failures"));
+    }
+    let scenarios = match &summary.scenarios[..] {
+        [one] => one.name.clone(),
+        many => format!("{} scenarios", many.len()),
+    };
+    let SweepSummary { squall, build, system, system_version, .. } = summary;
+    let about = format!("{scenarios} · {system} {system_version} · squall {squall} ({build})");
+    let totals = [
+        ("pass", "passed", summary.pass),
+        ("fail", "failed", summary.fail),
+        ("known", "failed as expected", summary.expected),
+        ("open", "inconclusive", summary.unknown),
+        ("none", "not run", summary.planned.saturating_sub(summary.run)),
+    ];
+    let totals = totals.iter().filter(|(class, _, runs)| *runs > 0 || *class == "pass");
+    let totals = totals.map(|(class, label, runs)| {
+        format!(
+            "<li><b>{}</b><span><i class=\"{class}\"></i>{label}</span>",
+            format_thousands(*runs)
+        )
+    });
+    format!(
+        "<header><div><h1><strong>{word}</strong> {headline} in {}</h1><p>{}</p></div>\
+         <ul>{}</ul></header>\n",
+        count(summary.run, "run", "runs"),
+        escape(&about),
+        totals.collect::<String>(),
+    )
+}
+
+/// Renders the known failures, or the new ones.
+fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String>) -> String {
+    let groups = summary.signatures.iter().filter(|group| group.expected == known);
+    let cards = groups.enumerate().map(|(position, group)| {
+        let open = if !known && position < EXPANDED_MAX { " open" } else { "" };
+        let link = pages.get(&group.sig).map_or(String::new(), |page| {
+            format!(" <a href=\"{}\">Open the report</a>", escape(page))
+        });
+        let scenarios: Vec<&str> = group.scenarios.keys().map(String::as_str).collect();
+        let explanation = match group.explanation.is_empty() {
+            true => String::new(),
+            false => format!("<pre class=\"why\">{}</pre>", escape(&group.explanation.join("\n"))),
+        };
+        format!(
+            "<details class=\"failure {}\"{open}><summary><code>{}</code><span class=\"where\">{}\
+             </span><span>{} ({})</span></summary>\n<div class=\"card\"><div><p class=\"message\">{}\
+             </p>{explanation}<p class=\"note\">The earliest failure is seed {} of {}.{link}</p>\
+             <pre><code class=\"language-sh\">{}</code></pre></div><div>{}{}</div></div></details>\n",
+            if known { "known" } else { "new" },
+            escape(&group.sig),
+            escape(&scenarios.join(", ")),
+            count(group.seeds, "run", "runs"),
+            format_percent((group.seeds, summary.run)),
+            escape(&group.message),
+            group.earliest.seed,
+            escape(&group.earliest.scenario),
+            escape(&group.reproduce),
+            failure_times(group),
+            correlations(summary, group),
+        )
+    });
+    section(if known { "Known failures" } else { "New failures" }, "", &cards.collect::<String>())
+}
+
+/// Renders a histogram of the simulated time to failure.
+fn failure_times(group: &FailureGroup) -> String {
+    let Some(last) = group.times.keys().last() else { return String::new() };
+    let buckets = (last / FAILURE_TIME_BUCKET_MILLIS + 1).max(10);
+    let width = buckets.div_ceil(COLUMNS_MAX) * FAILURE_TIME_BUCKET_MILLIS;
+    let columns = (buckets * FAILURE_TIME_BUCKET_MILLIS).div_ceil(width).next_multiple_of(2);
+    let runs =
+        |column| group.times.range(column * width..(column + 1) * width).map(|(_, n)| n).sum();
+    let peak: u64 = (0..columns).map(runs).max().unwrap_or(0);
+    let start = |column: u64| duration(column * width * 1_000_000);
+    let bars = (0..columns).map(|column| {
+        let (from, to, runs) = (start(column), start(column + 1), runs(column));
+        let (title, height) = (count(runs, "run", "runs"), percent(runs, peak));
+        format!("<i title=\"{from} to {to}: {title}\" style=\"height:{height}\"></i>")
+    });
+    format!(
+        "<h4>Simulated time to failure</h4><div class=\"histogram\" role=\"img\" \
+         aria-label=\"Histogram of the time to failure\"><span>{}</span>{}</div>\
+         <div class=\"ticks\"><span>0s</span><span>{}</span><span>{}</span></div>",
+        count(peak, "run", "runs"),
+        bars.collect::<String>(),
+        start(columns / 2),
+        start(columns),
+    )
+}
+
+/// Renders the random choices that affect the rate of one failure the most.
+fn correlations(summary: &SweepSummary, group: &FailureGroup) -> String {
+    let mut found = view::knob_correlations(summary);
+    found.retain(|one| one.sig == group.sig);
+    let rows = found.iter().take(CORRELATIONS_MAX).map(|one| {
+        let bars = [("fail", one.with), ("none", one.without)].map(|(class, (part, whole))| {
+            format!("<i class=\"{class}\" style=\"width:{}\"></i>", percent(part, whole))
+        });
+        let rates = format!("{} vs. {}", format_percent(one.with), format_percent(one.without));
+        let title = format!(
+            "{}: {} of {} runs failed with {}, and {} of {} without",
+            one.scenario, one.with.0, one.with.1, one.knob, one.without.0, one.without.1
+        );
+        row(&one.knob, &title, &format!("<span class=\"pair\">{}</span>", bars.concat()), &rates)
+    });
+    match rows.collect::<String>() {
+        rows if rows.is_empty() => rows,
+        rows => format!(
+            "<h4>Failure rate with and without a choice</h4><div class=\"chart\">{rows}</div>"
+        ),
+    }
+}
+
+/// Renders a stacked bar with the verdicts of each scenario.
+fn outcomes(summary: &SweepSummary) -> String {
+    let rows = summary.scenarios.iter().map(|one| {
+        let parts = [
+            ("fail", "failed", one.fail),
+            ("known", "failed as expected", one.expected),
+            ("open", "inconclusive", one.unknown),
+            ("pass", "passed", one.pass),
+        ];
+        let parts = parts.iter().filter(|(_, _, runs)| *runs > 0);
+        let labels: Vec<String> = parts
+            .clone()
+            .map(|(_, label, runs)| format!("{} {label}", format_thousands(*runs)))
+            .collect();
+        let bars = bar(parts.map(|(class, _, runs)| (*class, *runs)), one.run);
+        row(&one.name, &labels.join(", "), &bars, labels.first().map_or("no runs", String::as_str))
+    });
+    section("Results by scenario", "The share of runs with each verdict.", &chart("", rows))
+}
+
+/// Renders the percentiles of each scenario's recovery times on a common scale.
+fn recoveries(summary: &SweepSummary) -> String {
+    let each = summary.scenarios.iter().filter_map(|one| Some((&one.name, one.recovery.as_ref()?)));
+    let longest = each.clone().map(|(_, found)| found.max).max().unwrap_or(0);
+    let rows = each.map(|(name, found)| {
+        let [p50, p99, max] = [found.p50, found.p99, found.max];
+        let parts =
+            [("p50", p50), ("p99", p99.saturating_sub(p50)), ("max", max.saturating_sub(p99))];
+        let times = [p50, p99, max].map(squall_trace::text::time).join(" · ");
+        row(name, &count(found.count, "recovery", "recoveries"), &bar(parts, longest), &times)
+    });
+    let key = "<i class=\"p50\"></i>median <i class=\"p99\"></i>99th percentile <i class=\"max\"></i>maximum";
+    section("Simulated time to recover", key, &chart("", rows))
+}
+
+/// Renders the share of runs that reached each coverage point.
+fn coverage(summary: &SweepSummary) -> String {
+    let (mut shown, never): (Vec<CoverageRow>, Vec<CoverageRow>) = view::coverage_rows(summary)
+        .into_iter()
+        .partition(|point| point.seeds > 0 || !point.required_by.is_empty());
+    shown.sort_by_key(|point| (point.missing_in.is_empty(), std::cmp::Reverse(point.seeds)));
+    let rows = shown.iter().map(|point| {
+        let mut title = format!(
+            "{}: {} in {}",
+            point.name,
+            count(point.hits, "hit", "hits"),
+            count(point.seeds, "run", "runs")
+        );
+        if let Some(first) = &point.first {
+            title += &format!(", first in seed {} of {}", first.seed, first.scenario);
+        }
+        let class = if point.required_by.is_empty() { "p99" } else { "p50" };
+        let share = format_percent((point.seeds, summary.run));
+        row(&point.name, &title, &bar([(class, point.seeds)], summary.run), &share)
+    });
+    let mut body = chart(" wide", rows);
+    let names = never.iter().map(|point| match &point.needs {
+        Some(needs) => {
+            format!("<li><code>{}</code> (needs {})", escape(&point.name), escape(needs))
+        }
+        None => format!("<li><code>{}</code>", escape(&point.name)),
+    });
+    if !never.is_empty() {
+        let (title, names) =
+            (count(never.len() as u64, "point", "points"), names.collect::<String>());
+        body += &format!(
+            "<details><summary>{title} not reached</summary><ul class=\"wide\">{names}</ul></details>"
+        );
+    }
+    let key = "The share of runs that reached each point: <i class=\"p50\"></i>required <i class=\"p99\"></i>optional";
+    section("Coverage", key, &(missed_coverage(summary) + &body))
+}
+
+/// Lists the required coverage points that no run reached, by scenario.
+fn missed_coverage(summary: &SweepSummary) -> String {
+    let missed = summary.missed_coverage();
+    let scenarios = missed.chunk_by(|one, other| one.0.name == other.0.name).map(|points| {
+        let names = points.iter().map(|(_, name)| format!("<code>{}</code>", escape(name)));
+        let (scenario, names) = (escape(&points[0].0.name), names.collect::<Vec<_>>().join(", "));
+        format!("<p><strong>Required coverage not reached in {scenario}:</strong> {names}</p>\n")
+    });
+    scenarios.collect()
+}
+
+/// Renders a heat map of the runs that reached each coverage point while each fault was active.
+fn coverage_by_fault(summary: &SweepSummary) -> String {
+    let matrix = view::coverage_by_fault(summary);
+    let faults: BTreeSet<&str> = matrix.values().flat_map(|row| row.keys().copied()).collect();
+    if faults.is_empty() {
+        return String::new();
+    }
+    let peak = matrix.values().flat_map(BTreeMap::values).copied().max().unwrap_or(0);
+    let mut table = String::from("<tr><td>");
+    table.extend(
+        faults.iter().map(|fault| format!("<th scope=\"col\"><span>{}</span>", escape(fault))),
+    );
+    for (point, runs) in &matrix {
+        table += &format!("\n<tr><th scope=\"row\">{}", escape(point));
+        table.extend(faults.iter().map(|fault| match runs.get(fault) {
+            // The square root keeps rare combinations visible.
+            Some(&runs) => {
+                format!("<td style=\"--heat:{}%\">{runs}", 5 + ppm((runs, peak)).isqrt() / 20)
+            }
+            None => "<td>".to_owned(),
+        }));
+    }
+    format!(
+        "<details><summary>Coverage by fault</summary><p class=\"note\">The number of runs that \
+         reached each point while a fault of each kind was active.</p>\
+         <table class=\"heat\">{table}</table></details>\n"
+    )
+}
+
+/// Wraps `body` in a section with a heading and a note. Returns nothing if `body` is empty.
+fn section(heading: &str, note: &str, body: &str) -> String {
+    if body.is_empty() {
+        return String::new();
+    }
+    format!("<section><h3>{heading}</h3><p class=\"note\">{note}</p>\n{body}</section>\n")
+}
+
+fn chart(class: &str, rows: impl Iterator<Item = String>) -> String {
+    let rows: String = rows.collect();
+    if rows.is_empty() { rows } else { format!("<div class=\"chart{class}\">{rows}</div>") }
+}
+
+/// Renders one row of a bar chart. `title` is its tooltip, and `bar` is HTML.
+fn row(label: &str, title: &str, bar: &str, value: &str) -> String {
+    let (label, title, value) = (escape(label), escape(title), escape(value));
+    format!("<div title=\"{title}\"><span>{label}</span>{bar}<span>{value}</span></div>\n")
+}
+
+/// Renders a bar whose segments each have a class and a share of `whole`.
+fn bar(parts: impl IntoIterator<Item = (&'static str, u64)>, whole: u64) -> String {
+    let segments = parts.into_iter().filter(|(_, part)| *part > 0).map(|(class, part)| {
+        format!("<i class=\"{class}\" style=\"width:{}\"></i>", percent(part, whole))
+    });
+    format!("<span class=\"bar\">{}</span>", segments.collect::<String>())
+}
+
+/// Formats a fraction as a CSS percentage. A nonzero part is at least 1%, so that it is visible.
+fn percent(part: u64, whole: u64) -> String {
+    let tenths = (ppm((part, whole)) / 1_000).max(if part > 0 { 10 } else { 0 });
+    format!("{}.{}%", tenths / 10, tenths % 10)
 }
 
 /// Escapes text for use in HTML content or a quoted attribute.
-fn escape_html(text: &str) -> String {
+fn escape(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;");
     text.replace('>', "&gt;").replace('"', "&quot;")
 }

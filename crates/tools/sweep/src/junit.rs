@@ -6,7 +6,7 @@
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 use squall_scenario::RecoveryBounds;
 
-use crate::format::format_thousands;
+use crate::format::count;
 use crate::plan::Seeds;
 use crate::summary::{self, FailureGroup, ScenarioSummary, SweepSummary};
 
@@ -89,20 +89,13 @@ fn scenario_suite(
         let missing = (!scenario.coverage.contains_key(name)).then(|| {
             let needs = scenario.unreachable.get(name);
             let needs = needs.map_or(String::new(), |need| format!("; it needs {need}"));
-            format!("{name} was not reached in {} runs{needs}", format_thousands(scenario.run))
+            format!("{name} was not reached in {}{needs}", count(scenario.run, "run", "runs"))
         });
         let found: Vec<String> = missing.into_iter().collect();
         let name = format!("coverage {name}");
         suite.add_test_case(test_case(&name, &scenario.name, summary::NOT_REACHED, &found));
     }
-    let unknown = summary
-        .unknowns
-        .iter()
-        .filter(|unknown| unknown.examples.iter().any(|run| run.scenario == scenario.name));
-    let unknown: Vec<String> = unknown
-        .filter(|_| scenario.unknown > 0)
-        .map(|unknown| format!("{} runs: {}\n{}", unknown.seeds, unknown.reason, unknown.reproduce))
-        .collect();
+    let unknown = inconclusive_runs(summary, scenario);
     suite.add_test_case(test_case("decided", &scenario.name, "unknown", &unknown));
     let diverged = summary.nondeterminism.iter().filter(|one| one.run.scenario == scenario.name);
     let diverged: Vec<String> =
@@ -116,6 +109,17 @@ fn scenario_suite(
         suite.add_property(Property::new("skipped", format!("{why}: {}", what.join(", "))));
     }
     suite
+}
+
+/// Returns a message for each reason why runs of `scenario` were inconclusive.
+fn inconclusive_runs(summary: &SweepSummary, scenario: &ScenarioSummary) -> Vec<String> {
+    let groups = summary.unknowns.iter().filter(|group| {
+        scenario.unknown > 0 && group.examples.iter().any(|run| run.scenario == scenario.name)
+    });
+    let messages = groups.map(|group| {
+        format!("{}: {}\n{}", count(group.seeds, "run", "runs"), group.reason, group.reproduce)
+    });
+    messages.collect()
 }
 
 /// Returns a message for each exceeded recovery bound, or `None` if the scenario has no bounds.
@@ -184,7 +188,7 @@ fn check_name(signature: &FailureGroup) -> &str {
 fn failure_description(signature: &FailureGroup, scenario: &ScenarioSummary) -> String {
     let seeds = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
     let head =
-        format!("{}\n{}: {} seeds", signature.message, signature.sig, format_thousands(seeds));
+        format!("{}\n{}: {}", signature.message, signature.sig, count(seeds, "seed", "seeds"));
     let mut lines = vec![head];
     lines.extend(signature.explanation.iter().cloned());
     lines.push(signature.reproduce.clone());

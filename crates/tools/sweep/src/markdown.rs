@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use squall_trace::text::time;
 
-use crate::format::format_thousands;
+use crate::format::{count, format_thousands};
 use crate::plan::Seeds;
 use crate::record::Distribution;
 use crate::summary::{FAILURE_TIME_BUCKET_MILLIS, FailureGroup, SweepSummary, SweepVerdict};
@@ -28,6 +28,13 @@ const MAX_CORRELATIONS: usize = 20;
 
 /// Width of a full coverage bar, in characters.
 const COVERAGE_BAR_WIDTH: u64 = 10;
+
+/// A function that appends one section of the report.
+pub(crate) type Section = fn(&mut String, &SweepSummary);
+
+/// The sections that also appear at the end of the HTML report.
+pub(crate) const NOTES: &[Section] =
+    &[counters, notes_heading, self_checks, unexercised, environment];
 
 /// Renders the summary as GitHub-flavored Markdown, truncated to fit in a job summary.
 #[must_use]
@@ -51,7 +58,7 @@ pub fn markdown(summary: &SweepSummary) -> String {
 
 /// Appends the checks that no run exercised, and the faults and operations that the system doesn't
 /// support.
-fn unexercised(text: &mut String, summary: &SweepSummary) {
+pub(crate) fn unexercised(text: &mut String, summary: &SweepSummary) {
     let (unexpected, exempted) = view::unexercised_check_lists(summary);
     if !unexpected.is_empty() {
         text.push_str(&format!("\nNot exercised: {}.\n", unexpected.join(", ")));
@@ -81,8 +88,12 @@ fn slow_recoveries(text: &mut String, summary: &SweepSummary) {
     }
 }
 
-fn verdict(text: &mut String, summary: &SweepSummary) {
-    let word = match summary.conclusion {
+fn notes_heading(text: &mut String, _: &SweepSummary) {
+    text.push_str("\n### Notes\n\n");
+}
+
+pub(crate) fn verdict_word(verdict: SweepVerdict) -> &'static str {
+    match verdict {
         SweepVerdict::Nondeterminism => "NONDETERMINISTIC",
         SweepVerdict::Failure => "FAIL",
         SweepVerdict::Incomplete => "INCOMPLETE",
@@ -90,7 +101,11 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
         SweepVerdict::Vacuous => "VACUOUS",
         SweepVerdict::Nothing => "NOTHING RUN",
         SweepVerdict::Pass => "PASS",
-    };
+    }
+}
+
+fn verdict(text: &mut String, summary: &SweepSummary) {
+    let word = verdict_word(summary.conclusion);
     let signatures = match summary.failures().count() {
         0 => String::new(),
         1 => " 1 signature ·".to_owned(),
@@ -107,16 +122,30 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
         n => format!(" **required coverage points missed: {n}** ·"),
     };
     text.push_str(&format!(
-        "## squall sweep: {word}\n\n**{word}** ·{signatures}{missing} {} of {} runs: {} \
+        "## squall sweep: {word}\n\n**{word}** ·{signatures}{missing} {} of {}: {} \
              passed, {} failed{}, {} unknown · {scenarios} · squall {squall} ({build}) · \
              {system} {system_version}\n\n",
         format_thousands(summary.run),
-        format_thousands(summary.planned),
+        count(summary.planned, "run", "runs"),
         format_thousands(summary.pass),
         format_thousands(summary.fail),
         crate::text::expected_suffix(summary),
         format_thousands(summary.unknown),
     ));
+    self_checks(text, summary);
+    problems(text, summary);
+}
+
+/// Appends the reasons for the verdict that are not failures of individual runs.
+pub(crate) fn alerts(text: &mut String, summary: &SweepSummary) {
+    if summary.canary.as_ref().is_some_and(|canary| !canary.caught) {
+        self_checks(text, summary);
+    }
+    problems(text, summary);
+}
+
+/// Appends the results of the canary and of the determinism check.
+fn self_checks(text: &mut String, summary: &SweepSummary) {
     match &summary.canary {
         Some(canary) if canary.caught => {
             write!(
@@ -138,9 +167,12 @@ fn verdict(text: &mut String, summary: &SweepSummary) {
         n => format!("**{} differed**", format_thousands(n)),
     };
     text.push_str(&format!(
-        "{} runs were repeated to check determinism, {repeated}.\n",
-        format_thousands(summary.repeated)
+        "{} repeated to check determinism, {repeated}.\n",
+        count(summary.repeated, "run was", "runs were")
     ));
+}
+
+fn problems(text: &mut String, summary: &SweepSummary) {
     slow_recoveries(text, summary);
     for (_, message) in summary.missed_expected_failures() {
         text.push_str(&format!("\n**Expected failure not found**: {}.\n", escape_cell(message)));
@@ -200,7 +232,7 @@ fn details(text: &mut String, signature: &FailureGroup) {
     text.push_str("\n</details>\n");
 }
 
-fn nondeterminism(text: &mut String, summary: &SweepSummary) {
+pub(crate) fn nondeterminism(text: &mut String, summary: &SweepSummary) {
     if summary.nondeterminism.is_empty() {
         return;
     }
@@ -246,7 +278,7 @@ fn failure_times(text: &mut String, summary: &SweepSummary) {
     }
 }
 
-fn unknowns(text: &mut String, summary: &SweepSummary) {
+pub(crate) fn unknowns(text: &mut String, summary: &SweepSummary) {
     if summary.unknowns.is_empty() {
         return;
     }

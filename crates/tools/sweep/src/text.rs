@@ -2,7 +2,7 @@
 
 use squall_trace::text::time;
 
-use crate::format::{format_thousands, shell_quote, wrap};
+use crate::format::{count, format_thousands, shell_quote, wrap};
 use crate::plan::SweepPlan;
 use crate::recovery::RecoveryStats;
 use crate::summary::{SweepSummary, SweepVerdict};
@@ -48,9 +48,9 @@ pub fn reproduce(plan: &SweepPlan, scenario: &str, seed: u64) -> String {
 #[must_use]
 pub fn render(summary: &SweepSummary) -> String {
     let runs = format!(
-        "{} of {} runs: {} passed, {} failed{}, {} unknown; {} rerun to check determinism{}",
+        "{} of {}: {} passed, {} failed{}, {} unknown; {} rerun to check determinism{}",
         format_thousands(summary.run),
-        format_thousands(summary.planned),
+        count(summary.planned, "run", "runs"),
         format_thousands(summary.pass),
         format_thousands(summary.fail),
         expected_suffix(summary),
@@ -116,8 +116,8 @@ fn write_canary(text: &mut String, summary: &SweepSummary) {
 fn write_recovery(text: &mut String, summary: &SweepSummary) {
     let Some(all) = RecoveryStats::from_summary(summary) else { return };
     let (p50, p99, max) = (time(all.p50), time(all.p99), time(all.max));
-    let count = format_thousands(all.count);
-    text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  ({count} recoveries)\n"));
+    let count = count(all.count, "recovery", "recoveries");
+    text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  ({count})\n"));
     for scenario in &summary.scenarios {
         for message in &scenario.unchecked {
             write_line(text, "", &format!("{}: {message}", scenario.name));

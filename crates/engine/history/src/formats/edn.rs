@@ -1,133 +1,82 @@
-//! A parser for the subset of EDN (Clojure's data notation) that Jepsen histories use.
+//! A parser for EDN, Clojure's data notation, in which Jepsen writes its histories.
+//!
+//! It borrows from the input and yields one event at a time, because a history can be hundreds of
+//! megabytes long. It also accepts the Clojure syntax that appears in Jepsen's error fields, such
+//! as `#object[...]`, regular expressions and namespaced maps.
 
-use std::fmt;
+use std::borrow::Cow;
 
 use super::HistoryFileError;
+use super::value::{Datum, truncate};
 
 /// The nesting limit, which keeps malformed input from overflowing the stack.
 const DEPTH_MAX: usize = 64;
 
-/// An EDN value. Tags are discarded, so `#inst "..."` parses as a string.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum EdnValue {
-    Nil,
-    /// A string.
-    Text(String),
-    /// A keyword, without the leading colon.
-    Keyword(String),
-    /// A number, boolean, symbol or character, kept as source text.
-    Word(String),
-    /// A vector, list or set.
-    List(Vec<EdnValue>),
-    /// A map, with its entries in source order.
-    Map(Vec<(EdnValue, EdnValue)>),
-}
+/// A callback that receives each event of a history with its line number.
+pub(super) type Visitor<'v> = dyn FnMut(u64, &Datum<'_>) -> Result<(), HistoryFileError> + 'v;
 
-impl EdnValue {
-    /// Looks up the keyword `key`. Returns `None` if it is missing or `self` isn't a map.
-    pub(super) fn get(&self, key: &str) -> Option<&EdnValue> {
-        let EdnValue::Map(pairs) = self else { return None };
-        let has_key = |(name, _): &&(EdnValue, EdnValue)| matches!(name, EdnValue::Keyword(name) if name == key);
-        pairs.iter().find(has_key).map(|(_, value)| value)
-    }
-
-    /// Formats the value for an error message, truncated to 60 characters.
-    pub(super) fn to_short_string(&self) -> String {
-        let text = self.to_string();
-        match text.char_indices().nth(60) {
-            Some((cut, _)) => format!("{}...", &text[..cut]),
-            None => text,
-        }
-    }
-}
-
-impl fmt::Display for EdnValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            EdnValue::Nil => f.write_str("nil"),
-            EdnValue::Text(text) => write!(f, "{text:?}"),
-            EdnValue::Keyword(word) => write!(f, ":{word}"),
-            EdnValue::Word(word) => f.write_str(word),
-            EdnValue::List(items) => {
-                f.write_str("[")?;
-                for (pos, item) in items.iter().enumerate() {
-                    write!(f, "{}{item}", if pos > 0 { " " } else { "" })?;
-                }
-                f.write_str("]")
-            }
-            EdnValue::Map(pairs) => {
-                f.write_str("{")?;
-                for (pos, (key, value)) in pairs.iter().enumerate() {
-                    write!(f, "{}{key} {value}", if pos > 0 { ", " } else { "" })?;
-                }
-                f.write_str("}")
-            }
-        }
-    }
-}
-
-/// Parses a sequence of maps, optionally enclosed in a vector or list. Returns each map with its
-/// line number.
-pub(super) fn forms(text: &str) -> Result<Vec<(u64, EdnValue)>, HistoryFileError> {
+/// Parses a sequence of maps, optionally enclosed in a vector or list, and passes each to `visit`.
+pub(super) fn for_each_map(text: &str, visit: &mut Visitor<'_>) -> Result<(), HistoryFileError> {
     let mut reader = EdnReader::new(text);
     let end = match reader.peek()? {
-        Some('[') => Some(']'),
-        Some('(') => Some(')'),
+        Some(b'[') => Some(b']'),
+        Some(b'(') => Some(b')'),
         _ => None,
     };
-    if let Some(end) = end {
-        reader.consume(if end == ']' { '[' } else { '(' })?;
-    }
-    let mut forms = Vec::new();
+    reader.pos += usize::from(end.is_some());
     loop {
         reader.peek()?;
-        let line = reader.line();
-        let Some(form) = reader.form()? else { break };
-        if !matches!(form, EdnValue::Map(_)) {
-            return Err(HistoryFileError::new(
-                line,
-                format!("expected a map, found {}", form.to_short_string()),
-            ));
+        let line = reader.line;
+        let form = match reader.form()? {
+            // Recent versions of Jepsen write `#jepsen.history.Op{...}`.
+            Some(Datum::Tagged(_, form)) => *form,
+            Some(form) => form,
+            None => break,
+        };
+        if !matches!(form, Datum::Map(_)) {
+            let message = format!("expected a map, found {}", form.to_short_string());
+            return Err(HistoryFileError::new(line, message));
         }
-        forms.push((line, form));
+        visit(line, &form)?;
     }
     if let Some(end) = end
         && !reader.consume(end)?
     {
-        return Err(HistoryFileError::new(
-            reader.line(),
-            format!("missing `{end}` at the end of the file"),
-        ));
+        return reader.error(format!("missing `{}` at the end of the file", char::from(end)));
     }
-    match reader.peek()? {
-        None => Ok(forms),
-        Some(c) => Err(HistoryFileError::new(
-            reader.line(),
-            format!("unexpected `{c}` after the end of the history"),
-        )),
+    reader.peek()?;
+    match reader.rest().chars().next() {
+        None => Ok(()),
+        Some(c) => reader.error(format!("unexpected `{c}` after the end of the history")),
+    }
+}
+
+/// Parses `text` as exactly one value.
+pub(super) fn parse(text: &str) -> Result<Datum<'_>, String> {
+    let mut reader = EdnReader::new(text);
+    match (reader.form().map_err(|error| error.message)?, reader.peek()) {
+        (Some(form), Ok(None)) => Ok(form),
+        _ => Err(format!("expected one EDN value, found `{}`", truncate(text))),
     }
 }
 
 /// A cursor that parses one EDN value at a time.
 pub(super) struct EdnReader<'a> {
-    rest: &'a str,
+    text: &'a str,
+    /// The byte offset of the unparsed input.
+    pos: usize,
     line: u64,
     depth: usize,
 }
 
 impl<'a> EdnReader<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        EdnReader { rest: text, line: 1, depth: 0 }
-    }
-
-    /// Returns the current line number, starting at 1.
-    pub(super) fn line(&self) -> u64 {
-        self.line
+        EdnReader { text, pos: 0, line: 1, depth: 0 }
     }
 
     /// Returns the unparsed input.
     pub(super) fn rest(&self) -> &'a str {
-        self.rest
+        &self.text[self.pos..]
     }
 
     fn error<T>(&self, message: impl Into<String>) -> Result<T, HistoryFileError> {
@@ -135,155 +84,186 @@ impl<'a> EdnReader<'a> {
     }
 
     fn next_char(&mut self) -> Option<char> {
-        let mut chars = self.rest.chars();
-        let next = chars.next()?;
-        self.rest = chars.as_str();
+        let next = self.rest().chars().next()?;
+        self.pos += next.len_utf8();
         self.line += u64::from(next == '\n');
         Some(next)
     }
 
-    /// Skips whitespace, commas, comments and `#_` forms, and returns the next character without
+    /// Skips whitespace, commas, comments and `#_` forms, and returns the next byte without
     /// consuming it.
-    pub(super) fn peek(&mut self) -> Result<Option<char>, HistoryFileError> {
-        loop {
-            match self.rest.chars().next() {
-                Some(c) if c.is_whitespace() || c == ',' => {
-                    self.next_char();
-                }
-                Some(';') => while self.next_char().is_some_and(|c| c != '\n') {},
-                Some('#') if self.rest.starts_with("#_") => {
-                    self.rest = &self.rest[2..];
-                    if self.form()?.is_none() {
+    fn peek(&mut self) -> Result<Option<u8>, HistoryFileError> {
+        let bytes = self.text.as_bytes();
+        while self.pos < bytes.len() {
+            match bytes[self.pos] {
+                b'\n' => (self.pos, self.line) = (self.pos + 1, self.line + 1),
+                b' ' | b',' | b'\t'..=b'\r' => self.pos += 1,
+                b';' => self.pos += self.rest().find('\n').unwrap_or(self.rest().len()),
+                b'#' if self.rest().starts_with("#_") => {
+                    self.pos += 2;
+                    if self.nested(Self::form)?.is_none() {
                         return self.error("expected a value after `#_`");
                     }
                 }
-                other => return Ok(other),
+                other => return Ok(Some(other)),
             }
         }
+        Ok(None)
     }
 
     /// Consumes `bracket` if it comes next, and returns whether it did.
-    pub(super) fn consume(&mut self, bracket: char) -> Result<bool, HistoryFileError> {
+    fn consume(&mut self, bracket: u8) -> Result<bool, HistoryFileError> {
         let is_next = self.peek()? == Some(bracket);
-        if is_next {
-            self.next_char();
-        }
+        self.pos += usize::from(is_next);
         Ok(is_next)
     }
 
     /// Parses the next value. Returns `None` at a closing bracket or the end of the input.
-    pub(super) fn form(&mut self) -> Result<Option<EdnValue>, HistoryFileError> {
+    pub(super) fn form(&mut self) -> Result<Option<Datum<'a>>, HistoryFileError> {
         let Some(next) = self.peek()? else { return Ok(None) };
-        if matches!(next, ')' | ']' | '}') {
-            return Ok(None);
-        }
+        Ok(Some(match next {
+            b')' | b']' | b'}' => return Ok(None),
+            b'"' => Datum::Text(self.string()?),
+            b'[' => Datum::List(self.items(b']')?),
+            b'(' => Datum::List(self.items(b')')?),
+            b'{' => Datum::Map(self.entries()?),
+            b'#' => self.nested(Self::dispatch)?,
+            b'\\' => self.character()?,
+            b':' => match &self.word()[1..] {
+                "" => return self.error("expected a keyword name after `:`"),
+                name => Datum::Keyword(name.into()),
+            },
+            _ => atom(self.word()),
+        }))
+    }
+
+    /// Calls `parse` one nesting level deeper.
+    fn nested<T>(
+        &mut self,
+        parse: impl FnOnce(&mut Self) -> Result<T, HistoryFileError>,
+    ) -> Result<T, HistoryFileError> {
         if self.depth == DEPTH_MAX {
             return self.error(format!("values are nested more than {DEPTH_MAX} levels deep"));
         }
         self.depth += 1;
-        let form = self.nested(next);
+        let parsed = parse(self);
         self.depth -= 1;
-        form.map(Some)
-    }
-
-    fn nested(&mut self, next: char) -> Result<EdnValue, HistoryFileError> {
-        match next {
-            '"' => self.text(),
-            '[' => self.items(']').map(EdnValue::List),
-            '(' => self.items(')').map(EdnValue::List),
-            '{' => self.map(),
-            '#' => self.tagged(),
-            '\\' => {
-                self.next_char();
-                let first = self.next_char().map(String::from).unwrap_or_default();
-                Ok(EdnValue::Word(first + self.word()))
-            }
-            ':' => {
-                self.next_char();
-                match self.word() {
-                    "" => self.error("expected a keyword name after `:`"),
-                    word => Ok(EdnValue::Keyword(word.to_owned())),
-                }
-            }
-            _ => match self.word() {
-                "" => self.error(format!("unexpected character `{next}`")),
-                "nil" => Ok(EdnValue::Nil),
-                word => Ok(EdnValue::Word(word.to_owned())),
-            },
-        }
+        parsed
     }
 
     fn word(&mut self) -> &'a str {
-        let ends = |c: char| c.is_whitespace() || ",;\"()[]{}\\".contains(c);
-        let end = self.rest.find(ends).unwrap_or(self.rest.len());
-        let (word, rest) = self.rest.split_at(end);
-        self.rest = rest;
-        word
+        let (start, bytes) = (self.pos, self.text.as_bytes());
+        while self.pos < bytes.len() {
+            match bytes[self.pos] {
+                b' ' | b'\t'..=b'\r' | b',' | b';' | b'"' | b'\\' => break,
+                b'(' | b')' | b'[' | b']' | b'{' | b'}' => break,
+                _ => self.pos += 1,
+            }
+        }
+        &self.text[start..self.pos]
     }
 
-    fn items(&mut self, end: char) -> Result<Vec<EdnValue>, HistoryFileError> {
+    fn items(&mut self, end: u8) -> Result<Vec<Datum<'a>>, HistoryFileError> {
         let start_line = self.line;
-        self.next_char();
-        let mut items = Vec::new();
-        while let Some(form) = self.form()? {
-            items.push(form);
-        }
+        self.pos += 1;
+        let mut items = Vec::with_capacity(if end == b'}' { 16 } else { 4 });
+        self.nested(|reader| {
+            while let Some(form) = reader.form()? {
+                items.push(form);
+            }
+            Ok(())
+        })?;
         if !self.consume(end)? {
+            let end = char::from(end);
             return self
                 .error(format!("missing `{end}` to close the bracket on line {start_line}"));
         }
         Ok(items)
     }
 
-    fn map(&mut self) -> Result<EdnValue, HistoryFileError> {
-        let mut items = self.items('}')?;
+    fn entries(&mut self) -> Result<Vec<(Datum<'a>, Datum<'a>)>, HistoryFileError> {
+        /// Events have few fields. Larger maps are checked for duplicates when they are encoded.
+        const CHECKED_KEYS_MAX: usize = 32;
+        let items = self.items(b'}')?;
         if !items.len().is_multiple_of(2) {
             return self.error("the map has a key without a value");
         }
-        let mut pairs = Vec::with_capacity(items.len() / 2);
-        let mut items = items.drain(..);
+        let mut pairs: Vec<(Datum<'a>, Datum<'a>)> = Vec::with_capacity(items.len() / 2);
+        let mut items = items.into_iter();
         while let (Some(key), Some(value)) = (items.next(), items.next()) {
-            if pairs.iter().any(|(other, _)| *other == key) {
+            if pairs.iter().take(CHECKED_KEYS_MAX).any(|(other, _)| *other == key) {
                 return self.error(format!("duplicate map key `{key}`"));
             }
             pairs.push((key, value));
         }
-        Ok(EdnValue::Map(pairs))
+        Ok(pairs)
     }
 
-    fn tagged(&mut self) -> Result<EdnValue, HistoryFileError> {
-        self.next_char();
-        if self.rest.starts_with('{') {
-            return self.items('}').map(EdnValue::List);
-        }
-        if self.word().is_empty() {
-            return self.error("expected a tag or a set after `#`");
-        }
-        match self.form()? {
-            Some(form) => Ok(form),
-            None => self.error("expected a value after the tag"),
+    /// Parses a form that starts with `#`.
+    fn dispatch(&mut self) -> Result<Datum<'a>, HistoryFileError> {
+        let start = self.pos;
+        self.pos += 1;
+        let tag = match (self.word(), self.rest().bytes().next()) {
+            ("", Some(b'{')) => return self.items(b'}').map(Datum::Set),
+            ("", Some(b'"')) => {
+                self.string_source()?;
+                return Ok(Datum::Incomparable(self.text[start..self.pos].into()));
+            }
+            ("", _) => return self.error("expected a tag or a set after `#`"),
+            (tag @ ("#Inf" | "#-Inf"), _) => return Ok(Datum::Number(format!("#{tag}"))),
+            (tag, _) if tag.starts_with(['#', '\'']) => {
+                return Ok(Datum::Incomparable(self.text[start..self.pos].into()));
+            }
+            (tag, _) => tag,
+        };
+        match (self.form()?, tag.strip_prefix(':')) {
+            (Some(Datum::Map(mut pairs)), Some(namespace)) => {
+                for (key, _) in &mut pairs {
+                    if let Some(name) = key.keyword().filter(|name| !name.contains('/')) {
+                        *key = Datum::Keyword(format!("{namespace}/{name}").into());
+                    }
+                }
+                Ok(Datum::Map(pairs))
+            }
+            // The printed form of a Java object contains its address instead of its content.
+            (Some(_), _) if tag == "object" => {
+                Ok(Datum::Incomparable(self.text[start..self.pos].into()))
+            }
+            (Some(form), _) => Ok(Datum::Tagged(tag, Box::new(form))),
+            (None, _) => self.error("expected a value after the tag"),
         }
     }
 
-    fn text(&mut self) -> Result<EdnValue, HistoryFileError> {
-        let start_line = self.line;
-        self.next_char();
-        let mut text = String::new();
+    fn character(&mut self) -> Result<Datum<'a>, HistoryFileError> {
+        self.pos += 1;
+        let start = self.pos;
+        let Some(first) = self.next_char() else {
+            return self.error("expected a character after `\\`");
+        };
+        let rest = self.word();
+        let c = match &self.text[start..self.pos] {
+            _ if rest.is_empty() => Some(first),
+            "newline" => Some('\n'),
+            "return" => Some('\r'),
+            "space" => Some(' '),
+            "tab" => Some('\t'),
+            "backspace" => Some('\x08'),
+            "formfeed" => Some('\x0c'),
+            _ if first == 'u' => u32::from_str_radix(rest, 16).ok().and_then(char::from_u32),
+            _ => None,
+        };
+        Ok(c.map_or(Datum::Incomparable(self.text[start - 1..self.pos].into()), Datum::Char))
+    }
+
+    /// Consumes a string literal, and returns its source text including the quotes.
+    fn string_source(&mut self) -> Result<&'a str, HistoryFileError> {
+        let (start, start_line) = (self.pos, self.line);
+        self.pos += 1;
         loop {
             match self.next_char() {
-                Some('"') => return Ok(EdnValue::Text(text)),
-                Some('\\') => match self.next_char() {
-                    Some('n') => text.push('\n'),
-                    Some('t') => text.push('\t'),
-                    Some('r') => text.push('\r'),
-                    Some('u') => text.push(self.unicode()?),
-                    Some(c @ ('"' | '\\')) => text.push(c),
-                    other => {
-                        let found = other.map(String::from).unwrap_or_default();
-                        return self.error(format!("unknown escape sequence `\\{found}`"));
-                    }
-                },
-                Some(c) => text.push(c),
+                Some('"') => return Ok(&self.text[start..self.pos]),
+                Some('\\') => drop(self.next_char()),
+                Some(_) => {}
                 None => {
                     return self
                         .error(format!("unterminated string starting on line {start_line}"));
@@ -292,15 +272,74 @@ impl<'a> EdnReader<'a> {
         }
     }
 
-    fn unicode(&mut self) -> Result<char, HistoryFileError> {
-        let digits: String = self.rest.chars().take(4).collect();
-        let code = u32::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 4);
-        match code.and_then(char::from_u32) {
-            Some(c) => {
-                self.rest = &self.rest[4..];
-                Ok(c)
+    fn string(&mut self) -> Result<Cow<'a, str>, HistoryFileError> {
+        let source = self.string_source()?;
+        if !source.contains('\\') {
+            return Ok(source[1..source.len() - 1].into());
+        }
+        // EDN has the escape sequences of JSON, but also allows raw control characters.
+        let mut json = String::with_capacity(source.len());
+        for c in source.chars() {
+            match c {
+                ..' ' => json += &format!("\\u{:04x}", u32::from(c)),
+                _ => json.push(c),
             }
-            None => self.error(format!("invalid Unicode escape `\\u{digits}`")),
+        }
+        match serde_json::from_str::<String>(&json) {
+            Ok(text) => Ok(text.into()),
+            Err(_) => self.error(format!("invalid escape sequence in {}", truncate(&json))),
         }
     }
+}
+
+/// Interprets a token that is a number, a symbol, a boolean or `nil`.
+fn atom(word: &str) -> Datum<'_> {
+    let unsigned = word.strip_prefix(['-', '+']).unwrap_or(word);
+    if !unsigned.as_bytes().first().is_some_and(u8::is_ascii_digit) {
+        return match word {
+            "nil" => Datum::Nil,
+            "true" | "false" => Datum::Bool(word == "true"),
+            _ => Datum::Symbol(word),
+        };
+    }
+    if let Some(digits) = integer(word.strip_suffix('N').unwrap_or(word)) {
+        return Datum::Integer(digits.into());
+    }
+    fraction(word).map_or(Datum::Incomparable(word.into()), Datum::Number)
+}
+
+/// Returns the normal form of a decimal integer. Clojure reads a leading zero as octal, so that is
+/// not accepted.
+fn integer(word: &str) -> Option<&str> {
+    match word.as_bytes() {
+        [b'0'] | [b'+' | b'-', b'0'] => Some("0"),
+        [b'1'..=b'9', rest @ ..] | [b'-', b'1'..=b'9', rest @ ..] => {
+            rest.iter().all(u8::is_ascii_digit).then_some(word)
+        }
+        [b'+', b'1'..=b'9', ..] => integer(&word[1..]),
+        _ => None,
+    }
+}
+
+/// Returns the normal form of a floating-point number, an exact decimal or a reduced ratio.
+fn fraction(word: &str) -> Option<String> {
+    if let Some((numerator, denominator)) = word.split_once('/') {
+        let numerator: i128 = integer(numerator)?.parse().ok()?;
+        let denominator: u128 = integer(denominator)?.parse().ok()?;
+        let (mut divisor, mut rest) = (denominator, numerator.unsigned_abs());
+        while rest != 0 {
+            (divisor, rest) = (rest, divisor % rest);
+        }
+        return (divisor == 1 && denominator > 1).then(|| format!("{numerator}/{denominator}"));
+    }
+    if let Some(decimal) = word.strip_suffix('M') {
+        let (whole, decimals) = decimal.split_once('.').unwrap_or((decimal, ""));
+        let normal = integer(whole).filter(|_| decimals.bytes().all(|b| b.is_ascii_digit()))?;
+        return Some(match decimals.trim_end_matches('0') {
+            "" => format!("{normal}M"),
+            decimals => format!("{}.{decimals}M", whole.trim_start_matches('+')),
+        });
+    }
+    let float: f64 = word.parse().ok().filter(|_| word.contains(['.', 'e', 'E']))?;
+    float.is_finite().then(|| format!("{:?}", if float == 0.0 { 0.0 } else { float }))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use squall_system::{Op, Output, ReadPath};
 
-use super::HistoryFileError;
+use super::{HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, NemesisEvent};
 use crate::{History, HistoryBuilder, OpId, Outcome, UNTIMED_FLAG};
 
 /// The meaning of an event, corresponding to Jepsen's `:type`.
@@ -26,6 +26,7 @@ pub(super) struct Events {
     builder: HistoryBuilder,
     /// Each process's most recent operation, and the line on which it was invoked.
     latest: BTreeMap<u64, (OpId, u64)>,
+    nemesis: Vec<NemesisEvent>,
     seq: u64,
     timed: bool,
 }
@@ -75,8 +76,22 @@ impl Events {
         self.builder.open_request(self.latest.get(&process)?.0)
     }
 
-    /// Returns the history, and whether any event had a timestamp.
-    pub(super) fn finish(self, initial: Option<squall_system::Value>) -> (History, bool) {
-        (History { initial, ..self.builder.finish() }, self.timed)
+    /// Adds an event of the nemesis. Without a timestamp, it shares the position of the next client
+    /// event.
+    pub(super) fn nemesis(&mut self, at: Option<u64>, name: &str, value: &str) {
+        let at = at.unwrap_or(self.seq | UNTIMED_FLAG);
+        let value = if value == "nil" { "" } else { value };
+        self.nemesis.push(NemesisEvent { at, name: name.to_owned(), value: value.to_owned() });
+    }
+
+    pub(super) fn finish(
+        self,
+        initial: Option<squall_system::Value>,
+        format: HistoryFormat,
+        model: HistoryModel,
+        keyed: bool,
+    ) -> ImportedHistory {
+        let history = History { initial, ..self.builder.finish() };
+        ImportedHistory { history, format, model, timed: self.timed, keyed, nemesis: self.nemesis }
     }
 }

@@ -6,36 +6,29 @@
 //! * As in Knossos, a read that returns `nil` matches any value, unless the file starts with
 //!   [`NIL_IS_ABSENCE`].
 //! * `:acquire` and `:release` are translated to compare-and-swap operations.
+//!
+//! A file is read in two passes, so that it never has to be held in memory in parsed form. The
+//! first infers the model and the location of the keys, and the second builds the history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use squall_system::{Key, Op, OpKind, Output, OutputKind, Value};
+use squall_system::{Key, Model, Op, OpKind, Output, OutputKind, Value, model};
 
-use super::edn::{EdnValue, forms};
+use super::edn::{self, Visitor};
 use super::events::{EventKind, Events};
-use super::keys::{self, Keys};
+use super::keys::{KeySurvey, Keys};
+use super::objects::Calls;
+use super::value::{Datum, Encoder, Role, invalid_initial};
 use super::{
-    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, lock, objects,
-    unsupported,
+    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, lock, unsupported,
 };
 
 /// The comment that marks a file in which a read of `nil` means that the key was absent.
 pub(super) const NIL_IS_ABSENCE: &str = "; squall: nil is absence";
 
-/// Translates the EDN maps of one Jepsen history into invocation and completion events.
-struct Translator {
-    /// Whether a read of `nil` means that the key is absent.
-    nil_is_absence: bool,
-    keys: Keys,
-    model: Option<HistoryModel>,
-    /// The model of the object under test, such as a queue or set, or `None` for key-value
-    /// operations.
-    object: Option<&'static dyn squall_system::Model>,
-    /// The kinds of operation seen so far, from which the model is inferred.
-    kinds: BTreeSet<OpKind>,
-    has_locks: bool,
-}
+/// A function that parses a file from its start, and passes each event to a visitor.
+pub(super) type Source<'s> = dyn Fn(&mut Visitor<'_>) -> Result<(), HistoryFileError> + 's;
 
 pub(super) fn read(
     text: &str,
@@ -43,124 +36,143 @@ pub(super) fn read(
     format: HistoryFormat,
 ) -> Result<ImportedHistory, HistoryFileError> {
     let nil_is_absence = text.starts_with(NIL_IS_ABSENCE) || format == HistoryFormat::PorcupineKv;
-    history(&forms(text)?, hints, format, nil_is_absence)
+    history(&|visit| edn::for_each_map(text, visit), hints, format, nil_is_absence)
 }
 
-/// Builds a history from parsed maps and their line numbers.
+/// Builds a history from the events of `source`.
 pub(super) fn history(
-    forms: &[(u64, EdnValue)],
+    source: &Source<'_>,
     hints: &FormatHints,
     format: HistoryFormat,
     nil_is_absence: bool,
 ) -> Result<ImportedHistory, HistoryFileError> {
+    let mut survey = Survey::default();
+    source(&mut |line, form| survey.observe(line, form))?;
+    let keys = survey.keys.layout(hints.keyed);
     let object = match hints.model {
         Some(HistoryModel::Object(model)) => Some(model),
         Some(_) => None,
-        None => objects::guess(forms),
+        None => survey.object(keys == Ok(Keys::Pair)),
     };
-    reject_unsupported(forms, object)?;
-    let mut translator = Translator {
-        nil_is_absence,
-        keys: keys::infer_key_layout(forms, hints.keyed)?,
-        model: hints.model,
-        object,
-        kinds: BTreeSet::new(),
-        has_locks: false,
-    };
-    let mut events = Events::default();
-    for (line, form) in forms {
-        let error_at = |message: String| HistoryFileError::new(*line, message);
-        let Some(process) = process(form).map_err(error_at)? else { continue };
-        let at = time(form).map_err(error_at)?;
-        let kind = translator.event(form, events.open(process)).map_err(error_at)?;
-        events.take(*line, process, at, kind)?;
-    }
-    let model = translator.model();
-    let initial = match (&hints.initial, format) {
-        (Some(initial), _) => Some(Bytes::from(initial.clone())),
-        (None, _) if model == HistoryModel::Mutex => Some(Bytes::from_static(lock::FREE_VALUE)),
-        (None, HistoryFormat::PorcupineKv) => Some(Bytes::new()),
-        (None, _) => None,
-    };
-    let (history, timed) = events.finish(initial);
-    if history.operations.is_empty() && hints.model.is_none() {
-        return Err(HistoryFileError::new(0, "the history contains no client operations"));
-    }
-    Ok(ImportedHistory { history, format, model, timed, keyed: translator.keys != Keys::One })
-}
-
-/// Returns a specific error if the maps are a Jepsen results file or belong to an unsupported
-/// workload.
-fn reject_unsupported(
-    forms: &[(u64, EdnValue)],
-    object: Option<&dyn squall_system::Model>,
-) -> Result<(), HistoryFileError> {
-    let is_call = |f: &str| object.is_some_and(|o| o.calls().iter().any(|call| call.name == f));
-    for (line, form) in forms {
-        if unsupported::is_results(form) {
-            let what = "this is Jepsen's results.edn, which contains no operations; check history.edn \
-                 or history.txt in the same directory";
-            return Err(HistoryFileError::new(*line, what));
-        }
-        let (Some(EdnValue::Keyword(f)), Some(EdnValue::Word(_))) =
-            (form.get("f"), form.get("process"))
-        else {
-            continue;
+    survey.reject_unsupported(object)?;
+    let keys = keys?;
+    Encoder::run(|encoder| {
+        let mut translator = Translator {
+            nil_is_absence,
+            keys,
+            model: hints.model.or(object.map(HistoryModel::Object)),
+            calls: object.map(Calls::new),
+            encoder,
+            kinds: BTreeSet::new(),
+            has_locks: false,
         };
-        if !is_call(f)
-            && let Some(what) = unsupported::operation(f, form.get("value"))
-        {
-            return Err(HistoryFileError::new(*line, what));
+        let mut events = Events::default();
+        source(&mut |line, form| translator.take(line, form, &mut events))?;
+        let model = translator.model();
+        let initial = match (hints.initial.as_deref(), &mut translator.calls) {
+            (Some(text), Some(calls)) => calls.initial(text).map_err(|e| invalid_initial(&e))?,
+            (None, Some(_)) => None,
+            (text, None) if model == HistoryModel::Mutex => Some(lock::initial(text)?),
+            (Some(text), None) => translator.encoder.initial(text)?,
+            (None, None) if format == HistoryFormat::PorcupineKv => {
+                translator.encoder.initial("\"\"")?
+            }
+            (None, None) => None,
+        };
+        let found = events.finish(initial, format, model, keys != Keys::One);
+        if found.history.operations.is_empty() && hints.model.is_none() {
+            return Err(HistoryFileError::new(0, "the history contains no client operations"));
         }
-    }
-    Ok(())
+        Ok(found)
+    })
 }
 
-fn number(form: &EdnValue, name: &str) -> Result<u64, String> {
-    match form {
-        EdnValue::Word(word) => {
-            word.parse().map_err(|_| format!("`{name}` is not a number: {word}"))
+/// The properties of a file that the first pass collects.
+#[derive(Default)]
+struct Survey {
+    keys: KeySurvey,
+    /// Every `:f` that clients use, with an error if it belongs to an unsupported workload.
+    functions: BTreeMap<String, Option<HistoryFileError>>,
+    /// Whether a read returned a number, and whether one returned `[key number]`.
+    reads_numbers: [bool; 2],
+}
+
+impl Survey {
+    fn observe(&mut self, line: u64, form: &Datum<'_>) -> Result<(), HistoryFileError> {
+        if unsupported::is_results(form) {
+            let what = "this is Jepsen's results.edn, which contains no operations; check \
+                        history.edn or history.txt in the same directory";
+            return Err(HistoryFileError::new(line, what));
         }
-        other => Err(format!("`{name}` is not a number: {}", other.to_short_string())),
+        let (Some(f), Some(Datum::Integer(_))) = (keyword(form, "f"), form.get("process")) else {
+            return Ok(());
+        };
+        let (kind, value) = (keyword(form, "type"), value_of(form));
+        self.keys.observe(line, form);
+        if !matches!(self.functions.get(f), Some(Some(_))) {
+            let error = unsupported::operation(f, value).map(|e| HistoryFileError::new(line, e));
+            if error.is_some() || !self.functions.contains_key(f) {
+                self.functions.insert(f.to_owned(), error);
+            }
+        }
+        if f == "read" && kind == Some("ok") {
+            let is_number =
+                |value: &Datum<'_>| matches!(value, Datum::Integer(_) | Datum::Number(_));
+            self.reads_numbers[0] |= is_number(value);
+            self.reads_numbers[1] |= matches!(value.list(), Some([_, inner]) if is_number(inner));
+        }
+        Ok(())
     }
+
+    /// Infers a queue, set or counter model from the operations.
+    fn object(&self, values_are_pairs: bool) -> Option<&'static dyn Model> {
+        let has = |f: &str| self.functions.contains_key(f);
+        model::find_built_in_model(if has("enqueue") || has("dequeue") {
+            "queue"
+        } else if has("next") || has("add") && self.reads_numbers[usize::from(values_are_pairs)] {
+            "counter"
+        } else if has("add") || has("contains") {
+            "set"
+        } else {
+            return None;
+        })
+    }
+
+    /// Returns the error for the first operation that belongs to an unsupported workload.
+    fn reject_unsupported(&self, object: Option<&dyn Model>) -> Result<(), HistoryFileError> {
+        let is_call = |f: &str| {
+            object.is_some_and(|o| f == "read" || o.calls().iter().any(|call| call.name == f))
+        };
+        let errors = self.functions.iter().filter(|(f, _)| !is_call(f));
+        let first = errors.filter_map(|(_, error)| error.as_ref()).min_by_key(|error| error.line);
+        first.cloned().map_or(Ok(()), Err)
+    }
+}
+
+/// Returns the field `name` of an event if it is a keyword.
+pub(super) fn keyword<'a>(form: &'a Datum<'_>, name: &str) -> Option<&'a str> {
+    form.get(name)?.keyword()
+}
+
+/// Returns the `:value` of an event, which defaults to `nil`.
+pub(super) fn value_of<'a>(form: &'a Datum<'a>) -> &'a Datum<'a> {
+    form.get("value").unwrap_or(&Datum::Nil)
+}
+
+fn number(form: &Datum<'_>, name: &str) -> Result<u64, String> {
+    let number = if let Datum::Integer(digits) = form { digits.parse().ok() } else { None };
+    number.ok_or_else(|| format!("`{name}` is not a number: {}", form.to_short_string()))
 }
 
 /// Returns the process number, or `None` for a named process such as `:nemesis`.
-fn process(form: &EdnValue) -> Result<Option<u64>, String> {
+fn process(form: &Datum<'_>) -> Result<Option<u64>, String> {
     match form.get("process") {
-        Some(EdnValue::Keyword(_)) => Ok(None),
+        Some(Datum::Keyword(name)) if name != "nemesis" && keyword(form, "type") == Some("ok") => {
+            Err(format!("the `:process` of a client should be a number, found :{name}"))
+        }
+        Some(Datum::Keyword(_)) => Ok(None),
         Some(process) => number(process, ":process").map(Some),
         None => Err("`:process` is missing".to_owned()),
-    }
-}
-
-fn time(form: &EdnValue) -> Result<Option<u64>, String> {
-    form.get("time").map(|time| number(time, ":time")).transpose()
-}
-
-/// Converts an EDN value to bytes, or to `None` if it is `nil`.
-fn value(form: &EdnValue) -> Option<Value> {
-    match form {
-        EdnValue::Nil => None,
-        EdnValue::Text(text) => Some(Bytes::from(text.clone())),
-        other => Some(Bytes::from(other.to_string())),
-    }
-}
-
-/// Returns whether the value in a completion is consistent with its invocation, `open`. A `nil`
-/// value matches any invocation.
-fn matches_invocation(open: &Op, inner: &EdnValue) -> bool {
-    if *inner == EdnValue::Nil || lock::is_acquire(open) || lock::is_release(open) {
-        return true;
-    }
-    match (open.expected(), open.value(), inner) {
-        (_, None, _) => true,
-        (None, kinds, _) => value(inner).as_ref() == kinds,
-        (Some(expect), to, EdnValue::List(items)) => {
-            matches!(items.as_slice(), [from, into]
-                if value(from).as_ref() == expect && value(into).as_ref() == to)
-        }
-        (Some(_), _, _) => false,
     }
 }
 
@@ -175,91 +187,110 @@ pub(super) fn name_of(kind: OpKind) -> &'static str {
 
 /// Parses an `:f`, accepting both Jepsen's and Squall's names.
 fn kind_of(f: &str) -> Option<OpKind> {
-    OpKind::ALL.into_iter().find(|kind| f == name_of(*kind) || f == kind.name())
+    let mut kinds = OpKind::ALL.into_iter().filter(|kind| *kind != OpKind::Call);
+    kinds.find(|kind| f == name_of(*kind) || f == kind.name())
 }
 
-impl Translator {
-    fn event(&mut self, form: &EdnValue, open: Option<&Op>) -> Result<EventKind, String> {
-        let kind = match form.get("type") {
-            Some(EdnValue::Keyword(kind)) => kind.as_str(),
-            _ => return Err("`:type` is missing or is not a keyword".to_owned()),
+/// Returns whether `f` is a name for the operation `op`.
+fn is_named(op: &Op, f: &str) -> bool {
+    match (f, op.call()) {
+        (_, Some(call)) => call.kind.name == f,
+        ("acquire", _) => lock::is_acquire(op),
+        ("release", _) => lock::is_release(op),
+        _ => kind_of(f) == Some(op.kind()),
+    }
+}
+
+/// Translates the EDN maps of one Jepsen history into invocation and completion events.
+struct Translator<'e> {
+    /// Whether a read of `nil` means that the key is absent.
+    nil_is_absence: bool,
+    keys: Keys,
+    model: Option<HistoryModel>,
+    /// The translator for an object such as a queue or set, or `None` for key-value operations.
+    calls: Option<Calls>,
+    encoder: &'e mut Encoder,
+    /// The kinds of operation seen so far, from which the model is inferred.
+    kinds: BTreeSet<OpKind>,
+    has_locks: bool,
+}
+
+impl Translator<'_> {
+    fn take(
+        &mut self,
+        line: u64,
+        form: &Datum<'_>,
+        events: &mut Events,
+    ) -> Result<(), HistoryFileError> {
+        let error_at = |message: String| HistoryFileError::new(line, message);
+        let process = process(form).map_err(error_at)?;
+        let at = form.get("time").map(|time| number(time, ":time")).transpose();
+        let Some(process) = process else {
+            if let (Some(f), Ok(at)) = (keyword(form, "f"), at) {
+                events.nemesis(at, f, &value_of(form).to_string());
+            }
+            return Ok(());
         };
-        let f = match form.get("f") {
-            Some(EdnValue::Keyword(f)) => f.as_str(),
-            _ => return Err("`:f` is missing or is not a keyword".to_owned()),
-        };
-        match kind {
-            "invoke" => self.invoke(f, form).map(EventKind::Invoke),
-            "fail" => Ok(EventKind::Fail),
-            "info" => Ok(EventKind::Info),
-            "ok" => self.answer(f, form, open),
-            other => Err(format!("`:type` should be :invoke, :ok, :fail or :info, found :{other}")),
+        let kind = self.event(form, events.open(process)).map_err(error_at)?;
+        events.take(line, process, at.map_err(error_at)?, kind)
+    }
+
+    fn event(&mut self, form: &Datum<'_>, open: Option<&Op>) -> Result<EventKind, String> {
+        let kind = keyword(form, "type").ok_or("`:type` is missing or is not a keyword")?;
+        let f = keyword(form, "f").ok_or("`:f` is missing or is not a keyword")?;
+        match (kind, open) {
+            ("invoke", _) => self.invoke(f, form).map(EventKind::Invoke),
+            ("ok" | "fail" | "info", Some(open)) if !is_named(open, f) => {
+                let open = open.call().map_or(open.name(), |call| call.kind.name);
+                Err(format!("found a completion of `:{f}`, but the open operation is `{open}`"))
+            }
+            ("ok", Some(open)) => self.answer(f, form, open),
+            ("fail", _) => Ok(EventKind::Fail),
+            ("info" | "ok", _) => Ok(EventKind::Info),
+            _ => Err(format!("`:type` should be :invoke, :ok, :fail or :info, found :{kind}")),
         }
     }
 
-    /// Extracts the key and the value from an event's EDN map. If the event is a completion, `open`
-    /// is the key of the matching invocation.
+    /// Extracts the key and the arguments from an event's EDN map. There is one argument, except in
+    /// a compare-and-swap of the form `[key from to]`. If the event is a completion, `open` is the
+    /// key of the matching invocation.
     fn parts<'a>(
-        &self,
-        form: &'a EdnValue,
+        &mut self,
+        form: &'a Datum<'a>,
         open: Option<&Key>,
-    ) -> Result<(Key, &'a EdnValue), String> {
-        let value = form.get("value").unwrap_or(&EdnValue::Nil);
-        match (self.keys, value, open) {
-            (Keys::One, _, _) => Ok((Bytes::from_static(lock::PLACEHOLDER_KEY), value)),
-            (Keys::Field, _, _) => match form.get("key").map(self::value) {
-                Some(Some(key)) => Ok((key, value)),
-                Some(None) => Err("`:key` is nil".to_owned()),
-                None => Err("`:key` is missing, but other operations have one".to_owned()),
-            },
-            (Keys::Pair, EdnValue::Nil, Some(open)) => Ok((open.clone(), value)),
-            (Keys::Pair, EdnValue::List(items), _) if items.len() == 2 => {
-                let key = self::value(&items[0]).ok_or("the key in `:value` is nil")?;
-                Ok((key, &items[1]))
+    ) -> Result<(Key, &'a [Datum<'a>]), String> {
+        let value = value_of(form);
+        let whole = std::slice::from_ref(value);
+        let (key, arguments) = match (self.keys, value.list(), open) {
+            (Keys::One, _, _) => return Ok((Bytes::from_static(lock::PLACEHOLDER_KEY), whole)),
+            (Keys::Field, _, _) => {
+                (form.get("key").ok_or("`:key` is missing, but other operations have one")?, whole)
             }
-            (Keys::Pair, _, _) => Err(format!(
-                "`:value` should be a [key value] pair, found {}",
-                value.to_short_string()
-            )),
-        }
-    }
-
-    fn invoke(&mut self, f: &str, form: &EdnValue) -> Result<Op, String> {
-        let (key, inner) = self.parts(form, None)?;
-        if let Some(model) = self.object {
-            return objects::invoke(model, f, key, inner);
-        }
-        let op = match (f, kind_of(f)) {
-            ("acquire", _) => lock::acquire_op(key),
-            ("release", _) => lock::release(key),
-            (_, Some(kind)) if kind.takes_expected() => {
-                let items = if let EdnValue::List(items) = inner { items.as_slice() } else { &[] };
-                let [from, to] = items else {
-                    return Err(format!(
-                        "the value of `:{f}` should be [from to], found {}",
-                        inner.to_short_string()
-                    ));
-                };
-                let to = value(to)
-                    .ok_or_else(|| format!("`:{f}` with a new value of nil is not supported"))?;
-                kind.op(key, value(from), to)
+            (Keys::Pair, _, Some(open)) if *value == Datum::Nil => {
+                return Ok((open.clone(), whole));
             }
-            (_, Some(kind)) if kind.takes_value() => {
-                let value =
-                    value(inner).ok_or_else(|| format!("`:{f}` needs a value, found nil"))?;
-                kind.op(key, None, value)
+            (Keys::Pair, Some([key, rest @ ..]), _)
+                if rest.len() == 1 || rest.len() == 2 && keyword(form, "f") == Some("cas") =>
+            {
+                (key, rest)
             }
-            (_, Some(kind)) => kind.op(key, None, Value::new()),
-            (_, None) => {
-                let names = OpKind::ALL.map(name_of).join(", ");
-                return Err(format!(
-                    "unknown operation `:{f}`: expected {names}, acquire or release"
-                ));
+            (Keys::Pair, _, _) => {
+                let found = value.to_short_string();
+                return Err(format!("`:value` should be a [key value] pair, found {found}"));
             }
         };
+        Ok((self.encoder.encode(Role::Key, key)?.ok_or("the key is nil")?, arguments))
+    }
+
+    fn invoke(&mut self, f: &str, form: &Datum<'_>) -> Result<Op, String> {
+        let (key, arguments) = self.parts(form, None)?;
+        if let Some(calls) = &mut self.calls {
+            return calls.invoke(f, key, &arguments[0]);
+        }
+        let op = self.request(f, key, arguments)?;
         let has_op = |model: &HistoryModel| match model {
             HistoryModel::Mutex => matches!(f, "acquire" | "release"),
-            other => other.supports(&op),
+            other => other.supports(&op) && !matches!(f, "acquire" | "release"),
         };
         if let Some(model) = self.model.filter(|model| !has_op(model)) {
             return Err(format!("model `{}` does not support `:{f}`", model.name()));
@@ -269,45 +300,64 @@ impl Translator {
         Ok(op)
     }
 
-    fn answer(&self, f: &str, form: &EdnValue, open: Option<&Op>) -> Result<EventKind, String> {
-        if self.object.is_some() {
-            let (_, inner) = self.parts(form, open.map(Op::key))?;
-            return objects::answer(f, inner, open);
+    /// Builds a key-value or mutex operation.
+    fn request(&mut self, f: &str, key: Key, arguments: &[Datum<'_>]) -> Result<Op, String> {
+        let mut encode = |value| self.encoder.encode(Role::Value, value);
+        let op = match (f, kind_of(f)) {
+            ("acquire", _) => lock::acquire_op(key),
+            ("release", _) => lock::release(key),
+            (_, Some(kind)) if kind.takes_expected() => {
+                let pair = if let [pair] = arguments { pair.list() } else { Some(arguments) };
+                let Some([from, to]) = pair else {
+                    let found = arguments[0].to_short_string();
+                    return Err(format!("the value of `:{f}` should be [from to], found {found}"));
+                };
+                let to = encode(to)?
+                    .ok_or_else(|| format!("`:{f}` with a new value of nil is not supported"))?;
+                kind.op(key, encode(from)?, to)
+            }
+            (_, Some(kind)) if kind.takes_value() => {
+                let value = encode(&arguments[0])?;
+                kind.op(key, None, value.ok_or_else(|| format!("`:{f}` needs a value, found nil"))?)
+            }
+            (_, Some(kind)) => kind.op(key, None, Value::new()),
+            (_, None) => {
+                return Err(format!(
+                    "unknown operation `:{f}`: expected read, write, delete, cas, append, acquire \
+                     or release"
+                ));
+            }
+        };
+        if op.kind() == OpKind::Append {
+            self.encoder.check_appendable()?;
         }
-        let kind = kind_of(f);
-        let agrees = open.is_none_or(|open| match f {
-            "acquire" => lock::is_acquire(open),
-            "release" => lock::is_release(open),
-            _ => kind == Some(open.kind()),
-        });
-        if !agrees {
-            let open = open.map_or("", Op::name);
-            return Err(format!(
-                "found a completion of `:{f}`, but the open operation is `{open}`"
-            ));
-        }
-        let (key, inner) = self.parts(form, open.map(Op::key))?;
-        if let Some(open) = open
-            && *open.key() != key
-        {
+        Ok(op)
+    }
+
+    fn answer(&mut self, f: &str, form: &Datum<'_>, open: &Op) -> Result<EventKind, String> {
+        let (key, arguments) = self.parts(form, Some(open.key()))?;
+        if *open.key() != key {
             return Err("the completion's key differs from the invocation".to_owned());
         }
-        if open.is_some_and(|open| !matches_invocation(open, inner)) {
-            return Err(format!(
-                "the completion's value differs from the invocation: {}",
-                inner.to_short_string()
-            ));
+        if let (Some(calls), Some(call)) = (&mut self.calls, open.call()) {
+            return calls.output(call, &arguments[0]).map(EventKind::Ok);
         }
-        Ok(match (open.map(Op::output_kind), value(inner)) {
-            (Some(OutputKind::Value), None) if !self.nil_is_absence => EventKind::Info,
-            (Some(OutputKind::Value), value) => EventKind::Ok(Output::Value(value)),
-            (Some(OutputKind::Swapped), _) => EventKind::Ok(Output::Swapped(true)),
-            (Some(OutputKind::Done) | None, _) => EventKind::Ok(Output::Done),
-        })
+        if open.output_kind() == OutputKind::Value {
+            return Ok(match self.encoder.encode(Role::Value, &arguments[0])? {
+                None if !self.nil_is_absence => EventKind::Info,
+                value => EventKind::Ok(Output::Value(value)),
+            });
+        }
+        if arguments != [Datum::Nil] && self.request(f, key, arguments).as_ref() != Ok(open) {
+            let found = arguments.iter().map(Datum::to_short_string).collect::<Vec<_>>().join(" ");
+            return Err(format!("the completion's value differs from the invocation: {found}"));
+        }
+        let is_swap = open.output_kind() == OutputKind::Swapped;
+        Ok(EventKind::Ok(if is_swap { Output::Swapped(true) } else { Output::Done }))
     }
 
     fn model(&self) -> HistoryModel {
-        if let Some(model) = self.model.or(self.object.map(HistoryModel::Object)) {
+        if let Some(model) = self.model {
             return model;
         }
         let suffices =

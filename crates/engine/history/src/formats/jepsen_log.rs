@@ -8,6 +8,7 @@ use bytes::Bytes;
 use squall_system::{Op, Output};
 
 use super::events::{EventKind, Events};
+use super::value::invalid_initial;
 use super::{
     FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, jepsen_text,
 };
@@ -30,14 +31,12 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
             continue;
         }
         let error_at = |message: String| HistoryFileError::new(number, message);
-        if let Some((process, found)) = event(line, &events).map_err(error_at)? {
+        if let Some((process, found)) = event(line, &mut events).map_err(error_at)? {
             events.take(number, process, None, found)?;
         }
     }
-    let (history, timed) = events.finish(hints.initial.clone().map(Bytes::from));
-    if history.operations.is_empty() {
-        return Err(HistoryFileError::new(0, "the history contains no operations"));
-    }
+    let initial = hints.initial.as_deref().filter(|text| *text != "nil").map(integer).transpose();
+    let initial = initial.map_err(|message| invalid_initial(&message))?;
     let model = hints.model.unwrap_or(HistoryModel::CasRegister);
     if !matches!(model, HistoryModel::CasRegister | HistoryModel::Register) {
         let name = model.name();
@@ -46,22 +45,28 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
             format!("this log describes a cas-register and cannot be checked with model `{name}`"),
         ));
     }
-    Ok(ImportedHistory { history, format: HistoryFormat::JepsenLog, model, timed, keyed: false })
+    let found = events.finish(initial, HistoryFormat::JepsenLog, model, false);
+    if found.history.operations.is_empty() {
+        return Err(HistoryFileError::new(0, "the history contains no operations"));
+    }
+    Ok(found)
 }
 
-/// Parses a line into a process number and an event. Returns `None` for the nemesis.
-fn event(line: &str, events: &Events) -> Result<Option<(u64, EventKind)>, String> {
+/// Parses a line into a process number and an event. Adds an event of the nemesis to `events`
+/// directly, and returns `None` for it.
+fn event(line: &str, events: &mut Events) -> Result<Option<(u64, EventKind)>, String> {
     let rest = line.split_once(PREFIX).map(|(_, rest)| rest);
     let rest = rest.ok_or_else(|| format!("expected `INFO  {PREFIX}...`"))?;
     let mut words = rest.split_whitespace();
     let process = words.next().unwrap_or_default();
-    if process.starts_with(':') {
-        return Ok(None);
-    }
-    let process = process.parse().map_err(|_| format!("`{process}` is not a process number"))?;
     let kind = words.next().unwrap_or_default();
     let f = words.next().unwrap_or_default();
     let value = words.collect::<Vec<&str>>().join(" ");
+    if process.starts_with(':') {
+        events.nemesis(None, f.trim_start_matches(':'), &value);
+        return Ok(None);
+    }
+    let process = process.parse().map_err(|_| format!("`{process}` is not a process number"))?;
     let open = events.open(process);
     let is_same = match open {
         Some(op) => f == name(op),

@@ -10,11 +10,12 @@
 //! The fields are the process, type, function, value and an optional error. Each line is converted
 //! to an EDN map and interpreted by [`super::jepsen`].
 //!
-//! Nemesis events and unrelated log entries are skipped, along with their continuation lines. An
+//! Unrelated log entries are skipped, along with their continuation lines. An
 //! operation's error may also continue over several lines, up to the next line that starts like an
 //! operation. Any other line that can't be parsed is an error.
 
-use super::edn::{EdnReader, EdnValue};
+use super::edn::{EdnReader, Visitor};
+use super::value::{Datum, truncate};
 use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, jepsen};
 
 const TYPES: [&str; 4] = [":invoke", ":ok", ":fail", ":info"];
@@ -60,7 +61,12 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
         true => LineKind::Operation(line),
         false => LineKind::Continued,
     };
-    jepsen::history(&forms(text, line)?, hints, HistoryFormat::JepsenText, false)
+    jepsen::history(
+        &|visit| for_each_event(text, line, visit),
+        hints,
+        HistoryFormat::JepsenText,
+        false,
+    )
 }
 
 /// Reads a `jepsen.log`.
@@ -68,16 +74,21 @@ pub(super) fn read_log(
     text: &str,
     hints: &FormatHints,
 ) -> Result<ImportedHistory, HistoryFileError> {
-    let forms = forms(text, |line| match () {
+    let classify = |line| match () {
         () if !is_entry(line) => LineKind::Continued,
         () => message(line).map_or(LineKind::Other, LineKind::Operation),
-    })?;
-    if forms.is_empty() {
+    };
+    if !text.lines().any(|line| matches!(classify(line), LineKind::Operation(_))) {
         let message = "the log contains no operations: expected lines such as `... INFO [jepsen worker 3] \
              jepsen.util: 3 :ok :read 4`";
         return Err(HistoryFileError::new(0, message));
     }
-    jepsen::history(&forms, hints, HistoryFormat::JepsenLog, false)
+    jepsen::history(
+        &|visit| for_each_event(text, classify, visit),
+        hints,
+        HistoryFormat::JepsenLog,
+        false,
+    )
 }
 
 /// Returns the message of a log entry if it describes an operation.
@@ -87,6 +98,9 @@ fn message(entry: &str) -> Option<&str> {
         after.strip_prefix(": ").or(after.strip_prefix(" - ")).or(after.strip_prefix(' '))
     });
     let message = logger?;
+    // Some forks of Jepsen start each operation with a number in brackets.
+    let stamped = message.trim_start().strip_prefix('[').and_then(|rest| rest.split_once(']'));
+    let message = stamped.filter(|(stamp, _)| is_number(stamp.trim())).map_or(message, |s| s.1);
     let has_type = message.split_whitespace().take(3).any(|word| TYPES.contains(&word));
     (has_type || looks_like_operation(message)).then_some(message)
 }
@@ -98,12 +112,13 @@ fn looks_like_operation(line: &str) -> bool {
     words.next().is_some_and(is_number) && words.next().is_none_or(|word| word.starts_with(':'))
 }
 
-/// Converts the operations in `text` to EDN maps with line numbers. `line_of` classifies each line.
-fn forms<'a>(
+/// Converts each operation in `text` to an EDN map, and passes it to `visit`. `line_of` classifies
+/// each line.
+fn for_each_event<'a>(
     text: &'a str,
     line_of: impl Fn(&'a str) -> LineKind<'a>,
-) -> Result<Vec<(u64, EdnValue)>, HistoryFileError> {
-    let mut forms = Vec::new();
+    visit: &mut Visitor<'_>,
+) -> Result<(), HistoryFileError> {
     let mut may_continue = false;
     for (number, line) in (1..).zip(text.lines()) {
         match line_of(line) {
@@ -112,17 +127,17 @@ fn forms<'a>(
                 let error_at = |message: String| HistoryFileError::new(number, message);
                 let (form, may_have_error) = operation(fields).map_err(error_at)?;
                 may_continue = may_have_error;
-                forms.push((number, form));
+                visit(number, &form)?;
             }
             LineKind::Other => may_continue = true,
             LineKind::Continued if may_continue => {}
             LineKind::Continued => {
-                let short = EdnValue::Word(line.trim().to_owned()).to_short_string();
+                let short = truncate(line.trim());
                 return Err(HistoryFileError::new(number, expected(&short)));
             }
         }
     }
-    Ok(forms)
+    Ok(())
 }
 
 fn expected(found: &str) -> String {
@@ -131,7 +146,7 @@ fn expected(found: &str) -> String {
 
 /// Converts one operation line to an EDN map. Also returns whether the line ends with an error
 /// message, which may continue on the following lines.
-fn operation(fields: &str) -> Result<(EdnValue, bool), String> {
+fn operation(fields: &str) -> Result<(Datum<'_>, bool), String> {
     let mut reader = EdnReader::new(fields);
     let mut next = |name: &str| match reader.form() {
         Ok(Some(form)) => Ok(form),
@@ -139,21 +154,25 @@ fn operation(fields: &str) -> Result<(EdnValue, bool), String> {
         Err(error) => Err(error.message),
     };
     let (process, kind, f) = (next("process")?, next("type")?, next("f")?);
-    let EdnValue::Keyword(name) = &kind else { return Err(expected(fields.trim())) };
-    let is_unsuccessful = matches!(name.as_str(), "fail" | "info");
-    let is_nemesis = matches!(process, EdnValue::Keyword(_));
-    let value = if is_unsuccessful || is_nemesis { EdnValue::Nil } else { next("value")? };
+    let Some(name) = kind.keyword() else { return Err(expected(fields.trim())) };
+    let is_unsuccessful = matches!(name, "fail" | "info");
+    let is_nemesis = process.keyword().is_some();
+    let mut value = if is_unsuccessful || is_nemesis { Datum::Nil } else { next("value")? };
     let rest = reader.rest();
+    if is_nemesis && !rest.trim().is_empty() {
+        // The nemesis may log any text, which is only displayed.
+        value = Datum::Symbol(rest.trim());
+    }
     // A tab separates the value from the error.
     let may_follow =
         is_unsuccessful || is_nemesis || rest.trim().is_empty() || rest.starts_with('\t');
     if !may_follow {
-        let rest = EdnValue::Word(rest.trim().to_owned()).to_short_string();
+        let rest = truncate(rest.trim());
         return Err(format!("expected the end of the line after the value, found `{rest}`"));
     }
     let fields = [("process", process), ("type", kind), ("f", f), ("value", value)];
-    let pairs = fields.into_iter().map(|(name, form)| (EdnValue::Keyword(name.to_owned()), form));
+    let pairs = fields.into_iter().map(|(name, form)| (Datum::Keyword(name.into()), form));
     // For these events the value wasn't parsed, so `rest` is the value, a tab and the error.
     let has_error = rest.trim().contains('\t');
-    Ok((EdnValue::Map(pairs.collect()), (is_unsuccessful || is_nemesis) && has_error))
+    Ok((Datum::Map(pairs.collect()), (is_unsuccessful || is_nemesis) && has_error))
 }

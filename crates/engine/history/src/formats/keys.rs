@@ -7,8 +7,8 @@
 //! | Event | Evidence for |
 //! |---|---|
 //! | A read, delete, acquire or release invoked with `[key nil]` | keys |
-//! | A cas of `[key [from to]]` | keys |
-//! | A value, including `nil`, that isn't a pair starting with a scalar | a single object |
+//! | A cas of `[key [from to]]` or `[key from to]` | keys |
+//! | A value, including `nil`, that isn't a pair | a single object |
 //! | A write, append or read result of `[key value]` | either |
 //!
 //! Reads that return `nil` are ignored. If all evidence is ambiguous, the history is taken to have
@@ -16,7 +16,8 @@
 //! linearizable anyway. Contradictory evidence is an error.
 
 use super::HistoryFileError;
-use super::edn::EdnValue;
+use super::jepsen::{keyword, value_of};
+use super::value::Datum;
 
 /// The location of the keys in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,90 +38,78 @@ enum KeyEvidence {
     Either,
 }
 
-/// Determines where the history stores its keys. If `known` is set, it specifies whether operations
-/// have keys; otherwise, this is inferred from the values.
-pub(super) fn infer_key_layout(
-    forms: &[(u64, EdnValue)],
-    known: Option<bool>,
-) -> Result<Keys, HistoryFileError> {
-    let clients = || forms.iter().filter(|(_, form)| !is_nemesis(form));
-    if let Some((line, _)) = clients().find(|(_, form)| form.get("key").is_some()) {
-        return match known {
-            Some(false) => {
-                Err(HistoryFileError::new(*line, "this operation has a `:key`; remove --plain"))
-            }
-            _ => Ok(Keys::Field),
-        };
-    }
-    match known {
-        Some(true) => return Ok(Keys::Pair),
-        Some(false) => return Ok(Keys::One),
-        None => {}
-    }
-    let (mut one, mut pair, mut either) = (None, None, false);
-    for (line, form) in clients() {
+/// The evidence about the location of keys that a file has provided so far.
+#[derive(Debug, Default)]
+pub(super) struct KeySurvey {
+    /// The line of the first `:key` field.
+    field: Option<u64>,
+    /// The line and text of the first value without a key.
+    one: Option<(u64, String)>,
+    /// The line and text of the first value with a key.
+    pair: Option<(u64, String)>,
+    is_ambiguous: bool,
+}
+
+impl KeySurvey {
+    /// Records the evidence in one event of a client.
+    pub(super) fn observe(&mut self, line: u64, form: &Datum<'_>) {
+        self.field = self.field.or(form.get("key").map(|_| line));
+        let example = || (line, value_of(form).to_short_string());
         match evidence(form) {
-            Some(KeyEvidence::One) => one = one.or(Some((*line, form))),
-            Some(KeyEvidence::Pair) => pair = pair.or(Some((*line, form))),
-            Some(KeyEvidence::Either) => either = true,
+            Some(KeyEvidence::One) => drop(self.one.get_or_insert_with(example)),
+            Some(KeyEvidence::Pair) => drop(self.pair.get_or_insert_with(example)),
+            Some(KeyEvidence::Either) => self.is_ambiguous = true,
             None => {}
         }
     }
-    match (one, pair) {
-        (Some(one), Some(pair)) => Err(contradiction(one, pair)),
-        (None, Some(_)) => Ok(Keys::Pair),
-        (None, None) if either => Ok(Keys::Pair),
-        _ => Ok(Keys::One),
+
+    /// Determines where the history stores its keys. If `known` is set, it specifies whether
+    /// operations have keys; otherwise, this is inferred from the values.
+    pub(super) fn layout(&self, known: Option<bool>) -> Result<Keys, HistoryFileError> {
+        match (self.field, known, &self.one, &self.pair) {
+            (Some(line), Some(false), ..) => {
+                Err(HistoryFileError::new(line, "this operation has a `:key`; remove --plain"))
+            }
+            (Some(_), ..) => Ok(Keys::Field),
+            (_, None, Some((line, one)), Some((pair_line, pair))) => Err(HistoryFileError::new(
+                *line,
+                format!(
+                    "`:value` {one} has no key, but the value on line {pair_line} has one: {pair}; \
+                     pass --keyed or --plain to specify whether values are [key value] pairs"
+                ),
+            )),
+            (_, Some(true), ..) | (_, None, None, Some(_)) => Ok(Keys::Pair),
+            (_, None, None, None) if self.is_ambiguous => Ok(Keys::Pair),
+            _ => Ok(Keys::One),
+        }
     }
 }
 
-fn contradiction(one: (u64, &EdnValue), pair: (u64, &EdnValue)) -> HistoryFileError {
-    let value = |form: &EdnValue| form.get("value").unwrap_or(&EdnValue::Nil).to_short_string();
-    let message = format!(
-        "`:value` {} has no key, but the value on line {} has one: {}; pass --keyed or \
-             --plain to specify whether values are [key value] pairs",
-        value(one.1),
-        pair.0,
-        value(pair.1),
-    );
-    HistoryFileError::new(one.0, message)
-}
-
-fn is_nemesis(form: &EdnValue) -> bool {
-    matches!(form.get("process"), Some(EdnValue::Keyword(_)))
-}
-
-fn evidence(form: &EdnValue) -> Option<KeyEvidence> {
-    let (Some(EdnValue::Keyword(kind)), Some(EdnValue::Keyword(f))) =
-        (form.get("type"), form.get("f"))
-    else {
+fn evidence(form: &Datum<'_>) -> Option<KeyEvidence> {
+    let (kind, f, value) = (keyword(form, "type")?, keyword(form, "f")?, value_of(form));
+    let is_read = matches!(f, "read" | "get");
+    if kind != "invoke" && !(kind == "ok" && is_read && *value != Datum::Nil) {
         return None;
-    };
-    let value = form.get("value").unwrap_or(&EdnValue::Nil);
-    let is_read = matches!(f.as_str(), "read" | "get");
-    match kind.as_str() {
-        "invoke" => {}
-        "ok" if is_read && *value != EdnValue::Nil => {}
-        _ => return None,
     }
-    let EdnValue::List(items) = value else { return Some(KeyEvidence::One) };
-    let [EdnValue::Word(_) | EdnValue::Text(_) | EdnValue::Keyword(_), inner] = items.as_slice()
-    else {
-        return Some(KeyEvidence::One);
+    let takes_value =
+        matches!(f, "write" | "put" | "append" | "enqueue" | "add" | "remove" | "contains");
+    let (key, inner) = match value.list() {
+        Some([_, _, _]) if f == "cas" => return Some(KeyEvidence::Pair),
+        Some([key, inner]) if *key != Datum::Nil => (key, inner),
+        _ => return Some(KeyEvidence::One),
     };
-    let is_pair = matches!(inner, EdnValue::List(items) if items.len() == 2);
-    Some(match (f.as_str(), inner) {
-        ("cas", _) if is_pair => KeyEvidence::Pair,
-        ("cas", _) => KeyEvidence::One,
-        ("write" | "put" | "append", _) => KeyEvidence::Either,
-        (_, EdnValue::Nil) if kind == "invoke" => KeyEvidence::Pair,
-        _ => KeyEvidence::Either,
-    })
+    let is_scalar = !matches!(key, Datum::List(_) | Datum::Set(_) | Datum::Map(_));
+    match (f, inner.list()) {
+        ("cas", Some([_, _])) => is_scalar.then_some(KeyEvidence::Pair),
+        ("cas", _) => Some(KeyEvidence::One),
+        _ if *inner == Datum::Nil && kind == "invoke" && !takes_value => Some(KeyEvidence::Pair),
+        _ => is_scalar.then_some(KeyEvidence::Either),
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::edn::forms;
+    use super::super::edn::for_each_map;
     use super::*;
 
     fn decided(lines: &[&str]) -> Result<Keys, HistoryFileError> {
@@ -130,12 +119,20 @@ mod tests {
             let (kind, f, value) = (word(), word(), word());
             format!("{{:process 1 :type :{kind} :f :{f} :value {value}}}\n")
         });
-        infer_key_layout(&forms(&maps.collect::<String>()).expect("EDN"), None)
+        let mut survey = KeySurvey::default();
+        for_each_map(&maps.collect::<String>(), &mut |line, form| {
+            survey.observe(line, form);
+            Ok(())
+        })?;
+        survey.layout(None)
     }
 
     #[test]
     fn key_layout_is_inferred_from_the_whole_file() {
-        let cases: [(&[&str], Keys); 14] = [
+        let cases: [(&[&str], Keys); 17] = [
+            (&["invoke cas [a 1 2]"], Keys::Pair),
+            (&["invoke write [[1 2] 3]", "invoke read [[1 2] nil]"], Keys::Pair),
+            (&["invoke enqueue [1 nil]", "invoke dequeue nil"], Keys::One),
             (&["invoke read nil", "ok read 3"], Keys::One),
             (&["invoke read nil", "ok read [1 3]", "invoke write [1 3]"], Keys::One),
             (&["invoke write 3"], Keys::One),

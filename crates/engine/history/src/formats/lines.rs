@@ -11,18 +11,27 @@
 //! The header line is optional, as are the fields `t` (time in nanoseconds), `serve` and `index`.
 //! Other trace fields, such as `seq`, `node` and `err`, are ignored.
 
-use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 
+use super::value::{Encoder, Role};
 use super::{
-    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, unsupported,
+    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, objects,
+    unsupported,
 };
 use crate::json::JsonFields;
 use crate::line::{parse_op, parse_op_id_field};
 use crate::{History, HistoryBuilder, Outcome, UNTIMED_FLAG};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
+    Encoder::run(|encoder| read_with(text, hints, encoder))
+}
+
+fn read_with(
+    text: &str,
+    hints: &FormatHints,
+    encoder: &mut Encoder,
+) -> Result<ImportedHistory, HistoryFileError> {
     let mut initial: Option<Value> = None;
     let mut state = LineParser::default();
     for (number, line) in (1..).zip(text.lines()) {
@@ -30,30 +39,35 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
             continue;
         }
         let error_at = |message: String| HistoryFileError::new(number, message);
-        let fields: Map<String, Json> = serde_json::from_str(line).map_err(|error| {
+        let mut fields: Map<String, Json> = serde_json::from_str(line).map_err(|error| {
             error_at(format!("column {}: expected a JSON object", error.column()))
         })?;
         if let (Some(Json::String(kind)), false) = (fields.get("type"), fields.contains_key("k")) {
             return Err(error_at(unsupported::json(kind, |name| fields.contains_key(name))));
         }
         if fields.contains_key("squall") {
+            encoder.encode_field(Role::Value, &mut fields, "initial").map_err(error_at)?;
             initial = header(JsonFields(&fields), number).map_err(error_at)?;
             continue;
         }
+        state.encode(&mut fields, encoder).map_err(error_at)?;
         state.take(JsonFields(&fields)).map_err(error_at)?;
     }
     if state.builder.retained_count() == 0 {
         return Err(HistoryFileError::new(0, "the history contains no operations"));
     }
-    let initial = hints.initial.clone().map(Bytes::from).or(initial);
-    let history = History { initial, ..state.builder.finish() };
+    let mut history = History { initial, ..state.builder.finish() };
     let model = hints.model.unwrap_or_else(|| HistoryModel::infer(&history));
+    if let Some(text) = &hints.initial {
+        history.initial = model.parse_initial(text, encoder)?;
+    }
     Ok(ImportedHistory {
         history,
         format: HistoryFormat::History,
         model,
         timed: state.timed,
         keyed: true,
+        nemesis: Vec::new(),
     })
 }
 
@@ -78,6 +92,22 @@ struct LineParser {
 }
 
 impl LineParser {
+    /// Replaces the key and the values in a line with their encodings.
+    fn encode(&self, fields: &mut Map<String, Json>, encoder: &mut Encoder) -> Result<(), String> {
+        let line = JsonFields(fields);
+        let open = parse_op_id_field(line).ok().and_then(|id| self.builder.open_request(id));
+        let kind = line.text("f").ok().and_then(OpKind::named);
+        match (line.text("k")?, kind) {
+            ("op.invoke", Some(kind)) => {
+                encoder.encode_request(kind, fields, ["key", "expect", "in"])
+            }
+            ("op.ok", _) if open.is_some_and(|op| op.kind() == OpKind::Get) => {
+                encoder.encode_field(Role::Value, fields, "out")
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn take(&mut self, line: JsonFields<'_>) -> Result<(), String> {
         let kind = line.text("k")?;
         let Some(name) = kind.strip_prefix("op.") else {
@@ -98,7 +128,9 @@ impl LineParser {
             ("invoke", Some(_)) => return Err(format!("operation {id} is already open")),
             ("invoke", None) => {
                 let unknown = || format!("field `f` should be one of {}", OpKind::NAMES.join(", "));
-                self.builder.invoke(id, &parse_op(line)?.ok_or_else(unknown)?, seq, at);
+                let op = parse_op(line)?.ok_or_else(unknown)?;
+                objects::check_argument(&op)?;
+                self.builder.invoke(id, &op, seq, at);
                 return Ok(());
             }
             ("ok" | "fail" | "info", None) => {

@@ -1,7 +1,10 @@
 //! Models a lock as a register that compare-and-swap operations switch between [`FREE_VALUE`] and
 //! [`HELD_VALUE`].
 
-use squall_system::{Key, Op};
+use squall_system::{Key, Op, Value};
+
+use super::HistoryFileError;
+use super::value::invalid_initial;
 
 /// The value of a free lock, which is also its initial value.
 pub const FREE_VALUE: &[u8] = b"free";
@@ -32,6 +35,14 @@ pub fn is_acquire(op: &Op) -> bool {
 #[must_use]
 pub fn is_release(op: &Op) -> bool {
     is_change(op, HELD_VALUE, FREE_VALUE)
+}
+
+/// Returns the initial state of a lock, which is free unless the user specified otherwise.
+pub(super) fn initial(text: Option<&str>) -> Result<Value, HistoryFileError> {
+    match text.map_or(FREE_VALUE, str::as_bytes) {
+        state @ (FREE_VALUE | HELD_VALUE) => Ok(Value::copy_from_slice(state)),
+        _ => Err(invalid_initial("a mutex is either `free` or `held`")),
+    }
 }
 
 fn is_change(op: &Op, from: &[u8], to: &[u8]) -> bool {

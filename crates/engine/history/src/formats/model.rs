@@ -1,8 +1,10 @@
 //! The data models that a history can be checked against.
 
-use squall_system::{Op, OpKind};
+use squall_system::{Op, OpKind, Value};
 
-use super::{lock, unsupported};
+use super::objects::Calls;
+use super::value::{Encoder, invalid_initial};
+use super::{HistoryFileError, lock, unsupported};
 use crate::operation::History;
 
 /// The data type that a history's operations act on. It determines which operations are allowed.
@@ -70,6 +72,20 @@ impl HistoryModel {
             HistoryModel::CasRegister => matches!(kind, OpKind::Get | OpKind::Put | OpKind::Cas),
             HistoryModel::Mutex => kind == OpKind::Cas,
             HistoryModel::Object(_) => kind == OpKind::Call,
+        }
+    }
+
+    /// Converts the initial value that the user specified to a state of this model.
+    pub(super) fn parse_initial(
+        self,
+        text: &str,
+        encoder: &mut Encoder,
+    ) -> Result<Option<Value>, HistoryFileError> {
+        match self {
+            HistoryModel::Object(model) => {
+                Calls::new(model).initial(text).map_err(|message| invalid_initial(&message))
+            }
+            _ => encoder.initial(text),
         }
     }
 

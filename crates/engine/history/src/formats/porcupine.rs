@@ -4,7 +4,7 @@
 //! [{"ClientId":1,"Input":{"Op":"put","Key":"x","Value":"7"},"Call":10,"Output":{},"Return":20}]
 //! ```
 //!
-//! `Op` is `get`, `put`, `delete`, `append` or `cas`. A `cas` also has `SweepExpectation`, which is null for
+//! `Op` is `get`, `put`, `delete`, `append` or `cas`. A `cas` also has `Expect`, which is null for
 //! an absent key. `Output` holds the `Value` that a `get` returned (null for an absent key), or
 //! `Swapped` for a `cas`.
 //!
@@ -13,77 +13,100 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use serde_json::{Map, Value as Json};
 use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 
+use super::value::{Encoder, Role};
 use super::{
-    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, unsupported,
+    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, objects,
+    unsupported,
 };
 use crate::json::JsonFields;
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED_FLAG};
 
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
-    let array: Vec<Map<String, Json>> = serde_json::from_str(text).map_err(|error| {
-        let message = format!("column {}: expected a JSON array of operations", error.column());
-        HistoryFileError::new(error.line() as u64, message)
-    })?;
-    if array.is_empty() {
-        return Err(HistoryFileError::new(0, "the history contains no operations"));
-    }
-    let mut operations = Vec::with_capacity(array.len());
-    for (pos, fields) in array.iter().enumerate() {
+    Encoder::run(|encoder| read_with(text, hints, encoder))
+}
+
+fn read_with(
+    text: &str,
+    hints: &FormatHints,
+    encoder: &mut Encoder,
+) -> Result<ImportedHistory, HistoryFileError> {
+    let mut operations = Vec::new();
+    for_each_object(text, &mut |mut fields| {
         if let (Some(Json::String(kind)), false) =
             (fields.get("type"), fields.contains_key("Input"))
         {
-            let what = unsupported::json(kind, |name| fields.contains_key(name));
-            return Err(HistoryFileError::new(line_of(text, pos), what));
+            return Err(unsupported::json(kind, |name| fields.contains_key(name)));
         }
-        operations.push(operation(JsonFields(fields)).map_err(|message| {
-            HistoryFileError::new(line_of(text, pos), format!("operation {pos}: {message}"))
-        })?);
+        let parsed = encode(&mut fields, encoder).and_then(|()| operation(JsonFields(&fields)));
+        let pos = operations.len();
+        operations.push(parsed.map_err(|message| format!("operation {pos}: {message}"))?);
+        Ok(())
+    })?;
+    if operations.is_empty() {
+        return Err(HistoryFileError::new(0, "the history contains no operations"));
     }
-    let history =
-        History { initial: hints.initial.clone().map(Bytes::from), operations: order(operations) };
+    let mut history = History { initial: None, operations: order(operations) };
     let model = hints.model.unwrap_or_else(|| HistoryModel::infer(&history));
+    if let Some(text) = &hints.initial {
+        history.initial = model.parse_initial(text, encoder)?;
+    }
     Ok(ImportedHistory {
         history,
         format: HistoryFormat::PorcupineJson,
         model,
         timed: false,
         keyed: true,
+        nemesis: Vec::new(),
     })
 }
 
-/// Returns the line on which element `pos` of the top-level array starts.
-fn line_of(text: &str, pos: usize) -> u64 {
-    let (mut line, mut depth, mut items) = (1, 0u32, 0);
-    let (mut quoted, mut escaped) = (false, false);
-    for byte in text.bytes() {
-        match byte {
-            b'\n' => line += 1,
-            _ if escaped => escaped = false,
-            b'\\' if quoted => escaped = true,
-            b'"' => quoted = !quoted,
-            b'{' | b'[' if !quoted => {
-                if depth == 1 {
-                    if items == pos {
-                        return line;
-                    }
-                    items += 1;
-                }
-                depth += 1;
-            }
-            b'}' | b']' if !quoted => depth = depth.saturating_sub(1),
-            _ => {}
+/// Passes the elements of a JSON array to `visit`, and adds the line number to its errors. They are
+/// parsed one at a time, because a JSON tree is many times larger than its text.
+fn for_each_object(
+    text: &str,
+    visit: &mut dyn FnMut(Map<String, Json>) -> Result<(), String>,
+) -> Result<(), HistoryFileError> {
+    let line = |rest: &str| text[..text.len() - rest.len()].matches('\n').count() as u64 + 1;
+    let malformed = |line| HistoryFileError::new(line, "expected a JSON array of operations");
+    let mut rest = text.trim_start();
+    let mut separator = '[';
+    while let Some(element) = rest.strip_prefix(separator).map(str::trim_start) {
+        rest = element;
+        if separator == '[' && rest.starts_with(']') {
+            break;
         }
+        let mut objects = serde_json::Deserializer::from_str(rest).into_iter();
+        let fields = objects.next().ok_or_else(|| malformed(line(rest)))?;
+        let fields =
+            fields.map_err(|e| malformed(line(rest) + e.line().saturating_sub(1) as u64))?;
+        visit(fields).map_err(|message| HistoryFileError::new(line(rest), message))?;
+        (rest, separator) = (rest[objects.byte_offset()..].trim_start(), ',');
     }
-    line
+    if rest.trim_end() == "]" { Ok(()) } else { Err(malformed(line(rest))) }
+}
+
+/// Replaces the key and the values of an operation with their encodings.
+fn encode(fields: &mut Map<String, Json>, encoder: &mut Encoder) -> Result<(), String> {
+    let Some(Json::Object(input)) = fields.get_mut("Input") else { return Ok(()) };
+    let Some(kind) = JsonFields(input).text("Op").ok().and_then(OpKind::named) else {
+        return Ok(());
+    };
+    encoder.encode_request(kind, input, ["Key", "Expect", "Value"])?;
+    match fields.get_mut("Output") {
+        Some(Json::Object(output)) if kind == OpKind::Get => {
+            encoder.encode_field(Role::Value, output, "Value")
+        }
+        _ => Ok(()),
+    }
 }
 
 fn operation(fields: JsonFields<'_>) -> Result<Operation, String> {
     let input = object(fields, "Input")?;
     let op = op(input)?;
+    objects::check_argument(&op)?;
     let call = fields.number("Call")?;
     let is_missing = |name| matches!(fields.get(name), None | Some(Json::Null));
     let (outcome, returned) = if is_missing("Output") {

@@ -1,7 +1,7 @@
 //! Recognizes input that Squall can't check, so that the error can name it and suggest an
 //! alternative.
 
-use super::edn::EdnValue;
+use super::value::Datum;
 
 /// A Jepsen workload that Squall doesn't support.
 struct Workload {
@@ -141,7 +141,7 @@ pub(super) fn json(kind: &str, has: impl Fn(&str) -> bool) -> String {
 }
 
 /// Returns an error message if the operation `f` belongs to an unsupported workload.
-pub(super) fn operation(f: &str, value: Option<&EdnValue>) -> Option<String> {
+pub(super) fn operation(f: &str, value: &Datum<'_>) -> Option<String> {
     let named = WORKLOADS.iter().find(|workload| workload.operations.contains(&f));
     let workload = named.or_else(|| is_transaction(value).then_some(&TRANSACTIONS))?;
     let Workload { objects, tool, .. } = workload;
@@ -152,11 +152,9 @@ pub(super) fn operation(f: &str, value: Option<&EdnValue>) -> Option<String> {
 }
 
 /// Returns whether `value` is a list of micro-operations, such as `[[:r 1 nil] [:append 1 2]]`.
-fn is_transaction(value: Option<&EdnValue>) -> bool {
-    let Some(EdnValue::List(items)) = value else { return false };
-    let Some(EdnValue::List(first)) = items.first() else { return false };
-    let Some(EdnValue::Keyword(word)) = first.first() else { return false };
-    matches!(word.as_str(), "r" | "w" | "append")
+fn is_transaction(value: &Datum<'_>) -> bool {
+    let first = value.list().and_then(|steps| steps.first()?.list());
+    matches!(first, Some([kind, _, _]) if matches!(kind.keyword(), Some("r" | "w" | "append")))
 }
 
 /// Returns an error message if `name` is a model that only other checkers support.
@@ -167,6 +165,6 @@ pub(super) fn model(name: &str) -> Option<String> {
 }
 
 /// Returns whether `form` looks like the content of Jepsen's `results.edn`.
-pub(super) fn is_results(form: &EdnValue) -> bool {
+pub(super) fn is_results(form: &Datum<'_>) -> bool {
     form.get("valid?").is_some() && form.get("process").is_none()
 }

@@ -3,9 +3,11 @@
 //! A message is generated from a [`ViolationExplanation`] alone, so tests can verify the claim against the history
 //! instead of parsing text.
 
+use std::ops::RangeInclusive;
+
 use squall_system::{Output, Value};
 
-use super::describe::{OperationWording, quoted, text, time};
+use super::describe::{OperationWording, element, quoted, text, time};
 use super::effects::{observed, swapped_from};
 use crate::{Operation, Outcome, check};
 
@@ -93,6 +95,37 @@ pub enum ViolationExplanation {
     /// A lock was released while it was free. The field is an earlier release after which no client
     /// can have acquired the lock, if there is one.
     LockNotHeld(Option<Operation>),
+    /// A queue or set returned this element, which no operation inserted.
+    NeverInserted(Value),
+    /// This earlier dequeue returned the same element.
+    DequeuedTwice(Operation),
+    /// A dequeue skipped elements: more were ahead in the queue than can have been removed.
+    ElementsAhead {
+        /// The most recent enqueue of an element that was ahead, and that no dequeue had returned.
+        latest: Operation,
+        /// The enqueue of the returned element, or `None` if the dequeue found the queue empty.
+        behind: Option<Box<Operation>>,
+        /// The number of such elements.
+        count: usize,
+        /// The number of dequeues whose results were unknown at the time.
+        unknown: usize,
+    },
+    /// An element of a set was present or absent, although an earlier operation had established the
+    /// opposite and no update can have intervened.
+    WrongMembership {
+        /// The element.
+        element: Value,
+        /// Whether the failing operation found the element present.
+        is_present: bool,
+        /// The earlier update or observation.
+        by: Operation,
+        /// [`AnomalyKind::LostUpdate`] if no operation ever saw the element, and otherwise
+        /// [`AnomalyKind::StaleRead`].
+        kind: AnomalyKind,
+    },
+    /// A counter's value is outside of this range, whose ends result from applying none or all of
+    /// the concurrent additions.
+    OutOfRange(RangeInclusive<i64>),
     /// No order of these operations explains the response, and no more specific claim applies.
     NoOrder(Vec<Operation>),
     /// No order of the calls on an object explains the response. The field is the object's state
@@ -107,18 +140,22 @@ impl ViolationExplanation {
         match self {
             ViolationExplanation::NeverWritten
             | ViolationExplanation::NotYetWritten(_)
+            | ViolationExplanation::NeverInserted(_)
             | ViolationExplanation::SpuriousMismatch(None) => AnomalyKind::ValueNeverWritten,
             ViolationExplanation::FailedWrite(_) => AnomalyKind::DirtyRead,
             ViolationExplanation::RepeatedAppend { .. } => AnomalyKind::DuplicateApplication,
             ViolationExplanation::BothSwapped { .. } => AnomalyKind::LostUpdate,
-            ViolationExplanation::Overwritten { kind, .. } => *kind,
+            ViolationExplanation::Overwritten { kind, .. }
+            | ViolationExplanation::WrongMembership { kind, .. } => *kind,
             ViolationExplanation::ConflictingReads { .. }
             | ViolationExplanation::SpuriousMismatch(Some(_)) => AnomalyKind::StaleRead,
             ViolationExplanation::LockHeld(_) => AnomalyKind::TwoHolders,
             ViolationExplanation::LockNotHeld(_) => AnomalyKind::NotHeld,
-            ViolationExplanation::NoOrder(_) | ViolationExplanation::NoObjectOrder(_) => {
-                AnomalyKind::NotLinearizable
-            }
+            ViolationExplanation::DequeuedTwice(_)
+            | ViolationExplanation::ElementsAhead { .. }
+            | ViolationExplanation::OutOfRange(_)
+            | ViolationExplanation::NoOrder(_)
+            | ViolationExplanation::NoObjectOrder(_) => AnomalyKind::NotLinearizable,
         }
     }
 
@@ -130,11 +167,18 @@ impl ViolationExplanation {
             ViolationExplanation::NeverWritten
             | ViolationExplanation::SpuriousMismatch(None)
             | ViolationExplanation::LockNotHeld(None)
+            | ViolationExplanation::NeverInserted(_)
+            | ViolationExplanation::OutOfRange(_)
             | ViolationExplanation::NoObjectOrder(_) => Vec::new(),
+            ViolationExplanation::ElementsAhead { latest, behind, .. } => {
+                [latest].into_iter().chain(behind.as_deref()).collect()
+            }
             ViolationExplanation::NotYetWritten(one)
             | ViolationExplanation::FailedWrite(one)
             | ViolationExplanation::SpuriousMismatch(Some(one))
             | ViolationExplanation::LockHeld(one)
+            | ViolationExplanation::DequeuedTwice(one)
+            | ViolationExplanation::WrongMembership { by: one, .. }
             | ViolationExplanation::LockNotHeld(Some(one)) => vec![one],
             ViolationExplanation::RepeatedAppend { appends, .. } if appends.len() > NAMED_MAX => {
                 Vec::new()
@@ -161,6 +205,16 @@ impl ViolationExplanation {
     fn contradiction(&self, last: &Operation, vocabulary: OperationWording) -> String {
         let describe = |one: &Operation| vocabulary.identify(one);
         match self {
+            ViolationExplanation::NeverInserted(value) => {
+                format!(", but no client inserted {}", element(value))
+            }
+            ViolationExplanation::ElementsAhead { latest, behind, count, unknown } => {
+                elements_ahead(latest, behind.as_deref(), *count, *unknown)
+            }
+            ViolationExplanation::WrongMembership { element: value, is_present, by, .. } => {
+                wrong_membership(value, *is_present, by)
+            }
+            ViolationExplanation::OutOfRange(range) => out_of_range(range),
             ViolationExplanation::NeverWritten => never_written(last),
             ViolationExplanation::NotYetWritten(write) => {
                 format!(", before {} was invoked at {}", describe(write), time(write.invoked_at))
@@ -174,7 +228,8 @@ impl ViolationExplanation {
             ViolationExplanation::RepeatedAppend { appends, times } => {
                 repeated(last, appends, *times, vocabulary)
             }
-            ViolationExplanation::BothSwapped { other, .. } => {
+            ViolationExplanation::BothSwapped { other, .. }
+            | ViolationExplanation::DequeuedTwice(other) => {
                 format!(", but so did {}", describe(other))
             }
             ViolationExplanation::Overwritten { by, kind, .. } => {
@@ -210,18 +265,59 @@ impl ViolationExplanation {
                     ", which is impossible in any order of the calls; after the longest valid prefix, the object holds {held}"
                 )
             }
-            ViolationExplanation::NoOrder(others) => match others.as_slice() {
-                [] => ", which is impossible in any order of the operations".to_owned(),
-                others if others.len() <= NAMED_MAX => {
-                    let others: Vec<String> = others.iter().map(describe).collect();
-                    format!(", which is impossible in any order with {}", others.join(", "))
-                }
-                others => format!(
-                    ", which is impossible in any order with the {} other operations",
-                    others.len()
-                ),
-            },
+            ViolationExplanation::NoOrder(others) => no_order(others, vocabulary),
         }
+    }
+}
+
+fn no_order(others: &[Operation], vocabulary: OperationWording) -> String {
+    match others.len() {
+        0 => ", which is impossible in any order of the operations".to_owned(),
+        1..=NAMED_MAX => {
+            let others: Vec<String> = others.iter().map(|one| vocabulary.identify(one)).collect();
+            format!(", which is impossible in any order with {}", others.join(", "))
+        }
+        count => format!(", which is impossible in any order with the {count} other operations"),
+    }
+}
+
+fn elements_ahead(
+    latest: &Operation,
+    behind: Option<&Operation>,
+    count: usize,
+    unknown: usize,
+) -> String {
+    let identify = |operation| OperationWording::Store.identify(operation);
+    let (latest, next) = (identify(latest), behind.map_or("the dequeue".to_owned(), identify));
+    match unknown {
+        0 => format!(
+            ", but {latest} had completed before {next} was invoked, and its element was still in \
+             the queue"
+        ),
+        _ => format!(
+            ", but {count} elements that were enqueued before {next} was invoked had not been \
+             returned, most recently by {latest}, and dequeues with unknown results can have \
+             removed only {unknown} of them"
+        ),
+    }
+}
+
+fn wrong_membership(value: &[u8], is_present: bool, by: &Operation) -> String {
+    let (value, at) = (element(value), time(by.returned_at));
+    let (now, earlier) = if is_present { ("present", "absent") } else { ("absent", "present") };
+    let who = OperationWording::Store.identify(by);
+    match by.outcome {
+        Outcome::Ok { output: Output::Done, .. } => {
+            format!(", so {value} was {now}, but {who} had completed at {at}")
+        }
+        _ => format!(", so {value} was {now}, but {who} had found it {earlier} at {at}"),
+    }
+}
+
+fn out_of_range(range: &RangeInclusive<i64>) -> String {
+    match (range.start(), range.end()) {
+        (low, high) if low == high => format!(", but the counter had to be {low}"),
+        (low, high) => format!(", but the counter had to be between {low} and {high}"),
     }
 }
 

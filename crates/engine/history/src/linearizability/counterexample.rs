@@ -9,7 +9,7 @@ use super::anomaly;
 use super::claim::ViolationExplanation;
 use super::describe::OperationWording;
 use super::effects::failed;
-use super::objects::LongestOrder;
+use super::objects::Decision;
 use super::subhistory::{self, Subhistory};
 use crate::{OpId, Operation, Outcome, Violation};
 
@@ -57,8 +57,8 @@ pub struct Counterexample {
     ///
     /// For a key-value history, this set is minimized as far as the shrinking budget allows:
     /// removing an operation either makes the rest linearizable or removes a write that a remaining
-    /// operation may have observed. For an object, it is the end of the longest partial
-    /// linearization, plus the failing operation.
+    /// operation may have observed. For an object, it is the failing operation together with
+    /// the operations that the claim cites, or else with the most recent ones.
     pub operations: Vec<OpId>,
     /// The key on which the violation occurred.
     pub key: Vec<u8>,
@@ -172,35 +172,42 @@ impl OrderSearch<'_> {
 pub(super) fn from_object_order(
     initial: Option<&[u8]>,
     operations: &[&Operation],
-    longest: &LongestOrder,
+    longest: &Decision,
 ) -> Counterexample {
     let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
     let answers = operations.iter().filter(is_response);
     let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
     let next = *next.expect("the search was blocked by a completed operation");
     let mut held = initial.map(Value::copy_from_slice);
-    let mut order = Vec::new();
-    for pos in &longest.order {
+    let mut shown = Vec::new();
+    // A specific claim speaks for itself, and replaying a long order can take longer than the check.
+    for pos in longest.order.iter().filter(|_| longest.claim.is_none()) {
         let operation = operations[*pos];
         held = operation
             .apply(held.as_ref(), true)
             .expect("the search has already applied this order");
-        order.push((operation, held.clone()));
+        shown.push((operation, held.clone()));
+        shown.drain(..shown.len().saturating_sub(OBJECT_ORDER_MAX));
     }
-    let shown = &order[order.len().saturating_sub(OBJECT_ORDER_MAX)..];
+    let claim = longest.claim.clone().unwrap_or(ViolationExplanation::NoObjectOrder(held));
     let mut part: Vec<&Operation> = shown.iter().map(|(operation, _)| *operation).collect();
+    part.extend(claim.supporting_operations());
+    if matches!(claim, ViolationExplanation::NoOrder(_)) {
+        let earlier = operations.iter().filter(is_response).filter(|o| o.id != next.id);
+        let earlier = earlier.filter(|o| o.invoked_seq < next.returned_seq);
+        part.extend(earlier.rev().take(OBJECT_ORDER_MAX - 1));
+    }
     part.push(next);
     part.sort_by_key(|operation| operation.invoked_seq);
     let vocabulary = OperationWording::Store;
-    let claim = ViolationExplanation::NoObjectOrder(held);
     let mut violation =
         Violation::new(claim.kind(), claim.message(next, vocabulary)).with_operations(&part);
     violation.core.retain(|&seq| seq <= next.returned_seq);
     Counterexample {
         violation,
+        operations: part.iter().map(|operation| operation.id).collect(),
         claim,
         vocabulary,
-        operations: part.iter().map(|operation| operation.id).collect(),
         key: next.op.key().to_vec(),
         explained_response_count: answers
             .clone()

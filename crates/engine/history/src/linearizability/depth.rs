@@ -35,9 +35,9 @@
 //! operations and can stop at the first linearization that it finds. It is therefore the better
 //! choice for correct histories with many unknown outcomes.
 
-mod visited;
+pub(super) mod visited;
 
-use super::limits::{Bounds, Progress, SearchResult};
+use super::limits::{Bounds, Progress, SearchResult, allocated};
 use super::model::{Action, KeyModel, State, Step, UNOBSERVED};
 use visited::Visited;
 
@@ -139,10 +139,8 @@ impl<'a> DepthFirstSearch<'a> {
     /// Returns the memory in use, in bytes, including any that recording the next search state
     /// would allocate.
     pub(super) fn bytes(&self) -> u64 {
-        let frames = self.frames.capacity() * size_of::<Frame>();
-        let rest = self.choices.capacity() * size_of::<Candidate>() + self.taken.capacity() * 4;
-        let list = self.model.endpoints.len() * 8;
-        self.visited.bytes() + (frames + rest + list) as u64
+        let stack = allocated(&self.frames) + allocated(&self.choices) + allocated(&self.taken);
+        self.visited.bytes() + stack + self.model.endpoints.len() as u64 * 8
     }
 
     /// Resumes the search. Returns `None` if it uses up the work allowed by `bounds` before
@@ -194,6 +192,22 @@ impl<'a> DepthFirstSearch<'a> {
     /// Returns the work done by the most recent call to [`DepthFirstSearch::run`].
     pub(super) fn cost(&self) -> u64 {
         self.cost
+    }
+
+    /// Returns the linearization as indexes in [`KeyModel::steps`]. The search must have succeeded.
+    pub(super) fn order(&self) -> Vec<u32> {
+        let mut used = vec![0; self.optional.groups.len()];
+        let (mut order, mut copied) = (Vec::new(), 0);
+        for Frame { before, .. } in &self.frames {
+            let Some(group) = before.group.map(|group| group as usize) else { continue };
+            order.extend(&self.taken[copied..before.taken]);
+            order.push(
+                self.model.endpoints[self.optional.groups[group].calls[used[group]] as usize].step,
+            );
+            (copied, used[group]) = (before.taken, used[group] + 1);
+        }
+        order.extend(&self.taken[copied..]);
+        order
     }
 
     fn before(&self, group: Option<u32>) -> Undo {
@@ -254,6 +268,7 @@ impl<'a> DepthFirstSearch<'a> {
     fn enter(&mut self, before: Undo) -> Option<SearchResult> {
         self.linearize_pure();
         if self.pending.is_empty() {
+            self.frames.push(Frame { before, choices: 0, next: 0 });
             return Some(SearchResult::Yes);
         }
         self.state = self.canonical(self.state);
@@ -314,7 +329,7 @@ impl<'a> DepthFirstSearch<'a> {
 }
 
 /// Hashes a number to 128 bits with two rounds of SplitMix64 (Steele, Lea and Flood, 2014).
-fn mix(number: u64) -> u128 {
+pub(super) fn mix(number: u64) -> u128 {
     let round = |number: u64| {
         let mut bits = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
         bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

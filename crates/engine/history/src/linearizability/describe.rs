@@ -85,7 +85,11 @@ impl OperationWording {
                 }
             }
             Outcome::Ok { output: Output::Value(answer), .. } if op.call().is_some() => {
-                let answer = answer.as_deref().map_or("nothing".to_owned(), quoted);
+                let answer = match answer.as_deref() {
+                    None => "nothing".to_owned(),
+                    Some(answer) if answer.contains(&b'"') => element(answer),
+                    Some(answer) => quoted(answer),
+                };
                 format!("{} returned {answer}", self.identify(operation))
             }
             _ if op.is_read() => match seen_by(operation).flatten() {
@@ -104,6 +108,11 @@ impl OperationWording {
 /// Formats a value in quotes.
 pub(super) fn quoted(bytes: &[u8]) -> String {
     format!("\"{}\"", crate::violation::display_bytes(bytes))
+}
+
+/// Formats the elements of an object, whose strings already have quotes.
+pub(super) fn element(bytes: &[u8]) -> String {
+    crate::violation::display_bytes(bytes).replace("\\\"", "\"").replace("\\\\", "\\")
 }
 
 /// Formats a key, showing an empty one as `""`.

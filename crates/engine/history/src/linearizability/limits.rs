@@ -5,8 +5,8 @@
 /// benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SearchMethod {
-    /// Uses the O(n log n) zone test where it applies, and otherwise the frontier and depth-first
-    /// searches.
+    /// Uses the O(n log n) zone test and the algorithms for queues, sets and counters where they
+    /// apply, and otherwise the searches. All other variants use the generic search for objects.
     All,
     /// Uses only the zone test, which needs each observed value to have a single writer. Keys that
     /// it can't decide are reported as unknown.
@@ -43,6 +43,8 @@ pub struct SearchLimits {
     pub search_states_max: u64,
     /// The maximum memory that the searches may use at once, in bytes.
     pub bytes_max: u64,
+    /// The part of `bytes_max` that is already in use, for example by the history itself.
+    pub bytes_reserved: u64,
     /// The algorithms to use.
     pub method: SearchMethod,
     /// Whether to try the order of the Raft log as a linearization before searching.
@@ -60,9 +62,15 @@ impl SearchLimits {
         SearchLimits {
             search_states_max,
             bytes_max: DEFAULT_MEMORY_LIMIT,
+            bytes_reserved: 0,
             method: SearchMethod::All,
             use_log_order: false,
         }
+    }
+
+    pub(super) fn budget(self) -> Budget {
+        let bytes = self.bytes_max.saturating_sub(self.bytes_reserved);
+        Budget { configurations: self.search_states_max, bytes }
     }
 }
 
@@ -100,6 +108,50 @@ impl Budget {
     pub(super) fn spend(&mut self, configurations: u64) {
         self.configurations = self.configurations.saturating_sub(configurations);
     }
+}
+
+/// Enforces a [`Budget`] on a search that counts its steps, and reports its progress.
+pub(super) struct Meter<'a, 'p> {
+    budget: &'a mut Budget,
+    progress: &'a mut Progress<'p>,
+    /// The memory that the search's input occupies, in bytes.
+    pub(super) reserved: u64,
+    /// The memory that the search currently uses, in bytes.
+    pub(super) bytes: u64,
+    /// The number of operations processed, and their total number.
+    pub(super) position: (u64, u64),
+}
+
+impl<'a, 'p> Meter<'a, 'p> {
+    /// The number of steps between calls to the progress callback.
+    const REPORT_EVERY: u64 = 1 << 12;
+
+    pub(super) fn new(budget: &'a mut Budget, progress: &'a mut Progress<'p>) -> Self {
+        Meter { budget, progress, reserved: 0, bytes: 0, position: (0, 0) }
+    }
+
+    /// Charges one step to the budget. Returns an error if the search has to stop.
+    pub(super) fn tick(&mut self) -> Result<(), SearchResult> {
+        let left = self.budget.configurations.checked_sub(1).ok_or(SearchResult::OutOfBudget)?;
+        self.budget.configurations = left;
+        let (done, all) = self.position;
+        if left.is_multiple_of(Self::REPORT_EVERY) && !(self.progress)(done, all) {
+            return Err(SearchResult::Cancelled);
+        }
+        match self.reserved + self.bytes > self.budget.bytes {
+            true => Err(SearchResult::OutOfMemory),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Returns an upper bound on the memory that `list` occupies after its next few insertions.
+///
+/// A vector grows by doubling. The allocator may not return the smaller buffers to the operating
+/// system for a while, and together they are as large as the current one.
+pub(super) fn allocated<T>(list: &Vec<T>) -> u64 {
+    let is_nearly_full = list.len() + list.len() / 16 + 1 >= list.capacity();
+    (list.capacity() * size_of::<T>() * if is_nearly_full { 4 } else { 2 }) as u64
 }
 
 /// The limits on how much work and memory a search may use before it pauses.

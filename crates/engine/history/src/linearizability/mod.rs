@@ -29,7 +29,7 @@
 //! | | `frontier` | Tracks all viable partial linearizations in one pass |
 //! | | `depth` | Backtracking search with memoization |
 //! | | `log_order` | Tries the order of the Raft log as a linearization |
-//! | | `objects` | Backtracking search for queues, sets and other objects |
+//! | | `objects` | Algorithms for queues, sets and counters, and a search for other objects |
 //! | | `solver` | Decides one key with the zone test and both searches |
 //! | Explanation | `describe` | Formats operations for messages |
 //! | | `claim` | The kinds of contradiction, and their messages |
@@ -37,6 +37,7 @@
 //! | | `anomaly` | Finds the operations that contradict a response |
 //! | | `shrink` | Minimizes a non-linearizable history |
 //! | | `counterexample` | Assembles the report |
+//! | | `order` | Finds a linearization for display |
 //! | API | this module | Splits a history by key and combines the results |
 
 mod anomaly;
@@ -51,6 +52,7 @@ mod limits;
 mod log_order;
 mod model;
 mod objects;
+mod order;
 mod shrink;
 mod solver;
 mod subhistory;
@@ -59,7 +61,7 @@ mod zones;
 use std::collections::BTreeMap;
 
 use crate::{History, Operation, Violation};
-use limits::{Budget, Progress, SearchResult};
+use limits::{Budget, Meter, Progress, SearchResult};
 use model::KeyModel;
 use zones::KeyDecision;
 
@@ -67,6 +69,7 @@ pub use claim::{AnomalyKind, ViolationExplanation};
 pub use counterexample::{Counterexample, ExplainedVerdict, LinearizationStep};
 pub use describe::OperationWording;
 pub use limits::{DEFAULT_MEMORY_LIMIT, SearchLimits, SearchMethod};
+pub use order::{Linearization, linearizations};
 
 /// The verdict of [`linearizable`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,7 +125,7 @@ pub fn explain(
     let shown = failed_keys.iter().map(|FailedKey { operations, longest }| match longest {
         Some(longest) => counterexample::from_object_order(initial, operations, longest),
         None => counterexample::from_subhistory(
-            &shrink::counterexample(initial, operations),
+            &shrink::counterexample(initial, operations, limits.budget().bytes),
             operations,
         ),
     });
@@ -154,12 +157,13 @@ pub fn check_linearizable(history: &History, limits: SearchLimits) -> Unexplaine
 /// `search_states_max` search states.
 #[must_use]
 pub fn has_violation(operations: &[&Operation], search_states_max: u64) -> bool {
+    let mut budget = Budget { configurations: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
     if objects::is_object(operations) {
-        let mut budget = Budget { configurations: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
-        let (result, _) = objects::search(None, operations, &mut budget, &mut |_, _| true);
-        return result == SearchResult::No;
+        let decision =
+            objects::search(None, operations, &mut Meter::new(&mut budget, &mut |_, _| true));
+        return decision.result == SearchResult::No;
     }
-    solver::has_violation(None, operations, u64::MAX, search_states_max)
+    solver::has_violation(None, operations, u64::MAX, budget)
 }
 
 /// A key whose operations are not linearizable.
@@ -168,7 +172,7 @@ struct FailedKey<'a> {
     operations: Vec<&'a Operation>,
     /// The longest partial linearization if the key is an object, or `None` if it holds a plain
     /// value.
-    longest: Option<objects::LongestOrder>,
+    longest: Option<objects::Decision>,
 }
 
 /// Checks every key. Returns the keys that have violations and, if any key remained undecided, the
@@ -194,7 +198,7 @@ fn check_keys<'a>(
         return (Vec::new(), None);
     }
     let initial = history.initial.as_deref();
-    let mut budget = Budget { configurations: limits.search_states_max, bytes: limits.bytes_max };
+    let mut budget = limits.budget();
     let mut failed_keys = Vec::new();
     let mut unknown = None;
     for (number, operations) in by_key(history, decisions.as_deref()) {
@@ -203,9 +207,9 @@ fn check_keys<'a>(
         let mut longest = None;
         let result = match decision {
             _ if objects::is_object(&operations) => {
-                let (result, order) = objects::search(initial, &operations, &mut budget, progress);
-                longest = Some(order);
-                result
+                let decision =
+                    objects::decide(initial, &operations, limits.method, &mut budget, progress);
+                longest.insert(decision).result
             }
             KeyDecision::Yes => continue,
             KeyDecision::No(..) => SearchResult::No,

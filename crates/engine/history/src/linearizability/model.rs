@@ -93,6 +93,8 @@ pub(super) struct Endpoint {
 pub(super) struct KeyModel {
     /// The operations, in invocation order.
     pub(super) steps: Vec<Step>,
+    /// For each step, the sequence number of its invocation.
+    pub(super) invoked_seqs: Vec<u64>,
     /// All invocations and returns, in time order.
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) initial: State,
@@ -218,6 +220,7 @@ impl KeyModel {
             if answer != Status::Open {
                 order.push((operation.returned_seq, Endpoint { step, returns: true }));
             }
+            self.invoked_seqs.push(operation.invoked_seq);
             self.steps.push(Step { action, call: 0, deadline: u32::MAX, unobservable: false });
         }
         order.sort_by_key(|(seq, endpoint)| (*seq, endpoint.returns));

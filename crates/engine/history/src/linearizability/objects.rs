@@ -1,63 +1,152 @@
-//! Linearizability search for objects with an arbitrary sequential specification, such as queues,
-//! locks and counters.
+//! Linearizability of objects with a sequential specification, such as queues, locks and counters.
 //!
-//! A [`squall_system::Model`] is a black box that maps a state and a call to a new state and a
-//! response, so the reductions for key-value operations don't apply. This is the classic
-//! backtracking search: pick an operation that was invoked before the earliest remaining return,
-//! apply it, and backtrack if its response differs from the recorded one (Wing and Gong, "Testing
-//! and Verifying Concurrent Objects", 1993). Each combination of linearized operations and state is
-//! explored only once (Lowe, "Testing for Linearizability", 2017).
+//! The built-in [`queue`], [`set`] and [`counter`] have specialized algorithms. For other objects,
+//! and for histories that these algorithms don't cover, a [`squall_system::Model`] is a black box
+//! that maps a state and a call to a new state and a response. They use the classic backtracking
+//! search: pick an operation that was invoked before the earliest remaining return, apply it, and
+//! backtrack if its response differs from the recorded one (Wing and Gong, "Testing and Verifying
+//! Concurrent Objects", 1993). Each combination of linearized operations and state is explored only
+//! once (Lowe, "Testing for Linearizability", 2017).
 //!
-//! The worst case is exponential in the number of concurrent operations. Candidates are tried in
-//! log order when their log indexes are known, so a correct history usually needs little
+//! Its worst case is exponential in the number of concurrent operations. Candidates are tried in
+//! log order when their log indexes are known, so a correct simulated history usually needs little
 //! backtracking.
+
+mod counter;
+mod lazy;
+mod queue;
+mod set;
 
 use std::collections::BTreeSet;
 
-use squall_system::{OpKind, Value};
+use squall_system::{OpKind, Output, Value};
 
-use super::limits::{Budget, Progress, SearchResult};
+use super::claim::ViolationExplanation;
+use super::depth::mix;
+use super::depth::visited::Visited;
+use super::limits::{Budget, Meter, Progress, SearchMethod, SearchResult, allocated};
 use crate::{Operation, Outcome};
-
-/// The number of search states between calls to the progress callback.
-const REPORT_EVERY: u64 = 1 << 12;
-
-/// The estimated fixed size of a memo entry, in bytes.
-const TRIED_BYTES: u64 = 96;
 
 /// Returns whether the operations are calls on an object, as opposed to key-value operations.
 pub(super) fn is_object(operations: &[&Operation]) -> bool {
     operations.iter().any(|operation| operation.op.kind() == OpKind::Call)
 }
 
-/// The partial linearization that got furthest through the history.
-#[derive(Debug, Default)]
-pub(super) struct LongestOrder {
-    /// Indexes of the linearized operations, in order.
+/// The result of checking one object.
+#[derive(Debug)]
+pub(super) struct Decision {
+    pub(super) result: SearchResult,
+    /// Indexes of the operations in the linearization that got furthest through the history.
     pub(super) order: Vec<usize>,
     /// The sequence number of the earliest return among the operations that are not in `order`.
     pub(super) blocked_at: u64,
+    /// The reason why that response is impossible, if a specialized algorithm found the violation.
+    pub(super) claim: Option<ViolationExplanation>,
 }
 
-/// Searches for a linearization of one object's operations, which must be in invocation order.
+impl Decision {
+    fn new(result: SearchResult, order: Vec<usize>, blocked_at: u64) -> Decision {
+        Decision { result, order, blocked_at, claim: None }
+    }
+
+    /// Returns the position of the first impossible call, if the object is not linearizable.
+    fn failing(&self, calls: &[Call<'_>]) -> Option<usize> {
+        let blocked = calls.iter().position(|call| call.returned == self.blocked_at);
+        blocked.filter(|_| self.result == SearchResult::No)
+    }
+}
+
+/// A call that may have taken effect, in the form that the specialized algorithms use.
+#[derive(Debug)]
+struct Call<'a> {
+    /// The index of the operation.
+    index: usize,
+    name: &'static str,
+    argument: &'a str,
+    /// The result, which is empty if there is none.
+    result: &'a [u8],
+    invoked: u64,
+    /// The sequence number of the return, or `u64::MAX` if the outcome is unknown.
+    returned: u64,
+}
+
+/// Decides one object, whose operations must be in invocation order.
+pub(super) fn decide(
+    initial: Option<&[u8]>,
+    operations: &[&Operation],
+    method: SearchMethod,
+    budget: &mut Budget,
+    progress: &mut Progress<'_>,
+) -> Decision {
+    let state = initial.unwrap_or_default();
+    let has_log_order =
+        operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { index: 1.., .. }));
+    if method == SearchMethod::All
+        && !has_log_order
+        && let Some(decision) = specialized(state, operations, &mut Meter::new(budget, progress))
+    {
+        return decision;
+    }
+    let mut fallback = *budget;
+    let decision = search(initial, operations, &mut Meter::new(budget, progress));
+    match decision.result {
+        SearchResult::OutOfBudget | SearchResult::OutOfMemory if has_log_order => {
+            specialized(state, operations, &mut Meter::new(&mut fallback, progress))
+                .unwrap_or(decision)
+        }
+        _ => decision,
+    }
+}
+
+/// Decides an object with the algorithm for its model. Returns `None` if none applies.
+fn specialized(
+    initial: &[u8],
+    operations: &[&Operation],
+    meter: &mut Meter<'_, '_>,
+) -> Option<Decision> {
+    let model = operations.first()?.op.call()?.model;
+    let mut calls = Vec::with_capacity(operations.len());
+    for (index, operation) in operations.iter().enumerate().filter(|(_, o)| !is_irrelevant(o)) {
+        let call = operation.op.call().filter(|call| call.model == model)?;
+        let result = match (&operation.outcome, call.kind.returns_value) {
+            (Outcome::Ok { output: Output::Value(result), .. }, true) => result.as_deref(),
+            (Outcome::Ok { output: Output::Done, .. }, false) | (Outcome::Unknown(_), _) => None,
+            _ => return None,
+        };
+        calls.push(Call {
+            index,
+            name: call.kind.name,
+            argument: call.argument,
+            result: result.unwrap_or_default(),
+            invoked: operation.invoked_seq,
+            returned: operation.returned_seq,
+        });
+    }
+    match model.name() {
+        "queue" if initial.is_empty() => queue::decide(&calls, operations),
+        "set" => set::decide(initial, &calls, operations, meter),
+        "counter" => counter::decide(initial, &calls, operations, meter),
+        _ => None,
+    }
+}
+
+/// Searches for a linearization, treating the model as a black box.
 pub(super) fn search(
     initial: Option<&[u8]>,
     operations: &[&Operation],
-    budget: &mut Budget,
-    progress: &mut Progress<'_>,
-) -> (SearchResult, LongestOrder) {
+    meter: &mut Meter<'_, '_>,
+) -> Decision {
     let is_relevant = |pos: &usize| !is_irrelevant(operations[*pos]);
     let mut search = ObjectSearch {
         operations,
         remaining: (0..operations.len()).filter(is_relevant).collect(),
         state: initial.map(Value::copy_from_slice),
         order: Vec::new(),
-        tried: BTreeSet::new(),
-        bytes: 0,
-        longest: LongestOrder::default(),
+        longest: Decision::new(SearchResult::No, Vec::new(), 0),
+        shared: 0,
     };
-    let result = search.run(budget, progress);
-    (result, search.longest)
+    let result = search.run(meter).unwrap_or_else(|result| result);
+    Decision { result, ..search.longest }
 }
 
 /// Returns whether the search can ignore an operation because it failed or is a read without a
@@ -70,73 +159,63 @@ fn is_irrelevant(operation: &Operation) -> bool {
     }
 }
 
-/// A memo entry: the highest linearized index, the lower indexes that aren't linearized, and the
-/// object's state.
-type Tried = (usize, Vec<usize>, Option<Value>);
-
 struct ObjectSearch<'a> {
     operations: &'a [&'a Operation],
     /// Indexes of the operations that haven't been linearized.
     remaining: BTreeSet<usize>,
     state: Option<Value>,
     order: Vec<usize>,
-    tried: BTreeSet<Tried>,
-    bytes: u64,
-    longest: LongestOrder,
+    longest: Decision,
+    /// The length of the common prefix of `order` and the longest order.
+    shared: usize,
 }
 
-/// A level of the backtracking stack: the untried candidates, and the values to restore when
-/// leaving it.
+/// A level of the backtracking stack.
 #[derive(Default)]
 struct SearchFrame {
+    /// The untried candidates.
     choices: Vec<usize>,
     /// The object's state before the operation that led here.
     state: Option<Value>,
-    /// The highest linearized index before the operation that led here.
-    last: usize,
+    /// The XOR of the hashes of the linearized operations.
+    linearized: u128,
+    /// The estimated heap memory of this frame and all frames below it, in bytes.
+    bytes: u64,
 }
 
 impl ObjectSearch<'_> {
-    fn run(&mut self, budget: &mut Budget, progress: &mut Progress<'_>) -> SearchResult {
-        let Some(choices) = self.choices() else { return SearchResult::Yes };
+    fn run(&mut self, meter: &mut Meter<'_, '_>) -> Result<SearchResult, SearchResult> {
+        let Some(choices) = self.choices() else { return Ok(SearchResult::Yes) };
         let mut frames = vec![SearchFrame { choices, ..SearchFrame::default() }];
-        let mut last = 0;
+        let mut visited = Visited::new(0);
         while let Some(frame) = frames.last_mut() {
             let Some(next) = frame.choices.pop() else {
                 let frame = frames.pop().expect("the stack is not empty");
                 if let Some(pos) = self.order.pop() {
                     self.remaining.insert(pos);
-                    (self.state, last) = (frame.state, frame.last);
+                    (self.state, self.shared) = (frame.state, self.shared.min(self.order.len()));
                 }
                 continue;
             };
-            if budget.configurations == 0 {
-                return SearchResult::OutOfBudget;
-            }
-            budget.configurations -= 1;
-            if budget.configurations.is_multiple_of(REPORT_EVERY)
-                && !progress(self.order.len() as u64, self.operations.len() as u64)
-            {
-                return SearchResult::Cancelled;
-            }
-            if self.bytes > budget.bytes {
-                return SearchResult::OutOfMemory;
-            }
+            let (linearized, below) = (frame.linearized ^ mix(next as u64), frame.bytes);
+            meter.bytes = visited.bytes() + allocated(&frames) + below;
+            meter.position = (self.order.len() as u64, self.operations.len() as u64);
+            meter.tick()?;
             let Some(after) = self.operations[next].apply(self.state.as_ref(), true) else {
                 continue;
             };
-            self.remaining.remove(&next);
-            if !self.is_new(last.max(next), &after) {
-                self.remaining.insert(next);
+            if !visited.insert(linearized ^ hash(after.as_deref().unwrap_or_default()), &[]) {
                 continue;
             }
+            self.remaining.remove(&next);
             self.order.push(next);
             let state = std::mem::replace(&mut self.state, after);
-            let Some(choices) = self.choices() else { return SearchResult::Yes };
-            frames.push(SearchFrame { choices, state, last });
-            last = last.max(next);
+            let Some(choices) = self.choices() else { return Ok(SearchResult::Yes) };
+            let bytes =
+                below + allocated(&choices) + 2 * state.as_ref().map_or(0, Value::len) as u64;
+            frames.push(SearchFrame { choices, state, linearized, bytes });
         }
-        SearchResult::No
+        Ok(SearchResult::No)
     }
 
     /// Returns the operations that were invoked before the earliest remaining return, with the most
@@ -153,23 +232,26 @@ impl ObjectSearch<'_> {
             returns = returns.min(operation.returned_seq);
             choices.push(pos);
         }
+        if returns > self.longest.blocked_at {
+            self.longest.order.truncate(self.shared);
+            self.longest.order.extend(&self.order[self.shared..]);
+            (self.longest.blocked_at, self.shared) = (returns, self.order.len());
+        }
         if returns == u64::MAX {
             return None;
-        }
-        if returns > self.longest.blocked_at {
-            self.longest = LongestOrder { order: self.order.clone(), blocked_at: returns };
         }
         choices.sort_by_key(|pos| std::cmp::Reverse(priority(self.operations[*pos])));
         Some(choices)
     }
+}
 
-    /// Records the current search state, and returns whether it is new.
-    fn is_new(&mut self, last: usize, state: &Option<Value>) -> bool {
-        let before: Vec<usize> = self.remaining.range(..last).copied().collect();
-        self.bytes += TRIED_BYTES + 8 * before.len() as u64;
-        self.bytes += state.as_ref().map_or(0, |state| state.len() as u64);
-        self.tried.insert((last, before, state.clone()))
-    }
+/// Hashes an object's state to 128 bits.
+fn hash(state: &[u8]) -> u128 {
+    state.chunks(8).fold(mix(!(state.len() as u64)), |hash, chunk| {
+        let mut word = [0; 8];
+        word[..chunk.len()].copy_from_slice(chunk);
+        hash.rotate_left(64) ^ mix(hash as u64 ^ u64::from_le_bytes(word))
+    })
 }
 
 /// Returns the sort key for trying candidates: completed operations first, by log index and then by

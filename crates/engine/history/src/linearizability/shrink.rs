@@ -52,13 +52,13 @@ const SMALL: usize = 4;
 const DISTINCT_VALUES_MAX: usize = 200;
 
 /// Returns a small non-linearizable subhistory of `operations`, which must be non-linearizable and
-/// in invocation order.
+/// in invocation order. Each search on the way may use `bytes_max` bytes of memory.
 pub(super) fn counterexample<'a>(
     initial: Option<&'a [u8]>,
     operations: &[&'a Operation],
+    bytes_max: u64,
 ) -> Subhistory<'a> {
-    let mut part =
-        Subhistory { operations: operations.to_vec(), horizon: u64::MAX, initial, start: 0 };
+    let mut part = Subhistory::whole(initial, operations, bytes_max);
     truncate_to_first_failure(&mut part);
     let whole = part.clone();
     if let Some(guess) = guess(&part) {
@@ -183,7 +183,7 @@ fn with_dependencies<'a>(
 }
 
 /// Truncates `part` to its shortest prefix that is provably not linearizable.
-fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
+pub(super) fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq != u64::MAX).collect();
     returns.sort_unstable();

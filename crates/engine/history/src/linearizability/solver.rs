@@ -12,7 +12,7 @@
 
 use super::depth::DepthFirstSearch;
 use super::frontier::FrontierSearch;
-use super::limits::{Bounds, Budget, DEFAULT_MEMORY_LIMIT, Progress, SearchMethod, SearchResult};
+use super::limits::{Bounds, Budget, Progress, SearchMethod, SearchResult};
 use super::model::KeyModel;
 use super::zones::{self, KeyDecision};
 use crate::Operation;
@@ -40,7 +40,9 @@ fn search(
     while budget.configurations > 0 {
         let mut is_steady = false;
         if let Some(search) = &mut frontier {
-            match take_turn(search, turn, budget, progress) {
+            let bytes =
+                budget.bytes.saturating_sub(depth.as_ref().map_or(0, DepthFirstSearch::bytes));
+            match take_turn(search, Bounds { cost: turn, bytes }, budget, progress) {
                 Ok(steady) => is_steady = steady,
                 Err(SearchResult::OutOfSlots | SearchResult::OutOfMemory) => frontier = None,
                 Err(result) => return result,
@@ -75,14 +77,14 @@ fn search(
 /// Returns the search's result if it finished or gave up during the turn.
 fn take_turn(
     search: &mut FrontierSearch<'_>,
-    turn: u64,
+    turn: Bounds,
     budget: &mut Budget,
     progress: &mut Progress<'_>,
 ) -> Result<bool, SearchResult> {
     let mut processed = [0; 2];
     for processed in &mut processed {
         let before = search.processed_count();
-        let bounds = Bounds { cost: (turn / 2).min(budget.configurations), bytes: budget.bytes };
+        let bounds = Bounds { cost: (turn.cost / 2).min(budget.configurations), ..turn };
         let result = search.run(bounds, progress);
         budget.spend(search.cost());
         if let Some(result) = result {
@@ -109,20 +111,18 @@ pub(super) fn decide_model(
 }
 
 /// Returns whether the operations on one key, cut off at `horizon`, can be proved non-linearizable
-/// within `search_states_max` search states.
+/// within `budget`.
 pub(super) fn has_violation(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     horizon: u64,
-    search_states_max: u64,
+    mut budget: Budget,
 ) -> bool {
     match zones::of_key(initial, operations, horizon) {
         KeyDecision::Yes => false,
         KeyDecision::No(..) => true,
         KeyDecision::Undecided => {
             let model = KeyModel::new(initial, operations, horizon);
-            let mut budget =
-                Budget { configurations: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
             decide_model(&model, &mut budget, SearchMethod::All, &mut |_, _| true)
                 == SearchResult::No
         }

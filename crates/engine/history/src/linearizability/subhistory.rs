@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 
 use squall_system::{Output, Value, ValueChange};
 
+use super::limits::Budget;
 use super::solver::has_violation;
 use crate::{Operation, Outcome};
 
@@ -49,9 +50,26 @@ pub(super) struct Subhistory<'a> {
     /// history. If nonzero, the subhistory is a *window*, and the key may hold any value at this
     /// point.
     pub(super) start: u64,
+    /// The memory limit for checking the subhistory, in bytes.
+    pub(super) bytes_max: u64,
 }
 
 impl<'a> Subhistory<'a> {
+    /// Creates a subhistory that contains all of `operations`.
+    pub(super) fn whole(
+        initial: Option<&'a [u8]>,
+        operations: &[&'a Operation],
+        bytes_max: u64,
+    ) -> Self {
+        Subhistory {
+            operations: operations.to_vec(),
+            horizon: u64::MAX,
+            initial,
+            start: 0,
+            bytes_max,
+        }
+    }
+
     /// Returns the last operation that completed successfully within the subhistory.
     pub(super) fn last(&self) -> &'a Operation {
         let returned = self.operations.iter().filter(|o| o.returned_seq <= self.horizon);
@@ -68,14 +86,15 @@ impl<'a> Subhistory<'a> {
     /// Returns whether the subhistory is provably not linearizable. If it omits the start of the
     /// history, it must fail for every possible initial value.
     pub(super) fn has_violation(&self) -> bool {
+        let budget = Budget { configurations: CHECK_BUDGET, bytes: self.bytes_max };
         if self.start == 0 {
-            return has_violation(self.initial, &self.operations, self.horizon, CHECK_BUDGET);
+            return has_violation(self.initial, &self.operations, self.horizon, budget);
         }
         let operations = operations(self);
         let Some(initial_values) = initial_values(&operations) else { return false };
         let operations: Vec<&Operation> = operations.iter().collect();
         let fails_from = |initial: &Option<Value>| {
-            has_violation(initial.as_deref(), &operations, self.horizon, CHECK_BUDGET)
+            has_violation(initial.as_deref(), &operations, self.horizon, budget)
         };
         initial_values.iter().all(fails_from)
     }

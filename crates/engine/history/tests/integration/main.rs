@@ -17,7 +17,9 @@ mod minimal;
 mod objects;
 mod prune;
 mod reference;
+mod specialized;
 mod synthetic;
+mod values;
 
 /// Returns the multiplier for long randomized tests, from `SQUALL_TEST_SCALE` (default 1).
 fn scale() -> u64 {

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{
-    ExplainedVerdict, SearchLimits, UnexplainedVerdict, check_linearizable, explain,
+    ExplainedVerdict, SearchLimits, SearchMethod, UnexplainedVerdict, check_linearizable, explain,
 };
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{ModelCall, Op, Output, Random, ReadPath, model};
 
 /// A SplitMix64 generator.
-struct SplitMix64(u64);
+pub(crate) struct SplitMix64(pub(crate) u64);
 
 impl Random for SplitMix64 {
     fn next_u64(&mut self) -> u64 {
@@ -25,7 +25,7 @@ impl Random for SplitMix64 {
 
 /// The reference implementation of each built-in model.
 #[derive(Clone, Debug)]
-enum State {
+pub(crate) enum State {
     Queue(VecDeque<String>),
     Set(BTreeSet<String>),
     Counter(i64),
@@ -34,7 +34,7 @@ enum State {
 }
 
 impl State {
-    fn of(model: &str) -> State {
+    pub(crate) fn of(model: &str) -> State {
         match model {
             "queue" => State::Queue(VecDeque::new()),
             "set" => State::Set(BTreeSet::new()),
@@ -46,7 +46,7 @@ impl State {
     }
 
     /// Executes a call and returns its result, which is empty if there is none.
-    fn call(&mut self, call: &str, argument: &str) -> String {
+    pub(crate) fn call(&mut self, call: &str, argument: &str) -> String {
         match self {
             State::Queue(items) => match call {
                 "enqueue" => {
@@ -109,7 +109,7 @@ impl State {
 }
 
 /// Returns whether some order of the operations in `left` produces every recorded response.
-fn has_order(state: &State, left: &[&Operation]) -> bool {
+pub(crate) fn has_order(state: &State, left: &[&Operation]) -> bool {
     let Some(first_return) = left.iter().map(|o| o.returned_seq).min() else { return true };
     if first_return == u64::MAX {
         return true;
@@ -250,8 +250,8 @@ fn counterexample_shows_object_state() {
         },
     });
     let history = History { initial: None, operations: operations.collect() };
-    let ExplainedVerdict::No(proof) = explain(&history, SearchLimits::new(1_000), &mut |_, _| true)
-    else {
+    let limits = SearchLimits { method: SearchMethod::Searches, ..SearchLimits::new(1_000) };
+    let ExplainedVerdict::No(proof) = explain(&history, limits, &mut |_, _| true) else {
         panic!("dequeuing out of order should be a violation");
     };
     assert_eq!(

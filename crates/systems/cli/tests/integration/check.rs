@@ -222,6 +222,15 @@ fn memory_limit_gives_unknown_verdict() {
     assert_eq!(result.code, 0, "{result:?}");
 }
 
+#[test]
+fn history_larger_than_the_memory_limit_is_not_loaded() {
+    let tmp = TestDir::empty("check-large");
+    tmp.write("large.jsonl", STALE.repeat(20_000));
+    let result = tmp.run(&["check", "large.jsonl", "--check-memory", "32MiB"]);
+    assert_eq!(result.code, 5, "{result:?}");
+    assert!(result.stderr.contains("raise --check-memory"), "{result:?}");
+}
+
 /// A history in the style of Jepsen's register test: 500 operations by ten clients on five values,
 /// 10% of them with an unknown outcome.
 const REGISTER: &str = include_str!("../histories/register-500.jsonl");

@@ -21,6 +21,23 @@ fn failure_saves_report_next_to_trace() {
 }
 
 #[test]
+fn report_takes_the_history_options_of_check() {
+    let tmp = TestDir::empty("page-options");
+    let read = "{:process 0 :type :invoke :f :read}\n{:process 0 :type :ok :f :read :value 0}\n";
+    tmp.write("read.edn", read);
+    for (options, code, verdict) in [
+        (&["--plain"][..], 100, "<title>fail "),
+        (&["--initial", "0"], 0, "<title>pass "),
+        (&["--model", "counter"], 0, "<title>pass "),
+    ] {
+        assert_eq!(tmp.run(&[&["check", "read.edn"], options].concat()).code, code);
+        assert_eq!(tmp.run(&[&["report", "read.edn"], options].concat()).code, 0);
+        let page = std::fs::read_to_string(tmp.path("report.html")).expect("the report exists");
+        assert!(page.contains(verdict), "{options:?}");
+    }
+}
+
+#[test]
 fn report_works_for_a_plain_history() {
     let tmp = TestDir::empty("page-history");
     let history = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/histories/register-500.jsonl");

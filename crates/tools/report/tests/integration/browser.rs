@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 
 use driver::Browser;
 use serde_json::json;
+use squall_history::formats::{self, FormatHints};
+use squall_history::linearizability::{SearchLimits, explain, linearizations};
 use squall_report::curve::{CurvePoint, FailureCurve, ProbabilityJump};
 use squall_report::{ReportInput, SuggestedCommands, write_comparison, write_report};
 use squall_system::Op;
@@ -239,6 +241,127 @@ fn comparison_draws_both_runs() {
     browser.press("f");
     browser.press("}");
     assert_eq!(browser.errors, [""; 0]);
+}
+
+/// Opens the report for `input`, runs `script` in it, and returns the result.
+fn evaluate(name: &str, input: &ReportInput, script: &str) -> serde_json::Value {
+    let mut browser = Browser::start(name);
+    browser.open(&write(input, name), "");
+    let result = browser.evaluate(script);
+    assert_eq!(browser.errors, [""; 0]);
+    result
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn ticks_match_events_on_both_sides_of_an_idle_period() {
+    let mut input = failing();
+    input.events[200..].iter_mut().for_each(|event| event.at += 30_000_000_000);
+    let misplaced = "squall.show(0, 1e11); const { ticks, labels } = squall.draw();
+        const isWrong = ([x, text]) => squall.events.some(({ seq, t }) =>
+            (t - parseFloat(text) * 1e9) * (squall.xOf(seq) - x) < -1);
+        const isAfter = ([, text]) => parseFloat(text) > 30;
+        [ticks.filter(isWrong), ticks.some(isAfter), labels.includes('30s idle')]";
+    assert_eq!(evaluate("axis", &input, misplaced), json!([[], true, true]));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn adjacent_terms_have_different_colors() {
+    let mut input = failing();
+    let first = input.events.last().expect("the run has events").clone();
+    // With a fixed palette, some of these steps would repeat a color.
+    let terms: Vec<u64> =
+        (1..=12).scan(1, |term, step| Some(*term + step).inspect(|t| *term = *t)).collect();
+    for (seq, &term) in (first.seq + 1..).zip(&terms) {
+        let line = json!({ "seq": seq, "t": first.at, "k": "raft.role", "node": "n1", "role": "follower", "term": term });
+        let event = squall_trace::parse_line(&line.to_string());
+        input.events.push(event.expect("the line is valid").expect("the kind is known"));
+    }
+    let colors =
+        evaluate("terms", &input, &format!("{terms:?}.map((term) => squall.termColor(term))"));
+    let colors = colors.as_array().expect("the result is an array");
+    assert!(colors.windows(2).all(|pair| pair[0] != pair[1]), "{colors:?}");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn arrows_are_labeled_when_there_is_room() {
+    let script = "document.querySelector('[data-view=all]').click();
+        const { t } = squall.events.find(({ k, type }) => k === 'msg.send' && type === 'Append');
+        squall.show(t - 1e6, t + 6e6);
+        squall.draw().labels.some((text) => text.includes('Append'))";
+    assert_eq!(evaluate("arrows", &failing(), script), true);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn logs_are_centered_on_the_failing_index() {
+    let mut input =
+        ReportInput::from_trace(golden("chaos.jsonl.zst"), SuggestedCommands::default());
+    let at = input.events.last().map_or(0, |event| event.at);
+    let violation = &failing().violations[0];
+    input.violations = vec![squall_history::Violation {
+        check: "log-matching".into(),
+        indexes: vec![8],
+        core: Vec::new(),
+        at,
+        ..violation.clone()
+    }];
+    let script =
+        "[...document.querySelectorAll('#logs th[scope=col]')].map((th) => +th.textContent)";
+    assert_eq!(evaluate("logs", &input, script), json!((3..=13).collect::<Vec<_>>()));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn details_and_legend_are_visible_without_scrolling() {
+    let mut browser = Browser::start("layout");
+    let size = json!({ "width": 1366, "height": 768, "deviceScaleFactor": 1, "mobile": false });
+    browser.call("Emulation.setDeviceMetricsOverride", size);
+    browser.open(&write(&failing(), "layout"), "");
+    let hidden = "squall.select(100); ['#selected strong', '#state', '#logs table', '#legend'].filter((name) => {
+            const { top, bottom, height } = document.querySelector(name).getBoundingClientRect();
+            return !height || top < 0 || bottom > innerHeight;
+        })";
+    assert_eq!(browser.evaluate(hidden), json!([]));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn plots_cover_every_completed_operation() {
+    let input = failing();
+    let outcomes = input.events.iter().filter_map(|event| match &event.kind {
+        EventKind::Return { outcome, .. } => {
+            Some(matches!(**outcome, squall_history::Outcome::Ok { .. }))
+        }
+        _ => None,
+    });
+    let expected = json!([outcomes.clone().count(), outcomes.filter(|is_ok| *is_ok).count()]);
+    let script = "const { latency, throughput } = squall.draw(); [latency, throughput]";
+    assert_eq!(evaluate("plots", &input, script), expected);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn imported_history_shows_nemesis_labels_and_linearization_points() {
+    let text = "{:process :nemesis :type :info :f :start-partition :value :majority :time 0}
+        {:process 0 :type :invoke :f :write :value 1 :time 1000}
+        {:process 0 :type :info :f :write :value 1 :time 2000}
+        {:process 1 :type :invoke :f :read :time 5000000}
+        {:process 1 :type :ok :f :read :value 1 :time 5001000}
+        {:process :nemesis :type :info :f :stop-partition :time 9000000}";
+    let found =
+        formats::read(text.as_bytes(), &FormatHints::default()).expect("the history is valid");
+    let limits = SearchLimits::new(10_000);
+    let verdict = explain(&found.history, limits, &mut |_, _| true);
+    let orders = linearizations(&found.history, limits, &mut |_, _| true);
+    let input = ReportInput::from_history("history.edn", &found, verdict, orders);
+    let script = "const { labels, points } = squall.draw();
+        const cells = [...document.querySelectorAll('#faults td')].map((cell) => cell.textContent);
+        [points, labels.filter((text) => /read|write/.test(text)).sort(), cells]";
+    let faults = ["f1", "• start-partition :majority", "0.000s", "0.009s"];
+    assert_eq!(evaluate("history", &input, script), json!([2, ["read → 1", "write 1 ?"], faults]));
 }
 
 /// Prints the load time instead of asserting on it, so that a busy machine can't fail the test.

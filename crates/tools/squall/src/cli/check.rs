@@ -35,15 +35,21 @@ use crate::cli::output::{Color, CommandError, Format, Style, detail};
 /// Maximum number of operations printed for a counterexample.
 const MAX_LISTED: usize = 12;
 
+/// The memory that the process needs regardless of the history, in bytes.
+const PROCESS_BYTES: u64 = 24 << 20;
+
+/// The memory for each operation and its share of the checker's tables, without its values, in bytes.
+const OPERATION_BYTES: u64 = 600;
+
 /// Runs `squall check` and returns its exit code.
 pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
-    let (path, bytes) = read(&args.target)?;
-    let found = parse(&path, &bytes, &args.hints())?;
+    let (path, bytes) = read_within(&args.target, args.history.effort)?;
+    let found = parse(&path, &bytes, &args.history.hints())?;
     let started = Instant::now();
     if !args.output.quiet {
         output::eprint_line(&banner(&path, &found, color.on_stderr()));
     }
-    let explained = check_history(&found, args.effort);
+    let explained = check_history(&found, args.history.effort.after_reading(&bytes));
     let others = match found.format {
         formats::HistoryFormat::Trace => invariant_violations(&path, &bytes)?,
         _ => Vec::new(),
@@ -118,15 +124,44 @@ fn write_export(
 /// Resolves `target` to a file (`-` means stdin) and returns its path and contents, without any
 /// byte order mark.
 pub(crate) fn read(target: &str) -> Result<(PathBuf, Vec<u8>), CommandError> {
+    read_at_most(target, HISTORY_BYTES_MAX)
+}
+
+/// Like [`read`], but gives up if the history would not fit in the memory limit once it is parsed.
+pub(crate) fn read_within(
+    target: &str,
+    effort: CheckLimits,
+) -> Result<(PathBuf, Vec<u8>), CommandError> {
+    let limit = effort.check_memory.max(32 << 20) - PROCESS_BYTES;
+    let (path, bytes) = read_at_most(target, (limit / 2).min(HISTORY_BYTES_MAX))?;
+    // A trace has few operations per line, and is parsed as a stream.
+    let lines = match formats::detect_format(&bytes) {
+        Ok(FileFormat::Trace) => 0,
+        _ => bytes.iter().filter(|byte| **byte == b'\n').count() as u64,
+    };
+    match bytes.len() as u64 * 2 + lines / 2 * OPERATION_BYTES > limit {
+        true => Err(exceeds_memory_limit(&path)),
+        false => Ok((path, bytes)),
+    }
+}
+
+fn exceeds_memory_limit(path: &Path) -> CommandError {
+    let message =
+        format!("{} does not fit in the memory limit; raise --check-memory", path.display());
+    CommandError::new(exit::UNKNOWN, message)
+}
+
+fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), CommandError> {
     let mut bytes = Vec::new();
     let path = if target == "-" { PathBuf::from("-") } else { runs::resolve(target)? };
     let unreadable =
         |error| CommandError::bad_input(format!("cannot read {}: {error}", path.display()));
-    let limit = HISTORY_BYTES_MAX + 1;
+    let limit = bytes_max + 1;
     if target == "-" {
         std::io::stdin().lock().take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
     } else {
         let file = File::open(&path).map_err(unreadable)?;
+        bytes.reserve(file.metadata().map_or(0, |file| file.len()).min(limit) as usize + 1);
         file.take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
     }
     if bytes.len() as u64 > HISTORY_BYTES_MAX {
@@ -135,6 +170,9 @@ pub(crate) fn read(target: &str) -> Result<(PathBuf, Vec<u8>), CommandError> {
             "{} is too large: the limit is {max} MiB",
             path.display()
         )));
+    }
+    if bytes.len() as u64 > bytes_max {
+        return Err(exceeds_memory_limit(&path));
     }
     let mark = bytes.len() - formats::strip_bom(&bytes).len();
     bytes.drain(..mark);
@@ -180,8 +218,7 @@ pub(crate) fn check_history_until(
         );
     }
     let started = Instant::now();
-    let limits = SearchLimits { bytes_max: effort.check_memory, ..SearchLimits::new(u64::MAX) };
-    explain(history, limits, &mut |done, all| {
+    explain(history, effort.search_limits(history), &mut |done, all| {
         progress::CHECKED.set(done, all);
         started.elapsed() < effort.check_limit && !stop.load(Ordering::Relaxed)
     })
@@ -220,10 +257,29 @@ pub(crate) struct CheckLimits {
     /// or 5m.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
     pub(crate) check_limit: Duration,
-    /// Give up and report UNKNOWN if the search needs more memory than this, such as 512MiB or
-    /// 2GiB.
+    /// Give up and report UNKNOWN if the history and the search need more memory than this, such as
+    /// 512MiB or 2GiB.
     #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_size)]
     pub(crate) check_memory: u64,
+    /// The size of the input file, if it is in memory.
+    #[arg(skip)]
+    pub(crate) input_bytes: u64,
+}
+
+impl CheckLimits {
+    /// Accounts for an input file that stays in memory during the check.
+    pub(crate) fn after_reading(self, input: &[u8]) -> CheckLimits {
+        CheckLimits { input_bytes: input.len() as u64, ..self }
+    }
+
+    /// Returns the limits for a search, which gets the memory that `history` leaves over.
+    pub(crate) fn search_limits(self, history: &History) -> SearchLimits {
+        let operations = history.operations.len() as u64 * OPERATION_BYTES;
+        let used = PROCESS_BYTES + 2 * self.input_bytes + operations;
+        // Even a tiny limit leaves enough for easy histories, within a tolerance of 10%.
+        let bytes_reserved = used.min(self.check_memory - self.check_memory / 16);
+        SearchLimits { bytes_max: self.check_memory, bytes_reserved, ..SearchLimits::new(u64::MAX) }
+    }
 }
 
 /// Arguments of `squall check`.
@@ -232,6 +288,15 @@ pub(crate) struct CheckArgs {
     /// A history or trace file, a run directory, a run ID prefix, `latest`, or `-` for stdin.
     #[arg(value_name = "FILE")]
     pub(crate) target: String,
+    #[command(flatten)]
+    pub(crate) history: HistoryArgs,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+/// The flags that specify how to read and check a history, shared by `check` and `report`.
+#[derive(Debug, Args)]
+pub(crate) struct HistoryArgs {
     /// The input format: trace, history, jepsen-edn, jepsen-txt, jepsen-log, porcupine-kv or
     /// porcupine. Detected by default.
     #[arg(long, value_name = "FORMAT", value_parser = parse_format)]
@@ -240,8 +305,8 @@ pub(crate) struct CheckArgs {
     /// multi-register (see `squall list models`). Detected by default.
     #[arg(long, value_name = "MODEL", value_parser = parse_model)]
     pub(crate) model: Option<HistoryModel>,
-    /// The initial value of every key, such as 0. By default, keys start out absent.
-    #[arg(long, value_name = "VALUE")]
+    /// The initial value of every key in EDN, such as 0 or [1 2]. By default, keys start out absent.
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     pub(crate) initial: Option<String>,
     /// Treat each operation's value as a [key value] pair, like Jepsen's independent keys. Detected
     /// by default.
@@ -252,11 +317,9 @@ pub(crate) struct CheckArgs {
     pub(crate) plain: bool,
     #[command(flatten)]
     pub(crate) effort: CheckLimits,
-    #[command(flatten)]
-    pub(crate) output: OutputArgs,
 }
 
-impl CheckArgs {
+impl HistoryArgs {
     /// Returns the parsing hints given on the command line.
     pub(crate) fn hints(&self) -> FormatHints {
         let keyed = (self.keyed || self.plain).then_some(self.keyed);
@@ -456,7 +519,11 @@ impl CheckResult<'_> {
             proof.failing_op,
         );
         out += &detail("prefix", &format::wrap(&prefix, 13, 13));
-        if self.input.history.initial.is_none() && violation.kind == "value-never-written" {
+        let is_object = matches!(self.input.model, HistoryModel::Object(_));
+        if self.input.history.initial.is_none()
+            && !is_object
+            && violation.kind == "value-never-written"
+        {
             out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
         }
         out += &detail("notation", "c1.2 is the 2nd operation of client (or process) 1");
@@ -565,6 +632,9 @@ fn format_operation_line(operation: &Operation, vocabulary: OperationWording) ->
     let end = match &operation.outcome {
         Outcome::Ok { output, .. } => {
             let response = match output {
+                squall_system::Output::Value(Some(value)) if value.len() > 64 => {
+                    format!(" -> {}", squall_history::violation::display_bytes(value))
+                }
                 squall_system::Output::Value(value) => {
                     format!(" -> {}", format::optional(value.as_deref()))
                 }

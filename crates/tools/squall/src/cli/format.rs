@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use squall_testbed::Unsupported;
 
-pub(crate) use squall_sweep::format::{format_thousands, shell_quote, width, wrap};
+pub(crate) use squall_sweep::format::{count, format_thousands, shell_quote, width, wrap};
 
 /// Maximum number of characters shown of a key or value.
 const VALUE_SHOWN_MAX: usize = 16;
@@ -14,11 +14,6 @@ const VALUE_SHOWN_MAX: usize = 16;
 /// Formats wall-clock time, such as `0.09s`.
 pub(crate) fn wall_time(elapsed: std::time::Duration) -> String {
     format!("{}.{:02}s", elapsed.as_secs(), elapsed.subsec_millis() / 10)
-}
-
-/// Formats a count with a singular or plural noun, such as `1 crash` or `2 crashes`.
-pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
-    format!("{} {}", format_thousands(number), if number == 1 { one } else { many })
 }
 
 /// Formats a key or value, eliding the middle of a long one.

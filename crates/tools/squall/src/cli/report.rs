@@ -3,13 +3,15 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use clap::Args as ClapArgs;
 use squall_history::formats::{FormatHints, HistoryFormat, detect_format};
+use squall_history::linearizability::{ExplainedVerdict, linearizations};
 use squall_report::{FailureCurve, ReportInput, SuggestedCommands};
 use squall_trace::{LoadedTrace, TraceHeader};
 
-use crate::cli::check::{self, CheckLimits};
+use crate::cli::check::{self, HistoryArgs};
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{case, destination, exit, find, format, program, record, runs};
 use crate::recording::BUFFERED_EVENTS_MAX;
@@ -29,21 +31,24 @@ pub(crate) struct ReportArgs {
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
-    effort: CheckLimits,
+    history: HistoryArgs,
 }
 
 /// Runs `squall report` and prints the path of the report.
 pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError> {
-    let (path, bytes) = check::read(&args.target)?;
+    let (path, bytes) = check::read_within(&args.target, args.history.effort)?;
     let name = path.display().to_string();
-    let subject = if squall_scenario::is_case_file(&name, &bytes) {
+    let is_case = squall_scenario::is_case_file(&name, &bytes);
+    let hints = args.history.hints();
+    // With history options, a trace is shown as the history that `squall check` would see.
+    let is_plain = matches!(hints, FormatHints { model: None, initial: None, keyed: None, .. });
+    let format = hints.format.or_else(|| detect_format(&bytes).ok());
+    let subject = if is_case && hints == FormatHints::default() {
         from_case(&path, &bytes, color)?
-    } else if detect_format(&bytes) == Ok(HistoryFormat::Trace) {
+    } else if is_plain && format == Some(HistoryFormat::Trace) {
         from_trace(&*bytes, &path)?
     } else {
-        let found = check::parse(&path, &bytes, &FormatHints::default())?;
-        let name = path.file_name().map_or(name, |name| name.to_string_lossy().into_owned());
-        ReportInput::from_history(&name, &found, &check::check_history(&found, args.effort))
+        from_history(&path, &bytes, &args.history)?
     };
     let sibling = path.parent().filter(|directory| directory.starts_with(runs::DIRECTORY));
     let sibling = sibling.map_or(PathBuf::from(PAGE), |directory| directory.join(PAGE));
@@ -130,6 +135,28 @@ fn open(path: &Path) -> Result<File, CommandError> {
     let unreadable =
         |error| CommandError::environment(format!("cannot read {}: {error}", path.display()));
     File::open(path).map_err(unreadable)
+}
+
+/// Checks a history, and finds the linearization points to draw.
+fn from_history(
+    path: &Path,
+    bytes: &[u8],
+    args: &HistoryArgs,
+) -> Result<ReportInput, CommandError> {
+    /// The points are only an illustration, so they aren't worth a long wait.
+    const ORDER_TIME_MAX: Duration = Duration::from_secs(10);
+    let found = check::parse(path, bytes, &args.hints())?;
+    let effort = args.effort.after_reading(bytes);
+    let verdict = check::check_history(&found, effort);
+    let started = Instant::now();
+    let orders = match verdict {
+        ExplainedVerdict::Unknown(_) => Vec::new(),
+        _ => linearizations(&found.history, effort.search_limits(&found.history), &mut |_, _| {
+            started.elapsed() < effort.check_limit.min(ORDER_TIME_MAX)
+        }),
+    };
+    let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
+    Ok(ReportInput::from_history(&name, &found, verdict, orders))
 }
 
 fn from_trace(input: impl Read, path: &Path) -> Result<ReportInput, CommandError> {

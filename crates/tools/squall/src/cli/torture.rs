@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
-use squall_history::formats::{HistoryFormat as FileFormat, HistoryModel, ImportedHistory};
+use squall_history::formats::{HistoryFormat as FileFormat, ImportedHistory};
 use squall_history::linearizability::ExplainedVerdict;
 use squall_history::{CowStr, Outcome, Violation, formats};
 use squall_scenario::{Plan, Scenario, ScriptedOp};
@@ -214,14 +214,7 @@ fn banner(plan: &Plan, seed: Seed, program: &Path, color: Color) {
 
 /// Wraps the recorded history in the form that `squall check` uses.
 fn imported_history(report: &TortureReport) -> ImportedHistory {
-    let history = report.history.clone();
-    ImportedHistory {
-        history,
-        format: FileFormat::History,
-        model: HistoryModel::Kv,
-        timed: true,
-        keyed: true,
-    }
+    ImportedHistory::recorded(report.history.clone(), FileFormat::History)
 }
 
 /// Saves the history, the events and the process logs, and returns the path of the history. With
@@ -677,9 +670,12 @@ mod tests {
             add(Op::Get { key: "k".into() }, ok(output), false);
         }
         let history = History { initial: None, operations };
-        let (format, model) = (FileFormat::History, HistoryModel::Kv);
-        let found = ImportedHistory { history, format, model, timed: true, keyed: true };
-        let effort = CheckLimits { check_limit: Duration::from_secs(600), check_memory: 1 << 30 };
+        let found = ImportedHistory::recorded(history, FileFormat::History);
+        let effort = CheckLimits {
+            check_limit: Duration::from_secs(600),
+            check_memory: 1 << 30,
+            input_bytes: 0,
+        };
         let signals = Signals::default();
         signals.flag().store(true, std::sync::atomic::Ordering::Relaxed);
         let started = std::time::Instant::now();

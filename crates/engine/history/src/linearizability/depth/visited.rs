@@ -10,6 +10,8 @@
 //! fingerprints behave like random numbers, the probability of any collision among ten million
 //! search states is below 10^-24.
 
+use crate::linearizability::limits::allocated;
+
 /// Limits the dominance check to the most recent search states with the same fingerprint. Missing
 /// an older one only causes repeated work.
 const CHAIN_MAX: usize = 256;
@@ -19,7 +21,7 @@ const NONE: u32 = u32::MAX;
 
 /// A set of visited search states that supports dominance queries.
 #[derive(Debug)]
-pub(super) struct Visited {
+pub(in crate::linearizability) struct Visited {
     /// Maps a fingerprint to its most recent search state, using linear probing.
     table: Vec<(u128, u32)>,
     used: usize,
@@ -32,22 +34,21 @@ pub(super) struct Visited {
 
 impl Visited {
     /// Creates an empty set for search states with `width` usage counts.
-    pub(super) fn new(width: usize) -> Visited {
+    pub(in crate::linearizability) fn new(width: usize) -> Visited {
         let table = vec![(0, NONE); 1 << 10];
         Visited { table, used: 0, previous: Vec::new(), counts: Vec::new(), width }
     }
 
     /// Returns the memory in use, in bytes, including any that the next insertion would allocate.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(in crate::linearizability) fn bytes(&self) -> u64 {
         let table = self.table.len() * size_of::<(u128, u32)>();
-        let grows = if self.is_full() { table * 2 } else { 0 };
-        let pool = self.previous.capacity() * 4 + self.counts.capacity() * 2;
-        let pool_grows = if self.previous.len() == self.previous.capacity() { pool } else { 0 };
-        (table + grows + pool + pool_grows) as u64
+        // As in `allocated`, the earlier tables count too.
+        let tables = table as u64 * if self.is_full() { 4 } else { 2 };
+        tables + allocated(&self.previous) + allocated(&self.counts)
     }
 
     /// Inserts a search state and returns `true`, unless a stored one dominates it.
-    pub(super) fn insert(&mut self, key: u128, counts: &[u16]) -> bool {
+    pub(in crate::linearizability) fn insert(&mut self, key: u128, counts: &[u16]) -> bool {
         assert_eq!(counts.len(), self.width, "expected one count per group");
         if self.is_full() {
             self.grow();

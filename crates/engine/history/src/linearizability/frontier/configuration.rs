@@ -13,6 +13,7 @@
 //! search states with one. An optional operation is *either* from its invocation, because it
 //! doesn't have to take effect at all.
 
+use crate::linearizability::limits::allocated;
 use crate::linearizability::model::{State, UNOBSERVED};
 
 /// A bit set of slots. Each open operation occupies one slot.
@@ -84,7 +85,7 @@ impl Frontier {
 
     /// Returns the allocated memory in bytes.
     pub(super) fn bytes(&self) -> u64 {
-        (self.list.capacity() * size_of::<SearchState>()) as u64
+        allocated(&self.list)
     }
 
     pub(super) fn pop(&mut self) -> Option<SearchState> {

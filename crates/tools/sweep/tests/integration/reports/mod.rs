@@ -56,12 +56,33 @@ fn html_report_links_failures_and_escapes_scripts() {
     let address = "traces/lease-read-2417739004.html".to_owned();
     let pages = BTreeMap::from([("linearizable/stale-read".to_owned(), address)]);
     let page = html(&summary, &pages);
-    let link = "<td><a href=\"traces/lease-read-2417739004.html\"><code>linearizable/stale-read</code></a></td>";
-    assert!(page.contains(link), "{page}");
+    assert!(page.contains("<a href=\"traces/lease-read-2417739004.html\">Open the report</a>"));
     let ours = page.matches("<a href=\"traces/lease-read-2417739004.html\">").count();
     assert_eq!(page.matches("<a ").count(), ours, "{page}");
-    assert!(page.contains("<body class=\"fail\">") && page.contains("<details open><summary>"));
+    assert!(page.contains("<body class=\"fail\">"));
     assert!(!page.contains("<script") && page.contains("&lt;script&gt;alert(2)"), "{page}");
+}
+
+#[test]
+fn html_report_leads_with_new_failures_and_then_known_ones() {
+    let mut summary = failing();
+    summary.signatures.truncate(1);
+    let mut known = summary.signatures[0].clone();
+    (known.sig, known.expected) = ("old/bug".to_owned(), true);
+    summary.signatures.insert(0, known);
+    let page = html(&summary, &BTreeMap::new());
+    let order = [
+        "1 new failure and 1 known failure in",
+        "<h3>New failures",
+        "linearizable/stale-read",
+        "class=\"histogram\"",
+        "<h3>Known failures",
+        "old/bug",
+        "<h3>Results by scenario",
+        "<h3>Coverage",
+    ];
+    let positions = order.map(|text| page.find(text).expect(text));
+    assert!(positions.is_sorted(), "{positions:?}");
 }
 
 #[test]

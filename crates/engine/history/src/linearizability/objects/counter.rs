@@ -1,0 +1,340 @@
+//! The rules of a counter for the [lazy search](super::lazy).
+//!
+//! Additions commute, so the search only has to decide which of them come before each read. That is
+//! an instance of subset sum, which makes the problem NP-hard in general. It is easy if there are
+//! few distinct amounts, because additions of the same amount are interchangeable: the one that
+//! returns first is used first, and the search only chooses how many to use.
+//!
+//! # Unknown outcomes
+//!
+//! An addition with an unknown outcome is like a coin that can be spent at any later time. Over a
+//! long history, there are many ways to pay for the same reads. Two ideas keep this in check:
+//!
+//! * Small coins are more versatile. The search never spends two coins if a single unspent one has
+//!   the same total, such as 2 and 3 instead of 5.
+//! * If no amount is negative, a first pass changes every coin into units, so that only the total
+//!   spent matters. This pass is fast, and accepts every history that is linearizable. If it fails
+//!   at some response, the exact search can stop as soon as it gets that far, instead of trying
+//!   every other way to spend the coins.
+
+use std::collections::BTreeMap;
+
+use super::lazy::{self, Rules};
+use super::{Call, Decision};
+use crate::Operation;
+use crate::linearizability::claim::{AnomalyKind, ViolationExplanation};
+use crate::linearizability::depth::mix;
+use crate::linearizability::limits::{Meter, SearchResult};
+
+/// The meaning of a call. `next` both observes and adds.
+#[derive(Clone, Copy)]
+struct Action {
+    /// The value that the counter must have before the call.
+    observes: Option<i128>,
+    adds: i128,
+}
+
+/// The additions with unknown outcomes that have one amount.
+struct Coins {
+    amount: i128,
+    /// For each addition, its position and the number of coins up to and including it.
+    calls: Vec<(usize, i128)>,
+}
+
+/// The state of the search on a counter.
+struct Counter<'a> {
+    calls: &'a [Call<'a>],
+    actions: &'a [Action],
+    is_monotonic: bool,
+    coins: Vec<Coins>,
+    value: i128,
+    /// The number of coins of each amount that have been spent.
+    spent: Vec<i128>,
+}
+
+/// Decides the calls on a counter. Returns `None` if a number is malformed or the counter can wrap
+/// around.
+pub(super) fn decide(
+    initial: &[u8],
+    calls: &[Call<'_>],
+    operations: &[&Operation],
+    meter: &mut Meter<'_, '_>,
+) -> Option<Decision> {
+    let initial = number(initial)?;
+    let action = |call: &Call<'_>| {
+        Some(match call.name {
+            "add" => Action { observes: None, adds: number(call.argument.as_bytes())? },
+            "next" if call.returned == u64::MAX => Action { observes: None, adds: 1 },
+            "next" => Action { observes: Some(number(call.result)? - 1), adds: 1 },
+            _ => Action { observes: Some(number(call.result)?), adds: 0 },
+        })
+    };
+    let actions: Vec<Action> = calls.iter().map(action).collect::<Option<_>>()?;
+    i64::try_from(initial.abs() + actions.iter().map(|a| a.adds.abs()).sum::<i128>()).ok()?;
+    let counter = |in_units| Counter::new(initial, calls, &actions, in_units);
+    let exact = counter(false);
+    let is_monotonic = exact.is_monotonic;
+    let mut bound = u64::MAX;
+    if is_monotonic && exact.coins.iter().any(|coins| coins.amount > 1) {
+        let relaxed = lazy::search(calls, counter(true), u64::MAX, meter);
+        match relaxed.result {
+            SearchResult::Yes | SearchResult::No => bound = relaxed.blocked_at,
+            _ => return Some(relaxed),
+        }
+    }
+    let mut decision = lazy::search(calls, exact, bound, meter);
+    if let Some(failing) = decision.failing(calls) {
+        let claim = out_of_range(initial, calls, &actions, failing).or_else(|| {
+            let seen = actions[failing].observes.filter(|_| is_monotonic)?;
+            let (by, _) = calls.iter().zip(&actions).rfind(|(call, action)| {
+                call.returned < calls[failing].invoked
+                    && action.observes.is_some_and(|value| value + action.adds > seen)
+            })?;
+            let by = operations[by.index].clone();
+            Some(ViolationExplanation::Overwritten {
+                by,
+                since: None,
+                kind: AnomalyKind::StaleRead,
+            })
+        });
+        decision.claim = Some(claim.unwrap_or(ViolationExplanation::NoOrder(Vec::new())));
+    }
+    Some(decision)
+}
+
+/// Parses a counter value in its canonical form. An empty value is zero.
+fn number(text: &[u8]) -> Option<i128> {
+    let text = if text.is_empty() { "0" } else { std::str::from_utf8(text).ok()? };
+    text.parse::<i64>().ok().filter(|number| number.to_string() == text).map(i128::from)
+}
+
+/// Explains a result that is outside of the range that the additions allow.
+fn out_of_range(
+    initial: i128,
+    calls: &[Call<'_>],
+    actions: &[Action],
+    failing: usize,
+) -> Option<ViolationExplanation> {
+    let own = actions[failing].adds;
+    let (mut low, mut high) = (initial + own, initial + own);
+    for (_, (call, action)) in
+        calls.iter().zip(actions).enumerate().filter(|(pos, _)| *pos != failing)
+    {
+        if call.returned < calls[failing].invoked {
+            (low, high) = (low + action.adds, high + action.adds);
+        } else if call.invoked <= calls[failing].returned {
+            (low, high) = (low + action.adds.min(0), high + action.adds.max(0));
+        }
+    }
+    let is_in_range = (low..=high).contains(&(actions[failing].observes? + own));
+    (!is_in_range).then_some(ViolationExplanation::OutOfRange(low as i64..=high as i64))
+}
+
+/// The additions of one amount that can be linearized next.
+#[derive(Default)]
+struct Supply {
+    amount: i128,
+    /// The completed additions, ordered by return. They are used before any coin.
+    completed: Vec<usize>,
+    /// The index in [`Counter::coins`], and the number of unspent coins.
+    coins: (usize, i128),
+}
+
+impl Supply {
+    fn count(&self) -> i128 {
+        self.completed.len() as i128 + self.coins.1
+    }
+
+    /// Returns the number of coins among the first `count` additions.
+    fn coins_among(&self, count: i128) -> i128 {
+        (count - self.completed.len() as i128).max(0)
+    }
+}
+
+/// A step of the search: spends coins, and then linearizes completed calls.
+#[derive(Default)]
+struct CounterMove {
+    /// Indexes in [`Counter::coins`], each with the number of coins to spend.
+    coins: Vec<(usize, i128)>,
+    calls: Vec<usize>,
+}
+
+impl<'a> Counter<'a> {
+    fn new(initial: i128, calls: &'a [Call<'a>], actions: &'a [Action], in_units: bool) -> Self {
+        let mut by_amount: BTreeMap<i128, Vec<(usize, i128)>> = BTreeMap::new();
+        for (pos, action) in actions.iter().enumerate() {
+            if calls[pos].returned == u64::MAX && action.adds != 0 {
+                let (amount, count) = if in_units { (1, action.adds) } else { (action.adds, 1) };
+                let earlier = by_amount.entry(amount).or_default();
+                earlier.push((pos, earlier.last().map_or(0, |last| last.1) + count));
+            }
+        }
+        let coins: Vec<Coins> =
+            by_amount.into_iter().map(|(amount, calls)| Coins { amount, calls }).collect();
+        let is_monotonic = actions.iter().all(|action| action.adds >= 0);
+        Counter { calls, actions, is_monotonic, value: initial, spent: vec![0; coins.len()], coins }
+    }
+
+    /// Returns the number of unspent coins in `coins[index]` that were invoked by `now`.
+    fn unspent(&self, index: usize, now: u64) -> i128 {
+        let coins = &self.coins[index].calls;
+        let invoked = coins.partition_point(|(pos, _)| self.calls[*pos].invoked <= now);
+        coins[..invoked].last().map_or(0, |last| last.1) - self.spent[index]
+    }
+
+    /// Returns the additions that may precede the urgent call, largest amount first.
+    fn supplies(&self, open: &[usize]) -> Vec<Supply> {
+        let now = self.calls[open[0]].returned;
+        let mut supplies: BTreeMap<i128, Supply> = BTreeMap::new();
+        for &call in open.iter().filter(|call| self.actions[**call].observes.is_none()) {
+            supplies.entry(self.actions[call].adds).or_default().completed.push(call);
+        }
+        for (index, coins) in self.coins.iter().enumerate() {
+            let unspent = self.unspent(index, now);
+            if unspent > 0 {
+                supplies.entry(coins.amount).or_default().coins = (index, unspent);
+            }
+        }
+        // An urgent addition is the first choice for its amount, and has a move of its own.
+        supplies.retain(|_, supply| supply.completed.first() != Some(&open[0]));
+        supplies.into_iter().rev().map(|(amount, supply)| Supply { amount, ..supply }).collect()
+    }
+
+    /// Returns the earliest return of an open observation, other than `except`, that is impossible
+    /// once the counter has reached `value`.
+    fn doomed_at(&self, value: i128, except: usize, open: &[usize]) -> u64 {
+        let is_passed = |call: &&usize| {
+            **call != except && self.actions[**call].observes.is_some_and(|seen| seen < value)
+        };
+        let doomed = open.iter().find(is_passed).filter(|_| self.is_monotonic);
+        doomed.map_or(u64::MAX, |call| self.calls[*call].returned)
+    }
+}
+
+/// Returns every way to add up to `sum`, as the number of additions to take from each supply.
+fn combinations(
+    supplies: &[Supply],
+    sum: i128,
+    meter: &mut Meter<'_, '_>,
+) -> Result<Vec<Vec<i128>>, SearchResult> {
+    // The smallest and the largest sum of the supplies from each index onward.
+    let mut reach = vec![(0, 0); supplies.len() + 1];
+    for (index, supply) in supplies.iter().enumerate().rev() {
+        let (total, rest) = (supply.amount * supply.count(), reach[index + 1]);
+        reach[index] = (rest.0 + total.min(0), rest.1 + total.max(0));
+    }
+    let (mut found, mut counts) = (Vec::new(), Vec::new());
+    // Each entry has the number of supplies decided, the count for the last one, and the sum left.
+    let mut stack = vec![(0usize, 0, sum)];
+    while let Some((depth, count, left)) = stack.pop() {
+        meter.tick()?;
+        counts.truncate(depth.saturating_sub(1));
+        counts.extend((depth > 0).then_some(count));
+        let Some(supply) = supplies.get(depth) else {
+            if left == 0 && !is_wasteful(supplies, &counts) {
+                meter.bytes += 128 + 32 * counts.len() as u64;
+                found.push(counts.clone());
+            }
+            continue;
+        };
+        let (rest, size) = (reach[depth + 1], supply.amount.abs());
+        let (low, high) = match supply.amount > 0 {
+            true => (left - rest.1, left - rest.0),
+            false => (rest.0 - left, rest.1 - left),
+        };
+        let range = (-(-low).div_euclid(size)).max(0)..=high.div_euclid(size).min(supply.count());
+        stack.extend(range.map(|count| (depth + 1, count, left - count * supply.amount)));
+    }
+    Ok(found)
+}
+
+/// Returns whether two of the chosen coins could be replaced with a single unspent one.
+fn is_wasteful(supplies: &[Supply], counts: &[i128]) -> bool {
+    let spent = supplies.iter().zip(counts).map(|(s, count)| (s.amount, s.coins_among(*count)));
+    let spent: Vec<(i128, i128)> = spent.filter(|(_, coins)| *coins > 0).collect();
+    let is_unspent = |amount: i128| {
+        let found = supplies.binary_search_by(|supply| amount.cmp(&supply.amount));
+        found.is_ok_and(|at| supplies[at].coins_among(counts[at]) < supplies[at].coins.1)
+    };
+    spent.iter().any(|&(first, coins)| {
+        spent
+            .iter()
+            .any(|&(second, _)| (first != second || coins > 1) && is_unspent(first + second))
+    })
+}
+
+impl Rules for Counter<'_> {
+    type Move = CounterMove;
+    type Checkpoint = (i128, Vec<i128>);
+
+    fn is_satisfied(&self, call: usize) -> bool {
+        let Action { observes, adds } = self.actions[call];
+        adds == 0 && observes.is_none_or(|seen| seen == self.value)
+    }
+
+    fn moves(
+        &self,
+        open: &[usize],
+        meter: &mut Meter<'_, '_>,
+    ) -> Result<Vec<(CounterMove, u64)>, SearchResult> {
+        let mut moves = Vec::new();
+        if let Action { observes: None, adds } = self.actions[open[0]] {
+            let apply = CounterMove { calls: vec![open[0]], ..CounterMove::default() };
+            moves.push((apply, self.doomed_at(self.value + adds, open[0], open)));
+        }
+        let mut supplies = None;
+        for &call in open {
+            let Action { observes: Some(seen), adds } = self.actions[call] else { continue };
+            let supplies = supplies.get_or_insert_with(|| self.supplies(open));
+            let doomed_at = self.doomed_at(seen + adds, call, open);
+            for counts in combinations(supplies, seen - self.value, meter)? {
+                let mut next = CounterMove::default();
+                for (supply, count) in supplies.iter().zip(counts) {
+                    let coins = supply.coins_among(count);
+                    next.coins.extend((coins > 0).then_some((supply.coins.0, coins)));
+                    next.calls.extend(&supply.completed[..(count - coins) as usize]);
+                }
+                next.calls.push(call);
+                moves.push((next, doomed_at));
+            }
+        }
+        // Running out of one amount causes deep backtracking, so save the scarce and small coins.
+        let now = self.calls[open[0]].returned;
+        let cost = |&(index, count): &(usize, i128)| {
+            count * 6_000 / self.unspent(index, now) / self.coins[index].amount.abs().min(3)
+        };
+        moves.sort_by_cached_key(|(next, _)| next.coins.iter().map(cost).sum::<i128>());
+        Ok(moves)
+    }
+
+    fn play(&mut self, chosen: &CounterMove, _open: &[usize], order: &mut Vec<usize>) {
+        for &(index, count) in &chosen.coins {
+            let Coins { amount, calls } = &self.coins[index];
+            let paid_for = |spent: i128| calls.partition_point(|(_, total)| *total <= spent);
+            let spent = &calls[paid_for(self.spent[index])..paid_for(self.spent[index] + count)];
+            order.extend(spent.iter().map(|(pos, _)| pos));
+            self.spent[index] += count;
+            self.value += amount * count;
+        }
+        self.value += chosen.calls.iter().map(|call| self.actions[*call].adds).sum::<i128>();
+        order.extend(&chosen.calls);
+    }
+
+    fn fingerprint(&self, _open: &[usize]) -> u128 {
+        let words = self.spent.iter().map(|spent| *spent as u64);
+        words.fold(1, |hash, word| hash.rotate_left(64) ^ mix(hash as u64 ^ word))
+    }
+
+    fn checkpoint(&self) -> (i128, Vec<i128>) {
+        (self.value, self.spent.clone())
+    }
+
+    fn restore(&mut self, (value, spent): &(i128, Vec<i128>)) {
+        self.value = *value;
+        self.spent.clone_from(spent);
+    }
+
+    fn checkpoint_bytes(&self) -> u64 {
+        16 * self.spent.len() as u64
+    }
+}

@@ -1,0 +1,205 @@
+//! A backtracking search that delays updates for as long as possible, shared by sets and counters.
+//!
+//! The generic search tries every order of the concurrent calls. For an object whose updates mostly
+//! commute, nearly all of these orders are equivalent. This search only looks at the *urgent* call,
+//! which is the one with the earliest return that hasn't been linearized yet, and asks the object's
+//! [`Rules`] what can usefully happen before it. An update is thus applied only when it returns or
+//! when a read needs it (Lowe, "Testing for Linearizability", 2017, calls this just-in-time
+//! linearization). In particular, an update with an unknown outcome costs nothing until a read
+//! depends on it.
+//!
+//! Three rules prune the search:
+//!
+//! * A read is linearized as soon as the state matches it, because waiting has no benefit.
+//! * A search state that has been visited before is skipped.
+//! * A move may make an open read permanently impossible. It is tried last, and only if it could
+//!   still get further through the history than any earlier attempt. The search therefore finds the
+//!   longest linearizable prefix even if it fails.
+
+use super::{Call, Decision};
+use crate::linearizability::depth::mix;
+use crate::linearizability::depth::visited::Visited;
+use crate::linearizability::limits::{Meter, SearchResult, allocated};
+
+/// The semantics of an object, and its current state. Calls are identified by their positions.
+///
+/// Several methods receive `open`: the completed calls that can be linearized next, ordered by
+/// their returns. The first of them is the urgent call.
+pub(super) trait Rules {
+    /// One step of the search.
+    type Move;
+    /// The information needed to return to an earlier state.
+    type Checkpoint;
+
+    /// Returns whether `call` can be linearized now without changing the state.
+    fn is_satisfied(&self, call: usize) -> bool;
+
+    /// Returns the moves that are worth trying, the most promising first. Each comes with the
+    /// earliest return of a call that it makes impossible, or `u64::MAX`.
+    fn moves(
+        &self,
+        open: &[usize],
+        meter: &mut Meter<'_, '_>,
+    ) -> Result<Vec<(Self::Move, u64)>, SearchResult>;
+
+    /// Applies a move, and appends the calls that it linearizes to `order`.
+    fn play(&mut self, chosen: &Self::Move, open: &[usize], order: &mut Vec<usize>);
+
+    /// Hashes everything that determines the future moves, apart from `open` itself.
+    fn fingerprint(&self, open: &[usize]) -> u128;
+
+    fn checkpoint(&self) -> Self::Checkpoint;
+
+    fn restore(&mut self, checkpoint: &Self::Checkpoint);
+
+    /// Returns the heap memory of a checkpoint, in bytes.
+    fn checkpoint_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Rearranges a sequence of played calls into a linearization.
+    fn arrange(&self, order: Vec<usize>) -> Vec<usize> {
+        order
+    }
+}
+
+/// The progress of the search through the history.
+#[derive(Clone, Default)]
+struct Cursor {
+    open: Vec<usize>,
+    /// The position of the first call that was invoked after the urgent call returned.
+    next: usize,
+}
+
+/// A search state with untried moves.
+struct Frame<R: Rules> {
+    cursor: Cursor,
+    checkpoint: R::Checkpoint,
+    played: usize,
+    /// The untried moves, the most promising last.
+    moves: Vec<(R::Move, u64)>,
+    /// The estimated heap memory of this frame and all frames below it, in bytes.
+    bytes: u64,
+}
+
+struct Search<'a, R: Rules> {
+    calls: &'a [Call<'a>],
+    rules: R,
+    cursor: Cursor,
+    order: Vec<usize>,
+    frames: Vec<Frame<R>>,
+    visited: Visited,
+    /// The order that got furthest, and the return at which it was blocked.
+    best: (Vec<usize>, u64),
+    /// The length of the common prefix of `order` and the best order.
+    shared: usize,
+}
+
+/// Searches for a linearization of `calls`. If the caller knows that none can get past the return
+/// with sequence number `bound`, the search stops when it gets there.
+pub(super) fn search<R: Rules>(
+    calls: &[Call<'_>],
+    rules: R,
+    bound: u64,
+    meter: &mut Meter<'_, '_>,
+) -> Decision {
+    let mut search = Search {
+        calls,
+        rules,
+        cursor: Cursor::default(),
+        order: Vec::new(),
+        frames: Vec::new(),
+        visited: Visited::new(0),
+        best: (Vec::new(), 0),
+        shared: 0,
+    };
+    let result = search.run(bound, meter).unwrap_or_else(|result| result);
+    let order = search.rules.arrange(search.best.0);
+    Decision::new(result, order.into_iter().map(|pos| calls[pos].index).collect(), search.best.1)
+}
+
+impl<R: Rules> Search<'_, R> {
+    fn run(&mut self, bound: u64, meter: &mut Meter<'_, '_>) -> Result<SearchResult, SearchResult> {
+        loop {
+            let now = self.advance();
+            if now > self.best.1 {
+                self.best.0.truncate(self.shared);
+                self.best.0.extend(&self.order[self.shared..]);
+                (self.best.1, self.shared) = (now, self.order.len());
+            }
+            if now >= bound {
+                return Ok(if now == u64::MAX { SearchResult::Yes } else { SearchResult::No });
+            }
+            let below = self.frames.last().map_or(0, |frame| frame.bytes);
+            meter.bytes = self.visited.bytes() + allocated(&self.frames) + below;
+            meter.position = (self.cursor.next as u64, self.calls.len() as u64);
+            meter.tick()?;
+            let open = &self.cursor.open;
+            let position = open.iter().fold(0, |hash, call| hash ^ mix(*call as u64 | 1 << 63));
+            if self.visited.insert(position ^ self.rules.fingerprint(open), &[]) {
+                let mut moves = self.rules.moves(open, meter)?;
+                moves.reverse();
+                moves.sort_by_key(|(_, doomed_at)| *doomed_at);
+                let bytes = below
+                    + self.rules.checkpoint_bytes()
+                    + (16 * open.len() + 256 * moves.capacity()) as u64;
+                let (cursor, checkpoint) = (self.cursor.clone(), self.rules.checkpoint());
+                self.frames.push(Frame {
+                    cursor,
+                    checkpoint,
+                    played: self.order.len(),
+                    moves,
+                    bytes,
+                });
+            }
+            if !self.play_next() {
+                return Ok(SearchResult::No);
+            }
+        }
+    }
+
+    /// Plays the next untried move, backtracking if necessary. Returns `false` if none is left.
+    fn play_next(&mut self) -> bool {
+        while let Some(frame) = self.frames.last_mut() {
+            let Some((chosen, _)) = frame.moves.pop().filter(|next| next.1 > self.best.1) else {
+                self.frames.pop();
+                continue;
+            };
+            self.rules.restore(&frame.checkpoint);
+            self.order.truncate(frame.played);
+            self.shared = self.shared.min(frame.played);
+            self.cursor.clone_from(&frame.cursor);
+            self.rules.play(&chosen, &self.cursor.open, &mut self.order);
+            self.cursor.open.retain(|call| !self.order[frame.played..].contains(call));
+            if frame.moves.is_empty() {
+                self.frames.pop();
+            }
+            return true;
+        }
+        false
+    }
+
+    /// Opens the calls that can come next, and linearizes those that are satisfied. Returns the
+    /// sequence number of the urgent call's return, or `u64::MAX` if no completed call is left.
+    fn advance(&mut self) -> u64 {
+        let Cursor { open, next } = &mut self.cursor;
+        let mut is_left = |call: usize| {
+            let is_satisfied = self.rules.is_satisfied(call);
+            self.order.extend(is_satisfied.then_some(call));
+            !is_satisfied
+        };
+        open.retain(|call| is_left(*call));
+        loop {
+            let now = open.first().map_or(u64::MAX, |urgent| self.calls[*urgent].returned);
+            let Some(call) = self.calls.get(*next).filter(|call| call.invoked <= now) else {
+                return now;
+            };
+            if call.returned != u64::MAX && is_left(*next) {
+                let pos =
+                    open.partition_point(|other| self.calls[*other].returned <= call.returned);
+                open.insert(pos, *next);
+            }
+            *next += 1;
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Finds a linearization for display, as opposed to only proving that one exists.
+
+use squall_system::{Key, Value};
+
+use super::depth::DepthFirstSearch;
+use super::limits::{Bounds, Budget, Progress, SearchLimits, SearchResult};
+use super::model::KeyModel;
+use super::subhistory::Subhistory;
+use super::{by_key, objects, shrink};
+use crate::{History, OpId, Operation};
+
+/// States are recorded until one of them is longer than this many bytes.
+const STATE_BYTES_MAX: usize = 256;
+
+/// An order in which the operations on one key can have taken effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Linearization {
+    /// The key.
+    pub key: Key,
+    /// The operations that take effect, in order. If the key is not linearizable, the order
+    /// explains the responses before the first impossible one.
+    pub order: Vec<OpId>,
+    /// The key's value after each operation in `order`, or `None` while it is absent. The list ends
+    /// early if a value is longer than 256 bytes.
+    pub states: Vec<Option<Value>>,
+}
+
+/// Returns a linearization of each key of `history`, or of its longest linearizable prefix.
+///
+/// This can take longer than deciding the history. A key is omitted if no order is found within
+/// `limits`, or if `progress` returns `false`.
+#[must_use]
+pub fn linearizations(
+    history: &History,
+    limits: SearchLimits,
+    progress: &mut dyn FnMut(u64, u64) -> bool,
+) -> Vec<Linearization> {
+    let initial = history.initial.as_deref();
+    let mut budget = limits.budget();
+    let mut found = Vec::new();
+    for (_, operations) in by_key(history, None) {
+        let order = if objects::is_object(&operations) {
+            let decision =
+                objects::decide(initial, &operations, limits.method, &mut budget, progress);
+            matches!(decision.result, SearchResult::Yes | SearchResult::No)
+                .then_some(decision.order)
+        } else {
+            register_order(initial, &operations, &mut budget, progress)
+        };
+        let Some(order) = order else { continue };
+        let states = order.iter().scan(history.initial.clone(), |state, pos| {
+            *state = operations[*pos].op.apply(state.as_ref()).0;
+            (state.as_ref().map_or(0, Value::len) <= STATE_BYTES_MAX).then(|| state.clone())
+        });
+        found.push(Linearization {
+            key: operations[0].op.key().clone(),
+            states: states.collect(),
+            order: order.iter().map(|pos| operations[*pos].id).collect(),
+        });
+    }
+    found
+}
+
+fn register_order(
+    initial: Option<&[u8]>,
+    operations: &[&Operation],
+    budget: &mut Budget,
+    progress: &mut Progress<'_>,
+) -> Option<Vec<usize>> {
+    if budget.configurations == 0 || !progress(0, operations.len() as u64) {
+        return None;
+    }
+    let mut part = Subhistory::whole(initial, operations, budget.bytes);
+    if part.has_violation() {
+        shrink::truncate_to_first_failure(&mut part);
+        part.horizon = part.horizon.saturating_sub(1);
+    }
+    let model = KeyModel::new(initial, operations, part.horizon);
+    let mut search = DepthFirstSearch::new(&model);
+    let result = search.run(Bounds { cost: budget.configurations, bytes: budget.bytes }, progress);
+    budget.spend(search.cost());
+    let index = |step: u32| {
+        operations.partition_point(|other| other.invoked_seq < model.invoked_seqs[step as usize])
+    };
+    (result == Some(SearchResult::Yes)).then(|| search.order().into_iter().map(index).collect())
+}

@@ -1,0 +1,94 @@
+// The state of the cluster at the cursor: a table of the nodes, and a table of their logs.
+
+/** Renders the state of every node at the cursor, marking the values that have changed. */
+function renderState(page) {
+  const { run, cursor, twin } = page;
+  find('#cluster').hidden = !run.about.nodes.length;
+  find('#moment').textContent = cursor < 0 ? 'the start' : preciseTime(run.time[cursor]);
+  const rows = run.about.nodes.flatMap((id) => {
+    const row = rowOfState(page, twin ? `${id} A` : id, id, stateAfter(run, id, cursor));
+    const has = twin?.run.nodes.has(id);
+    return has ? [row, rowOfState(page, `${id} B`, id, stateAfter(twin.run, id, twin.cursor))] : [row];
+  });
+  find('#state tbody').replaceChildren(...rows);
+  renderLogs(page);
+}
+
+function rowOfState(page, name, id, state) {
+  const row = element('tr', undefined, page.isInvolved(id) ? { class: 'named' } : {});
+  row.append(element('th', name, { scope: 'row' }));
+  const cells = state ? cellsOf(state) : ['-', '', '', '', '', ''];
+  const before = page.shown.get(name);
+  cells.forEach((text, at) => {
+    const cell = element('td', text);
+    if (at === 1 && state?.term) {
+      const color = element('span', undefined, { class: 'term' });
+      color.style.background = termColor(state.term);
+      cell.prepend(color);
+    }
+    if (before && before[at] !== text) cell.className = 'changed';
+    if (at === 5 && state && (!state.up || state.error)) cell.classList.add('warn');
+    row.append(cell);
+  });
+  page.shown.set(name, cells);
+  return row;
+}
+
+/** Returns the texts of a node's row. A value that the system doesn't report is shown as `?`. */
+function cellsOf(state) {
+  const names = { leader: '★ leader', 'pre-candidate': 'pre-cand.' };
+  const role = state.up ? names[state.role] ?? state.role ?? '?' : '✖ down';
+  const missing = unsynced(state);
+  const disk = !state.up ? state.down : state.error ? `failed: ${state.error}`
+    : missing > 0 ? `${missing} unsynced` : missing === undefined ? '?' : 'synced';
+  return [role, ...[state.term, state.commit, state.applied, state.last?.[0]].map((value) => String(value ?? '?')), disk];
+}
+
+/** The number of log indexes to show. */
+const LOG_COLUMNS = 11;
+
+/**
+ * Returns the log indexes to show. They are centered on `focus` if the logs reach it, and end with
+ * the longest log otherwise.
+ */
+function logWindow(last, focus) {
+  const end = focus && focus <= last + LOG_COLUMNS / 2 ? focus + Math.floor(LOG_COLUMNS / 2) : last;
+  const first = Math.max(1, end - LOG_COLUMNS + 1);
+  return Array.from({ length: LOG_COLUMNS }, (_, at) => first + at);
+}
+
+/** Renders the logs, aligned by index, with each entry's term and durability. */
+function renderLogs({ run, cursor, followsViolation }) {
+  const states = run.about.nodes.map((id) => [id, stateAfter(run, id, cursor)]).filter(([, state]) => state?.terms?.length);
+  find('#logs').hidden = !states.length;
+  const focus = run.about.violation?.index;
+  const last = Math.max(0, ...states.map(([, state]) => state.last?.[0] ?? 0));
+  const indexes = logWindow(last, followsViolation && focus);
+  find('#log-title').textContent = indexes.includes(focus) ? `Logs around index ${focus}` : 'End of the logs';
+  const terms = new Map(states.map(([id, state]) => [id, indexes.map((index) => termOf(state, index))]));
+  const differ = indexes.map((_, at) => new Set([...terms.values()].map((of) => of[at]).filter(Boolean)).size > 1);
+  const head = element('tr');
+  head.append(element('td'), ...indexes.map((index) =>
+    element('th', index, { scope: 'col', class: index === focus ? 'focus' : '' })));
+  const rows = states.map(([id, state]) => {
+    const row = element('tr');
+    row.append(element('th', id, { scope: 'row' }));
+    indexes.forEach((index, at) => {
+      const term = terms.get(id)[at];
+      const isCompacted = !term && index <= state.snapshot;
+      const cell = element('td', term ? `T${term}` : isCompacted ? '·' : '', isCompacted ? { class: 'compacted' } : {});
+      if (term) cell.style.background = termColor(term);
+      cell.classList.toggle('committed', Boolean(term) && index <= state.commit);
+      cell.classList.toggle('pending', Boolean(term) && index > (state.synced ?? Infinity));
+      cell.classList.toggle('differs', Boolean(term) && differ[at]);
+      row.append(cell);
+    });
+    return row;
+  });
+  find('#logs tbody').replaceChildren(head, ...rows);
+}
+
+/** Returns the term of the entry at `index`, or 0 if it is unknown or not in the log. */
+function termOf({ terms }, index) {
+  return terms.find(([first, last]) => first <= index && index <= last)?.[2] ?? 0;
+}

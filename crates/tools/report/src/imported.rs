@@ -1,0 +1,184 @@
+//! Converts an imported history to the events that a report draws.
+
+use squall_history::formats::{ImportedHistory, NemesisEvent};
+use squall_history::linearizability::{Counterexample, Linearization};
+use squall_history::operation::UNTIMED_FLAG;
+use squall_history::{Outcome, Violation};
+use squall_system::{Nanos, Output, Value};
+use squall_trace::{Event, EventKind};
+
+/// Results are cut off after this many bytes, because a read of a set can be megabytes long.
+const RESULT_BYTES_MAX: usize = 512;
+
+/// The parts of an imported history's report that can't be derived from its events.
+#[derive(Clone, Debug)]
+pub struct HistoryDetails {
+    /// The name of the model that the history was checked against.
+    pub model: &'static str,
+    /// Whether the operations have keys.
+    pub is_keyed: bool,
+    /// The value that the nemesis logged for each fault, in the order of the fault IDs.
+    pub fault_values: Vec<String>,
+    /// The proof that the history is not linearizable, if it isn't.
+    pub counterexample: Option<Box<Counterexample>>,
+    /// The orders whose linearization points the report draws.
+    pub linearizations: Vec<Linearization>,
+}
+
+/// A fault, reconstructed from the events of Jepsen's nemesis.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Fault<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) value: &'a str,
+    start: Nanos,
+    /// The time at which the fault ended, or `None` if it lasted until the end of the history.
+    end: Option<Nanos>,
+}
+
+/// Returns whether the nemesis action `stop` ends the fault that the action `start` began.
+fn ends(stop: &str, start: &str) -> bool {
+    let subject = |name: &'_ str, verbs: &[&str]| -> Option<String> {
+        let words: Vec<&str> = name.split('-').filter(|word| !verbs.contains(word)).collect();
+        Some(words.join("-")).filter(|subject| subject != name)
+    };
+    let stopped = subject(stop, &["stop", "heal", "end"]);
+    match (stop, start) {
+        ("stop" | "heal", _) => subject(start, &["stop", "heal", "end"]).is_none(),
+        ("start" | "restart", "kill") | ("resume", "pause") => true,
+        ("reset-clock", "bump-clock" | "strobe-clock") => true,
+        _ => stopped.is_some() && stopped == subject(start, &["start"]).or(Some(start.to_owned())),
+    }
+}
+
+/// Pairs the events of the nemesis into faults.
+///
+/// Jepsen has no notation for this, so it relies on conventional names such as `start-partition`
+/// and `stop-partition`, or `kill` and `start`. Any other action lasts from its first event to its
+/// second, which marks its completion.
+pub(crate) fn faults(events: &[NemesisEvent]) -> Vec<Fault<'_>> {
+    let names: std::collections::BTreeSet<&str> = events.iter().map(|e| &*e.name).collect();
+    let mut faults: Vec<Fault<'_>> = Vec::new();
+    let mut rest = events;
+    while let [first, tail @ ..] = rest {
+        let completion = tail.first().filter(|next| next.name == first.name);
+        rest = &tail[usize::from(completion.is_some())..];
+        let (name, last) = (first.name.as_str(), completion.unwrap_or(first));
+        if names.iter().any(|start| ends(name, start)) {
+            let open = faults.iter_mut().filter(|f| f.end.is_none() && ends(name, f.name));
+            open.for_each(|fault| fault.end = Some(display_time(last.at)));
+            continue;
+        }
+        let lasts = name.contains("start") || names.iter().any(|stop| ends(stop, name));
+        let value = if last.value.is_empty() { &first.value } else { &last.value };
+        let end = (!lasts).then(|| display_time(last.at));
+        faults.push(Fault { name, value, start: display_time(first.at), end });
+    }
+    faults
+}
+
+/// Converts a history timestamp to the time at which it is drawn. In a history without timestamps,
+/// events are drawn one millisecond apart.
+fn display_time(at: Nanos) -> Nanos {
+    if at & UNTIMED_FLAG == 0 { at } else { (at ^ UNTIMED_FLAG) * 1_000_000 }
+}
+
+/// Returns the events of the clients and the nemesis in order, numbered from 0. Also translates the
+/// evidence of `violation` to those numbers.
+pub(crate) fn events(
+    found: &ImportedHistory,
+    faults: &[Fault<'_>],
+    violation: Option<&mut Violation>,
+) -> Vec<Event> {
+    /// The sequence number of an event that has none in the history.
+    const NONE: u64 = u64::MAX;
+    let event = |seq, at, kind| Event { seq, at: display_time(at), cause: Event::NO_CAUSE, kind };
+    let (mut events, mut unordered) = (Vec::new(), Vec::new());
+    for (fault, Fault { name, start, end, .. }) in (1..).zip(faults) {
+        let name = || name.to_string().into();
+        let detail = Box::default();
+        unordered.push(event(NONE, *start, EventKind::FaultStart { fault, name: name(), detail }));
+        unordered
+            .extend(end.map(|at| event(NONE, at, EventKind::FaultEnd { fault, name: name() })));
+    }
+    for operation in &found.history.operations {
+        let (id, op) = (operation.id, Box::new(operation.op.clone()));
+        events.push(event(
+            operation.invoked_seq,
+            operation.invoked_at,
+            EventKind::Invoke { id, op },
+        ));
+        let kind =
+            EventKind::Return { node: 0, id, outcome: Box::new(shorten(&operation.outcome)) };
+        match (operation.returned_seq, operation.returned_at) {
+            (_, u64::MAX) => {}
+            (NONE, at) => unordered.push(event(NONE, at.max(operation.invoked_at + 1), kind)),
+            (seq, at) => events.push(event(seq, at, kind)),
+        }
+    }
+    events.sort_by_key(|event| event.seq);
+    // The order of the file counts. Timestamps from different threads can be slightly out of order.
+    let mut latest = 0;
+    for event in &mut events {
+        latest = event.at.max(latest);
+        event.at = latest;
+    }
+    events.append(&mut unordered);
+    events.sort_by_key(|event| {
+        (
+            event.at,
+            matches!(event.kind, EventKind::Return { .. }) && event.seq == NONE,
+            event.seq != NONE,
+        )
+    });
+    if let Some(violation) = violation {
+        let evidence = (0..).zip(&events).filter(|(_, event)| violation.core.contains(&event.seq));
+        violation.core = evidence.map(|(seq, _)| seq).collect();
+        violation.at = violation.core.last().map_or(0, |seq| events[*seq as usize].at);
+    }
+    (0..).zip(&mut events).for_each(|(seq, event)| event.seq = seq);
+    events
+}
+
+fn shorten(outcome: &Outcome) -> Outcome {
+    let mut outcome = outcome.clone();
+    if let Outcome::Ok { output: Output::Value(Some(value)), .. } = &mut outcome
+        && value.len() > RESULT_BYTES_MAX
+    {
+        *value = Value::from(format!("{}…", String::from_utf8_lossy(&value[..RESULT_BYTES_MAX])));
+    }
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nemesis_events_are_paired_by_name() {
+        for (names, expected) in [
+            ("start start stop stop start", "start 0-3, start 4-"),
+            ("start-partition kill stop-partition start", "start-partition 0-2, kill 1-3"),
+            ("pause pause compact compact resume resume", "pause 0-5, compact 2-3"),
+            (
+                "bump-clock partition-start reset-clock partition-stop",
+                "bump-clock 0-2, partition-start 1-3",
+            ),
+            ("stop stop isolate heal", "isolate 2-3"),
+        ] {
+            let event = |(at, name): (_, &str)| NemesisEvent {
+                at,
+                name: name.into(),
+                value: String::new(),
+            };
+            let events: Vec<NemesisEvent> = (0..).zip(names.split(' ')).map(event).collect();
+            let describe = |fault: &Fault<'_>| {
+                let end = fault.end.map_or(String::new(), |end| end.to_string());
+                format!("{} {}-{end}", fault.name, fault.start)
+            };
+            assert_eq!(
+                faults(&events).iter().map(describe).collect::<Vec<_>>().join(", "),
+                expected
+            );
+        }
+    }
+}
