@@ -14,6 +14,12 @@ pub(crate) fn docs(sh: &Shell) -> Result<()> {
     Ok(cmd!(sh, "mdbook build crates/book").run()?)
 }
 
+pub(crate) fn debugger(sh: &Shell) -> Result<()> {
+    repo::require(sh, "gdb")?;
+    // Selecting a test target would not build the example that the test debugs.
+    Ok(cmd!(sh, "cargo test --profile debugging -p squall-cli -- --ignored gdb_").run()?)
+}
+
 pub(crate) fn licenses(sh: &Shell) -> Result<()> {
     repo::require(sh, "cargo-deny")?;
     Ok(cmd!(sh, "cargo deny check").run()?)

@@ -10,7 +10,7 @@ use squall_history::{CowStr, OpId, Outcome};
 use squall_system::EffectKind::{Append, Remove, Rename, Sync, SyncDir, Write};
 use squall_system::{
     DiskError, EffectKind, EntryKind, FilePrefixes, HaltReason, MessageKind, NodeId, NodeSet,
-    RaftEvent, ReadPath, RequestId, Role,
+    RaftEvent, RaftEventKinds, ReadPath, RequestId, Role,
 };
 use squall_trace::{CoveragePoint, DropReason, Event, EventKind, Phase, fault};
 
@@ -143,10 +143,15 @@ struct HitCounts {
     hits: [u32; CoveragePoint::COUNT],
     fault_masks: [u32; CoveragePoint::COUNT],
     faults: ActiveFaults,
+    /// The kinds of Raft event that the system has declared or emitted so far.
+    reported: RaftEventKinds,
 }
 
 impl HitCounts {
     fn hit(&mut self, point: CoveragePoint) {
+        if !self.reported.contains_all(point.raft_events()) {
+            return;
+        }
         self.hits[point as usize] += 1;
         self.total += 1;
         self.fault_masks[point as usize] |= self.faults.mask();
@@ -168,6 +173,7 @@ impl CoverageTracker {
             hits: [0; CoveragePoint::COUNT],
             fault_masks: [0; CoveragePoint::COUNT],
             faults: ActiveFaults::new(),
+            reported: RaftEventKinds::NONE,
         };
         let cluster =
             ClusterCoverage { configuration: members.into(), ..ClusterCoverage::default() };
@@ -193,6 +199,7 @@ impl CoverageTracker {
     /// Panics if the event has a node ID greater than 63.
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
+        self.counts.reported = self.counts.reported.union(event.kind.reported_raft_events());
         match &event.kind {
             EventKind::Note { node, note } => self.observe_raft_event(*node, note),
             EventKind::Disk { node, act, path, error, .. } => {

@@ -29,9 +29,7 @@ use std::convert::Infallible;
 use serde_json::{Value as Json, json};
 use squall_sim::{LinkConditions as LinkFault, RngStream};
 use squall_system::options::Ppm;
-use squall_system::{
-    ClientId, ConfChange, ConfTransition, ConfigOverrides, MessageKind, Nanos, NodeId,
-};
+use squall_system::{ClientId, ConfChange, ConfTransition, ConfigOverrides, Nanos, NodeId};
 
 use crate::parse::reader::{Reader, Table};
 pub use clock::ClockSkewDirection;
@@ -42,7 +40,7 @@ pub use entry::{RandomFaultGenerator, ScriptedFault, fault_to_json};
 pub(crate) use entry::{fault_schema, scripted, swarm, swarm_document, swarm_schema};
 pub use field::KnobValues;
 use field::{FaultField, part};
-pub use links::{LinkConditionsDistribution, LinkOptions};
+pub use links::{LinkConditionsDistribution, LinkOptions, MessageSelector};
 pub use load::{LoadChange, PaceOverride};
 pub use members::{MemberChange, MemberChangeDistribution, MemberChangeKind, VoterBounds};
 pub use process::{
@@ -79,7 +77,7 @@ faults! { $
         /// The affected links. `None` selects all links, including those of clients.
         shape: Vec<LinkShape> => Option<LinkShape> = links::OptionalShape,
         /// The affected message types. An empty list selects all of them.
-        kinds: Vec<MessageKind> => Vec<MessageKind>,
+        kinds: Vec<MessageSelector> => Vec<MessageSelector>,
     }
 
     /// Makes a node's disk fail, slow down or lose data, within the fault budget.

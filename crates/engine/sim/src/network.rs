@@ -48,6 +48,8 @@ pub struct MessageInfo {
     /// A caller-defined message type, at most [`MessageInfo::NO_KIND`]. [`MessageScope::kinds`]
     /// selects messages by this number.
     pub kind: u8,
+    /// A second, independent caller-defined type, which [`MessageScope::names`] selects by.
+    pub name: Option<usize>,
 }
 
 impl MessageInfo {
@@ -58,7 +60,7 @@ impl MessageInfo {
 impl From<u32> for MessageInfo {
     /// Describes an untyped message of this size.
     fn from(bytes: u32) -> Self {
-        MessageInfo { bytes, kind: MessageInfo::NO_KIND }
+        MessageInfo { bytes, kind: MessageInfo::NO_KIND, name: None }
     }
 }
 
@@ -225,12 +227,16 @@ impl Network {
         self.blocked.remove(fault);
     }
 
-    /// Returns the active faults that apply to a message of this kind on the link from `from` to
-    /// `to`. Link conditions are applied when a message is sent, so pass `None` as the kind of a
-    /// message that is arriving.
-    pub fn faults_on(&self, from: u64, to: u64, kind: Option<u8>) -> impl Iterator<Item = u32> {
-        let at_departure = kind.into_iter().flat_map(move |kind| {
-            self.clogs.faults_on(from, to).chain(self.layers.faults_on(from, to, kind))
+    /// Returns the active faults that apply to a message on the link from `from` to `to`. Link
+    /// conditions are applied when a message is sent, so pass `None` for one that is arriving.
+    pub fn faults_on(
+        &self,
+        from: u64,
+        to: u64,
+        message: Option<MessageInfo>,
+    ) -> impl Iterator<Item = u32> {
+        let at_departure = message.into_iter().flat_map(move |message| {
+            self.clogs.faults_on(from, to).chain(self.layers.faults_on(from, to, message))
         });
         self.cuts.faults_on(from, to).chain(self.blocked.faults_on(from, to)).chain(at_departure)
     }

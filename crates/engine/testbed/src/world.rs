@@ -345,9 +345,9 @@ impl<'a, M> World<'a, M> {
     where
         M: Clone,
     {
-        let info = MessageInfo { bytes: summary.bytes, kind: summary.kind as u8 };
+        let info = self.transport.message_info(&summary);
         let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
-        self.confirm_network_faults(from, to, Some(info.kind));
+        self.confirm_network_faults(from, to, Some(info));
         let id = MessageId { from, to, number: sent.number };
         let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary, contents));
         let (kind, name, corruption) = (summary.kind, summary.name, sent.outcome.corruption);
@@ -380,12 +380,17 @@ impl<'a, M> World<'a, M> {
         None
     }
 
-    /// Records that the network faults on a link have matched a message. `kind` is the type of a
-    /// message that is being sent, or `None` for one that is arriving.
+    /// Records that the network faults on a link have matched a message. `message` describes one
+    /// that is being sent, and is `None` for one that is arriving.
     #[inline]
-    pub(crate) fn confirm_network_faults(&mut self, from: u64, to: u64, kind: Option<u8>) {
+    pub(crate) fn confirm_network_faults(
+        &mut self,
+        from: u64,
+        to: u64,
+        message: Option<MessageInfo>,
+    ) {
         if self.recorder.misses.awaits_message() {
-            for fault in self.transport.network_mut().faults_on(from, to, kind) {
+            for fault in self.transport.network_mut().faults_on(from, to, message) {
                 self.recorder.misses.confirm(fault);
             }
         }
@@ -433,7 +438,7 @@ impl<'a, M> World<'a, M> {
 
     /// Sends a request or reply over the network. Returns its arrival time, or `None` if it is lost.
     fn send_client_message(&mut self, from: u64, to: u64) -> Option<Nanos> {
-        self.confirm_network_faults(from, to, Some(MessageInfo::NO_KIND));
+        self.confirm_network_faults(from, to, Some(REQUEST_BYTES.into()));
         let now = self.now();
         self.transport.network_mut().send(now, from, to, REQUEST_BYTES).outcome.arrival
     }
@@ -596,7 +601,6 @@ impl<'a, M> World<'a, M> {
                 (false, false) => counters.missed += 1,
             }
         }
-        let coverage = self.recorder.coverage.reached_points();
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
         let mut checks = self.recorder.checker.exercised(exercised);
@@ -641,7 +645,7 @@ impl<'a, M> World<'a, M> {
             steps: self.steps.total,
             end_time: at,
             counters,
-            coverage,
+            coverage: self.recorder.coverage.reached_points(),
             exercised: checks,
             raft_events,
             undetectable,

@@ -1,4 +1,4 @@
-//! Trace lines that summarize the preceding events: checkpoints and the footer.
+//! Trace lines that are not events: checkpoints, log records and the footer.
 //!
 //! A checkpoint records either the run hash so far, which lets a reader locate corruption, or part
 //! of the cluster state, which lets a reader start in the middle of a trace. Checkpoints are
@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 
 use squall_history::CowStr;
 use squall_history::json::{FieldSink as _, JsonFields, JsonObjectWriter};
+use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
-    Counts, FaultRef, Flatten, Hex, MaybeText, Node, NonEmptyText, Number, ParseError, Text, fields,
+    Counts, FaultRef, Flatten, Hex, MaybeText, Name, Node, NonEmptyText, Number, ParseError, Text,
+    fields,
 };
 use crate::event::{Event, EventKind, FaultId};
 use crate::fault::FaultDetail;
@@ -19,7 +21,7 @@ use crate::line::{KindTable as _, events};
 use crate::state::{NodeState, StateTable};
 
 events! {
-    /// A trace line that summarizes the preceding events.
+    /// A trace line that summarizes or annotates the events around it.
     #[derive(Clone, Debug, PartialEq, Eq)]
     Checkpoint {
         /// The hash of all events up to this point, which lets a reader detect corruption.
@@ -52,6 +54,21 @@ events! {
             name: CowStr = Text("kind"),
             /// The targets and parameters of the fault.
             detail: Box<FaultDetail> = Flatten,
+        },
+        /// A line that a node logged. Only present if logs were requested.
+        Log "log" {
+            /// The number of events before this line.
+            events: u64 = Number,
+            /// The virtual time, in nanoseconds.
+            at: Nanos = Number("t"),
+            /// The node that logged the line.
+            node: NodeId = Node,
+            /// The severity.
+            level: Level = Name,
+            /// The source of the line, usually a module path.
+            target: String = Text,
+            /// The message, followed by any structured fields.
+            message: String = Text("msg"),
         },
         /// The footer, which is the last line of a complete trace.
         End "end" {
@@ -87,6 +104,19 @@ impl Checkpoint {
     }
 }
 
+impl From<LogRecord> for Checkpoint {
+    fn from(LogRecord { turn, level, target, message }: LogRecord) -> Self {
+        Checkpoint::Log {
+            events: turn.events,
+            at: turn.at,
+            node: turn.node,
+            level,
+            target,
+            message,
+        }
+    }
+}
+
 impl StateTable {
     /// Returns checkpoint lines that capture this table: one for each node and one for each active
     /// fault. `last` is the most recent event that the table has observed.
@@ -115,7 +145,7 @@ impl StateTable {
             Checkpoint::Fault { fault, name, detail, .. } => {
                 self.faults().any(|known| known == (*fault, name, &**detail))
             }
-            Checkpoint::Mark { .. } | Checkpoint::End { .. } => true,
+            Checkpoint::Mark { .. } | Checkpoint::Log { .. } | Checkpoint::End { .. } => true,
         }
     }
 }

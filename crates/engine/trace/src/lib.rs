@@ -44,6 +44,7 @@ pub mod hash;
 pub mod header;
 pub mod histogram;
 pub mod line;
+pub mod logs;
 mod nearest;
 pub mod query;
 pub mod read;

@@ -19,6 +19,8 @@
 //! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
 //! | `word`, `"some text"` | events whose [text form](crate::text::format_event_line) contains the text, ignoring case |
 //!
+//! A system's log records have the kind `k:log`, and also match `node:`, `seq:`, `t:` and text.
+//!
 //! Ranges of the form `a..b` include both ends, and either end may be omitted.
 
 use std::fmt;
@@ -26,11 +28,12 @@ use std::sync::LazyLock;
 
 use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_prefixed_number};
+use squall_system::diagnostics::LogRecord;
 use squall_system::{MessageKind, MessageName, Nanos};
 
 use crate::event::{Event, EventKind, EventSubject, MessageId};
 use crate::line::{KindName, KindTable};
-use crate::text::format_event_line;
+use crate::text::{format_event_line, format_log_line};
 
 /// A syntax error in an event filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,6 +134,20 @@ impl Query {
         self.terms.iter().all(|term| term.test.matches(event) == term.expected)
     }
 
+    /// Returns `true` if a log record satisfies every condition in this filter.
+    #[must_use]
+    pub fn matches_log(&self, record: &LogRecord) -> bool {
+        let matches = |test: &Predicate| match test {
+            Predicate::Node(id) => record.turn.node == *id,
+            Predicate::Kind(kind) => kind == LOG_KIND,
+            Predicate::Number(Number::Seq, range) => range.contains(Some(record.turn.events)),
+            Predicate::Number(Number::Time, range) => range.contains(Some(record.turn.at)),
+            Predicate::Text(text) => format_log_line(record).to_lowercase().contains(text.as_str()),
+            _ => false,
+        };
+        self.terms.iter().all(|term| matches(&term.test) == term.expected)
+    }
+
     /// Returns the names of the event kinds that the filter's `k:` conditions allow.
     pub fn allowed_kinds(&self) -> impl Iterator<Item = &'static str> {
         KIND_NAMES.iter().copied().filter(|name| {
@@ -162,7 +179,7 @@ fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
 /// Parses the value of a `k:` condition, which is an event kind such as `raft.role` or a family of
 /// kinds such as `raft`.
 fn parse_kind(value: &str) -> Result<Predicate, String> {
-    match KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
+    match value == LOG_KIND || KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
         true => Ok(Predicate::Kind(value.into())),
         false => Err(unknown_name_error("event kind", value, &KIND_NAMES)),
     }
@@ -231,6 +248,9 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
             + ". To search for text that contains a colon, put it in quotes"),
     }
 }
+
+/// The kind that selects log records.
+const LOG_KIND: &str = "log";
 
 const KEYS: [&str; 14] = [
     "node", "from", "to", "client", "op", "msg", "fault", "k", "type", "name", "term", "index",

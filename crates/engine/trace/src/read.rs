@@ -16,6 +16,7 @@ use std::{fmt, io};
 
 use serde_json::{Map, Value};
 use squall_history::json::JsonFields;
+use squall_system::diagnostics::{LogRecord, Turn};
 
 use crate::checkpoint::{Checkpoint, TraceFooter};
 use crate::event::Event;
@@ -39,6 +40,8 @@ pub struct TraceLine {
     /// The event on this line, or `None` for a checkpoint, the footer, or an event kind that this
     /// build doesn't know.
     pub event: Option<Event>,
+    /// The log record on this line, if it has one.
+    pub log: Option<LogRecord>,
 }
 
 /// A trace that has been loaded into memory.
@@ -48,6 +51,8 @@ pub struct LoadedTrace {
     pub header: TraceHeader,
     /// The events in order, except for those of kinds that this build doesn't know.
     pub events: Vec<Event>,
+    /// The log records in order. Empty unless logs were requested when the trace was recorded.
+    pub logs: Vec<LogRecord>,
     /// The result of the run, or `None` if the trace is truncated.
     pub footer: Option<TraceFooter>,
 }
@@ -69,6 +74,8 @@ pub struct TraceReader<R> {
     state: StateTable,
     verified: u64,
     footer: Option<TraceFooter>,
+    /// The log record on the line that is being parsed.
+    log: Option<LogRecord>,
     is_truncated: bool,
     done: bool,
 }
@@ -97,6 +104,7 @@ impl<R: BufRead> TraceReader<R> {
             state: StateTable::new(),
             verified: 1,
             footer: None,
+            log: None,
             is_truncated: false,
             done: false,
         })
@@ -128,10 +136,13 @@ impl<R: BufRead> TraceReader<R> {
     /// Returns the first error in the remaining lines. Truncation is not an error.
     pub fn read_all(mut self) -> Result<LoadedTrace, TraceError> {
         let mut events = Vec::new();
+        let mut logs = Vec::new();
         for line in &mut self {
-            events.extend(line?.event);
+            let line = line?;
+            events.extend(line.event);
+            logs.extend(line.log);
         }
-        Ok(LoadedTrace { header: self.header, events, footer: self.footer })
+        Ok(LoadedTrace { header: self.header, events, logs, footer: self.footer })
     }
 
     fn error(&mut self, column: Option<u64>, message: impl Into<String>) -> TraceError {
@@ -151,7 +162,7 @@ impl<R: BufRead> TraceReader<R> {
             Err(problem) => Err(problem),
         };
         match event {
-            Ok(event) => Ok(TraceLine { number: self.number, text, event }),
+            Ok(event) => Ok(TraceLine { number: self.number, text, event, log: self.log.take() }),
             Err(message) => Err(self.error(None, message)),
         }
     }
@@ -186,6 +197,11 @@ impl<R: BufRead> TraceReader<R> {
         }
         match checkpoint {
             Checkpoint::Mark { events, hash } => self.verify(events, hash),
+            Checkpoint::Log { events, at, node, level, target, message } => {
+                self.log =
+                    Some(LogRecord { turn: Turn { node, at, events }, level, target, message });
+                Ok(())
+            }
             Checkpoint::End { footer } => {
                 let verified = self.verify(footer.events, footer.hash);
                 self.footer = Some(*footer);

@@ -490,7 +490,7 @@ fault f1 (partition): {n1 n2}|{n3}
             Checkpoint::Fault { fault, name, detail, .. } => {
                 table.faults.insert(fault, (name, *detail));
             }
-            Checkpoint::Mark { .. } | Checkpoint::End { .. } => {}
+            Checkpoint::Mark { .. } | Checkpoint::Log { .. } | Checkpoint::End { .. } => {}
         }
     }
 

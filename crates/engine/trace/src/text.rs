@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 
 use squall_history::{OpId, Outcome};
+use squall_system::diagnostics::LogRecord;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageSummary, Nanos,
     NodeId, Op, Output, RaftEvent, Role,
@@ -43,6 +44,29 @@ pub fn format_event_line(event: &Event) -> String {
         actor_name(&event.kind),
         describe(&event.kind)
     )
+}
+
+/// Formats a log record with its time, node, level and target. The columns line up with those of
+/// [`format_event_line`]. Control characters other than line breaks and tabs are escaped.
+#[must_use]
+pub fn format_log_line(record: &LogRecord) -> String {
+    let LogRecord { turn, level, target, message } = record;
+    let (time, level) = (format_exact_time(turn.at), level.name().to_ascii_uppercase());
+    let line = format!("{time} n{:<2} {level:<5} {target}: {message}", turn.node);
+    line.trim_end().lines().map(escape_controls).collect::<Vec<_>>().join("\n    ")
+}
+
+/// Escapes the control characters in text from a system, so that it can't disturb a terminal.
+#[must_use]
+pub fn escape_controls(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_control() && character != '\t' {
+            true => escaped.extend(character.escape_default()),
+            false => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 /// Returns the node or client at which an event occurs, such as `n1` or `c2`.

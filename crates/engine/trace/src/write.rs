@@ -6,6 +6,8 @@
 
 use std::io::{self, Write};
 
+use squall_system::diagnostics::LogRecord;
+
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint::TraceFooter;
 use crate::event::Event;
@@ -70,6 +72,17 @@ impl<W: Write> TraceWriter<W> {
                 self.buffer.push('\n');
             }
         }
+        if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    /// Writes a log record before the next event.
+    ///
+    /// # Errors
+    ///
+    /// Returns any I/O error from the underlying writer.
+    pub fn write_log(&mut self, record: LogRecord) -> io::Result<()> {
+        Checkpoint::from(record).write_line(&mut self.buffer);
+        self.buffer.push('\n');
         if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
 

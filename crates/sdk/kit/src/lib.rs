@@ -30,6 +30,8 @@ mod cow_map;
 pub mod frame;
 pub mod fs;
 pub mod kv;
+#[cfg(feature = "slog")]
+mod logging;
 pub mod machine;
 pub mod releases;
 pub mod replica;
@@ -40,5 +42,7 @@ pub mod state_machine;
 pub mod stream;
 pub mod wal;
 
+#[cfg(feature = "slog")]
+pub use logging::logger;
 pub use replica::{ClusterConfig, RaftState, Replica};
 pub use wal::{DurableState, Snapshot, Wal, WalEntry};

@@ -21,7 +21,6 @@ use raft::eraftpb::{
 };
 use raft::storage::{MemStorage, Storage as _};
 use raft::{RawNode, Ready, SnapshotStatus, StateRole};
-use slog::{Discard, Logger, o};
 use squall_kit::{ClusterConfig, RaftState, Replica};
 use squall_system::{
     AdminRequest, Boot, Capabilities, ConfChange, ConfigOverrides, Contract, Effect, Effects,
@@ -118,7 +117,7 @@ impl System for Node {
         let applied = replica.snapshot().index;
         let storage = stored::storage(replica.snapshot(), &durable.unwrap_or_default());
         let config = mode.config(&settings, boot.id, applied, &mut *boot.random);
-        let raft = RawNode::new(&config, storage, &Logger::root(Discard, o!()));
+        let raft = RawNode::new(&config, storage, &squall_kit::logger());
         let raft = raft.map_err(|error| Halt::library(&error))?;
         effects.set_timer(TICK, settings.tick, true);
         let (random, unpersisted) = (boot.random, VecDeque::new());

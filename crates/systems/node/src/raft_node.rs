@@ -10,7 +10,6 @@ mod snapshots;
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{Error, Raft, RawNode, SnapshotStatus, StateRole, Storage};
-use slog::{Discard, Logger, o};
 use squall_kit::command::{Command, CommandAction, ProposalId};
 use squall_kit::machine::{ReplicatedState, check_op_size};
 use squall_kit::state_machine::StateMachineFactory;
@@ -786,7 +785,7 @@ pub(crate) fn boot(
         commit: store.hard_state().commit,
         last_index: store.last_index(),
     };
-    let logger = Logger::root(Discard, o!());
+    let logger = squall_kit::logger();
     let raw = RawNode::new(&config.raft(boot.id, applied), store, &logger)
         .map_err(|error| Halt::library(&error))?;
     let mut random = boot.random;

@@ -24,6 +24,7 @@ class Page {
     this.relatedFaults = faultsOf(run, reasons);
     if (!this.relatedFaults.size) this.relatedFaults = activeFaults(run);
     this.table = new Table(this);
+    this.table.setRows(this.hits, run.about.logs ?? []);
     if (other) [this.letter, this.twin] = ['A', createTwin(this, other)];
     assignTermColors(other ? [run, this.twin.run] : [run]);
     this.fit();
@@ -163,6 +164,7 @@ class Page {
     for (let pos = 0; pos < this.run.count; pos++) if (test(pos)) positions.push(pos);
     this.hits = Uint32Array.from(positions);
     this.matches = this.query ? new Set(positions) : undefined;
+    this.table.setRows(positions, matchingLogs(this.run, text));
     this.table.reveal(this.cursor);
     this.redraw();
     return positions.length;

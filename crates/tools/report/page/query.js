@@ -15,6 +15,13 @@ function parseQuery(run, text) {
   return (pos) => tests.every((test) => test(pos));
 }
 
+/** Returns the system's log records that match a filter. They have the kind `log`. */
+function matchingLogs({ about: { logs = [] } }, text) {
+  const texts = logs.map((record) => `${record.node} ${record.text}`);
+  const test = parseQuery({ events: logs, time: logs.map(({ t }) => t), texts }, text);
+  return logs.filter((_, at) => test(at));
+}
+
 const ID_TERMS = {
   node: [/^n\d+$/, 'a node, as in node:n1'],
   client: [/^c\d+$/, 'a client, as in client:c2'],
@@ -41,11 +48,12 @@ function parseTerm(run, word) {
   }
   if (key === 'k') return event(({ k }) => k === value || k.startsWith(`${value}.`));
   if (key === 'type') return event(({ type }) => type?.toLowerCase() === value.toLowerCase());
+  if (key === 'name') return event(({ name, type }) => (name ?? type) === value.replaceAll('"', ''));
   const read = key === 't' ? parseDuration : parseNumber;
   const number = { seq: (event) => event.seq, t: (event) => event.t, term: (event) => event.term,
     index: logIndexOf }[key];
   if (!number) {
-    throw new Error(`unknown key ${key}; expected one of: node, client, op, msg, fault, k, type, term, index, seq, t`);
+    throw new Error(`unknown key ${key}; expected one of: node, client, op, msg, fault, k, type, name, term, index, seq, t`);
   }
   const [from, to] = parseRange(value, read, word);
   return event((event) => number(event) >= from && number(event) <= to);
@@ -65,7 +73,7 @@ function involvesNode(event, id) {
 
 /** Returns the log index that an event carries, if any. */
 function logIndexOf(event) {
-  if (event.k === 'msg.send') return event.d.index ?? 0;
+  if (event.k === 'msg.send') return event.d.index;
   return event.k.startsWith('raft.') ? event.index : undefined;
 }
 

@@ -1,5 +1,5 @@
-// The table of events that match the search, which also serves as the accessible alternative to the
-// timeline. It is virtualized: only the visible rows are in the DOM.
+// The table of events and log records that match the search, which also serves as the accessible
+// alternative to the timeline. It is virtualized: only the visible rows are in the DOM.
 
 const ROW_HEIGHT = 20;
 
@@ -15,13 +15,26 @@ class Table {
     });
   }
 
+  /** Sets the rows: event positions, merged with the log records that follow them. */
+  setRows(positions, logs) {
+    this.rows = [];
+    let next = 0;
+    for (const pos of positions) {
+      while (logs[next]?.after < pos) this.rows.push(logs[next++]);
+      this.rows.push(pos);
+    }
+    while (next < logs.length) this.rows.push(logs[next++]);
+  }
+
   draw() {
-    const { hits } = this.page;
+    const hits = this.rows;
     const first = Math.max(0, Math.floor(this.scroll.scrollTop / ROW_HEIGHT) - 10);
     const count = Math.ceil(this.scroll.clientHeight / ROW_HEIGHT) + 20;
     const last = Math.min(hits.length, first + count);
     const rows = [this.space(first)];
-    for (let at = first; at < last; at++) rows.push(this.row(hits[at], at));
+    for (let at = first; at < last; at++) {
+      rows.push(hits[at].k ? this.logRow(hits[at], at) : this.row(hits[at], at));
+    }
     rows.push(this.space(hits.length - last));
     this.body.replaceChildren(...rows);
     find('#table').setAttribute('aria-rowcount', hits.length + 1);
@@ -48,11 +61,18 @@ class Table {
     return row;
   }
 
+  logRow({ after, t, node, text }, at) {
+    const row = element('tr', undefined, { 'data-pos': after, 'aria-rowindex': at + 2, title: text });
+    row.className = 'log';
+    for (const cell of ['', preciseTime(t), node, text]) row.append(element('td', cell));
+    return row;
+  }
+
   /** Scrolls the event at `pos` into view. */
   reveal(pos) {
     this.draw();
-    const { hits } = this.page;
-    const top = Math.max(0, lastIndexWhere(hits.length, (at) => hits[at] <= pos)) * ROW_HEIGHT;
+    const isBefore = (at) => (this.rows[at].k ? this.rows[at].after < pos : this.rows[at] <= pos);
+    const top = Math.max(0, lastIndexWhere(this.rows.length, isBefore)) * ROW_HEIGHT;
     const { scrollTop, clientHeight } = this.scroll;
     if (top < scrollTop + ROW_HEIGHT || top > scrollTop + clientHeight - 3 * ROW_HEIGHT) {
       this.scroll.scrollTop = top - clientHeight / 2;

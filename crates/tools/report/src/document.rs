@@ -13,6 +13,7 @@ use squall_history::linearizability::{
 };
 use squall_history::{History, HistoryBuilder, OpId, Violation};
 use squall_system::{Nanos, NodeId};
+use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::{Event, EventKind, NodeState, StateTable, format_hash, text, write_line};
 
 use crate::curve;
@@ -75,9 +76,35 @@ fn run_fields(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
         }
         states.observe(event, usize::max(count, 1) - 1);
     }
+    about["logs"] = log_records(input, &elided.keep);
     about["elided"] = elided.banner.into();
     let states = states.finish();
     format!("\"about\":{about},\"states\":{states},\n\"texts\":[{texts}],\n\"events\":[{lines}]")
+}
+
+/// Returns the log records that follow an event that the report includes. `after` is the position of
+/// that event in the report.
+fn log_records(input: &ReportInput, keep: &[bool]) -> Value {
+    let (mut keep, mut is_kept, mut count) = (keep.iter(), true, 0_usize);
+    let records = interleave(&input.events, &input.logs).filter_map(|line| match line {
+        EventOrLog::Event(_) => {
+            is_kept = keep.next() == Some(&true);
+            count += usize::from(is_kept);
+            None
+        }
+        EventOrLog::Log(record) => is_kept.then(|| {
+            let level = record.level.name().to_ascii_uppercase();
+            json!({
+                "k": "log",
+                "after": count.saturating_sub(1),
+                "seq": record.turn.events,
+                "t": record.turn.at,
+                "node": format!("n{}", record.turn.node),
+                "text": format!("{level} {}: {}", record.target, record.message),
+            })
+        }),
+    });
+    records.collect()
 }
 
 /// Returns the text form of an event without its timestamp.

@@ -3,6 +3,7 @@
 use squall_history::Violation;
 use squall_history::formats::ImportedHistory;
 use squall_history::linearizability::{ExplainedVerdict, Linearization};
+use squall_system::diagnostics::LogRecord;
 use squall_trace::{Event, LoadedTrace, TraceHeader};
 
 use crate::curve::FailureCurve;
@@ -34,6 +35,8 @@ pub struct ReportInput {
     pub hash: Option<u64>,
     /// The events, in order.
     pub events: Vec<Event>,
+    /// The system's log records, in order.
+    pub logs: Vec<LogRecord>,
     /// Whether the events have real timestamps. If not, their times are synthetic and only indicate
     /// their order.
     pub is_timed: bool,
@@ -49,7 +52,7 @@ impl ReportInput {
     /// Creates the input for a report on a recorded trace.
     #[must_use]
     pub fn from_trace(recording: LoadedTrace, commands: SuggestedCommands) -> ReportInput {
-        let LoadedTrace { header, events, footer } = recording;
+        let LoadedTrace { header, events, logs, footer } = recording;
         let violations =
             events.iter().filter_map(|event| event.kind.violation()).cloned().collect();
         let cut = "the trace is truncated, so its verdict is missing";
@@ -64,6 +67,7 @@ impl ReportInput {
             hash: footer.map(|footer| footer.hash),
             header: Some(header),
             events,
+            logs,
             is_timed: true,
             history: None,
             curve: None,
@@ -91,6 +95,7 @@ impl ReportInput {
             name: name.to_owned(),
             verdict: verdict.to_owned(),
             reason,
+            logs: Vec::new(),
             events: imported::events(found, &faults, violation.as_mut()),
             violations: violation.into_iter().collect(),
             header: None,

@@ -9,11 +9,11 @@ use std::path::Path;
 
 use squall_report::SuggestedCommands;
 use squall_scenario::{SweepExpectation, signature_matches};
-use squall_trace::text::format_event_line;
+use squall_trace::text::{format_event_line, format_log_line};
 
 use crate::recording::{self, BUFFERED_EVENTS_MAX, REPORT_FILE, TRACE_FILE};
 use crate::scenario::ScenarioSource;
-use crate::{Simulation, SimulationReport, Sut, Violation, seed};
+use crate::{Simulation, SimulationReport, Sut, Violation, logging, seed};
 
 /// Explains the abbreviations in failure messages.
 pub(crate) const NOTATION: &str = "n4 is node 4; op c1.2 is the 2nd operation of client 1";
@@ -49,6 +49,7 @@ impl Simulation {
     /// | `SQUALL_SEED=17` | runs only seed 17 |
     /// | `SQUALL_SEEDS=1000` | runs 1,000 seeds, starting at `SQUALL_SEED` or `seeds.start` |
     /// | `SQUALL_SCENARIO=swarm` | runs a different scenario |
+    /// | `RUST_LOG=debug` | prints the system's log records for a failing seed |
     ///
     /// # Panics
     ///
@@ -96,6 +97,7 @@ impl Simulation {
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
         let mut message = format!("{report}\n\n");
+        print_diagnostics(report);
         if !report.replay(|_| {}) {
             message += &describe_nondeterminism(report);
         } else if let Some(explanation) = report.explain() {
@@ -185,6 +187,21 @@ impl Untested {
             eprintln!("warning: {system}, scenario `{scenario}`: {message}");
         }
         Ok(())
+    }
+}
+
+/// Prints the log records and the backtrace that the environment asks for. The test harness shows
+/// them before the panic message.
+fn print_diagnostics(report: &SimulationReport) {
+    match logging::filter_from_env() {
+        Ok(None) => {}
+        Ok(Some(filter)) => {
+            report.logs(&filter).iter().for_each(|record| eprintln!("{}", format_log_line(record)));
+        }
+        Err(error) => eprintln!("warning: {error}"),
+    }
+    if let Some(backtrace) = report.backtrace() {
+        eprintln!("{}", logging::format_backtrace(backtrace));
     }
 }
 

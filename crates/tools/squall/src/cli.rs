@@ -14,6 +14,7 @@
 
 mod args;
 mod benchmark;
+mod breakpoint;
 mod case;
 mod check;
 mod completions;
@@ -33,6 +34,7 @@ mod init;
 mod inspect;
 mod interrupt;
 mod list;
+mod logs;
 mod output;
 mod program;
 mod progress;

@@ -181,6 +181,7 @@ pub mod cli;
 pub mod demo;
 mod error;
 mod explanation;
+mod logging;
 mod lookup;
 mod recording;
 mod report;
@@ -206,6 +207,7 @@ pub use sut::Sut;
 
 /// The interface that a system under test implements. Start at [`System`](system::System).
 pub mod system {
+    pub use squall_system::diagnostics::{Level, LogFilter, LogRecord};
     pub use squall_system::model::CallKind;
     pub use squall_system::options::OptionKind;
     pub use squall_system::{

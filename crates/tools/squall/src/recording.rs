@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use squall_scenario::Plan;
-use squall_system::diagnostics::Session;
+use squall_system::diagnostics::LogFilter;
 use squall_testbed::RunReport;
 use squall_trace::{BuildInfo, Event, TraceFooter, TraceHeader, TraceWriter, Verdict};
 
-use crate::Sut;
+use crate::{Sut, logging};
 
 /// The default directory for saved runs, relative to the working directory.
 pub(crate) const RUNS_DIRECTORY: &str = ".squall/runs";
@@ -47,26 +47,33 @@ pub(crate) fn header(sut: &Sut, plan: &Plan, overrides: &[(String, String)]) -> 
     sut.with_minimum_voters(plan).header(overrides, build(sut))
 }
 
-/// Calls `run` with an observer that writes each event to `out`, then writes the footer.
+/// Calls `run` with an observer that writes each event to `out`, then writes the footer. The trace
+/// includes the log records that `logs` accepts.
 ///
 /// After a write error the run continues to its end, and the error is returned.
 pub(crate) fn write_trace<W: Write>(
     header: &TraceHeader,
+    logs: Option<&LogFilter>,
     out: W,
     run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
 ) -> io::Result<(RunReport, W)> {
     let mut writer = TraceWriter::new(out, header)?;
     let mut counts = BTreeMap::new();
     let mut written = Ok(());
-    let report = Session::current().with_message_contents().scope(|| {
+    let (session, records) = logging::collecting(logs);
+    let report = session.with_message_contents().scope(|| {
         run(&mut |event| {
             squall_trace::count_event(&mut counts, event);
             if written.is_ok() {
-                written = writer.write_event(event);
+                written = records
+                    .try_iter()
+                    .try_for_each(|record| writer.write_log(record))
+                    .and_then(|()| writer.write_event(event));
             }
         })
     });
     written?;
+    records.try_iter().try_for_each(|record| writer.write_log(record))?;
     let reason = match &report.verdict {
         Verdict::Pass => String::new(),
         Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
+use squall_system::diagnostics::{LogFilter, LogRecord};
 use squall_testbed::RunReport;
 
 use crate::trace::{Counters, CoveragePoint, Event, History};
-use crate::{Scenario, Sut, Verdict, Violation, explanation, recording};
+use crate::{Scenario, Sut, Verdict, Violation, explanation, logging, recording};
 
 /// The result of running one seed of a [`Simulation`](crate::Simulation).
 ///
@@ -149,6 +150,22 @@ impl SimulationReport {
         self.sut.run(&self.plan, &mut observer).hash == self.report.hash
     }
 
+    /// Runs the seed again, and returns the system's `log`, `tracing` and `slog` records that
+    /// `filter` accepts. A filter is parsed from the syntax of `RUST_LOG`, such as `"info"`.
+    #[must_use]
+    pub fn logs(&self, filter: &LogFilter) -> Vec<LogRecord> {
+        let (session, records) = logging::collecting(Some(filter));
+        session.scope(|| self.replay(|_| {}));
+        records.try_iter().collect()
+    }
+
+    /// Returns the backtrace of the first panic in a node, if there was one and `RUST_BACKTRACE` is
+    /// set.
+    #[must_use]
+    pub fn backtrace(&self) -> Option<&std::backtrace::Backtrace> {
+        self.report.backtrace.as_deref()
+    }
+
     /// Runs the seed again, and describes the cause of the first violation and the events that led
     /// to it. Returns `None` unless the run failed.
     #[must_use]
@@ -160,14 +177,17 @@ impl SimulationReport {
     }
 
     /// Runs the seed again and writes its trace as JSON lines, for `squall inspect` and
-    /// `squall replay`.
+    /// `squall replay`. The trace includes the log records that `RUST_LOG` selects.
     ///
     /// # Errors
     ///
     /// Returns any error from writing to `out`.
     pub fn write_trace(&self, out: impl Write) -> io::Result<()> {
         let header = recording::header(&self.sut, &self.plan, &self.overrides);
-        recording::write_trace(&header, out, |observer| self.sut.run(&self.plan, observer))?;
+        let logs = logging::filter_from_env().ok().flatten();
+        recording::write_trace(&header, logs.as_ref(), out, |observer| {
+            self.sut.run(&self.plan, observer)
+        })?;
         Ok(())
     }
 

@@ -149,7 +149,7 @@ fn summarize_scenario(
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
         require: scenario.required_coverage.iter().map(|known| known.name().to_owned()).collect(),
-        unreachable: unreachable_coverage(&scenario),
+        unreachable: unreachable_coverage(&scenario, footer),
         coverage: footer.coverage.clone(),
         checks: footer.checks.clone(),
         skipped: footer.skipped.clone(),
@@ -183,10 +183,18 @@ fn missed_failure(
     })
 }
 
-/// Returns the coverage points that the scenario can't reach, each with the missing prerequisite.
-fn unreachable_coverage(scenario: &Scenario) -> BTreeMap<String, String> {
+/// Returns the coverage points that the scenario can't reach or the system can't reveal, each with
+/// the missing prerequisite.
+fn unreachable_coverage(
+    scenario: &Scenario,
+    footer: &crate::record::ChunkFooter,
+) -> BTreeMap<String, String> {
     let needs = CoveragePoint::ALL.iter().filter_map(|point| {
-        Some((point.name().to_owned(), scenario.unmet_precondition(*point)?.to_string()))
+        let mut kinds = point.raft_events().iter().map(|kind| kind.name());
+        let unreported = kinds.find(|kind| footer.unreported.get(*kind) == Some(&footer.run));
+        let need = scenario.unmet_precondition(*point).map(|need| need.to_string());
+        let need = need.or(unreported.map(|kind| format!("a system that reports `{kind}`")))?;
+        Some((point.name().to_owned(), need))
     });
     needs.collect()
 }

@@ -95,6 +95,10 @@ pub struct ChunkFooter {
     /// an effect.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub faults: BTreeMap<String, u64>,
+    /// For each kind of Raft event, the number of runs in which the system neither declared nor
+    /// emitted it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unreported: BTreeMap<String, u64>,
     /// For each random choice, such as enabling a kind of fault, the number of seeds that made it;
     /// see [`crate::knobs()`].
     pub knobs: BTreeMap<String, u64>,
@@ -182,6 +186,7 @@ impl ChunkRecord {
             digest: format_digest(digest.u64(run.hash.unwrap_or_default()).finish()),
             knobs: run.knobs.into_iter().map(|knob| (knob, 1)).collect(),
             faults: run.faults.into_iter().map(|(kind, effect)| (kind, effect.into())).collect(),
+            unreported: run.unreported.into_iter().map(|kind| (kind.to_owned(), 1)).collect(),
             recoveries: run.recoveries.buckets().collect(),
             slowest: run
                 .recoveries
@@ -221,6 +226,7 @@ impl ChunkRecord {
         merge_maps(&mut sum.coverage, &footer.coverage, CoverageTotals::add);
         add_counts(&mut sum.checks, &footer.checks);
         add_counts(&mut sum.faults, &footer.faults);
+        add_counts(&mut sum.unreported, &footer.unreported);
         for (table, more) in
             [(&mut sum.matrix, &footer.matrix), (&mut sum.skipped, &footer.skipped)]
         {
@@ -395,6 +401,8 @@ pub struct RunRecord {
     pub skipped: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
     /// For each planned kind of fault that the system supports, whether it had an effect.
     pub faults: BTreeMap<String, bool>,
+    /// The kinds of Raft event that the system neither declared nor emitted.
+    pub unreported: Vec<&'static str>,
     /// Labels for the random choices that the run made, such as which faults were enabled.
     pub knobs: BTreeSet<String>,
     /// The durations of the run's recoveries.
@@ -427,6 +435,7 @@ impl RunRecord {
             exercised: Vec::new(),
             skipped: Vec::new(),
             faults: BTreeMap::new(),
+            unreported: Vec::new(),
             knobs,
             recoveries: Histogram::default(),
             finding: None,

@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 use squall_sim::network::BANDWIDTH_MAX;
 use squall_sim::{LinkConditions, NetworkOptions, RngStream};
 use squall_system::options::{Delay, MILLI, OptionKind, OptionValue, Options as _, Ppm};
-use squall_system::{MessageKind, Nanos};
+use squall_system::{MessageKind, MessageName, Nanos};
 
 use super::LinkShape;
 use super::shape::{
@@ -15,7 +15,7 @@ use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{delay, format_duration, format_ppm, write_delay};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::{flag, one_or_more, one_or_range, property, reference, table};
+use crate::schema::build::{flag, one_or_more, one_or_range, property, reference, table, text};
 
 const KIND: Choice<MessageKind> = Choice::new("message type");
 
@@ -340,41 +340,79 @@ impl FaultField for OptionalShape {
     }
 }
 
-/// The message types that a fault affects. An empty list selects all of them.
-impl FaultField for Vec<MessageKind> {
-    type Range = Vec<MessageKind>;
-    type One = Vec<MessageKind>;
+/// Selects messages by their type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageSelector {
+    /// Messages with this role in the Raft protocol, in any system.
+    Kind(MessageKind),
+    /// Messages that the system under test calls by this name.
+    Name(MessageName),
+}
 
-    fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        vec![property(
-            "kind",
-            one_or_more(KIND.schema()),
-            "The affected message types. Default: all.",
-        )]
-    }
-
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<MessageKind>> {
-        match table.get("kind") {
-            Some(node) => reader.nonempty_list(node, |r, n| KIND.read(r, n)),
-            None => Some(Vec::new()),
+impl MessageSelector {
+    /// Returns the scenario key and the value that specify this selector.
+    #[must_use]
+    pub fn key_and_value(&self) -> (&'static str, &str) {
+        match self {
+            MessageSelector::Kind(kind) => ("kind", kind.name()),
+            MessageSelector::Name(name) => ("message-name", name.as_str()),
         }
     }
+}
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Vec<MessageKind>> {
+/// The message types that a fault affects. An empty list selects all of them.
+impl FaultField for Vec<MessageSelector> {
+    type Range = Vec<MessageSelector>;
+    type One = Vec<MessageSelector>;
+
+    fn keys(_: bool) -> Vec<(&'static str, Json)> {
+        vec![
+            property(
+                "kind",
+                one_or_more(KIND.schema()),
+                "The affected message types. Default: all.",
+            ),
+            property(
+                "message-name",
+                one_or_more(text()),
+                "The system's own names for affected message types, as shown in traces. These are \
+             affected in addition to any in `kind`.",
+            ),
+        ]
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<MessageSelector>> {
+        let kind =
+            |reader: &mut Reader, node: &Node| KIND.read(reader, node).map(MessageSelector::Kind);
+        let name = |reader: &mut Reader, node: &Node| {
+            MessageName::new(&reader.nonempty(node)?).map(MessageSelector::Name)
+        };
+        let kinds =
+            table.get("kind").map_or(Some(Vec::new()), |node| reader.nonempty_list(node, kind));
+        let names = table
+            .get("message-name")
+            .map_or(Some(Vec::new()), |node| reader.nonempty_list(node, name));
+        Some([kinds?, names?].concat())
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Vec<MessageSelector>> {
         Self::read_range(reader, table)
     }
 
-    fn write_range(kinds: &Vec<MessageKind>, table: &mut Json) {
-        if !kinds.is_empty() {
-            table["kind"] = kinds.iter().map(|kind| kind.name()).collect();
+    fn write_range(kinds: &Vec<MessageSelector>, table: &mut Json) {
+        for (key, value) in kinds.iter().map(MessageSelector::key_and_value) {
+            match table[key].as_array_mut() {
+                Some(values) => values.push(value.into()),
+                None => table[key] = json!([value]),
+            }
         }
     }
 
-    fn write(kinds: &Vec<MessageKind>, table: &mut Json) {
+    fn write(kinds: &Vec<MessageSelector>, table: &mut Json) {
         Self::write_range(kinds, table);
     }
 
-    fn draw(kinds: &Vec<MessageKind>, _: &mut RngStream) -> Vec<MessageKind> {
+    fn draw(kinds: &Vec<MessageSelector>, _: &mut RngStream) -> Vec<MessageSelector> {
         kinds.clone()
     }
 }
@@ -386,14 +424,14 @@ pub struct LinkOptions {
     /// The affected links, selected by explicit node names.
     pub shape: LinkShape,
     /// The affected message types. An empty list selects all of them.
-    pub kinds: Vec<MessageKind>,
+    pub kinds: Vec<MessageSelector>,
     /// The conditions that override `[net]` on these links.
     pub quality: LinkConditions,
 }
 
 /// Returns the keys of a `[[net.link]]` entry with their schemas.
 fn keys() -> Vec<(&'static str, Json)> {
-    [endpoint_schemas().to_vec(), Vec::<MessageKind>::keys(false), LinkConditions::keys(false)]
+    [endpoint_schemas().to_vec(), Vec::<MessageSelector>::keys(false), LinkConditions::keys(false)]
         .concat()
 }
 
@@ -402,7 +440,7 @@ impl LinkOptions {
     pub(crate) fn read(reader: &mut Reader, node: &Node) -> Option<LinkOptions> {
         let known: Vec<&str> = keys().into_iter().map(|(key, _)| key).collect();
         let table = reader.table(node, "[[net.link]]", &known);
-        let kinds = Vec::<MessageKind>::read(reader, table);
+        let kinds = Vec::<MessageSelector>::read(reader, table);
         let conditions = LinkConditions::read(reader, table);
         let key = exclusive_selector_key(reader, table, &[])?;
         let shape = read_endpoints(reader, table, key)?;
@@ -426,7 +464,7 @@ impl LinkOptions {
     pub(crate) fn document(&self) -> Json {
         let mut entry = json!({});
         self.shape.write(&mut entry);
-        Vec::<MessageKind>::write(&self.kinds, &mut entry);
+        Vec::<MessageSelector>::write(&self.kinds, &mut entry);
         LinkConditions::write(&self.quality, &mut entry);
         entry
     }

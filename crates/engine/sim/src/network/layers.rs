@@ -13,11 +13,13 @@ pub struct MessageScope {
     pub links: Option<Vec<(u64, u64)>>,
     /// A bit mask of message types, with one bit per [`MessageInfo::kind`].
     pub kinds: u64,
+    /// The values of [`MessageInfo::name`] that are selected in addition to `kinds`.
+    pub names: Vec<usize>,
 }
 
 impl MessageScope {
     /// The scope that contains every message.
-    pub const ALL: MessageScope = MessageScope { links: None, kinds: u64::MAX };
+    pub const ALL: MessageScope = MessageScope { links: None, kinds: u64::MAX, names: Vec::new() };
 }
 
 /// An override of link conditions.
@@ -27,12 +29,14 @@ struct Layer {
     fault: Option<u32>,
     links: Option<Matrix>,
     kinds: u64,
+    names: Vec<usize>,
     conditions: LinkConditions,
 }
 
 impl Layer {
-    fn applies_to(&self, from: u64, to: u64, kind: u8) -> bool {
-        let is_kind = self.kinds >> kind & 1 == 1;
+    fn applies_to(&self, from: u64, to: u64, message: MessageInfo) -> bool {
+        let is_kind = self.kinds >> message.kind & 1 == 1
+            || message.name.is_some_and(|name| self.names.contains(&name));
         is_kind && self.links.as_ref().is_none_or(|links| links.get(from, to))
     }
 
@@ -66,13 +70,18 @@ impl Layers {
     ) -> NetworkOptions {
         match self.global {
             Some(options) => options,
-            None => self.overlay(|layer| layer.applies_to(from, to, load.kind)),
+            None => self.overlay(|layer| layer.applies_to(from, to, load)),
         }
     }
 
     /// Returns the faults whose overrides apply to a message.
-    pub(super) fn faults_on(&self, from: u64, to: u64, kind: u8) -> impl Iterator<Item = u32> {
-        let layers = self.layers.iter().filter(move |layer| layer.applies_to(from, to, kind));
+    pub(super) fn faults_on(
+        &self,
+        from: u64,
+        to: u64,
+        message: MessageInfo,
+    ) -> impl Iterator<Item = u32> {
+        let layers = self.layers.iter().filter(move |layer| layer.applies_to(from, to, message));
         layers.filter_map(|layer| layer.fault)
     }
 
@@ -87,7 +96,13 @@ impl Layers {
             self.layers.retain(|layer| layer.fault != fault);
         }
         let links = scope.links.as_deref().map(Matrix::of);
-        self.layers.push(Layer { fault, links, kinds: scope.kinds, conditions });
+        self.layers.push(Layer {
+            fault,
+            links,
+            kinds: scope.kinds,
+            names: scope.names.clone(),
+            conditions,
+        });
         self.update_cache();
     }
 

@@ -229,10 +229,12 @@ fn conditions_apply_only_within_their_scope() {
     let deaf = LinkConditions { loss: Some(1_000_000), ..LinkConditions::default() };
     network.set_conditions(
         1,
-        &MessageScope { links: Some(vec![(1, 2), (2, 3)]), kinds: 1 << 4 },
+        &MessageScope { links: Some(vec![(1, 2), (2, 3)]), kinds: 1 << 4, names: vec![9] },
         deaf,
     );
-    let kind = |kind| MessageInfo { bytes: 10, kind };
+    let kind = |kind| MessageInfo { bytes: 10, kind, name: None };
+    let named = MessageInfo { name: Some(9), ..kind(5) };
+    assert_eq!(network.send(0, 2, 3, named).outcome.lost, Some(LossCause::Random));
     assert_eq!(network.send(0, 1, 2, kind(4)).outcome.lost, Some(LossCause::Random));
     assert_eq!(network.send(0, 1, 2, kind(5)).outcome.arrival, Some(7_000));
     assert_eq!(

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use squall_scenario::{Clog, Endpoint, FaultTarget, Flap, LinkGroup, LinkShape, Links, Partition};
-use squall_sim::network::{FIRST_CLIENT_ADDRESS, MessageScope};
+use squall_scenario::{
+    Clog, Endpoint, FaultTarget, Flap, LinkGroup, LinkShape, Links, MessageSelector, Partition,
+};
+use squall_sim::network::FIRST_CLIENT_ADDRESS;
 use squall_sim::partition::DirectedLink;
 use squall_sim::{RngStream, partition};
-use squall_system::{MessageKind, Nanos, NodeId, NodeSet, System};
+use squall_system::{Nanos, NodeId, NodeSet, System};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult, shuffled};
@@ -67,10 +69,10 @@ impl<S: System> Inject<S> for Links {
             }
             None => (None, FaultDetail::new("all links")),
         };
-        for kind in &self.kinds {
-            detail = detail.with_text("kind", kind.name());
+        for (key, value) in self.kinds.iter().map(MessageSelector::key_and_value) {
+            detail = detail.with_text(key, value.to_owned());
         }
-        let scope = MessageScope { links, kinds: message_mask(&self.kinds) };
+        let scope = injector.world.transport.scope(links, &self.kinds);
         injector.world.network_mut().set_conditions(injection.number, &scope, self.quality);
         injector.fault_started(injection.number, "links", detail);
         Ok(())
@@ -295,12 +297,4 @@ fn with_links(detail: FaultDetail, all_links: &[DirectedLink]) -> FaultDetail {
     };
     let names = client_links.iter().map(|&(from, to)| format!("{}>{}", name(from), name(to)));
     detail.with_text("client-links", names.collect::<Vec<_>>().join(" "))
-}
-
-/// Converts message types to the bit mask that the network uses. An empty list selects all types.
-pub(crate) fn message_mask(kinds: &[MessageKind]) -> u64 {
-    match kinds {
-        [] => u64::MAX,
-        kinds => kinds.iter().fold(0, |bits, &kind| bits | 1 << kind as u64),
-    }
 }

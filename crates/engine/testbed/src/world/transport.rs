@@ -1,12 +1,12 @@
 //! The transport layer: the simulated network plus the connection state of each link.
 
-use squall_scenario::{FaultTarget, LinkOptions, Scenario};
-use squall_sim::network::MessageScope;
+use squall_scenario::{FaultTarget, LinkOptions, MessageSelector, Scenario};
+use squall_sim::network::{MessageInfo, MessageScope};
 use squall_sim::{KeyedRng, Network, RngStream, StreamKey};
-use squall_system::{LinkContract, MessageKind, MessageName, NodeId, NodeSet};
+use squall_system::{LinkContract, MessageKind, MessageName, MessageSummary, NodeId, NodeSet};
 use squall_trace::{FaultId, MessageId};
 
-use crate::nemesis::network::{message_mask, resolve_shape};
+use crate::nemesis::network::resolve_shape;
 
 /// A peer message in flight.
 pub(crate) struct Arrival<M> {
@@ -25,6 +25,8 @@ pub(crate) struct Arrival<M> {
 pub(crate) struct Transport<M> {
     network: Network,
     nodes: NodeId,
+    /// The message names that faults select. The network refers to them by their position.
+    names: Vec<MessageName>,
     /// The highest message number received on each directed link.
     arrived: Vec<u64>,
     /// For each sender, the peers that it has been told are down.
@@ -40,11 +42,13 @@ impl<M> Transport<M> {
         let cluster = &scenario.cluster;
         let nodes = cluster.total_nodes();
         assert!(nodes <= NodeSet::MAX, "{nodes} nodes exceed the maximum of {}", NodeSet::MAX);
-        let network = network(scenario, NodeSet::first_n(nodes), rng);
+        let mut names = Vec::new();
+        let network = network(scenario, NodeSet::first_n(nodes), &mut names, rng);
         let ends = nodes as usize + 1;
         Transport {
             network: if link.loss { network } else { network.with_caller_managed_partitions() },
             nodes,
+            names,
             arrived: vec![0; ends * ends],
             known_down: vec![NodeSet::EMPTY; ends],
             held: Vec::new(),
@@ -58,6 +62,22 @@ impl<M> Transport<M> {
 
     pub(super) fn network_mut(&mut self) -> &mut Network {
         &mut self.network
+    }
+
+    /// Returns the scope of the selected messages on `links`.
+    pub(crate) fn scope(
+        &mut self,
+        links: Option<Vec<(u64, u64)>>,
+        selectors: &[MessageSelector],
+    ) -> MessageScope {
+        scope(links, selectors, &mut self.names)
+    }
+
+    /// Describes a message to the network.
+    #[inline]
+    pub(super) fn message_info(&self, summary: &MessageSummary) -> MessageInfo {
+        let name = self.names.iter().position(|name| name.as_str() == summary.label());
+        MessageInfo { bytes: summary.bytes, kind: summary.kind as u8, name }
     }
 
     /// Returns the fault that is cutting the link, if any.
@@ -104,8 +124,36 @@ impl<M> Transport<M> {
     }
 }
 
+/// Converts selectors to the network's representation, adding any new names to `names`. An empty
+/// list selects all messages.
+fn scope(
+    links: Option<Vec<(u64, u64)>>,
+    selectors: &[MessageSelector],
+    names: &mut Vec<MessageName>,
+) -> MessageScope {
+    let kinds = if selectors.is_empty() { u64::MAX } else { 0 };
+    let mut scope = MessageScope { links, kinds, names: Vec::new() };
+    for selector in selectors {
+        match *selector {
+            MessageSelector::Kind(kind) => scope.kinds |= 1 << kind as u64,
+            MessageSelector::Name(name) => {
+                if !names.contains(&name) {
+                    names.push(name);
+                }
+                scope.names.extend(names.iter().position(|known| *known == name));
+            }
+        }
+    }
+    scope
+}
+
 /// Builds the network with the scenario's permanent per-link conditions.
-fn network(scenario: &Scenario, all: NodeSet, rng: &KeyedRng) -> Network {
+fn network(
+    scenario: &Scenario,
+    all: NodeSet,
+    names: &mut Vec<MessageName>,
+    rng: &KeyedRng,
+) -> Network {
     let mut network = Network::new(scenario.net, rng);
     // `[[net.link]]` entries name their nodes, so the random stream doesn't affect the result.
     let mut unused = rng.stream(StreamKey::Target(0));
@@ -115,10 +163,7 @@ fn network(scenario: &Scenario, all: NodeSet, rng: &KeyedRng) -> Network {
             _ => None,
         };
         let (links, _) = resolve_shape(shape, all, named, &mut unused);
-        network.set_permanent_conditions(
-            &MessageScope { links: Some(links), kinds: message_mask(kinds) },
-            *conditions,
-        );
+        network.set_permanent_conditions(&scope(Some(links), kinds, names), *conditions);
     }
     network
 }

@@ -74,6 +74,7 @@ any! {
         CowStr::any().prop_map(FaultParameter::Text),
     ];
     BTreeMap<String, u64>: proptest::collection::btree_map("[a-z.]{1,8}", any::<u64>(), 0..3);
+    squall_system::diagnostics::Level: select(squall_system::diagnostics::Level::ALL.to_vec());
     Role: select(Role::ALL.to_vec());
     EntryKind: select(EntryKind::ALL.to_vec());
     ReadPath: select(ReadPath::ALL.to_vec());

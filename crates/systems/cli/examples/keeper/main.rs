@@ -6,18 +6,20 @@
 //! * `keeper`: an unreplicated in-memory store. With `--set workload.model=bank`, clients use the
 //!   custom bank model instead of key-value operations.
 //! * `quorum`: leaderless replicated registers, written on tokio.
+//! * `chatty`: the keeper, with logging and `println!`.
 //! * `my-raft`: the unmodified template from `squall init --system`.
 //! * `counters`: the reference node with a custom state machine.
 //! * `raft-rs`: the reference node.
 //!
 //! To see how bugs are reported, list some in the `KEEPER` environment variable, separated by
-//! commas: `leak` (unseeded randomness), `forget` (acknowledged writes are lost) or `once` (reads
-//! skip the write-back phase).
+//! commas: `leak` (unseeded randomness), `forget` (acknowledged writes are lost), `once` (reads
+//! skip the write-back phase) or `panic` (`chatty` panics, on another line with `moved`).
 
 // The environment is read once, before any simulation starts.
 #![allow(clippy::disallowed_methods)]
 
 mod bank;
+mod chatty;
 mod counters;
 mod keeper;
 #[path = "../../../../tools/squall/src/cli/init/system/lib.rs"]
@@ -35,12 +37,18 @@ fn main() -> std::process::ExitCode {
     let makes = |name| bugs.split(',').any(|bug| bug == name);
     let options = Options { leak: makes("leak"), forget: makes("forget") };
     let asks_once = makes("once");
+    let bug: fn() = match (makes("panic"), makes("moved")) {
+        (false, _) => || {},
+        (true, false) => || panic!("too much gossip"),
+        (true, true) => || panic!("too much gossip"),
+    };
     squall::main([
         Sut::new::<Keeper>("keeper", "1", move |_| options).with_models(&[&bank::Bank]),
         squall_bugs::reference_node(),
         Sut::new::<TokioNode<quorum::Quorum>>("quorum", "1", move |_| quorum::Options {
             skip_write_back: asks_once,
         }),
+        Sut::new::<chatty::Chatty>("chatty", "1", move |_| (options, bug)),
         my_raft::sut(),
         Sut::new::<Replicated<counters::Counters>>("counters", "1", |scenario| {
             Config::from_settings(&scenario.node_settings())

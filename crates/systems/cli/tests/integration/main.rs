@@ -11,6 +11,7 @@ mod check;
 mod columns;
 mod corpus;
 mod crash_test;
+mod debugging;
 mod diff;
 mod help;
 mod html_report;

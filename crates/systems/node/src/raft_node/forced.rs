@@ -14,7 +14,6 @@
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType};
 use raft::storage::MemStorage;
-use slog::{Discard, Logger, o};
 use squall_system::{ConfChange, ConfTransition, NodeId, NodeSet};
 
 use super::RaftNode;
@@ -58,7 +57,7 @@ impl RaftNode {
     ) -> Option<ConfState> {
         let storage = MemStorage::new();
         storage.wl().set_conf_state(self.conf.state.clone());
-        let logger = Logger::root(Discard, o!());
+        let logger = squall_kit::logger();
         let mut scratch = raft::Raft::new(&raft::Config::new(self.id), storage, &logger)
             .expect("the applied configuration is valid");
         for step in context.iter().filter(|_| self.conf.is_empty()).flat_map(ChangeContext::steps) {

@@ -194,6 +194,7 @@ fn system_that_reports_only_applied_indexes_passes_across_restarts() {
     assert!(report.counters.power_losses + report.counters.kills > 0);
     assert_eq!(report.raft_events, RaftEventKinds::of(&[RaftEventKind::Apply]));
     assert_eq!(report.counters.elections, None);
+    assert!(report.coverage.iter().all(|reached| reached.point.raft_events().is_empty()));
     assert!(report.counters.entries().iter().all(|(name, _)| *name != "elections"));
     assert!(report.undetectable.iter().any(|signature| signature == "apply-order/gap"));
     assert!(report.undetectable.iter().all(|signature| signature != "apply-order/again"));

@@ -18,6 +18,7 @@ use squall_system::Nanos;
 use squall_trace::{TraceHeader, TraceReader, Verdict};
 
 use super::{exit, find, output, program, record};
+use crate::cli::breakpoint::Breakpoint;
 use crate::cli::output::{Color, CommandError};
 use crate::cli::record::TraceDifference;
 use crate::cli::run::failure_time;
@@ -37,7 +38,8 @@ fn wait_for_output((child, _lifeline): (Child, ChildStdin)) -> Result<String, Co
             output.status
         )));
     }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    // The result is the last line. Anything before it was printed by the system under test.
+    Ok(String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().to_owned())
 }
 
 /// The details of a failure, obtained by rerunning it in a child process.
@@ -70,6 +72,16 @@ pub(crate) fn rerun(header: &TraceHeader) -> Result<Rerun, CommandError> {
     serde_json::from_str(&text).map_err(child_error)
 }
 
+/// Finds the call into a node for the event `seq`, by running the plan in a child process.
+pub(crate) fn locate_breakpoint(
+    header: &TraceHeader,
+    seq: u64,
+) -> Result<Breakpoint, CommandError> {
+    let text = wait_for_output(spawn_child(header, &["--locate", &seq.to_string()])?)?;
+    let found: Result<Breakpoint, String> = serde_json::from_str(&text).map_err(child_error)?;
+    found.map_err(CommandError::bad_input)
+}
+
 /// Runs the plan in both the current process and a child process, and returns the first event that
 /// differs, if any.
 pub(crate) fn first_difference_from_child(
@@ -78,7 +90,11 @@ pub(crate) fn first_difference_from_child(
 ) -> Result<Option<TraceDifference>, CommandError> {
     let (mut child, _lifeline) = spawn_child(header, &["--trace"])?;
     let stdout = child.stdout.take().expect("stdout was piped");
-    let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
+    let mut lines = BufReader::new(stdout)
+        .lines()
+        .map_while(Result::ok)
+        // Skip anything that the system under test prints.
+        .filter(|line| line.starts_with(r#"{"seq":"#));
     let (_, difference) = record::run_compared(plan, &mut lines);
     // The child may be blocked writing events that are no longer needed.
     drop(lines);
@@ -126,6 +142,9 @@ pub(crate) struct HashArgs {
     /// Also print the cause of the failure.
     #[arg(long, conflicts_with = "trace")]
     pub(crate) explain: bool,
+    /// Print the breakpoint for the event with this sequence number.
+    #[arg(long, value_name = "SEQ")]
+    pub(crate) locate: Option<u64>,
 }
 
 fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
@@ -155,11 +174,14 @@ fn from_stdin(args: &HashArgs) -> Result<u8, CommandError> {
     exit_when_stdin_closes();
     if args.trace {
         print_lines(&plan)?;
+    } else if let Some(seq) = args.locate {
+        let found = serde_json::json!(Breakpoint::locate(&plan, seq));
+        output::print_result(&format!("\n{found}\n"))?;
     } else if args.explain {
-        output::print_result(&format!("{}\n", serde_json::json!(Rerun::run(&plan))))?;
+        output::print_result(&format!("\n{}\n", serde_json::json!(Rerun::run(&plan))))?;
     } else {
         let report = program::run(&plan, &mut |_| {});
-        output::print_result(&format!("{:016x}\n", report.hash))?;
+        output::print_result(&format!("\n{:016x}\n", report.hash))?;
     }
     Ok(exit::PASS)
 }

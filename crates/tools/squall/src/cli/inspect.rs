@@ -7,11 +7,14 @@ use clap::Args as ClapArgs;
 use serde_json::{Value, json};
 use squall_report::lanes::DEFAULT_MAX_ROWS;
 use squall_report::why::{DEFAULT_MAX_LINES, ExplainTarget, Explanation, Reason};
-use squall_system::Nanos;
-use squall_trace::{Event, Query, StateTable};
+use squall_system::diagnostics::{LogFilter, LogRecord};
+use squall_system::{MessageKind, Nanos};
+use squall_trace::logs::{EventOrLog, interleave};
+use squall_trace::text::{escape_controls, format_event_line, format_log_line};
+use squall_trace::{Checkpoint, Event, EventKind, Query, StateTable};
 
 use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{case, exit, find, format, program, runs};
+use crate::cli::{case, exit, find, format, logs, program, runs};
 
 /// Arguments of `squall inspect`.
 #[derive(Debug, ClapArgs)]
@@ -43,6 +46,13 @@ pub(crate) struct InspectArgs {
     /// draw one row per matching event, with messages as arrows.
     #[arg(long, conflicts_with_all = ["at", "why"])]
     pub(crate) lanes: bool,
+    /// Rerun the trace and show the system's log records between the events: a level such as
+    /// `debug`, or a filter such as `info,raft=trace`. Defaults to the records stored in the trace.
+    #[arg(long, value_name = "LEVEL", conflicts_with_all = ["at", "why", "lanes"])]
+    pub(crate) log: Option<LogFilter>,
+    /// Show the contents of every message that is sent.
+    #[arg(long, conflicts_with_all = ["at", "why", "lanes"])]
+    pub(crate) contents: bool,
     /// Output format.
     #[arg(long, default_value = "human")]
     pub(crate) format: Format,
@@ -67,7 +77,7 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
         .transpose()
         .map_err(CommandError::bad_input)?;
     let path = runs::resolve(&args.target)?;
-    let events = read(&path, color)?;
+    let (events, records) = read_with_logs(&path, args.log.as_ref(), color)?;
     let limit = args.limit.unwrap_or(usize::MAX);
     match (at, target) {
         (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
@@ -84,7 +94,10 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
             output::print_result(&squall_report::lanes::lanes(&events, wanted, rows))?;
         }
         (None, None) => {
-            let wanted = events.iter().filter(|event| query.matches(event));
+            let wanted = interleave(&events, &records).filter(|line| match line {
+                EventOrLog::Event(event) => query.matches(event),
+                EventOrLog::Log(record) => query.matches_log(record),
+            });
             let mut wanted = wanted.take(limit).peekable();
             if wanted.peek().is_none() {
                 let program = program::command_name();
@@ -93,17 +106,31 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
                          filters such as k:raft.role"
                 ));
             }
-            list(wanted, args.format)?;
+            list(wanted, args)?;
         }
     }
     Ok(exit::PASS)
 }
 
-/// Prints one line per event.
-fn list<'a>(events: impl Iterator<Item = &'a Event>, format: Format) -> Result<(), CommandError> {
+/// Prints one line per event or log record.
+fn list<'a>(
+    lines: impl Iterator<Item = EventOrLog<'a>>,
+    args: &InspectArgs,
+) -> Result<(), CommandError> {
     let mut text = String::new();
-    for event in events {
-        line(event, format, &mut text);
+    for line in lines {
+        match (line, args.format) {
+            (EventOrLog::Event(event), Format::Human) => {
+                text += &format_event_line(event);
+                text.extend(contents(event, args.contents));
+            }
+            (EventOrLog::Event(event), Format::Json) => squall_trace::write_line(event, &mut text),
+            (EventOrLog::Log(record), Format::Human) => text += &format_log_line(record),
+            (EventOrLog::Log(record), Format::Json) => {
+                Checkpoint::from(record.clone()).write_line(&mut text);
+            }
+        }
+        text.push('\n');
         if text.len() >= CHUNK_BYTES {
             output::print_result(&text)?;
             text.clear();
@@ -112,12 +139,14 @@ fn list<'a>(events: impl Iterator<Item = &'a Event>, format: Format) -> Result<(
     output::print_result(&text)
 }
 
-fn line(event: &Event, format: Format, text: &mut String) {
-    match format {
-        Format::Human => text.push_str(&squall_trace::text::format_event_line(event)),
-        Format::Json => squall_trace::write_line(event, text),
-    }
-    text.push('\n');
+/// Returns the contents of a sent message, as a suffix for its line. Unless `always` is set, this is
+/// only done for a message that the standard Raft fields don't describe.
+fn contents(event: &Event, always: bool) -> Option<String> {
+    let EventKind::Send { summary, contents: Some(contents), .. } = &event.kind else {
+        return None;
+    };
+    let is_shown = always || summary.kind == MessageKind::Other;
+    is_shown.then(|| format!("  {}", escape_controls(contents)))
 }
 
 /// Formats the state of every node after all events up to and including time `at`.
@@ -170,29 +199,47 @@ fn reason(reason: &Reason) -> Value {
 /// Reads the events of a trace, or runs a case to produce them. A truncated trace is read as far as
 /// possible, with a warning.
 pub(crate) fn read(path: &Path, color: Color) -> Result<Vec<Event>, CommandError> {
+    read_with_logs(path, None, color).map(|(events, _)| events)
+}
+
+/// Like [`read`], but also returns the log records that `filter` accepts or, without a filter, those
+/// that are stored in the trace.
+fn read_with_logs(
+    path: &Path,
+    filter: Option<&LogFilter>,
+    color: Color,
+) -> Result<(Vec<Event>, Vec<LogRecord>), CommandError> {
     let name = path.display();
     if find::is_case(path)? {
         let case = case::load(path, &[], color)?;
         let mut events = Vec::new();
         let plan = squall_testbed::plan(&case.scenario, case.seed);
-        program::run(&plan, &mut |event| events.push(event.clone()));
-        return Ok(events);
+        let (session, records) = crate::logging::collecting(filter);
+        let session = session.with_message_contents();
+        session.scope(|| program::run(&plan, &mut |event| events.push(event.clone())));
+        return Ok((events, records.try_iter().collect()));
     }
     let file = File::open(path)
         .map_err(|error| CommandError::bad_input(format!("cannot read trace {name}: {error}")))?;
     let bad = |problem| CommandError::bad_input(format!("{name}: {problem}"));
     let mut reader = squall_trace::reader(file).map_err(bad)?;
-    let mut events = Vec::new();
+    let (mut events, mut logs) = (Vec::new(), Vec::new());
     let mut last = 1;
     for line in &mut reader {
         let line = line.map_err(bad)?;
         last = line.number;
         events.extend(line.event);
+        logs.extend(line.log);
     }
     if reader.is_truncated() {
         output::eprint_line(&format!("warning: {name} is truncated after line {last}"));
     }
-    Ok(events)
+    let (header, footer) = (reader.header().clone(), reader.footer().cloned());
+    let mut trace = squall_trace::LoadedTrace { header, events, logs, footer };
+    if let Some(filter) = filter {
+        logs::select(&mut trace, filter, path);
+    }
+    Ok((trace.events, trace.logs))
 }
 
 fn parse_time(text: &str) -> Result<Nanos, CommandError> {

@@ -220,6 +220,12 @@ pub(crate) fn eprint_line(line: &str) {
     };
 }
 
+/// Prints a line to stderr without wrapping it.
+pub(crate) fn eprint_unwrapped(line: &str) {
+    let _hidden = progress::suspend();
+    let _ = writeln!(io::stderr(), "{line}");
+}
+
 /// Minimum time between redraws of a status line.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 

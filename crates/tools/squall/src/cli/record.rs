@@ -46,7 +46,7 @@ pub(crate) fn run_traced<W: Write>(
     header: &TraceHeader,
     out: W,
 ) -> io::Result<(RunReport, W)> {
-    recording::write_trace(header, out, |write| program::run(plan, write))
+    recording::write_trace(header, super::logs::recorded(), out, |write| program::run(plan, write))
 }
 
 /// Runs a plan and writes its trace atomically to `path`, compressed if the name ends in `.zst`.

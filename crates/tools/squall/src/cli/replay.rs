@@ -1,10 +1,11 @@
 //! The `squall replay` command.
 //!
-//! A trace is rerun from its header and compared event by event, with three possible results:
+//! A trace is rerun from its header and compared event by event, with four possible results:
 //!
 //! - The events are identical, so the recorded verdict is confirmed.
 //! - The events differ, the recorded signature no longer occurs, and this build is deterministic.
 //!   The failure is reported as no longer reproducing.
+//! - The events differ because a panic has moved to another line. The failure is confirmed.
 //! - The events differ in any other way. This is reported as nondeterminism, with the first
 //!   difference.
 //!
@@ -21,7 +22,9 @@ use squall_trace::{TraceFooter, TraceHeader, Verdict};
 
 use super::{case, exit, find, format, fresh, output, program, record, runs};
 use crate::cli::args::{OutputArgs, TimeoutArgs};
+use crate::cli::breakpoint::Breakpoint;
 use crate::cli::case::CaseOutcome;
+use crate::cli::logs::{self, LogArgs};
 use crate::cli::output::{Color, CommandError, Format, Style, detail};
 use crate::cli::record::TraceDifference;
 
@@ -31,6 +34,11 @@ pub(crate) struct ReplayArgs {
     /// A trace or case file, a run directory, a run ID prefix, or `latest`.
     #[arg(value_name = "TARGET")]
     target: String,
+    /// Under gdb or lldb, stop just before a node handles or produces the event with this number.
+    #[arg(long, value_name = "SEQ")]
+    break_at: Option<u64>,
+    #[command(flatten)]
+    log: LogArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -38,6 +46,19 @@ pub(crate) struct ReplayArgs {
 }
 
 impl ReplayArgs {
+    /// Calls `run` with the requested log output and breakpoint.
+    fn debug<T>(
+        &self,
+        header: impl FnOnce() -> TraceHeader,
+        run: impl FnOnce() -> Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
+        self.log.activate()?;
+        match self.break_at {
+            Some(seq) => Breakpoint::session(&header(), seq)?.scope(|| logs::printing(run)),
+            None => logs::printing(run),
+        }
+    }
+
     /// Prints the opening status line, unless `--quiet` was given.
     fn announce(&self, scenario: &str, seed: u64, more: &str, color: Color) {
         if !self.output.quiet {
@@ -73,7 +94,9 @@ pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError
     let recorded = read(&path)?;
     let (name, seed) = (&recorded.plan.scenario.name, recorded.plan.seed);
     args.announce(name, seed, &format::count(recorded.footer.events, "event", "events"), color);
-    let result = compare(&recorded)?;
+    let header = || record::header(&recorded.plan, &recorded.header.overrides);
+    let result = args.debug(header, || compare(&recorded))?;
+    logs::print_backtrace(&result.report);
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(color.on_stdout()),
         Format::Json => result.to_json(&path),
@@ -125,6 +148,15 @@ fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
     let (report, difference) = record::run_compared(&recorded.plan, &mut lines);
     let code = match difference {
         None => exit::for_verdict(&report.verdict),
+        Some(_)
+            if has_panic_moved(
+                recorded.footer.signature.as_deref(),
+                recorded.footer.events,
+                &report,
+            ) =>
+        {
+            exit::FAIL
+        }
         Some(_) => {
             let was = &recorded.footer.signature;
             let is_gone = was.is_some() && *was != report.verdict.signature();
@@ -134,6 +166,17 @@ fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
         }
     };
     Ok(ReplayResult { code, recorded, report, difference })
+}
+
+/// Returns whether a run has the recorded number of `events` and ends in the `recorded` panic,
+/// except that the panic is on another line of its file. Adding a print statement has this effect.
+fn has_panic_moved(recorded: Option<&str>, events: u64, report: &RunReport) -> bool {
+    fn file(signature: &str) -> Option<&str> {
+        Some(signature.strip_prefix("sut/panic#")?.rsplit_once(':')?.0)
+    }
+    let now = report.verdict.signature();
+    let (was, now) = (recorded.unwrap_or_default(), now.as_deref().unwrap_or_default());
+    was != now && events == report.events && file(was).is_some() && file(was) == file(now)
 }
 
 impl ReplayResult<'_> {
@@ -153,6 +196,10 @@ impl ReplayResult<'_> {
         let (now, built) = (case::verdict_label(report), describe_build_change(recorded));
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
         let again = detail("reproduce", &program::reproduce_command(name, *seed, overrides));
+        if *code == exit::FAIL {
+            let label = output::verdict(&report.verdict, color);
+            return format!("{label}  {now}  the panic has moved since it was recorded as {was}\n");
+        }
         if *code == exit::NOT_REPRODUCED {
             return format!(
                 "{}  does not reproduce: expected {was}, but the verdict is now \
@@ -232,7 +279,15 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
 fn replay_case(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, CommandError> {
     let case = case::load(path, &[], color)?;
     args.announce(&case.scenario.name, case.seed, &case.title, color);
-    let (outcome, report) = case::run(&case)?;
+    let header = || record::header(&squall_testbed::plan(&case.scenario, case.seed), &[]);
+    let (mut outcome, report) = args.debug(header, || case::run(&case))?;
+    logs::print_backtrace(&report);
+    let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
+    if outcome == CaseOutcome::NotReproduced
+        && has_panic_moved(case.expect.signature(), events, &report)
+    {
+        outcome = CaseOutcome::AsExpected;
+    }
     let code = match (outcome, &report.verdict) {
         (CaseOutcome::AsExpected, Verdict::Fail(_)) => exit::FAIL,
         _ => outcome.exit_code(),

@@ -9,11 +9,12 @@ use clap::Args as ClapArgs;
 use squall_history::formats::{FormatHints, HistoryFormat, detect_format};
 use squall_history::linearizability::{ExplainedVerdict, linearizations};
 use squall_report::{FailureCurve, ReportInput, SuggestedCommands};
+use squall_system::diagnostics::LogFilter;
 use squall_trace::{LoadedTrace, TraceHeader};
 
 use crate::cli::check::{self, HistoryArgs};
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{case, destination, exit, find, format, program, record, runs};
+use crate::cli::{case, destination, exit, find, format, logs, program, record, runs};
 use crate::recording::BUFFERED_EVENTS_MAX;
 pub(crate) use crate::recording::REPORT_FILE as PAGE;
 
@@ -30,6 +31,10 @@ pub(crate) struct ReportArgs {
     /// .squall/runs, and to the current directory otherwise.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Rerun the trace and include the system's log records: a level such as `debug`, or a filter
+    /// such as `info,raft=trace`. Defaults to the records stored in the trace.
+    #[arg(long, value_name = "LEVEL")]
+    log: Option<LogFilter>,
     #[command(flatten)]
     history: HistoryArgs,
 }
@@ -44,9 +49,10 @@ pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError
     let is_plain = matches!(hints, FormatHints { model: None, initial: None, keyed: None, .. });
     let format = hints.format.or_else(|| detect_format(&bytes).ok());
     let subject = if is_case && hints == FormatHints::default() {
+        logs::record_in_traces(args.log.as_ref());
         from_case(&path, &bytes, color)?
     } else if is_plain && format == Some(HistoryFormat::Trace) {
-        from_trace(&*bytes, &path)?
+        from_trace(&*bytes, &path, args.log.as_ref())?
     } else {
         from_history(&path, &bytes, &args.history)?
     };
@@ -89,7 +95,7 @@ pub(crate) fn save_for_trace(trace: &Path, file: &Path, events: u64) -> Option<P
         return None;
     }
     let written = open(trace).and_then(|input| {
-        let subject = from_trace(input, trace)?;
+        let subject = from_trace(input, trace, None)?;
         runs::write_atomically(file, |out| squall_report::write_report(&subject, out))
     });
     written.inspect_err(CommandError::warn).ok().map(|()| file.to_owned())
@@ -128,7 +134,7 @@ fn load_report_input(path: &Path, color: Color) -> Result<ReportInput, CommandEr
         let (_, bytes) = check::read(&path.to_string_lossy())?;
         return from_case(path, &bytes, color);
     }
-    from_trace(open(path)?, path)
+    from_trace(open(path)?, path, None)
 }
 
 fn open(path: &Path) -> Result<File, CommandError> {
@@ -159,8 +165,15 @@ fn from_history(
     Ok(ReportInput::from_history(&name, &found, verdict, orders))
 }
 
-fn from_trace(input: impl Read, path: &Path) -> Result<ReportInput, CommandError> {
-    let recording = recording(input, path)?;
+fn from_trace(
+    input: impl Read,
+    path: &Path,
+    log: Option<&LogFilter>,
+) -> Result<ReportInput, CommandError> {
+    let mut recording = recording(input, path)?;
+    if let Some(filter) = log {
+        logs::select(&mut recording, filter, path);
+    }
     let TraceHeader { name, seed, overrides, .. } = &recording.header;
     let reproduce = program::reproduce_command(name, *seed, overrides);
     Ok(ReportInput::from_trace(

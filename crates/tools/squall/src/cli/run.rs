@@ -16,6 +16,7 @@ use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, TimeoutArgs};
 use crate::cli::find::LoadedScenario;
+use crate::cli::logs::{self, LogArgs};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::record::{self, TraceDifference};
 use crate::cli::seed::Seed;
@@ -57,6 +58,8 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
+    log: LogArgs,
+    #[command(flatten)]
     timeout: TimeoutArgs,
 }
 
@@ -76,6 +79,7 @@ impl RunArgs {
 
 /// Runs `squall run` and returns its exit code.
 pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
+    args.log.activate()?;
     let overrides = args.overrides();
     let LoadedScenario { scenario, seed: own, is_built_in } =
         find::load_scenario_or_case(&args.scenario, &overrides, color)?;
@@ -92,8 +96,9 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         output::eprint_line(&banner(&plan, seed, is_built_in, color));
     }
     let started = Instant::now();
-    let (report, mut trace) = first_run(args, &plan, &header)?;
+    let (report, mut trace) = logs::printing(|| first_run(args, &plan, &header))?;
     let wall = started.elapsed();
+    logs::print_backtrace(&report);
     let (mut verified, mut page, mut explanation) = (Verification::Skipped, None, Vec::new());
     if matches!(report.verdict, Verdict::Fail(_)) {
         (_, explanation) = run_and_explain(|observer| program::run(&plan, observer));

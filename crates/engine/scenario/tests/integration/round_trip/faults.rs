@@ -9,13 +9,15 @@ use squall_scenario::{
     Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage, Endpoint, Fault,
     FaultDistribution, FaultTarget, Flap, Jump, LinkConditionsDistribution, LinkFault, LinkGroup,
     LinkOptions, LinkShape, Links, Load, LoadChange, MemberChange, MemberChangeDistribution,
-    MemberChangeKind, Membership, Pace, PaceOverride, Partition, Pause, RandomFaultGenerator,
-    Reconfigure, Restart, RestartSettingChoices, ScriptedFault, TickStall, Transfer, Trigger,
-    VoterBounds, When,
+    MemberChangeKind, Membership, MessageSelector, Pace, PaceOverride, Partition, Pause,
+    RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices, ScriptedFault, TickStall,
+    Transfer, Trigger, VoterBounds, When,
 };
 use squall_sim::PathPrefix;
 use squall_system::options::OptionValue;
-use squall_system::{ConfChange, ConfTransition, ConfigOverrides, MessageKind, NodeSet};
+use squall_system::{
+    ConfChange, ConfTransition, ConfigOverrides, MessageKind, MessageName, NodeSet,
+};
 use squall_trace::{CoveragePoint, Query};
 
 use crate::round_trip::{INT_MAX, NODES, delay, nanos, positive, ppm};
@@ -68,8 +70,11 @@ fn endpoint() -> impl Strategy<Value = Endpoint> {
     prop_oneof![target().prop_map(Endpoint::Nodes), (1..=3_u64).prop_map(Endpoint::Client)]
 }
 
-fn kinds() -> impl Strategy<Value = Vec<MessageKind>> {
-    vec(select(MessageKind::ALL.to_vec()), 0..3)
+fn kinds() -> impl Strategy<Value = Vec<MessageSelector>> {
+    let kind = select(MessageKind::ALL.to_vec()).prop_map(MessageSelector::Kind);
+    let name = "[A-Za-z]{1,12}".prop_filter_map("empty", |name| MessageName::new(&name));
+    (vec(kind, 0..3), vec(name.prop_map(MessageSelector::Name), 0..3))
+        .prop_map(|(kinds, names)| [kinds, names].concat())
 }
 
 /// Generates a `[[net.link]]` entry.

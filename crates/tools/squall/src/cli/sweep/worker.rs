@@ -225,6 +225,8 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
             faults: reached.faults.iter().map(|fault| fault.to_string()).collect(),
         })
         .collect();
+    let unreported = squall_system::RaftEventKinds::ALL.without(report.raft_events);
+    run.unreported = unreported.iter().map(|kind| kind.name()).collect();
     run.counters = report.counters.entries();
     run.counters.push(("events", report.events));
     run.recoveries = report.recoveries.clone();

@@ -1,0 +1,100 @@
+//! `replay --break-at`, which stops in a debugger just before a node handles an event.
+//!
+//! Most events are effects, which are recorded only after the node's code has returned. The call to
+//! stop at is therefore found by a first run. That run happens in a child process, so that it
+//! doesn't hit the user's breakpoints or repeat the node's output.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc;
+
+use serde::{Deserialize, Serialize};
+use squall_scenario::Plan;
+use squall_system::diagnostics::Session;
+use squall_trace::text::format_event_line;
+use squall_trace::{EventKind, TraceHeader};
+
+use crate::cli::output::{self, CommandError};
+use crate::cli::{fresh, program};
+
+/// The call into a node that handles or produces an event.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Breakpoint {
+    /// The zero-based number of the call, counting the calls into all nodes.
+    turn: u64,
+    /// The event, formatted for display.
+    event: String,
+}
+
+impl Breakpoint {
+    /// Runs `plan` in this process and finds the call for the event `seq`. Returns a message for the
+    /// user if there is none.
+    pub(crate) fn locate(plan: &Plan, seq: u64) -> Result<Breakpoint, String> {
+        let (sender, turns) = mpsc::channel();
+        let session = Session::current().with_turn_hook(move |turn| {
+            let _ = sender.send(*turn);
+        });
+        let mut found = None;
+        let report = session.scope(|| {
+            program::run(plan, &mut |event| {
+                if event.seq == seq {
+                    found = Some(event.clone());
+                }
+            })
+        });
+        let last = report.events.saturating_sub(1);
+        let event = found.ok_or(format!("there is no event {seq}; the last one is {last}"))?;
+        let node = event.kind.subject().node;
+        let mut own = (0..).zip(turns.try_iter()).filter(|(_, turn)| Some(turn.node) == node);
+        let turn = match event.kind {
+            EventKind::Start { .. } | EventKind::Receive { .. } | EventKind::Request { .. } => {
+                own.find(|(_, turn)| turn.events > seq)
+            }
+            EventKind::Timer { .. }
+            | EventKind::Note { .. }
+            | EventKind::Send { .. }
+            | EventKind::Disk { .. }
+            | EventKind::Halt { .. }
+            | EventKind::Panic { .. } => own.take_while(|(_, turn)| turn.events <= seq).last(),
+            _ => None,
+        };
+        let event = format_event_line(&event);
+        match turn {
+            Some((turn, _)) => Ok(Breakpoint { turn, event }),
+            None => Err(format!(
+                "no node handles or produces event {seq} ({event}); choose a message, timer, \
+                 request, disk operation or Raft event"
+            )),
+        }
+    }
+
+    /// Returns the current session, extended to stop in the debugger at the event `seq`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no node handles or produces the event, or if no debugger is attached.
+    pub(crate) fn session(header: &TraceHeader, seq: u64) -> Result<Session, CommandError> {
+        let Breakpoint { turn, event } = fresh::locate_breakpoint(header, seq)?;
+        if cfg!(target_os = "linux") && !is_being_debugged() {
+            let arguments: Vec<String> = std::env::args().collect();
+            return Err(CommandError::bad_input(format!(
+                "--break-at needs a debugger; run `rust-gdb --args {0}` or `rust-lldb -- {0}`",
+                arguments.join(" ")
+            )));
+        }
+        let turns = AtomicU64::new(0);
+        Ok(Session::current().with_turn_hook(move |_| {
+            if turns.fetch_add(1, Ordering::Relaxed) == turn {
+                output::eprint_unwrapped(&format!(
+                    "stopped before event {seq}: {event}\nset a breakpoint in the node's code, \
+                     and continue"
+                ));
+                let _ = signal_hook::low_level::raise(signal_hook::consts::SIGTRAP);
+            }
+        }))
+    }
+}
+
+fn is_being_debugged() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    status.lines().filter_map(|line| line.strip_prefix("TracerPid:")).any(|pid| pid.trim() != "0")
+}

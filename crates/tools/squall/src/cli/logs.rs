@@ -1,0 +1,88 @@
+//! The `--log` flag: prints the system's log records, stores them in traces, and recovers them for
+//! a trace that was recorded without them.
+
+use std::path::Path;
+use std::sync::OnceLock;
+
+use clap::Args as ClapArgs;
+use squall_system::diagnostics::LogFilter;
+use squall_testbed::RunReport;
+use squall_trace::LoadedTrace;
+use squall_trace::text::format_log_line;
+
+use crate::cli::output::{self, CommandError};
+use crate::cli::{program, record};
+use crate::logging;
+
+/// The filter of this invocation's `--log` flag.
+static RECORDED: OnceLock<LogFilter> = OnceLock::new();
+
+/// Returns the filter for the log records that go into any trace that this command writes.
+pub(crate) fn recorded() -> Option<&'static LogFilter> {
+    RECORDED.get()
+}
+
+/// The `--log` flag of commands that run a simulation.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct LogArgs {
+    /// Print the system's log records to stderr: a level such as `debug`, or a filter such as
+    /// `info,raft=trace`. Defaults to RUST_LOG.
+    #[arg(long, value_name = "LEVEL")]
+    log: Option<LogFilter>,
+}
+
+impl LogArgs {
+    /// Makes traces include the selected log records.
+    pub(crate) fn activate(&self) -> Result<(), CommandError> {
+        let filter = match &self.log {
+            Some(filter) => Some(filter.clone()),
+            None => logging::filter_from_env().map_err(CommandError::bad_input)?,
+        };
+        record_in_traces(filter.as_ref());
+        Ok(())
+    }
+}
+
+/// Makes the traces that this command writes include the log records that `filter` accepts.
+pub(crate) fn record_in_traces(filter: Option<&LogFilter>) {
+    if let Some(filter) = filter {
+        RECORDED.get_or_init(|| filter.clone());
+    }
+}
+
+/// Calls `run`, and prints the selected log records as they occur, so that none are lost if a node
+/// hangs or aborts. A command that repeats a run wraps only one of the repetitions in this.
+pub(crate) fn printing<T>(run: impl FnOnce() -> T) -> T {
+    logging::session(recorded(), |record| output::eprint_unwrapped(&format_log_line(record)))
+        .scope(run)
+}
+
+/// Prints the backtrace of a node's panic, if one was captured.
+pub(crate) fn print_backtrace(report: &RunReport) {
+    if let Some(backtrace) = &report.backtrace {
+        output::eprint_unwrapped(&logging::format_backtrace(backtrace));
+    }
+}
+
+/// Replaces the log records of a trace with those that `filter` accepts.
+///
+/// The trace may have been recorded with a narrower filter or none, so this repeats the run. If this
+/// binary can't reproduce it, prints a warning and filters the stored records instead.
+pub(crate) fn select(trace: &mut LoadedTrace, filter: &LogFilter, path: &Path) {
+    trace.logs.retain(|record| filter.accepts(record.level, &record.target));
+    if filter.max_level().is_none() {
+        return;
+    }
+    let (session, records) = logging::collecting(Some(filter));
+    let plan = record::plan(path, &trace.header).ok();
+    let hash = plan.map(|plan| session.scope(|| program::run(&plan, &mut |_| {})).hash);
+    if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {
+        trace.logs = records.try_iter().collect();
+    } else {
+        output::eprint_line(&format!(
+            "warning: this binary does not reproduce the run in {}, so only the log records that \
+             are stored in the trace are shown",
+            path.display()
+        ));
+    }
+}
