@@ -20,7 +20,7 @@ const COMMANDS: [(&str, &str, &str); 9] = [
     ("shrink t.jsonl -o", "t.jsonl", "squall-case"),
     ("diff t.jsonl t.jsonl --html", "t.jsonl", "<!"),
     ("explore t.jsonl --branches 1 --budget 1ms --html", "t.jsonl", "<!"),
-    ("export t.jsonl --to jepsen-edn -o", "t.jsonl", "{"),
+    ("export t.jsonl --to jepsen-edn -o", "t.jsonl", ";"),
     ("run passing.toml --seed 1 --trace", "passing.toml", "{"),
     ("crash-test passing.toml --seed 1 --operations 1 --part 1/50 -o", "passing.toml", "{"),
     ("sweep plan passing.toml --seeds 0..1 --out", "passing.toml", "{"),

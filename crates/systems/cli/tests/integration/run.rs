@@ -46,7 +46,7 @@ fn ineffective_scripted_fault_makes_run_inconclusive() {
     let message = "fault leap (jump at 1.000s) had no effect: n6 was not a cluster member";
     assert!(result.stdout.starts_with(&format!(" UNKNOWN  {message}")), "{result:?}");
     assert!(
-        result.stdout.contains("  hint       set `optional = true` in the [[fault]]"),
+        result.stdout.contains("  hint       set `optional = true` on a step"),
         "{result:?}"
     );
     let result = tmp.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
@@ -63,7 +63,7 @@ fn ineffective_scripted_fault_makes_run_inconclusive() {
     fs::write(tmp.path("missed.toml"), text).expect("cannot write the scenario");
     let result = tmp.run(&["run", "missed.toml", "--seed", "1", "--format", "json"]);
     assert_eq!(
-        (result.code, &result.json()["counters"]["faults-missed"]),
+        (result.code, &result.json()["counters"]["optional-faults-missed"]),
         (0, &1.into()),
         "{result:?}"
     );

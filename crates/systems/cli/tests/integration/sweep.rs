@@ -470,7 +470,7 @@ fn invalid_arguments_are_rejected_before_writing() {
         ("sweep short.toml --shards 3", "--shard-index"),
         ("sweep short.toml --seed 18446744073709551615 -n 2", "would exceed the largest seed"),
         ("sweep short.toml --budget soon", "invalid duration"),
-        ("sweep shrot.toml", "cannot find scenario"),
+        ("sweep shrot.toml", "does not exist"),
         ("sweep --plan nowhere.json", "cannot read plan"),
         ("sweep merge nowhere", "specify the plan with --plan"),
         ("sweep status nowhere", "specify the plan with --plan"),
