@@ -56,8 +56,8 @@ fn mistakes_in_a_file_are_located() {
         ("[[draw]]\n'node.lingr' = ['1s', '2s']", "S010", "'node.lingr'", "named `linger`"),
         (&restart("batch-size = 0"), "S018", "0", "1 to 100"),
         (&restart("pre-vot = true"), "S010", "pre-vot", "named `pre-vote`"),
-        (&restart("linger = '1s'"), "S010", "linger", "equal on all nodes"),
-        (&restart("tick = '1s'"), "S010", "tick", "equal on all nodes"),
+        (&restart("linger = '1s'"), "S010", "linger", "the same on all nodes"),
+        (&restart("tick = '1s'"), "S010", "tick", "the same on all nodes"),
     ] {
         let diagnostics = check(text, &[]);
         let [diagnostic] = &diagnostics[..] else { panic!("{text}: {diagnostics:?}") };
