@@ -7,11 +7,11 @@
 //!
 //! The shrinker therefore treats the scenario as the premise of a failed assertion:
 //!
-//! * If there were too many matching events, it may change the seed, the random workload and the
-//!   generated faults. The cluster, its settings and the scripted steps stay as they are.
+//! * If there were too many matching events, it may change the seed and the generated faults. The
+//!   cluster, its settings, the workload and the scripted faults stay as they are.
 //! * If there were too few, removing anything could be the reason, so it changes nothing.
 
-use squall_scenario::{Plan, Scenario, ScriptedFault, Workload};
+use squall_scenario::{Plan, Scenario, ScriptedFault};
 
 use super::ShrinkCandidate;
 use crate::assertions::{AssertionFailure, violation};
@@ -65,19 +65,15 @@ impl Premises {
         let has_same_environment = (new.node, new.net, new.disk, new.budget)
             == (old.node, old.net, old.disk, old.budget)
             && (&new.system_options, &new.links) == (&old.system_options, &old.links)
-            && (new.cluster.nodes, new.cluster.total_nodes())
-                == (old.cluster.nodes, old.cluster.total_nodes())
+            && (&new.cluster, &new.workload) == (&old.cluster, &old.workload)
             && new.limits.duration == old.limits.duration;
         has_same_environment
             && match kind {
                 AssertionFailure::TooMany => {
                     self.scripted_faults.iter().all(|fault| new.faults.contains(fault))
-                        && has_same_clients(&new.workload, &old.workload)
                 }
                 AssertionFailure::TooFew => {
-                    candidate.seed == original.seed
-                        && (&new.faults, &new.workload, &new.cluster)
-                            == (&old.faults, &old.workload, &old.cluster)
+                    candidate.seed == original.seed && new.faults == old.faults
                 }
             }
     }
@@ -86,19 +82,11 @@ impl Premises {
     pub(super) fn note(&self) -> Option<&'static str> {
         self.assertion.as_ref().map(|(_, kind)| match kind {
             AssertionFailure::TooMany => {
-                "the assertion depends on the scripted steps and settings, so they were kept"
+                "the assertion depends on the workload, scripted faults and settings, so they were kept"
             }
             AssertionFailure::TooFew => {
                 "nothing was removed, because that could itself prevent the expected events"
             }
         })
     }
-}
-
-/// Returns `true` if two workloads differ only in how many random operations they issue.
-fn has_same_clients(new: &Workload, old: &Workload) -> bool {
-    if !old.script.is_empty() {
-        return new == old;
-    }
-    Workload { pace: old.pace, keys: old.keys, script: Vec::new(), ..new.clone() } == *old
 }
