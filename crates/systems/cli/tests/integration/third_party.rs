@@ -75,7 +75,7 @@ fn async_system_is_run_and_checked() {
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("6 passed, 0 failed"), "{result:?}");
-    let result = run(&tmp, "once", &["run", "chaos", "--seed", "7", "--sut", "quorum"]);
+    let result = run(&tmp, "once", &["run", "chaos", "--seed", "18", "--sut", "quorum"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/"), "{result:?}");
 }
