@@ -88,7 +88,8 @@
 //! #[test]
 //! fn survives_crashes() {
 //!     let sut = squall::Sut::new::<TokioNode<Store>>("store", "1.0", |_scenario| ());
-//!     squall::test(sut, "crashes", 100);
+//!     // The store is not replicated, so it is unavailable while node 1 is down.
+//!     squall::Simulation::new(sut, "crashes").set("limits.available-within", "0s").check(0..100);
 //! }
 //! ```
 //!
@@ -136,7 +137,8 @@
 //! * A thread that is still waiting after its node has been dropped is terminated, but its memory
 //!   is leaked.
 //!
-//! Squall detects any resulting nondeterminism by running a seed twice and comparing the traces.
+//! Squall detects the resulting nondeterminism when it reruns a seed, which it does for every failure
+//! and for a sample of a sweep.
 //!
 //! # Platforms
 //!

@@ -22,6 +22,9 @@ thread_local! {
     static CURRENT: RefCell<Option<Node>> = const { RefCell::new(None) };
 }
 
+/// Ends a loop that would otherwise exhaust the memory.
+const MAX_QUEUED_EFFECTS: usize = 500_000;
+
 type StatusFn = Arc<dyn Fn() -> NodeStatus + Send + Sync>;
 type EntryFn = Arc<dyn Fn(u64) -> Option<EntryFingerprint> + Send + Sync>;
 
@@ -261,9 +264,15 @@ impl Node {
     }
 
     pub(crate) fn push(&self, effect: Effect<Packet>) {
-        if !self.has_exited() {
-            self.state().outbox.push(effect);
+        if self.has_exited() {
+            return;
         }
+        let outbox = &mut self.state().outbox;
+        assert!(
+            outbox.len() < MAX_QUEUED_EFFECTS || std::thread::panicking(),
+            "the node issued {MAX_QUEUED_EFFECTS} messages, replies and events without waiting"
+        );
+        outbox.push(effect);
     }
 
     /// Passes the queued effects to the simulator.

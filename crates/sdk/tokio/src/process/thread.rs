@@ -31,6 +31,10 @@ const BUSY_POLLS: u64 = 16;
 /// another simulated thread. Locks yield fewer times than this before they wait on a futex.
 const YIELDS_UNTIL_BUSY: u32 = 64;
 
+/// The number of file operations after the node's exit at which a thread is stopped. Such
+/// operations no longer block, so a thread that repeats them might never return control.
+const MAX_CALLS_AFTER_EXIT: u32 = 10_000;
+
 /// The condition that a suspended thread is waiting for.
 #[derive(Clone, Copy)]
 pub(super) enum Wait {
@@ -65,6 +69,7 @@ pub(super) struct Thread {
     pub(super) is_syncing: Cell<bool>,
     busy_polls: Cell<u64>,
     yields: Cell<u32>,
+    calls_after_exit: Cell<u32>,
 }
 
 impl Thread {
@@ -80,6 +85,7 @@ impl Thread {
             is_syncing: Cell::new(false),
             busy_polls: Cell::new(0),
             yields: Cell::new(0),
+            calls_after_exit: Cell::new(0),
         }
     }
 
@@ -93,7 +99,14 @@ impl Thread {
 
     /// Returns the simulated file system, or `None` if the node uses a real directory.
     pub(super) fn files(&self) -> Option<Files<'_>> {
-        Some(self.process.file_system.as_ref()?.accessed_by(self))
+        let files = self.process.file_system.as_ref()?.accessed_by(self);
+        if self.process.node.has_exited() {
+            self.calls_after_exit.set(self.calls_after_exit.get() + 1);
+            if self.calls_after_exit.get() > MAX_CALLS_AFTER_EXIT {
+                self.freeze();
+            }
+        }
+        Some(files)
     }
 
     /// Returns the simulated file with this descriptor, if there is one.
@@ -283,9 +296,14 @@ impl Thread {
     pub(super) fn block_in_libc(&self, function: &str) -> Option<Result<usize, Errno>> {
         self.files()?;
         self.process.unsupported(&format!(
-            "the node blocked in `{function}`; an engine with native background threads needs \
-             `Storage::RealDirectory`"
+            "the node blocked in `{function}`, where the simulator can't wake it; if this is a \
+             storage engine, use `Storage::RealDirectory`"
         ));
+        self.freeze()
+    }
+
+    /// Stops the thread for good. The node must have exited.
+    fn freeze(&self) -> ! {
         loop {
             self.suspend(Some(Wait::Sleep), None);
         }

@@ -254,6 +254,19 @@ fn thread_that_never_exits_does_not_outlive_its_node() {
 }
 
 #[test]
+fn crash_ends_a_loop_that_only_waits_for_the_disk() {
+    let syncs = script(|node, log| async move {
+        log.push(node.incarnation());
+        sleep(millis(1)).await;
+        let file = std::fs::File::create(node.data_dir().join("file"))?;
+        loop {
+            file.sync_all()?;
+        }
+    });
+    assert_eq!(syncs.set("disk.sync = '50ms'").fault(CRASH).log(), ["0", "1"]);
+}
+
+#[test]
 fn graceful_stop_lets_the_application_finish() {
     let stop = "crash = { at = '500ms', for = '100ms', target = 'n1', how = 'stop' }";
     let graceful = script(|node, log| async move {
@@ -313,6 +326,15 @@ fn unsupported_calls_are_reported_by_name() {
     });
     fails("larger than 1 GiB", |dir| {
         drop(std::fs::File::create(dir.join("a")).unwrap().set_len(1 << 40));
+    });
+    fails("`read`", |_| {
+        let (mut reader, _writer) = std::io::pipe().unwrap();
+        drop(reader.read(&mut [0]));
+    });
+    fails("without waiting", |_| {
+        loop {
+            squall_tokio::Node::current().send(2, ());
+        }
     });
     fails("blocked forever", |_| {
         let (_sender, receiver) = mpsc::channel::<()>();

@@ -12,7 +12,7 @@
 
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::{mem, slice};
+use std::{mem, ptr, slice};
 
 use libc::{AT_FDCWD, DIR, dirent64, iovec, mode_t, off_t, pthread_t, timespec};
 use squall_system::Nanos;
@@ -77,6 +77,11 @@ overrides! {
         let now = thread.read_clock(libc::CLOCK_REALTIME);
         put(out, libc::timeval { tv_sec: (now / SECOND) as _, tv_usec: (now % SECOND / 1000) as _ })
     };
+    fn time(out: *mut libc::time_t) -> libc::time_t = |thread| {
+        let seconds = thread.read_clock(libc::CLOCK_REALTIME) / SECOND;
+        put(out, seconds as _);
+        Some(Ok(seconds as usize))
+    };
     fn nanosleep(time: *const timespec, rest: *mut timespec) -> c_int =
         |thread| sleep(thread, thread.process().clock.after(nanos(time)?));
     fn clock_nanosleep(clock: c_int, flags: c_int, time: *const timespec, rest: *mut timespec)
@@ -110,6 +115,7 @@ overrides! {
         thread.park_runtime(epoll, u64::try_from(millis).ok());
         Some(Ok(0))
     };
+    fn pthread_mutex_lock(mutex: *mut libc::pthread_mutex_t) -> c_int = |thread| lock(thread, mutex);
     fn pthread_cond_wait(condition: *mut c_void, mutex: *mut c_void) -> c_int =
         |thread| thread.block_in_libc("pthread_cond_wait");
     fn pthread_cond_timedwait(condition: *mut c_void, mutex: *mut c_void, time: *const timespec)
@@ -211,7 +217,11 @@ overrides! {
         Some(entry.map(|entry| entry.map_or(0, |entry| entry as usize)))
     };
     fn read(fd: c_int, out: *mut u8, len: usize) -> isize =
-        |thread| Some(thread.file(fd)?.read(bytes_mut(out, len), None));
+        |thread| match thread.file(fd) {
+            Some(file) => Some(file.read(bytes_mut(out, len), None)),
+            None if would_block(fd) => thread.block_in_libc("read"),
+            None => None,
+        };
     fn pread | pread64(fd: c_int, out: *mut u8, len: usize, at: off_t) -> isize =
         |thread| Some(thread.file(fd)?.read(bytes_mut(out, len), Some(at)));
     fn readv(fd: c_int, parts: *const iovec, count: c_int) -> isize =
@@ -278,6 +288,32 @@ unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6])
         _ => return None,
     };
     Some(result.map(|()| 0))
+}
+
+/// Locks a C mutex. A thread outside the simulation releases it soon, but a suspended one can't.
+unsafe fn lock(thread: &Thread, mutex: *mut libc::pthread_mutex_t) -> Outcome {
+    // SAFETY: `mutex` comes from the caller of `pthread_mutex_lock`.
+    unsafe {
+        let result = libc::pthread_mutex_trylock(mutex);
+        if result != libc::EBUSY {
+            return Some(Ok(result as usize));
+        }
+        let deadline = timespec { tv_sec: libc::time(ptr::null_mut()) + 3, tv_nsec: 0 };
+        match libc::pthread_mutex_timedlock(mutex, &raw const deadline) {
+            libc::ETIMEDOUT => thread.block_in_libc("pthread_mutex_lock"),
+            result => Some(Ok(result as usize)),
+        }
+    }
+}
+
+/// Returns whether reading from a real descriptor, such as a pipe or a terminal, would block.
+fn would_block(fd: c_int) -> bool {
+    let mut request = libc::pollfd { fd, events: libc::POLLIN, revents: 0 };
+    // SAFETY: There is one request, and `F_GETFL` has no argument.
+    unsafe {
+        libc::poll(&raw mut request, 1, 0) == 0
+            && libc::fcntl(fd, libc::F_GETFL) & libc::O_NONBLOCK == 0
+    }
 }
 
 unsafe fn create_real_thread(thread: &NewThread) -> c_int {
