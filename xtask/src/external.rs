@@ -25,6 +25,18 @@ pub(crate) fn licenses(sh: &Shell) -> Result<()> {
     Ok(cmd!(sh, "cargo deny check").run()?)
 }
 
+/// Tests the separate workspace whose dependencies are too heavy for the main one.
+pub(crate) fn ecosystem(sh: &Shell) -> Result<()> {
+    ensure!(cfg!(target_os = "linux"), Unavailable("Linux".to_owned()));
+    sh.set_var("CARGO_TARGET_DIR", repo::target_dir().join("ecosystem"));
+    sh.change_dir("crates/systems/ecosystem");
+    cmd!(sh, "cargo fmt --check").run()?;
+    cmd!(sh, "cargo clippy --workspace --all-targets -- -D warnings").run()?;
+    cmd!(sh, "cargo test --workspace").env("SQUALL_TEST_SCALE", "10").run()?;
+    // Handing off between real threads, as on AArch64, must work too.
+    Ok(cmd!(sh, "cargo test -p ecosystem-tokio").env("SQUALL_OS_THREADS", "1").run()?)
+}
+
 /// Validates the shipped templates against the schemas of the systems that consume them. Each
 /// validator must also reject a corrupted copy, which proves that it checks something.
 pub(crate) fn templates(sh: &Shell) -> Result<()> {

@@ -50,8 +50,11 @@ fn dependencies_point_downward() {
     let mut crates = Vec::new();
     for (layer, name) in LAYERS.iter().enumerate() {
         for dir in sh.read_dir(repo::root().join(Path::new("crates").join(name))).unwrap() {
-            let manifest = sh.read_file(dir.join("Cargo.toml")).unwrap().parse().unwrap();
-            crates.push(Crate { layer, manifest });
+            let manifest: Table = sh.read_file(dir.join("Cargo.toml")).unwrap().parse().unwrap();
+            // `ecosystem` is a workspace of its own.
+            if manifest.contains_key("package") {
+                crates.push(Crate { layer, manifest });
+            }
         }
     }
     assert_eq!(violations(&crates), [""; 0]);

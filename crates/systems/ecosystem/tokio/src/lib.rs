@@ -1,0 +1,135 @@
+//! A key-value service that is built from unmodified third-party crates.
+//!
+//! Node 1 serves a storage [`Engine`] over HTTP with axum. Every node forwards its clients'
+//! operations there with hyper. Nothing is replicated, so the service is only available while node 1
+//! is, but it must never lose an acknowledged write.
+
+// The simulator makes real clocks, files and threads deterministic.
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+pub mod engines;
+
+use std::marker::PhantomData;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::http::{Method, StatusCode};
+use axum::routing::get;
+use http_body_util::{BodyExt, Full};
+use hyper_util::rt::TokioIo;
+use squall::Sut;
+use squall::system::{
+    Contract, Halt, HaltReason, Op, Output, ReadPath, Refusal, Reply, Request, Response,
+};
+use squall::tokio::net::{TcpListener, TcpStream};
+use squall::tokio::{Application, BoxError, Node, Storage, TokioNode};
+
+use crate::engines::Engine;
+
+/// Returns the service as a system under test.
+pub fn sut<E: Engine>(storage: Storage) -> Sut {
+    Sut::new::<TokioNode<Service<E>>>("service", "1", move |_| storage)
+}
+
+struct Service<E>(PhantomData<E>);
+
+impl<E: Engine> Application for Service<E> {
+    type Config = Storage;
+
+    fn contract(_: &Storage) -> Contract {
+        squall::tokio::CONTRACT
+    }
+
+    fn storage(storage: &Storage) -> Storage {
+        *storage
+    }
+
+    async fn run(_: Storage, node: Node) -> Result<(), BoxError> {
+        node.serve_clients(|request| async {
+            let Request::Op { op, .. } = request else {
+                return Reply::Failed(Refusal::Unsupported);
+            };
+            match tokio::time::timeout(Duration::from_millis(500), forward(op)).await {
+                Ok(Ok(output)) => {
+                    Reply::Ok { response: Response::Output(output), index: 0, path: ReadPath::Log }
+                }
+                _ => Reply::Unknown("n1 did not respond"),
+            }
+        });
+        if node.id() != 1 {
+            node.stopped().await;
+            return Ok(());
+        }
+        let engine = Arc::new(tokio::sync::Mutex::new(E::open(node.data_dir())?));
+        let router = Router::new().route("/{key}", get(read::<E>).put(write::<E>));
+        let listener = Listener(TcpListener::bind("0.0.0.0:80").await?);
+        let server = axum::serve(listener, router.with_state(engine));
+        Ok(server.with_graceful_shutdown(async move { node.stopped().await }).await?)
+    }
+}
+
+/// Lets axum accept simulated connections.
+struct Listener(TcpListener);
+
+impl axum::serve::Listener for Listener {
+    type Io = TcpStream;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (TcpStream, SocketAddr) {
+        self.0.accept().await.expect("accepting a simulated connection never fails")
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+}
+
+type Shared<E> = State<Arc<tokio::sync::Mutex<E>>>;
+
+async fn read<E: Engine>(
+    engine: Shared<E>,
+    Path(key): Path<String>,
+) -> Result<Vec<u8>, StatusCode> {
+    let value = engine.lock().await.get(&key);
+    value.map_err(halt)?.ok_or(StatusCode::NOT_FOUND)
+}
+
+async fn write<E: Engine>(
+    State(engine): Shared<E>,
+    Path(key): Path<String>,
+    value: Bytes,
+) -> Result<(), StatusCode> {
+    // axum cancels a handler when its client disconnects, which must not interrupt the write.
+    let write = async move { engine.lock().await.put(&key, &value).await.map_err(halt) };
+    tokio::spawn(write).await.expect("the write is not cancelled")
+}
+
+/// Stops the node, because it no longer knows which of its writes are durable.
+fn halt(error: BoxError) -> StatusCode {
+    let node = Node::current();
+    let reason = if node.has_disk_failed() { HaltReason::DiskFailed } else { HaltReason::Library };
+    node.halt(Halt { reason, detail: error.to_string() });
+    StatusCode::INTERNAL_SERVER_ERROR
+}
+
+/// Executes an operation on node 1, over a new connection.
+async fn forward(op: Op) -> Result<Output, BoxError> {
+    let stream = TokioIo::new(TcpStream::connect("n1:80").await?);
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+    tokio::spawn(connection);
+    let request = hyper::Request::builder()
+        .method(if op.is_read() { Method::GET } else { Method::PUT })
+        .uri(format!("/{}", op.key().escape_ascii()))
+        .body(Full::new(op.value().cloned().unwrap_or_default()))?;
+    let response = sender.send_request(request).await?;
+    match response.status() {
+        StatusCode::OK if !op.is_read() => Ok(Output::Done),
+        StatusCode::OK => Ok(Output::Value(Some(response.collect().await?.to_bytes()))),
+        StatusCode::NOT_FOUND => Ok(Output::Value(None)),
+        status => Err(status.to_string().into()),
+    }
+}

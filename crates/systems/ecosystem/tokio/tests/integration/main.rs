@@ -1,0 +1,165 @@
+//! Runs the service on each engine, under crashes and network faults.
+
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ecosystem_tokio::engines::{Engine, Redb, Sled, Sqlite, Walogs};
+use ecosystem_tokio::sut;
+use squall::scenario::ScenarioSource;
+use squall::tokio::{BoxError, Storage};
+use squall::{Simulation, Sut};
+
+/// This allocator reads the clock and asks for random numbers, which must not affect a run.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const SCENARIO: &str = r#"
+    about = "The server crashes often, on a lossy network."
+    cluster = { nodes = 3, clients = 3 }
+    workload = { keys = 2, mix = { get = 60, put = 40 }, sessions = false }
+    limits = { duration = "3s", available-within = "0s" }
+    disk = { survive = 0.2, tear = 0.5 }
+    net = { loss = 0.005, reorder = 0.02 }
+    [[swarm]]
+    crash = { on = 1, every = "300ms", for = "20ms", target = "n1", how = ["power", "kill"], at-effect = 0.6, of = ["write", "sync"] }
+    [[swarm]]
+    crash = { on = 0.5, every = "1s", for = "50ms", target = "any", how = ["stop", "kill"] }
+    [[swarm]]
+    partition = { on = 0.5, every = "1s", for = "200ms", shape = "isolate-any" }
+"#;
+
+fn simulation(sut: Sut) -> Simulation {
+    Simulation::new(sut, ScenarioSource::toml("server-crashes", SCENARIO))
+}
+
+fn seeds() -> u64 {
+    std::env::var("SQUALL_TEST_SCALE").map_or(1, |scale| scale.parse().unwrap()) * 10
+}
+
+/// Returns the trace hash of each seed, and checks that all of them pass.
+fn passing_hashes(sut: Sut, seeds: impl Iterator<Item = u64>) -> Vec<u64> {
+    let simulation = simulation(sut);
+    let run = |seed| {
+        let report = simulation.run(seed).unwrap();
+        assert!(report.passed(), "{report}");
+        report.hash()
+    };
+    seeds.map(run).collect()
+}
+
+/// Checks that all seeds pass, and that another process gets the same traces although it runs
+/// concurrently and in the opposite order. Must be called at most once per test.
+fn assert_passes_deterministically(sut: Sut) {
+    const CHILD: &str = "ECOSYSTEM_CHILD";
+    if std::env::var_os(CHILD).is_some() {
+        let mut hashes = passing_hashes(sut, (0..seeds()).rev());
+        hashes.reverse();
+        return println!("hashes {hashes:?}");
+    }
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command
+        .args([std::thread::current().name().unwrap(), "--exact", "--nocapture"])
+        .env(CHILD, "1");
+    let (hashes, output) = std::thread::scope(|scope| {
+        let child = scope.spawn(|| command.output().unwrap());
+        (passing_hashes(sut, 0..seeds()), child.join().unwrap())
+    });
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(stdout.contains(&format!("hashes {hashes:?}")), "{hashes:?}\n{output:?}");
+}
+
+/// Returns the check and message of the first violation in any seed.
+fn first_violation(sut: Sut) -> String {
+    let failure = simulation(sut).run_seeds(0..1000).unwrap().find(|report| !report.passed());
+    let failure = failure.expect("a seed fails");
+    let violation = failure.violations().first().unwrap_or_else(|| panic!("{failure}"));
+    format!("{}: {}", violation.check, violation.message)
+}
+
+#[track_caller]
+fn assert_loses_writes(sut: Sut) {
+    let violation = first_violation(sut);
+    assert!(
+        violation.starts_with("linearizable") || violation.starts_with("durability"),
+        "{violation}"
+    );
+}
+
+#[test]
+fn redb_survives_power_failures() {
+    assert_passes_deterministically(sut::<Redb<true>>(Storage::SimulatedPosix));
+}
+
+#[test]
+fn redb_loses_non_durable_commits() {
+    assert_loses_writes(sut::<Redb<false>>(Storage::Simulated));
+}
+
+#[test]
+fn walogs_survives_power_failures() {
+    assert_passes_deterministically(sut::<Walogs<true>>(Storage::SimulatedPosix));
+}
+
+#[test]
+fn walogs_serves_unsynced_entries_after_a_kill() {
+    assert_loses_writes(sut::<Walogs<false>>(Storage::Simulated));
+}
+
+#[test]
+fn sqlite_with_a_rollback_journal_survives_power_failures() {
+    assert_passes_deterministically(sut::<Sqlite<false>>(Storage::SimulatedPosix));
+}
+
+#[test]
+fn memory_map_on_the_simulated_disk_is_reported() {
+    let violation = first_violation(sut::<Sqlite<true>>(Storage::Simulated));
+    assert!(violation.contains("`mmap`"), "{violation}");
+}
+
+#[test]
+fn sqlite_with_a_write_ahead_log_runs_in_a_real_directory() {
+    assert_passes_deterministically(sut::<Sqlite<true>>(Storage::RealDirectory));
+}
+
+#[test]
+fn sled_runs_in_a_real_directory() {
+    assert_passes_deterministically(sut::<Sled<true>>(Storage::RealDirectory));
+}
+
+#[test]
+fn sled_cannot_flush_when_it_is_dropped_by_a_crash() {
+    assert_loses_writes(sut::<Sled<false>>(Storage::RealDirectory));
+}
+
+/// An engine whose reads return a value that a background thread took from the real clock.
+struct Racy(Arc<AtomicU64>);
+
+impl Engine for Racy {
+    fn open(_: &Path) -> Result<Self, BoxError> {
+        let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos() as u64;
+        let value = Arc::new(AtomicU64::new(0));
+        let shared = Arc::clone(&value);
+        std::thread::spawn(move || shared.store(now(), Ordering::Relaxed));
+        Ok(Racy(value))
+    }
+
+    fn get(&self, _: &str) -> Result<Option<Vec<u8>>, BoxError> {
+        Ok(Some(self.0.load(Ordering::Relaxed).to_string().into()))
+    }
+
+    async fn put(&mut self, _: &str, _: &[u8]) -> Result<(), BoxError> {
+        Ok(())
+    }
+}
+
+#[test]
+fn second_run_detects_a_background_thread_that_affects_results() {
+    let replays = |storage| simulation(sut::<Racy>(storage)).run(0).unwrap().replay(|_| {});
+    assert!(!replays(Storage::RealDirectory));
+    assert!(replays(Storage::Simulated));
+}
