@@ -9,6 +9,10 @@ mod test_storage {}
 mod test_your_system {}
 
 #[cfg(doctest)]
+#[doc = include_str!("../../../book/src/guide/tokio.md")]
+mod tokio {}
+
+#[cfg(doctest)]
 #[doc = include_str!("../../../book/src/reference/node-settings.md")]
 mod node_settings {}
 
