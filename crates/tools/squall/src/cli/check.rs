@@ -464,7 +464,7 @@ impl CheckResult<'_> {
             }
             ExplainedVerdict::Unknown(reason) => {
                 let label = output::label("UNKNOWN", Style::Warning, color);
-                let hint = match reason.contains("undecided") {
+                let hint = match reason.contains("the search") {
                     true => detail("hint", "raise --check-limit or --check-memory"),
                     false => String::new(),
                 };
