@@ -158,6 +158,10 @@ pub(crate) fn record_golden(sh: &Shell) -> Result<()> {
         ensure!(result["sig"].as_str() == expected, "{file}: the verdict has changed: {result}");
         println!("{file}: {}", result["hash"]);
     }
+    cmd!(sh, "{squall} corpus update --quiet").run()?;
+    let adapters = "traces/known-bugs/adapters";
+    cmd!(sh, "cargo run --release --bin squall-adapters -- corpus update --quiet --dir {adapters}")
+        .run()?;
     Ok(())
 }
 

@@ -4,6 +4,13 @@
 //! all invariants. Each Raft event is handled in three steps: run the checks that need the node's
 //! previous state, update the model, and run the checks that need the new state.
 //!
+//! # Forced memberships
+//!
+//! When an operator forces a new set of voters, its quorums don't overlap the earlier ones, so the
+//! old cluster's terms and its most recent commits are void. The checker then treats the forced
+//! voters as a new cluster that inherits the log prefix that all of them held. Writes that were
+//! acknowledged beyond that prefix may be lost.
+//!
 //! # Pruning
 //!
 //! To check a long run in bounded memory, [`Checker::prune`] discards client operations that are
@@ -48,6 +55,7 @@ use crate::invariants::{
     CHECKS, apply_order, convergence, durability, exactly_once, inputs, leader_append_only, lease,
     lost_writes, read_freshness, snapshot_prefix, state_machine_safety, sut,
 };
+use crate::membership::{Membership, MembershipTracker};
 use crate::per_node::PerNode;
 use crate::replica::LogEntry;
 use crate::replica::Replica;
@@ -71,7 +79,14 @@ const INDEX_MARGIN: u64 = 256;
 pub struct Checker {
     violation_log: ViolationLog,
     replicas: PerNode<Replica>,
-    configuration: Configuration,
+    membership: MembershipTracker,
+    /// For each forced membership, the sequence number of its start and the last log index that was
+    /// certain to survive it.
+    forced: Vec<(u64, u64)>,
+    /// The sequence number of the crash after which clients read every key again, if they do.
+    final_power_failure: Option<u64>,
+    /// Whether a run can pass although no client operation succeeded.
+    allows_no_success: bool,
     pending_configs: PendingConfigs,
     config_safety: ConfigSafety,
     admin_answers: AdminAnswers,
@@ -103,9 +118,37 @@ impl Checker {
     /// Creates a checker for a cluster with the given initial members.
     #[must_use]
     pub fn new(members: InitialMembers) -> Checker {
-        let configuration = Configuration::from(members);
-        let config_safety = ConfigSafety::new(configuration);
-        Checker { configuration, config_safety, ..Checker::default() }
+        let config_safety = ConfigSafety::new(Configuration::from(members));
+        Checker { membership: MembershipTracker::new(members), config_safety, ..Checker::default() }
+    }
+
+    /// Lets the run pass even if no client operation succeeds.
+    pub fn allow_no_success(&mut self) {
+        self.allows_no_success = true;
+    }
+
+    /// Returns the committed membership of the cluster.
+    #[inline]
+    #[must_use]
+    pub fn membership(&self) -> Membership {
+        self.membership.membership()
+    }
+
+    /// Returns `true` if an operator has forced a membership, which may have discarded acknowledged
+    /// writes.
+    #[must_use]
+    pub fn has_forced_membership(&self) -> bool {
+        !self.forced.is_empty()
+    }
+
+    /// Returns `true` if the nodes' recovered logs are enough to verify that every acknowledged
+    /// write is durable. Otherwise, clients have to read the data back after a power failure.
+    #[must_use]
+    pub fn can_verify_durability_from_logs(&self) -> bool {
+        self.can_check_disks()
+            && self.committed.last_index() > 0
+            && !self.durability.has_unindexed_write
+            && self.membership().uncertain.is_empty()
     }
 
     /// Processes the next event of the run, in amortized constant time.
@@ -131,17 +174,29 @@ impl Checker {
                 self.requests.record(seq, *node, *id, self.election_safety.highest_leader_term());
             }
             EventKind::AdminInvoke { id, admin } => {
-                let Checker { admin_answers, configuration, replicas, .. } = self;
-                admin_answers.on_invoke((seq, *id), admin, configuration, replicas);
+                let Checker { admin_answers, membership, replicas, .. } = self;
+                admin_answers.on_invoke((seq, *id), admin, membership.configuration(), replicas);
+                membership.request(*id, admin);
             }
             EventKind::AdminDone { id } => {
                 self.admin_answers.on_complete(seq, *id, true, &mut self.violation_log);
+                self.membership.confirm(*id);
             }
+            EventKind::FaultStart { name, detail, .. } if name == squall_trace::fault::RESTART => {
+                self.membership.prepare_restart(detail);
+            }
+            EventKind::Invoke { id, op } => self.durability.invoke(*id, op),
+            EventKind::Return { id, outcome, .. } => self.durability.complete(*id, outcome),
             EventKind::AdminFailed { id, .. } => {
                 self.admin_answers.on_complete(seq, *id, false, &mut self.violation_log);
             }
             EventKind::Start { node, .. } => self.start(seq, *node),
-            EventKind::Crash { node, .. } => self.replicas[*node].stop(),
+            EventKind::Crash { node, fault, .. } => {
+                self.replicas[*node].stop();
+                if *fault == 0 {
+                    self.final_power_failure = Some(seq);
+                }
+            }
             EventKind::Halt { node, reason, detail } => {
                 self.replicas[*node].stop();
                 if *reason == HaltReason::Removed {
@@ -169,7 +224,7 @@ impl Checker {
             }
             EventKind::Phase { name: Phase::FinalReads } => {
                 self.durability.settled(seq);
-                let members = self.configuration.members();
+                let members = self.membership.configuration().members();
                 convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
             }
             EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
@@ -269,15 +324,20 @@ impl Checker {
     /// After [`prune`](Self::prune), a run that would have failed is `Unknown` instead.
     #[must_use]
     pub fn finish(mut self, history: &History, limits: SearchLimits) -> Verdict {
+        let surviving = self.has_forced_membership().then(|| self.surviving_history(history));
+        let history = surviving.as_ref().unwrap_or(history);
         if !self.stopped {
             self.durability.finish(
                 history,
-                &self.configuration,
+                &self.membership,
                 &self.committed,
                 &self.states,
                 &mut self.violation_log,
             );
-            lost_writes::find(history, &mut self.violation_log);
+            // Prefer the final reads as evidence to the reads after the power failure.
+            for end in self.final_power_failure.into_iter().chain([u64::MAX]) {
+                lost_writes::find(history, end, &mut self.violation_log);
+            }
             exactly_once::find(history, &mut self.violation_log);
         }
         if self.is_pruned() {
@@ -294,7 +354,7 @@ impl Checker {
         if let ExplainedVerdict::Unknown(reason) = clients_saw {
             return Verdict::Unknown(reason);
         }
-        if !has_success(history) {
+        if !has_success(history) && !self.allows_no_success {
             return Verdict::Unknown(
                 "no client operation succeeded, so there was nothing to check".into(),
             );
@@ -302,7 +362,43 @@ impl Checker {
         Verdict::Pass
     }
 
+    /// Returns `history` without the responses that a forced membership has invalidated. Such a
+    /// write may or may not have survived, and such a read may have observed a lost write.
+    fn surviving_history(&self, history: &History) -> History {
+        let mut history = history.clone();
+        for operation in &mut history.operations {
+            let Outcome::Ok { index, .. } = operation.outcome else { continue };
+            let may_be_lost = |&(seq, kept): &(u64, u64)| {
+                operation.invoked_seq < seq && (index == 0 || index > kept)
+            };
+            if self.forced.iter().any(may_be_lost) {
+                operation.outcome = Outcome::Unknown("forced membership".into());
+                operation.returned_seq = u64::MAX;
+            }
+        }
+        history
+    }
+
+    /// Starts checking `voters` as a new cluster. The records of each individual node are kept.
+    fn force_membership(&mut self, seq: u64, voters: NodeSet) {
+        let replicas = voters.iter().map(|node| &self.replicas[node]);
+        let started = replicas.filter(|replica| replica.since.durable.is_some());
+        let kept = started.map(|replica| replica.commit.min(replica.durable)).min().unwrap_or(0);
+        self.forced.push((seq, kept));
+        self.membership.force(voters, kept);
+        self.committed = Committed::default();
+        self.commit_quorum = CommitQuorum::default();
+        self.states = StateDigests::default();
+        self.requests = Requests::default();
+        self.election_safety = ElectionSafety::default();
+        self.leader_completeness = LeaderCompleteness::default();
+        self.log_matching = LogMatching::default();
+    }
+
     fn start(&mut self, seq: u64, node: NodeId) {
+        if let Some(voters) = self.membership.take_forced(node) {
+            self.force_membership(seq, voters);
+        }
         self.replicas[node].start(seq);
         self.removed.remove(node);
         let never = self.election_safety.start(node, self.term_monotonic.durable(node));
@@ -320,6 +416,11 @@ impl Checker {
         self.check_before_update(event);
         self.replicas[event.node].observe(event);
         self.check_after_update(event);
+        // This must follow the checks, because the event may have ended a forced membership.
+        if self.has_forced_membership() {
+            let configuration = &mut self.replicas[event.node].configuration;
+            configuration.take_if(|reported| self.membership.is_overridden(reported.index));
+        }
         self.event_order.after(event, known, &mut self.violation_log);
     }
 
@@ -415,9 +516,14 @@ impl Checker {
         }
         for (seq, note) in self.pending_configs.observe(event, replica) {
             let event = NodeEvent { seq, note: &note, ..event };
-            self.configuration.observe(event);
+            if self.membership.observe_committed(&note) {
+                self.config_safety.restart_from(*self.membership.configuration());
+            }
             self.admin_answers.observe(event, replica, &mut self.violation_log);
-            self.config_safety.observe(event, replica, &mut self.violation_log);
+            if matches!(note, RaftEvent::Conf { index, .. } if !self.membership.is_overridden(index))
+            {
+                self.config_safety.observe(event, replica, &mut self.violation_log);
+            }
         }
     }
 
@@ -485,9 +591,9 @@ impl Checker {
 
     /// Returns the verdict of a pruned checker, which is `Pass` or `Unknown`.
     fn pruned_verdict(&self, history: &History, limits: SearchLimits) -> Verdict {
-        let Checker { durability, configuration, committed, states, .. } = self;
+        let Checker { durability, membership, committed, states, .. } = self;
         let is_durable =
-            self.stopped || durability.pruned_writes_are_durable(configuration, committed, states);
+            self.stopped || durability.pruned_writes_are_durable(membership, committed, states);
         let unknown_reason = match self.violations().first() {
             Some(violation) => violation.signature(),
             None if !self.can_still_pass() => {

@@ -37,15 +37,6 @@ impl From<InitialMembers> for Configuration {
 }
 
 impl Configuration {
-    /// Replaces this configuration with the one that `event` reports, if the reported one has a
-    /// higher log index.
-    pub(crate) fn observe(&mut self, event: NodeEvent<'_>) {
-        let RaftEvent::Conf { index, voters, outgoing, learners } = *event.note else { return };
-        if index > self.index {
-            *self = Configuration { index, voters, outgoing, learners };
-        }
-    }
-
     /// Returns the voters together with the outgoing voters.
     pub(crate) fn all_voters(&self) -> NodeSet {
         self.voters.union(self.outgoing)
@@ -124,7 +115,9 @@ impl PendingConfigs {
         let waiting = &mut self.0[event.node];
         match *event.note {
             RaftEvent::Conf { index, .. } => {
-                let is_open = index > replica.commit.max(replica.applied)
+                let knows_commits = replica.commit > 0 || replica.applied > 0;
+                let is_open = knows_commits
+                    && index > replica.commit.max(replica.applied)
                     && replica.log.entry(index).is_some();
                 if is_open {
                     waiting.push((event.seq, *event.note));

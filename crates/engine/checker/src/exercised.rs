@@ -57,6 +57,8 @@ pub(crate) enum Prerequisite {
     Members = 1 << 18,
     /// A leader serves a read with the ReadIndex protocol.
     IndexRead = 1 << 19,
+    /// The nodes lose power in the final durability check.
+    FinalPowerFailure = 1 << 20,
 }
 
 use Prerequisite::{
@@ -88,6 +90,7 @@ impl Prerequisite {
             Write => "a successful write",
             AdminDone => "a successful membership change or leadership transfer",
             End => "the final reads at the end of the run",
+            Prerequisite::FinalPowerFailure => "the power failure at the end of the run",
         }
     }
 }
@@ -205,6 +208,10 @@ impl ExercisedChecks {
             }
             EventKind::AdminDone { .. } => self.mark(AdminDone),
             EventKind::Phase { name: Phase::FinalReads } => self.mark(End),
+            // The power failure of the final durability check is the only crash without a fault.
+            EventKind::DiskContents { .. } | EventKind::Crash { fault: 0, .. } => {
+                self.mark(Prerequisite::FinalPowerFailure);
+            }
             _ => {}
         }
     }
@@ -253,6 +260,7 @@ impl ExercisedChecks {
             Durable,
             Prerequisite::Note,
             Members,
+            Prerequisite::FinalPowerFailure,
         ];
         self.seen & !idle.iter().fold(0, |sum, seen| sum | *seen as u32) == 0
     }
@@ -324,6 +332,18 @@ mod tests {
         seen.observe(&note(RaftEvent::Commit { index: 1 }));
         assert!(seen.was_exercised("commit-monotonic") && !seen.was_exercised("commit-quorum"));
         assert!(!seen.is_vacuous());
+    }
+
+    #[test]
+    fn durability_needs_the_final_power_failure() {
+        let mut seen = ExercisedChecks::default();
+        seen.mark(Write);
+        for name in [Phase::FinalReads, Phase::DurabilityCheck] {
+            seen.observe(&event(EventKind::Phase { name }));
+        }
+        assert!(!seen.was_exercised("durability"), "a volatile system never loses power");
+        seen.observe(&event(EventKind::DiskContents { node: 1, found: Box::default() }));
+        assert!(seen.was_exercised("durability"));
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //!   invariants as each event arrives. When the run ends, it checks durability and linearizability
 //!   and returns a [`Verdict`](squall_trace::Verdict). [`checks`] lists all checks.
 //! * [`liveness`] detects a cluster that stalls although a healthy quorum is available.
+//! * [`availability`] measures the outages that clients observe, and the time to recover.
 //! * [`ExercisedChecks`] records which checks had anything to examine, so that a check that passed
 //!   only for lack of data is reported as such.
 //! * [`CoverageTracker`] counts the [coverage points](squall_trace::CoveragePoint) that the run
@@ -37,6 +38,7 @@
 //! assert_eq!(checker.violations()[0].signature(), "election-safety/two-leaders-one-term");
 //! ```
 
+pub mod availability;
 pub mod checker;
 mod committed;
 mod configuration;
@@ -45,6 +47,7 @@ pub mod exercised;
 mod index_table;
 mod invariants;
 pub mod liveness;
+mod membership;
 mod per_node;
 mod replica;
 mod requests;
@@ -63,4 +66,5 @@ pub use configuration::InitialMembers;
 pub use coverage::{CoverageTracker, ReachedPoint};
 pub use exercised::{ExercisedChecks, checks_by_raft_event};
 pub use invariants::event_order::RAFT_EVENT_ORDER;
+pub use membership::Membership;
 pub use squall_history::violation::without_location;

@@ -4,7 +4,8 @@
 //! unreachable. The monitor therefore enforces a conditional guarantee throughout the run (Raft
 //! §5.6): if a quorum has been up, fully connected and free of other faults for a whole *bound*
 //! while clients kept sending requests, a client must have received a response that needed the
-//! quorum. The bound is `limits.available-within`, or twelve election timeouts if that is longer.
+//! quorum. The bound is `limits.available-within`, or twelve of the election timeouts in
+//! effect if that is longer.
 //!
 //! For example, take three nodes and a bound of 3 s. If n3 is isolated at 1 s and n2 restarts at 2
 //! s, then {n1, n2} must have served a request by 5 s.
@@ -16,8 +17,10 @@
 //!   ends.
 //! * The quorum must be a majority of every configuration that was in force during the bound.
 //! * Without pre-vote and check-quorum, a partially connected node can disrupt the leader forever
-//!   (Ongaro's thesis, §6.2 and §9.6). For such systems, partitions restart the bound too. If a
-//!   restart disables either feature on some nodes, the monitor is off.
+//!   (Ongaro's thesis, §6.2 and §9.6). For such systems, and while a node runs with either feature
+//!   disabled, partitions and restarts outside the quorum restart the bound too.
+//!
+//! The time for which progress was not required is reported with a [`ProgressWaiver`].
 //!
 //! Unlike a safety violation, a stall is the absence of events. The simulator therefore has to poll
 //! the [`LivenessMonitor`], and tell it about link states. It also enforces the deadlines of the
@@ -27,10 +30,13 @@ use std::collections::VecDeque;
 
 use squall_history::{CowStr, OpId, Outcome, check};
 use squall_system::{
-    ClientId, DiskFault, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, ReadPath, Refusal, Role,
+    ClientId, DiskFault, Nanos, NodeId, NodeSet, NodeStatus, ReadPath, Refusal, Role,
 };
 use squall_trace::text::time;
-use squall_trace::{Event, EventKind, Histogram};
+use squall_trace::{Event, EventKind};
+
+use crate::availability::ProgressWaiver;
+use crate::membership::Membership;
 
 check! {
     /// the cluster makes progress whenever a healthy quorum is available
@@ -100,38 +106,35 @@ pub struct LivenessMonitor {
     fault_free_since: Nanos,
     /// Whether the system guarantees progress for a quorum despite disruptive nodes outside it.
     tolerates_disruption: bool,
-    /// The log index, voters and outgoing voters of the latest configuration that any node has
-    /// applied.
-    configuration: (u64, NodeSet, NodeSet),
-    /// Earlier configurations, as `(time replaced, voters, outgoing voters)`.
-    past_configurations: VecDeque<(Nanos, NodeSet, NodeSet)>,
+    /// The time at which the last fault ends that lets nodes outside the quorum disrupt it. This may
+    /// be in the future.
+    undisrupted_since: Nanos,
+    /// The last time at which a node was running without pre-vote or check-quorum because of a
+    /// `restart` fault.
+    unprotected_at: Option<Nanos>,
+    membership: Membership,
+    /// Earlier memberships, each with the time at which it was replaced.
+    past_memberships: VecDeque<(Nanos, Membership)>,
     /// Tracks when a client last received a response that required a quorum. Local and lease reads
     /// don't count.
     answered: ProgressTracker,
     /// The start of the current period of continuous client activity.
     active_since: Nanos,
     last_attempt_at: Nanos,
-    /// The time at which a quorum last became available. Reset to `None` once a client receives a
-    /// response.
-    recovering_since: Option<Nanos>,
-    available: bool,
     requests: RequestMonitor,
     /// The progress of each node, indexed by node ID.
     nodes: [NodeProgress; 64],
-    /// A histogram of recovery times: the delay between a quorum becoming available and the next
-    /// response to a client.
-    pub recoveries: Histogram,
 }
 
 impl LivenessMonitor {
-    /// Creates the monitor for a cluster of `nodes` nodes with these initial `voters`.
+    /// Creates the monitor for a cluster of `nodes` nodes with this initial `membership`.
     ///
-    /// If `bound` is `None`, the monitor only measures recovery times and never requires progress.
+    /// If `bound` is `None`, the monitor never requires progress.
     /// `tolerates_disruption` says whether a quorum keeps making progress despite partially
     /// connected nodes outside it.
     #[must_use]
     pub fn new(
-        voters: NodeSet,
+        membership: Membership,
         nodes: u64,
         clients: u64,
         bound: Option<Nanos>,
@@ -143,23 +146,57 @@ impl LivenessMonitor {
             open_since: vec![[0; 64]; 64],
             fault_free_since: 0,
             tolerates_disruption,
-            configuration: (0, voters, NodeSet::EMPTY),
-            past_configurations: VecDeque::new(),
+            undisrupted_since: 0,
+            unprotected_at: None,
+            membership,
+            past_memberships: VecDeque::new(),
             answered: ProgressTracker::default(),
             active_since: NEVER,
             last_attempt_at: 0,
-            recovering_since: None,
-            available: false,
             requests: RequestMonitor::new(nodes, clients),
             nodes: [NodeProgress::default(); 64],
-            recoveries: Histogram::default(),
         }
     }
 
-    /// Returns the voters and outgoing voters of the latest applied configuration.
+    /// Returns the committed membership.
+    #[inline]
     #[must_use]
-    pub fn configuration(&self) -> (NodeSet, NodeSet) {
-        (self.configuration.1, self.configuration.2)
+    pub fn membership(&self) -> Membership {
+        self.membership
+    }
+
+    /// Records a change of the committed membership.
+    pub fn set_membership(&mut self, now: Nanos, membership: Membership) {
+        let bound = self.bound.unwrap_or(0);
+        self.past_memberships.retain(|(at, _)| at.saturating_add(bound) > now);
+        self.past_memberships.push_back((now, self.membership));
+        self.membership = membership;
+    }
+
+    /// Changes the bound, because the election timeouts in effect have changed.
+    pub fn set_bound(&mut self, bound: Option<Nanos>) {
+        self.bound = bound;
+    }
+
+    /// Records that a node is running with pre-vote or check-quorum disabled by a restart. Must be
+    /// called periodically for as long as that is the case.
+    pub fn register_unprotected_node(&mut self, now: Nanos) {
+        self.unprotected_at = Some(now);
+    }
+
+    /// Returns the reason why progress is not required at the moment, if there is one.
+    #[must_use]
+    pub fn waiver(&self, now: Nanos) -> Option<ProgressWaiver> {
+        let is_disrupted = self.undisrupted_since > now;
+        if self.bound.is_none() {
+            Some(ProgressWaiver::Disabled)
+        } else if is_disrupted && !self.tolerates_disruption {
+            Some(ProgressWaiver::Contract)
+        } else if is_disrupted && self.unprotected_at == Some(now) {
+            Some(ProgressWaiver::Settings)
+        } else {
+            (self.fault_free_since > now).then_some(ProgressWaiver::Fault)
+        }
     }
 
     /// Updates the monitor with the next event of the run.
@@ -167,19 +204,15 @@ impl LivenessMonitor {
     pub fn observe(&mut self, event: &Event) {
         self.requests.observe(event);
         match &event.kind {
-            EventKind::Start { node, .. } => self.up_since[*node as usize] = event.at,
+            EventKind::Start { node, .. } => {
+                self.up_since[*node as usize] = event.at;
+                self.undisrupted_since = self.undisrupted_since.max(event.at);
+            }
             EventKind::Crash { node, .. }
             | EventKind::Halt { node, .. }
             | EventKind::Panic { node, .. }
             | EventKind::DiskFault { node, what: DiskFault::Quarantined, .. } => {
                 self.up_since[*node as usize] = NEVER;
-            }
-            EventKind::Note { note: RaftEvent::Conf { index, voters, outgoing, .. }, .. }
-                if *index > self.configuration.0 =>
-            {
-                let (_, old, leaving) = self.configuration;
-                self.past_configurations.push_back((event.at, old, leaving));
-                self.configuration = (*index, *voters, *outgoing);
             }
             EventKind::Attempt { id, .. } if id.client > 0 => {
                 if event.at > self.last_attempt_at + MAX_REQUEST_GAP || self.active_since == NEVER {
@@ -192,24 +225,9 @@ impl LivenessMonitor {
                     && !matches!(path, ReadPath::Local | ReadPath::Lease)
                 {
                     self.answered.advance(event.at);
-                    if let Some(since) = self.recovering_since.take() {
-                        self.recoveries.add(event.at - since);
-                    }
                 }
             }
             _ => {}
-        }
-    }
-
-    /// Discards past configurations that were replaced longer ago than the liveness bound.
-    fn drop_old_configurations(&mut self, now: Nanos) {
-        let bound = self.bound.unwrap_or(0);
-        while self
-            .past_configurations
-            .front()
-            .is_some_and(|(at, ..)| at.saturating_add(bound) <= now)
-        {
-            self.past_configurations.pop_front();
         }
     }
 
@@ -220,9 +238,8 @@ impl LivenessMonitor {
     /// cut links. Such a fault doesn't suspend the requirement, provided that the system tolerates
     /// disruptive nodes.
     pub fn register_fault(&mut self, until: Nanos, visible: bool) {
-        if !visible || !self.tolerates_disruption {
-            self.fault_free_since = self.fault_free_since.max(until);
-        }
+        let since = if visible { &mut self.undisrupted_since } else { &mut self.fault_free_since };
+        *since = until.max(*since);
     }
 
     /// Records whether a node's commit and applied indexes have advanced. `events` is the number of
@@ -252,14 +269,12 @@ impl LivenessMonitor {
         self.nodes[id as usize]
     }
 
-    /// Updates the link states, and starts timing a recovery if a quorum has become available. Must
-    /// be called whenever a link may have changed.
+    /// Updates the link states. Must be called whenever a link may have changed.
     pub fn update_link_states(
         &mut self,
         now: Nanos,
         nodes: NodeId,
         is_cut: impl Fn(NodeId, NodeId) -> bool,
-        status: impl Fn(NodeId) -> NodeStatus,
     ) {
         for from in 1..=nodes {
             for to in (1..=nodes).filter(|&to| to != from) {
@@ -270,12 +285,6 @@ impl LivenessMonitor {
                     *since = now;
                 }
             }
-        }
-        self.drop_old_configurations(now);
-        let available = self.quorum(now, 0, status).is_some();
-        if available != self.available {
-            self.available = available;
-            self.recovering_since = available.then_some(now);
         }
     }
 
@@ -338,19 +347,19 @@ impl LivenessMonitor {
         status: impl Fn(NodeId) -> NodeStatus,
     ) -> Option<NodeSet> {
         let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
-        if !has_lasted(self.fault_free_since) {
+        let is_protected = self.tolerates_disruption && self.unprotected_at.is_none_or(has_lasted);
+        if !has_lasted(self.fault_free_since)
+            || !is_protected && !has_lasted(self.undisrupted_since)
+        {
             return None;
         }
-        let (_, voters, outgoing) = self.configuration;
-        let candidates: NodeSet = voters
-            .union(outgoing)
+        let candidates: NodeSet = self
+            .membership
+            .possible_voters()
             .iter()
             .filter(|&node| has_lasted(self.up_since[node as usize]))
             .collect();
-        let has_majorities = |set: NodeSet, voters: NodeSet, outgoing: NodeSet| {
-            voters.has_majority_in(set) && outgoing.has_majority_in(set)
-        };
-        if !has_majorities(candidates, voters, outgoing) {
+        if !self.membership.is_quorum(candidates) {
             return None;
         }
         let open = |from: NodeId, to: NodeId| {
@@ -358,13 +367,14 @@ impl LivenessMonitor {
                 && has_lasted(self.open_since[to as usize][from as usize])
         };
         candidates.iter().map(|center| find_connected_set(center, candidates, open)).find(|&set| {
-            has_majorities(set, voters, outgoing)
-                && self.past_configurations.iter().all(|&(at, voters, outgoing)| {
-                    has_lasted(at) || has_majorities(set, voters, outgoing)
-                })
+            self.membership.is_quorum(set)
+                && self
+                    .past_memberships
+                    .iter()
+                    .all(|(at, past)| has_lasted(*at) || past.is_quorum(set))
                 && set.iter().all(|node| {
                     let NodeStatus { voters, outgoing, .. } = status(node);
-                    has_majorities(set, voters, outgoing)
+                    voters.has_majority_in(set) && outgoing.has_majority_in(set)
                 })
         })
     }
@@ -399,7 +409,7 @@ fn describe_node(id: NodeId, status: &NodeStatus, since: Nanos) -> String {
 ///
 /// Finding the largest clique is NP-hard. Missing one is safe, because it only skips a liveness
 /// check.
-fn find_connected_set(
+pub(crate) fn find_connected_set(
     center: NodeId,
     candidates: NodeSet,
     open: impl Fn(NodeId, NodeId) -> bool,
@@ -674,9 +684,13 @@ mod tests {
         );
     }
 
+    fn first_n(voters: u64) -> Membership {
+        Membership { voters: NodeSet::first_n(voters), ..Membership::default() }
+    }
+
     /// Creates a monitor for three connected voters that started at time 0.
     fn three() -> LivenessMonitor {
-        let mut monitor = LivenessMonitor::new(NodeSet::first_n(3), 3, 1, Some(3 * SECOND), true);
+        let mut monitor = LivenessMonitor::new(first_n(3), 3, 1, Some(3 * SECOND), true);
         (1..=3).for_each(|node| start(&mut monitor, 0, node));
         monitor
     }
@@ -691,7 +705,7 @@ mod tests {
                 record(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
             }
         }
-        let voters = monitor.configuration().0;
+        let voters = monitor.membership.voters;
         let status = |_| NodeStatus { voters, ..NodeStatus::default() };
         monitor.quorum_expected_to_progress(END, status).is_some()
     }
@@ -723,6 +737,11 @@ mod tests {
             monitor.register_fault(at, true);
         };
         assert!(!is_due_after(disturbs), "without pre-vote, every fault restarts the bound");
+        let unprotected = |monitor: &mut LivenessMonitor, at| {
+            monitor.register_fault(at, true);
+            monitor.register_unprotected_node(at);
+        };
+        assert!(!is_due_after(unprotected), "a restart has disabled pre-vote");
         assert!(
             is_due_after(|monitor, at| start(monitor, at, 2)),
             "the other two nodes form a quorum"
@@ -730,11 +749,9 @@ mod tests {
         assert!(!is_due_after(|monitor, at| (2..=3).for_each(|node| start(monitor, at, node))));
         let heals = |isolated: NodeId| {
             is_due(|monitor, at| {
-                let status =
-                    |_| NodeStatus { voters: NodeSet::first_n(3), ..NodeStatus::default() };
                 let is_cut =
                     |from, to| at < 3 * SECOND && (from == isolated || to == isolated || from == 3);
-                monitor.update_link_states(at, 3, is_cut, status);
+                monitor.update_link_states(at, 3, is_cut);
                 true
             })
         };
@@ -753,13 +770,7 @@ mod tests {
 
     #[test]
     fn quorum_must_cover_recent_configurations() {
-        let leaves = |count| {
-            is_due_after(|monitor, at| {
-                let (voters, none) = (NodeSet::first_n(count), NodeSet::EMPTY);
-                let note = RaftEvent::Conf { index: 9, voters, outgoing: none, learners: none };
-                record(monitor, at, EventKind::Note { node: 1, note });
-            })
-        };
+        let leaves = |count| is_due_after(|monitor, at| monitor.set_membership(at, first_n(count)));
         assert!(leaves(2), "two nodes are a quorum of the old configuration");
         assert!(!leaves(1), "one node is not a quorum of the old configuration");
     }

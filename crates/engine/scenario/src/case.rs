@@ -23,19 +23,26 @@
 //!   fault-free run.
 //! * `[[op]]` pins the client operations, as it does in a scenario. In a case with a `recorded` key,
 //!   they are optional by default, because the saved run may have failed before all of them started.
+//! * A case that must pass can also state the conditions that it guards: the coverage points in
+//!   `[require]`, and the checks in `expect.checks`. If its run stops reaching them, passing no
+//!   longer shows that the bug is absent.
 
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
 
-use crate::expect::{RecoveryBounds, SweepExpectation};
+use crate::expect::SweepExpectation;
 use crate::faults::{ScriptedFault, fault_to_json};
-use crate::parse::quantity::write_seed;
+use crate::parse::quantity::{format_duration, write_seed};
 use crate::scenario::Scenario;
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
 pub const CASE_VERSION: &str = "1.1";
+
+/// The exemption that every case with a failure signature has. Shrinking removes all client
+/// operations that the failure doesn't need, so none may be left to succeed once the bug is fixed.
+const IMPLIED_EXEMPTION: (&str, &str) = ("linearizable", "the case's failure may need no writes");
 
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +51,8 @@ pub struct Case {
     pub title: String,
     /// The expected verdict.
     pub expect: ExpectedCaseVerdict,
+    /// The checks that a passing run must exercise.
+    pub required_checks: Vec<String>,
     /// The name of the scenario that this case inherits its settings from, or `None` if the case is
     /// self-contained.
     pub base_scenario: Option<String>,
@@ -128,13 +137,20 @@ impl Case {
             swarm: Vec::new(),
             faults: faults.iter().map(readable).collect(),
             required_coverage: Vec::new(),
-            expect: scenario_expect(&expect),
-            // Recovery bounds apply to a whole sweep, not to a single run.
-            recovery: RecoveryBounds::default(),
+            recovery: scenario.recovery.for_single_run(),
             ..scenario.clone()
         };
         scenario.workload.script.iter_mut().for_each(|op| op.optional = true);
-        Case { title, expect, base_scenario: None, scenario, seed, recorded: Some(recorded) }
+        apply_expectation(&mut scenario, &expect);
+        Case {
+            title,
+            expect,
+            required_checks: Vec::new(),
+            base_scenario: None,
+            scenario,
+            seed,
+            recorded: Some(recorded),
+        }
     }
 
     /// Serializes the case as TOML that [`crate::parse_case`] reads back unchanged.
@@ -143,12 +159,16 @@ impl Case {
     /// refer to a base scenario.
     #[must_use]
     pub fn to_toml(&self) -> String {
-        let document = self.scenario.to_json_document();
+        let mut scenario = self.scenario.clone();
+        if self.expect.signature().is_some() {
+            scenario.exempt.retain(|check, reason| (&**check, &**reason) != IMPLIED_EXEMPTION);
+        }
+        let document = scenario.to_json_document();
         let defaults = Scenario::default().to_json_document();
         let mut out = String::new();
         write_key(&mut out, "squall-case", &CASE_VERSION.into());
         write_key(&mut out, "title", &self.title.as_str().into());
-        write_key(&mut out, "expect", &expect_document(&self.expect));
+        write_key(&mut out, "expect", &expect_document(self));
         write_key(&mut out, "seed", &write_seed(self.seed));
         if let Some(recorded) = &self.recorded {
             write_key(&mut out, "recorded", &recorded_document(recorded));
@@ -160,8 +180,7 @@ impl Case {
         }
         let document = document.as_object().expect("a scenario serializes to a table");
         let own = |key: &str| {
-            !["name", "about", "expect", "op", "draw", "swarm", "fault", "assert", "require"]
-                .contains(&key)
+            !["name", "about", "expect", "op", "draw", "swarm", "fault", "assert"].contains(&key)
         };
         let changed =
             |(key, value): &(&String, &Value)| own(key) && defaults.get(key) != Some(value);
@@ -201,21 +220,32 @@ impl Case {
     }
 }
 
-/// Converts a case's expected verdict into the equivalent `[expect]` section of a scenario.
-pub(crate) fn scenario_expect(expect: &ExpectedCaseVerdict) -> SweepExpectation {
-    match expect {
+/// Sets the scenario's `[expect]` and `[exempt]` sections to match a case's expected verdict.
+pub(crate) fn apply_expectation(scenario: &mut Scenario, expect: &ExpectedCaseVerdict) {
+    scenario.expect = match expect {
         ExpectedCaseVerdict::Pass { .. } => SweepExpectation::Pass,
         ExpectedCaseVerdict::Fail { signature } => {
             SweepExpectation::Fail { signatures: vec![signature.clone()], within: 1 }
         }
+    };
+    if expect.signature().is_some() {
+        let (check, reason) = IMPLIED_EXEMPTION;
+        scenario.exempt.entry(check.to_owned()).or_insert_with(|| reason.to_owned());
     }
 }
 
-fn expect_document(expect: &ExpectedCaseVerdict) -> Value {
+fn expect_document(case: &Case) -> Value {
+    let expect = &case.expect;
     let mut fields = Map::new();
     fields.insert("verdict".to_owned(), expect.name().into());
     if let Some(signature) = expect.signature() {
         fields.insert("sig".to_owned(), signature.into());
+    }
+    if !case.required_checks.is_empty() {
+        fields.insert("checks".to_owned(), case.required_checks.clone().into());
+    }
+    if let Some(max) = case.scenario.recovery.max {
+        fields.insert("recovery".to_owned(), serde_json::json!({ "max": format_duration(max) }));
     }
     Value::Object(fields)
 }

@@ -48,24 +48,30 @@ pub fn signature_matches(pattern: &str, signature: &str) -> bool {
     }
 }
 
-/// Upper bounds on the distribution of recovery times in a sweep, in nanoseconds of virtual time.
+/// Upper bounds on the distribution of recovery times, in nanoseconds of virtual time.
 ///
-/// A recovery starts when a quorum becomes available again and ends with the first client response
-/// that required that quorum.
+/// A recovery starts when a quorum becomes available again, or when a healthy quorum stops
+/// responding, as it does in a failover. It ends with the next client response that requires a
+/// quorum. The maximum applies to each run, and the percentiles apply to a whole sweep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryBounds {
     /// The bound on the median recovery time.
     pub p50: Option<Nanos>,
     /// The bound on the 99th percentile of recovery times.
     pub p99: Option<Nanos>,
-    /// The bound on the longest recovery time.
+    /// The bound on every recovery time. A run that exceeds it fails.
     pub max: Option<Nanos>,
 }
 
 impl RecoveryBounds {
-    /// The failure signature that is reported when a sweep's recovery times exceed a bound. It
-    /// applies to the sweep as a whole, never to a single run.
+    /// The failure signature that is reported when a run or a sweep exceeds a bound.
     pub const FAILURE_SIGNATURE: &'static str = "recovery/slow";
+
+    /// Returns the bounds that apply to a single run.
+    #[must_use]
+    pub fn for_single_run(self) -> Self {
+        RecoveryBounds { max: self.max, ..RecoveryBounds::default() }
+    }
 
     /// Iterates over the bounds that are set. Each item holds the bound's name, its quantile in
     /// thousandths (990 for `p99`) and its limit in nanoseconds.
@@ -155,12 +161,12 @@ pub(crate) fn expect_schema() -> Json {
         json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+(#[!-~]*)?|\\*)$" });
     let bound = |description: &str| described(reference("duration"), description);
     let recovery = [
-        ("p50", bound("Upper bound on the median recovery time.")),
-        ("p99", bound("Upper bound on the 99th percentile of recovery times.")),
-        ("max", bound("Upper bound on the longest recovery time.")),
+        ("p50", bound("Upper bound on the median recovery time of a sweep.")),
+        ("p99", bound("Upper bound on the 99th percentile of a sweep's recovery times.")),
+        ("max", bound("Upper bound on every recovery time. A run that exceeds it fails.")),
     ];
-    let description = "Bounds on recovery time across a sweep, measured from the moment a quorum \
-        is available again to the first client response.";
+    let description = "Bounds on the time for which clients wait for a healthy quorum after a \
+        failover or after the quorum has returned.";
     let signatures =
         "The failure signatures that the sweep must find, each as check/kind or check/*.";
     let within = "The number of seeds, counting from seed 0, that may be run to find all of the expected \

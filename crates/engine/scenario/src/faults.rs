@@ -140,6 +140,12 @@ faults! { $
         up: (Nanos, Nanos) => (Nanos, Nanos) = process::UpTime,
     }
 
+    /// Kills a node permanently. It is not restarted, even when all other faults end.
+    Destroy = "destroy", DurationSemantics::Instant, {
+        /// The node to destroy. A node that is named explicitly may already be down.
+        target: Vec<FaultTarget> => FaultTarget,
+    }
+
     /// Restarts a node with different settings.
     Restart = "restart", DurationSemantics::Downtime, {
         /// The node to restart.

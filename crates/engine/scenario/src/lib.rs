@@ -54,6 +54,7 @@ pub use diagnostic::{Diagnostic, Diagnostics};
 pub use expect::{RecoveryBounds, SweepExpectation, signature_matches};
 pub use faults::*;
 pub use parse::case::{is_case_file, parse_case, parse_case_bytes};
+pub use parse::quantity::format_duration;
 pub use parse::settings::check_settings;
 pub use parse::{SCENARIO_BYTES_MAX, parse_fault, parse_scenario, parse_scenario_bytes};
 pub use plan::*;

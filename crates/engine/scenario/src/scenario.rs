@@ -62,7 +62,7 @@ pub struct Scenario {
     pub limits: Limits,
     /// The expected verdict.
     pub expect: SweepExpectation,
-    /// Bounds on recovery times across a sweep.
+    /// Bounds on recovery times.
     pub recovery: RecoveryBounds,
     /// The checks that are allowed to have nothing to verify in a sweep, each mapped to the reason
     /// for the exemption.
@@ -135,7 +135,7 @@ section! {
         /// injected.
         pub duration: Nanos = 8 * SECOND, OptionKind::Duration(MILLI);
         /// The time that the cluster has to elect a leader, commit its log and converge after all
-        /// faults have ended.
+        /// faults have ended. The effective limit is at least twelve election timeouts.
         pub settle: Nanos = 10 * SECOND, OptionKind::Duration(MILLI);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: HealScope = HealScope::All, Choice::new("heal");
@@ -143,6 +143,9 @@ section! {
         /// quorum is up, connected and free of other faults. The effective limit is at least twelve
         /// election timeouts. 0 disables the check.
         pub available_within: Nanos = 3 * SECOND, OptionKind::Duration(0);
+        /// Whether to enforce `available-within` whenever a quorum is running and connected, even
+        /// if the system's contract or an active fault would excuse the outage.
+        pub require_progress: bool = false, OptionKind::Flag;
         /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
         /// 500,000 per second of the fault phase, and at least 5,000,000.
         pub events_max: u64 = Limits::default_events_max(8 * SECOND), OptionKind::Int(1, INT_OPTION_MAX);

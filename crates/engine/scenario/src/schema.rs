@@ -174,6 +174,16 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
                 "The expected failure signature (check/kind). For a case that must pass, \
                      the signature that it failed with before the bug was fixed.",
             ),
+            property(
+                "checks",
+                build::one_or_more(text()),
+                "The checks that a passing run must exercise.",
+            ),
+            property(
+                "recovery",
+                table(&["max"], [("max", build::reference("duration"))]),
+                "The upper bound on every recovery time. A run that exceeds it fails.",
+            ),
         ],
     );
     let hash = json!({ "type": "string", "pattern": "^[0-9a-f]{12}$" });

@@ -177,6 +177,22 @@ impl Network {
         self.cuts.find(from, to)
     }
 
+    /// Returns `true` if the link delivers nothing at the time `now`, because it is partitioned,
+    /// clogged or loses every message.
+    #[must_use]
+    pub fn is_blocked(&self, now: Nanos, from: u64, to: u64) -> bool {
+        self.cuts.find(from, to).is_some()
+            || self.clogs.free_at(from, to) > now
+            || self.is_delivery_blocked(from, to)
+            || self.layers.loses_everything(from, to)
+    }
+
+    /// Returns `true` if a fault overrides the conditions of any link.
+    #[must_use]
+    pub fn is_degraded(&self) -> bool {
+        self.layers.has_fault()
+    }
+
     /// Cuts the directed `(from, to)` links in `pairs` on behalf of `fault`. A link stays cut until
     /// every fault that cuts it has been healed.
     ///

@@ -1,5 +1,6 @@
 //! The list of all checks and failure signatures.
 
+use squall_checker::availability::Recovery;
 use squall_checker::liveness::Liveness;
 use squall_history::violation::{Check, ViolationKind};
 
@@ -14,7 +15,12 @@ const DETERMINISM: Check = Check {
 };
 
 fn all() -> impl Iterator<Item = Check> {
-    squall_checker::checks().chain([Liveness::CHECK, AssertionFailure::CHECK, DETERMINISM])
+    squall_checker::checks().chain([
+        Liveness::CHECK,
+        Recovery::CHECK,
+        AssertionFailure::CHECK,
+        DETERMINISM,
+    ])
 }
 
 /// Returns the name and description of every check that is applied to a run.

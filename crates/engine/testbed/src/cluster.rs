@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use squall_scenario::RandomSource;
 use squall_sim::{Disk, RngStream, StreamKey};
+use squall_system::options::OptionValue;
 use squall_system::panics::Panic;
 use squall_system::{
     Boot, ConfigOverrides, Effect, Effects, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, Random,
@@ -97,6 +98,9 @@ impl<S: System> Cluster<S> {
     /// Starts a node from the current contents of its disk.
     pub(crate) fn start(&mut self, world: &mut World<'_, S::Message>, id: NodeId, cause: u64) {
         assert!(!self[id].is_up(), "n{id} is already running");
+        if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
+            self.abandon_non_members(world, NodeSet::from_bits(bits));
+        }
         let incarnation = self[id].incarnation;
         let reports = world.effective_plan.contract.raft_events;
         let cause = world.record(cause, EventKind::Start { node: id, incarnation, reports });
@@ -118,6 +122,17 @@ impl<S: System> Cluster<S> {
             }
             Ok(Err(halt)) => self[id].halt(world, halt),
             Err(panic) => self[id].panicked(world, panic),
+        }
+    }
+
+    /// Keeps down the stopped nodes that a forced membership leaves out. The operator considers them
+    /// lost, and restarting them would create a second cluster.
+    fn abandon_non_members(&mut self, world: &mut World<'_, S::Message>, members: NodeSet) {
+        for node in self.iter_mut().filter(|node| !members.contains(node.id)) {
+            let is_stopped = matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed);
+            if is_stopped && node.setup.get(ConfigOverrides::MEMBERS_KEY).is_none() {
+                node.destroy(world, 0);
+            }
         }
     }
 

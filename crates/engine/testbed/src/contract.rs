@@ -25,9 +25,6 @@ use squall_trace::FaultId;
 
 use crate::nemesis::missed::{MissReason, MissedOperation};
 
-/// The minimum liveness bound, in election timeouts.
-const MIN_ELECTION_TIMEOUTS: u64 = 12;
-
 // Reasons for skipping a fault or setting. Each is a clause about the system that can follow
 // "because".
 const UNSUPPORTED_SETTING: &str = "the system does not support these settings";
@@ -255,30 +252,26 @@ impl<'a> EffectivePlan<'a> {
         }
     }
 
-    /// Returns the election timeout used to derive liveness deadlines. This is the timeout that the
+    /// Returns the election timeout with which the nodes start. This is the timeout that the
     /// system declares it will actually use or, if it declares none, the scenario's value.
     pub(crate) fn election_timeout(&self) -> Nanos {
         let requested = self.plan.scenario.node.election_timeout();
         self.contract.settings.election_timeout.effective_value(requested).unwrap_or(requested)
     }
 
-    /// Returns the time within which a healthy quorum must respond during the fault phase, or `None`
-    /// if the plan disables that requirement.
-    pub(crate) fn liveness_bound(&self) -> Option<Nanos> {
-        let Scenario { node, limits, .. } = &self.plan.scenario;
-        let mut election_timeout = self.election_timeout();
-        for planned in &self.plan.faults {
-            let Fault::Restart(Restart { setup, .. }) = &planned.fault else { continue };
-            let disables = |key| setup.get(key) == Some(OptionValue::Flag(false));
-            if disables("pre-vote") || disables("check-quorum") {
-                return None;
-            }
-            if let Some(OptionValue::Int(ticks)) = setup.get("election-ticks") {
-                election_timeout = election_timeout.max(node.tick.saturating_mul(ticks));
-            }
+    /// Returns the election timeout of a node that was restarted with the settings in `setup`.
+    pub(crate) fn election_timeout_with(&self, setup: &ConfigOverrides) -> Nanos {
+        match setup.get("election-ticks") {
+            Some(OptionValue::Int(ticks)) => self.plan.scenario.node.tick.saturating_mul(ticks),
+            _ => self.election_timeout(),
         }
-        let minimum = election_timeout.saturating_mul(MIN_ELECTION_TIMEOUTS);
-        (limits.available_within > 0).then_some(limits.available_within.max(minimum))
+    }
+
+    /// Returns `true` if the plan restarts a node with a forced membership.
+    pub(crate) fn forces_membership(&self) -> bool {
+        self.plan.faults.iter().any(|planned| {
+            matches!(&planned.fault, Fault::Restart(restart) if restart.setup.get(ConfigOverrides::MEMBERS_KEY).is_some())
+        })
     }
 
     /// Returns an estimate of how many compacted entries may still be on a node's disk.
@@ -322,7 +315,9 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
     let is_volatile = contract.restart == RestartContract::Volatile;
     let capabilities = &contract.capabilities;
     let skip_reason = match fault {
-        Fault::Crash(_) | Fault::CrashLoop(_) => is_volatile.then_some(VOLATILE),
+        Fault::Crash(_) | Fault::CrashLoop(_) | Fault::Destroy(_) => {
+            is_volatile.then_some(VOLATILE)
+        }
         Fault::Restart(_) if is_volatile => Some(VOLATILE),
         Fault::Restart(Restart { setup, .. }) => {
             let is_unknown = |key| setup.get(key).is_some() && !contract.overrides.contains(&key);

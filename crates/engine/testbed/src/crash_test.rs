@@ -45,7 +45,7 @@ use squall_scenario::{
 };
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::options::MILLI;
-use squall_system::{EffectKind, Nanos, NodeId};
+use squall_system::{EffectKind, Nanos, NodeId, NodeSet};
 use squall_trace::{EventKind, Phase, Query, Verdict};
 
 use crate::shrink::operations::fault_phase_operations;
@@ -85,6 +85,8 @@ pub struct CrashTestOptions {
 pub struct CrashTestReport {
     /// For each node, the 1-based position of the last effect at which a crash was tested.
     pub effects: BTreeMap<NodeId, u64>,
+    /// The spare nodes that were not tested, because they don't join the cluster in the short run.
+    pub idle_spares: NodeSet,
     /// The number of crash points covered, by type of effect.
     pub points: BTreeMap<&'static str, u64>,
     /// The number of runs in which two nodes were crashed at randomly chosen points.
@@ -122,7 +124,8 @@ pub enum CrashTestPlanError {
 /// Creates a short plan for [`crash_test`] that replays the first `operations` client operations of
 /// `plan`.
 ///
-/// The fault phase ends shortly after the last of these operations, and later faults are dropped.
+/// The fault phase ends shortly after the last of these operations, and later faults are dropped. If
+/// a required membership change adds a spare node, the fault phase lasts until that is complete.
 ///
 /// # Errors
 ///
@@ -151,9 +154,13 @@ pub fn shortened_plan(
     workload.attempt_timeout = workload.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT);
     // Run the script once to find out when its last operation completes.
     let mut in_fault_phase = true;
+    let adds_spare = plan.faults.iter().any(|planned| {
+        !planned.optional && matches!(planned.fault, Fault::Reconfigure(_) | Fault::Membership(_))
+    }) && plan.scenario.cluster.spares > 0;
     let report = run(&crate::plan(&short.scenario, short.seed), &mut |event| match event.kind {
         EventKind::Phase { name } => in_fault_phase = name == Phase::Faults,
         EventKind::Return { .. } if in_fault_phase => ends = event.at,
+        EventKind::AdminDone { .. } if adds_spare => ends = event.at,
         _ => {}
     });
     if let Some(signature) = report.verdict.signature() {
@@ -182,6 +189,8 @@ pub fn crash_test(
         let effects = search.cover_node(node);
         if node <= members || effects > 0 {
             search.report.effects.insert(node, effects);
+        } else if !search.report.is_cancelled {
+            search.report.idle_spares.insert(node);
         }
     }
     search.cover_pairs();
@@ -343,6 +352,7 @@ impl Search<'_, '_> {
             .zip(points)
             .map(|(number, point)| point.fault(self.plan, number, self.options.downtime));
         plan.faults.splice(0..0, faults);
+        crate::plan::assign_unique_ids(&mut plan.faults);
         let mut site = None;
         let report = (self.run)(&plan, &mut |event| {
             // The injected crashes come first in the plan. Crashes with other fault numbers belong

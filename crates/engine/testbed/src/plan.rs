@@ -22,6 +22,8 @@
 //! Client operations are not stored in the plan. They are generated on demand from the seed, the
 //! client id and the operation number (see [`crate::workload`]).
 
+use std::collections::BTreeSet;
+
 use squall_history::OpId;
 use squall_scenario::{
     Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan, RandomFaultGenerator,
@@ -61,12 +63,27 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
         // Without `for`, the fault may last for the whole fault phase.
         fault.duration = fault.duration.min(scenario.limits.duration);
     }
-    for (position, fault) in faults.iter_mut().enumerate() {
-        if fault.id.is_empty() {
-            fault.id = format!("f{}", position + 1);
+    assign_unique_ids(&mut faults);
+    Plan { scenario, seed, faults, knobs, reseed: None }
+}
+
+/// Gives an ID to every fault that has none, or has the same one as an earlier fault.
+///
+/// The ID is the fault's position, such as `f3`. If another fault has that ID, a number beyond the
+/// end of the plan is used instead, so that the two also get different random streams.
+pub(crate) fn assign_unique_ids(faults: &mut [ScriptedFault]) {
+    let mut used = BTreeSet::new();
+    let mut unnamed = Vec::new();
+    for (position, fault) in faults.iter().enumerate() {
+        if fault.id.is_empty() || !used.insert(fault.id.clone()) {
+            unnamed.push(position);
         }
     }
-    Plan { scenario, seed, faults, knobs, reseed: None }
+    for position in unnamed {
+        let numbers = [position + 1].into_iter().chain(faults.len() + 1..);
+        let id = numbers.map(|number| format!("f{number}")).find(|id| used.insert(id.clone()));
+        faults[position].id = id.expect("the numbers are unbounded");
+    }
 }
 
 /// Expands a repeating triggered fault into one fault per repetition, named `f1`, `f1-2` and so on.
@@ -172,4 +189,29 @@ fn sample_occurrence(fault: &FaultDistribution, stream: &mut RngStream) -> Fault
         *point = CrashPoint::Now;
     }
     fault
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fault_ids_are_unique() {
+        let text = r#"
+            about = "x"
+            swarm = [{ pause = { every = "1s", for = "100ms", target = "any" } }]
+            fault = [
+                { pause = { at = "5s", for = "1s", node = "n1" } },
+                { pause = { at = "6s", for = "1s", node = "n2", when = { event = "k:raft.role", times = 2 } } },
+                { id = "f2-2", pause = { at = "7s", for = "1s", node = "n3" } },
+            ]
+        "#;
+        let scenario =
+            squall_scenario::parse_scenario("s.toml", text, &[]).expect("valid scenario");
+        let faults = plan(&scenario, 1).faults;
+        let ids: BTreeSet<&str> = faults.iter().map(|fault| fault.id.as_str()).collect();
+        assert_eq!(ids.len(), faults.len(), "{ids:?}");
+        let scripted = faults.iter().find(|fault| fault.id == "f1");
+        assert_eq!(scripted, Some(&scenario.faults[0]), "a scripted fault keeps its ID");
+    }
 }

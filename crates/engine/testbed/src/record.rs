@@ -4,6 +4,7 @@
 //! caller's observer. None of these see anything else, so a trace contains all the evidence for its
 //! verdict.
 
+use squall_checker::availability::AvailabilityMeter;
 use squall_checker::liveness::LivenessMonitor;
 use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
 use squall_history::linearizability::has_violation;
@@ -35,6 +36,7 @@ pub(crate) struct Recorder<'a> {
     pub(crate) history: HistoryBuilder,
     pub(crate) counters: Counters,
     pub(crate) liveness: LivenessMonitor,
+    pub(crate) availability: AvailabilityMeter,
     pub(crate) misses: MissTracker,
     pub(crate) conditions: Conditions,
     pub(crate) assertions: AssertionMonitor,
@@ -117,6 +119,7 @@ impl<'a> Recorder<'a> {
         members: InitialMembers,
         files: FilePrefixes,
         monitor: LivenessMonitor,
+        availability: AvailabilityMeter,
         observer: &'a mut dyn FnMut(&Event),
     ) -> Self {
         Recorder {
@@ -134,6 +137,7 @@ impl<'a> Recorder<'a> {
             history: HistoryBuilder::default(),
             counters: Counters::default(),
             liveness: monitor,
+            availability,
             misses: MissTracker::default(),
             conditions: Conditions::default(),
             assertions: AssertionMonitor::default(),
@@ -192,6 +196,10 @@ impl<'a> Recorder<'a> {
         self.liveness.observe(&event);
         self.misses.observe(&event);
         self.checker.observe(&event);
+        self.availability.observe(&event);
+        if !matches!(event.kind, EventKind::Send { .. } | EventKind::Receive { .. }) {
+            self.update_membership();
+        }
         self.coverage.observe(&event);
         self.exercised.observe(&event);
         self.conditions.observe(&event, &self.coverage);
@@ -207,6 +215,16 @@ impl<'a> Recorder<'a> {
         event.seq
     }
 
+    /// Passes a change of the committed membership on to the monitors that depend on it.
+    #[inline(always)]
+    fn update_membership(&mut self) {
+        let membership = self.checker.membership();
+        if membership != self.liveness.membership() {
+            self.liveness.set_membership(self.events.now, membership);
+            self.availability.set_membership(self.events.now, membership);
+        }
+    }
+
     /// Returns `true` if an invariant or an assertion has been violated, or if the latest response
     /// is not linearizable.
     ///
@@ -215,6 +233,10 @@ impl<'a> Recorder<'a> {
     pub(crate) fn has_violation(&mut self, check_max: u64) -> bool {
         if !self.checker.violations().is_empty() || self.assertions.is_violated() {
             return true;
+        }
+        if self.checker.has_forced_membership() {
+            // Only the final check knows which acknowledged writes may be lost.
+            return false;
         }
         let Some(operation) = self.answered.take().and_then(|id| self.history.find(id)) else {
             return false;

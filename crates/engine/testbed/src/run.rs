@@ -21,8 +21,9 @@
 //! 4. **Final writes.** Each client writes to a fresh key, which proves that the cluster can still
 //!    commit without overwriting evidence. Every accepted request must also have been answered.
 //! 5. **Final durability check.** All nodes lose power. If the system exposes its log, each disk is
-//!    recovered and compared with the committed entries. Otherwise the nodes restart and clients
-//!    read every key again. Systems without persistent state skip this phase.
+//!    recovered and compared with the committed entries. If that can't verify every acknowledged
+//!    write, the nodes restart and clients read every key again.
+//!    Systems without persistent state skip this phase.
 //!
 //! With `heal = "quorum"`, only a random quorum is healed in step 2, and the other nodes stay down
 //! or isolated. A membership change left over from the fault phase may later require additional
@@ -35,10 +36,13 @@
 //! repeated from the start without pruning. The caller doesn't notice: the observer sees each event
 //! once, and the report comes from the second run.
 
+use squall_checker::Membership;
+use squall_checker::availability::ProgressWaiver;
 use squall_checker::liveness::{Liveness, LivenessFailure, ProgressTracker};
 use squall_history::OpId;
-use squall_scenario::{CrashMode, HealScope, Plan, RandomSource, Scenario};
+use squall_scenario::{CrashMode, Fault, HealScope, Plan, RandomSource};
 use squall_sim::{StreamKey, partition};
+use squall_system::options::OptionValue;
 use squall_system::{ClientId, MemoryLimit, MemoryUsage, Nanos, NodeId, NodeSet, System};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, RunHash, Verdict};
 
@@ -136,6 +140,7 @@ impl<'a, S: System> Simulator<'a, S> {
     fn begin(&mut self) {
         let world = &mut self.world;
         world.enter(Phase::Faults);
+        world.update_health(NodeSet::EMPTY, NodeSet::EMPTY);
         let options = &world.scenario().cluster;
         for id in 1..=options.nodes + options.learners {
             self.cluster.start(world, id, Event::NO_CAUSE);
@@ -185,12 +190,12 @@ impl<'a, S: System> Simulator<'a, S> {
             }
             ScheduledEvent::Flap { fault } => {
                 self.injector().flap(fault);
-                self.update_links();
+                self.update_health();
                 self.cluster.release_held(&mut self.world);
             }
             ScheduledEvent::Restart { node, incarnation } => {
                 cluster.restart(world, node, incarnation);
-                self.update_links();
+                self.update_health();
             }
             ScheduledEvent::Recall { node, incarnation } => {
                 cluster.restart_if_member(world, node, incarnation)
@@ -248,7 +253,7 @@ impl<'a, S: System> Simulator<'a, S> {
                 }
             }
             Some(_) if self.world.now() < self.world.phases.deadline => {}
-            Some(_) if !self.quorum_can_run() => self.begin_durability_check(),
+            Some(_) if !self.quorum_can_run() => self.end_without_quorum(),
             Some(missing) => self.fail_unsettled(missing),
         }
     }
@@ -299,7 +304,7 @@ impl<'a, S: System> Simulator<'a, S> {
         for id in status.voters.union(status.learners).intersection(healed).iter() {
             let node = &self.cluster[id];
             if node.system().is_none() {
-                if node.may_have_lost_data {
+                if node.may_have_lost_data || node.is_destroyed {
                     // A node that lost durable data is right to stay down.
                     continue;
                 }
@@ -346,7 +351,7 @@ impl<'a, S: System> Simulator<'a, S> {
     fn check_final_reads(&mut self) {
         let failed = self.clients.iter().find_map(Client::failed_read);
         if failed.is_some() && !self.has_intact_quorum() {
-            self.begin_durability_check();
+            self.end_without_quorum();
         } else if let Some(id) = failed {
             let message = format!("the final read {id} failed, although the cluster was healed");
             self.world.fail_liveness(LivenessFailure::new(Liveness::NoRead, message).with_op(id));
@@ -355,7 +360,7 @@ impl<'a, S: System> Simulator<'a, S> {
             // The network's baseline loss rate still applies, so allow for several operation
             // timeouts.
             let retry_time = 4 * self.world.scenario().workload.op_timeout;
-            self.world.extend_deadline(self.response_deadline() + retry_time);
+            self.world.extend_deadline(self.world.deadlines.response().saturating_add(retry_time));
             self.clients.iter_mut().for_each(|client| client.begin_final_write(&mut self.world));
         }
     }
@@ -364,14 +369,17 @@ impl<'a, S: System> Simulator<'a, S> {
         let write = self.clients.iter().find_map(Client::final_write_failure);
         if let Some(missing) = write.or_else(|| self.settle_failure()) {
             if self.world.now() >= self.world.phases.deadline {
-                self.fail_unsettled(missing);
+                match self.quorum_can_run() {
+                    true => self.fail_unsettled(missing),
+                    false => self.end_without_quorum(),
+                }
             }
             return;
         }
         match self.oldest_unanswered_request() {
             None => self.begin_durability_check(),
             Some((accepted_at, failure))
-                if self.world.now() >= accepted_at + self.response_deadline() =>
+                if self.world.now() - accepted_at >= self.world.deadlines.response() =>
             {
                 self.world.fail_liveness(failure);
             }
@@ -379,11 +387,11 @@ impl<'a, S: System> Simulator<'a, S> {
         }
     }
 
-    /// Returns how long a node may leave a request unanswered. A node may need several election
-    /// timeouts to discover that it cannot serve a request.
-    fn response_deadline(&self) -> u64 {
-        let Scenario { limits, .. } = &self.world.scenario();
-        limits.settle.max(self.world.effective_plan.election_timeout().saturating_mul(30))
+    /// Skips the remaining liveness checks, because too many nodes are lost to form a quorum.
+    fn end_without_quorum(&mut self) {
+        let waited = self.world.now() - self.world.phases.healed_at;
+        self.world.availability_mut().waive(ProgressWaiver::QuorumLost, waited);
+        self.begin_durability_check();
     }
 
     /// Finds the oldest request that a healed node has not answered, and returns its delivery time
@@ -428,7 +436,7 @@ impl<'a, S: System> Simulator<'a, S> {
     }
 
     /// Adds `nodes` to the healed set, restarts them if necessary, and isolates all nodes outside
-    /// that set.
+    /// that set. Restarts the deadline of the settle phase.
     fn heal_nodes(&mut self, nodes: NodeSet) {
         self.world.phases.healed = self.world.phases.healed.union(nodes);
         let all = NodeSet::first_n(self.cluster.len());
@@ -450,6 +458,9 @@ impl<'a, S: System> Simulator<'a, S> {
                 self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
             }
         }
+        self.update_health();
+        self.update_deadlines();
+        self.world.extend_deadline(self.world.deadlines.settle());
     }
 
     /// Heals additional nodes if the configuration of any healed node requires them for a quorum,
@@ -471,16 +482,15 @@ impl<'a, S: System> Simulator<'a, S> {
         }
         self.heal_nodes(missing);
         self.cluster.release_held(&mut self.world);
-        self.world.extend_deadline(self.world.scenario().limits.settle);
         true
     }
 
     /// Picks a random majority of the latest configuration, or of both halves of a joint one.
     fn pick_quorum(&self) -> NodeSet {
-        let (voters, outgoing) = self.world.monitor().configuration();
+        let Membership { voters, outgoing, uncertain, .. } = self.world.monitor().membership();
         let mut stream = self.world.rng.original.stream(StreamKey::Target(0));
         let order = shuffled(voters.union(outgoing), &mut stream);
-        let mut quorum = NodeSet::EMPTY;
+        let mut quorum = uncertain;
         for half in [voters, outgoing] {
             for &id in &order {
                 if !half.has_majority_in(quorum) && half.contains(id) && self.can_run(id) {
@@ -517,8 +527,7 @@ impl<'a, S: System> Simulator<'a, S> {
     }
 
     fn is_quorum(&self, nodes: NodeSet) -> bool {
-        let (voters, outgoing) = self.world.monitor().configuration();
-        voters.has_majority_in(nodes) && (outgoing.is_empty() || outgoing.has_majority_in(nodes))
+        self.world.monitor().membership().is_quorum(nodes)
     }
 
     fn can_run(&self, id: NodeId) -> bool {
@@ -529,15 +538,25 @@ impl<'a, S: System> Simulator<'a, S> {
 
     /// Starts the final durability check, or ends the run if the check is not applicable.
     fn begin_durability_check(&mut self) {
-        let exposes_logs = self.world.can_check_disks() && self.cluster.exposes_logs();
         self.world.enter(Phase::DurabilityCheck);
-        if !self.world.effective_plan.allows_restarts() || !exposes_logs && !self.quorum_can_run() {
+        if !self.world.effective_plan.allows_restarts() {
             return self.world.phases.enter(Phase::Finished);
         }
-        if !exposes_logs {
-            return self.read_back();
+        let logs_suffice =
+            self.cluster.exposes_logs() && self.world.checker().can_verify_durability_from_logs();
+        if logs_suffice || !self.quorum_can_run() {
+            self.read_disks();
+        } else {
+            self.read_back();
         }
-        self.cluster.read_disks(&mut self.world);
+    }
+
+    /// Ends the run. If the system exposes its log, first cuts the power and records the state that
+    /// each node recovers.
+    fn read_disks(&mut self) {
+        if self.world.checker().can_check_disks() && self.cluster.exposes_logs() {
+            self.cluster.read_disks(&mut self.world);
+        }
         self.world.phases.enter(Phase::Finished);
     }
 
@@ -550,7 +569,8 @@ impl<'a, S: System> Simulator<'a, S> {
             }
         }
         let retry_time = 4 * self.world.scenario().workload.op_timeout;
-        self.world.extend_deadline(BLACKOUT + self.world.scenario().limits.settle + retry_time);
+        self.world
+            .extend_deadline(self.world.deadlines.settle().saturating_add(BLACKOUT + retry_time));
         let scenario = self.world.scenario();
         let mut reads = final_reads(&scenario.workload);
         reads.extend(
@@ -566,7 +586,7 @@ impl<'a, S: System> Simulator<'a, S> {
     fn check_read_back(&mut self) {
         let is_over = self.world.now() >= self.world.phases.deadline;
         if self.clients.iter().all(Client::has_read_all) || is_over && !self.has_intact_quorum() {
-            self.world.phases.enter(Phase::Finished);
+            self.read_disks();
         } else if is_over {
             let message = "a key could not be read after the final cluster-wide power failure";
             self.world.fail_liveness(LivenessFailure::new(Liveness::NoRead, message));
@@ -578,7 +598,7 @@ impl<'a, S: System> Simulator<'a, S> {
         if !self.world.phases.is_fault_phase() {
             return;
         }
-        self.update_links();
+        self.update_health();
         for fault in self.nemesis.open_ended_faults().to_vec() {
             self.update_fault(fault, false);
         }
@@ -597,15 +617,55 @@ impl<'a, S: System> Simulator<'a, S> {
                 return self.world.fail_liveness(failure);
             }
         }
-        if let Some(failure) = self.memory_limit_failure() {
+        if let Some(failure) = self.check_outage().or_else(|| self.memory_limit_failure()) {
             return self.world.fail_liveness(failure);
         }
         self.world.schedule(now + LIVENESS_CHECK_INTERVAL, ScheduledEvent::LivenessCheck);
         self.world.prune();
     }
 
-    /// Reports each running node's commit and applied index to the liveness monitor.
+    /// Returns a failure if the scenario requires progress and an outage has exceeded the bound.
+    /// Otherwise, records why a connected quorum is not required to make progress, if it isn't.
+    fn check_outage(&mut self) -> Option<LivenessFailure> {
+        let (now, bound) = (self.world.now(), self.world.deadlines.outage());
+        let outage = self.world.availability_mut().find_outage(now, bound);
+        if self.world.scenario().limits.require_progress {
+            return outage;
+        }
+        let waiver = self.world.monitor().waiver(now);
+        let meter = self.world.availability_mut();
+        if outage.is_some() {
+            meter.excuse_outage();
+        }
+        if let Some(waiver) = waiver.or(outage.map(|_| ProgressWaiver::Unproven))
+            && meter.has_quorum()
+        {
+            meter.waive(waiver, LIVENESS_CHECK_INTERVAL);
+        }
+        None
+    }
+
+    /// Adjusts the liveness requirements to the settings that the nodes are running with.
+    fn update_deadlines(&mut self) {
+        let (now, plan) = (self.world.now(), self.world.effective_plan);
+        let setups = || self.cluster.iter().filter(|node| node.is_up()).map(|node| &node.setup);
+        if let Some(timeout) = setups().map(|setup| plan.election_timeout_with(setup)).max() {
+            self.world.deadlines.update(now, timeout);
+        }
+        let bound = self.world.deadlines.progress();
+        self.world.monitor_mut().set_bound(bound);
+        let mut features =
+            setups().flat_map(|setup| ["pre-vote", "check-quorum"].map(|key| setup.get(key)));
+        if features.any(|feature| feature == Some(OptionValue::Flag(false))) {
+            self.world.monitor_mut().register_unprotected_node(now);
+        }
+    }
+
+    /// Reports each running node's settings, commit index and applied index to the liveness
+    /// monitor, and checks the time that the latest recovery took.
     fn update_node_progress(&mut self) {
+        self.update_deadlines();
+        self.world.check_recovery_time();
         let (now, events) = (self.world.now(), self.world.events());
         self.world.monitor_mut().note_response_stall(now, events);
         for node in self.cluster.iter() {
@@ -615,9 +675,11 @@ impl<'a, S: System> Simulator<'a, S> {
         }
     }
 
-    /// Reports the current link states to the liveness monitor.
-    fn update_links(&mut self) {
-        self.world.update_links(|id| self.cluster.status(id));
+    /// Reports the effects of the active faults to the liveness monitor and the availability meter.
+    fn update_health(&mut self) {
+        let now = self.world.now();
+        let paused = self.cluster.ids(|node| node.paused_by != 0);
+        self.world.update_health(paused, self.cluster.ids(|node| node.is_impaired(now)));
     }
 
     /// Tells the liveness monitor that a fault is active now. If the fault is just starting and has
@@ -628,11 +690,18 @@ impl<'a, S: System> Simulator<'a, S> {
         }
         let fault = plan::fault(self.world.plan, number);
         let is_known = is_starting && fault.until.is_none();
-        let ends = self.world.now() + if is_known { fault.duration } else { 0 };
+        let mut ends = self.world.now() + if is_known { fault.duration } else { 0 };
+        if matches!(fault.fault, Fault::Crash(_) | Fault::Restart(_) | Fault::Destroy(_)) {
+            // A node that is down can't disrupt the others. They do need extra time if they run
+            // without pre-vote, because candidates that can't win keep resetting their timers.
+            let grace = self.world.deadlines.outage().saturating_mul(2);
+            let limit = self.world.now().saturating_add(grace);
+            ends = if matches!(fault.fault, Fault::Destroy(_)) { limit } else { ends.min(limit) };
+        }
         self.world
             .monitor_mut()
             .register_fault(ends, !Injector::<S>::suspends_liveness(&fault.fault));
-        self.update_links();
+        self.update_health();
     }
 
     /// Returns a failure if one of a node's internal tables exceeds its declared bound, which

@@ -128,6 +128,17 @@ pub fn shrink(
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
 ) -> Result<ShrinkResult, String> {
+    let mut plan = plan.clone();
+    if signature != RecoveryBounds::FAILURE_SIGNATURE {
+        // A slow recovery would stop candidates before they reach the failure.
+        plan.scenario.recovery = RecoveryBounds::default();
+    }
+    // The shrunk run has to be conclusive once the bug is fixed, even if some of its faults then
+    // have no effect.
+    for fault in plan.faults.iter_mut().chain(&mut plan.scenario.faults) {
+        fault.optional = true;
+    }
+    let plan = &plan;
     let mut search = Search::new(plan, signature, run, on_progress)?;
     let before = search.size;
     let mut plan = plan.clone();
@@ -197,7 +208,7 @@ impl ShrinkCandidate {
             draws: Vec::new(),
             swarm: Vec::new(),
             required_coverage: Vec::new(),
-            recovery: RecoveryBounds::default(),
+            recovery: plan.scenario.recovery.for_single_run(),
             faults: plan.faults.clone(),
             ..plan.scenario.clone()
         };
@@ -432,7 +443,9 @@ impl<'a> Search<'a> {
     /// message loss stalls even a correct system.
     fn is_legitimate_failure(&self, candidate: &ShrinkCandidate, signature: &str) -> bool {
         let (net, [loss, corrupt]) = (&candidate.scenario.net, self.original_loss_rates);
-        !signature.starts_with("liveness/") || (net.loss <= loss && net.corrupt <= corrupt)
+        let is_stall =
+            signature.starts_with("liveness/") || signature == RecoveryBounds::FAILURE_SIGNATURE;
+        !is_stall || (net.loss <= loss && net.corrupt <= corrupt)
     }
 
     /// Runs a candidate. Returns `None` if it was rejected before or doesn't reproduce the failure.

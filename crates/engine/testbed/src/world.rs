@@ -12,8 +12,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use squall_checker::availability::{
+    Availability, AvailabilityMeter, ClusterHealth, ProgressWaiver,
+};
 use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
-use squall_checker::{InitialMembers, ReachedPoint};
+use squall_checker::{Checker, InitialMembers, ReachedPoint};
 use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Violation};
 use squall_scenario::{Plan, RandomSource, Reseed, Scenario, When};
@@ -22,16 +25,15 @@ use squall_sim::{EventQueue, KeyedRng, Network, StreamKey};
 use squall_system::diagnostics::{Session, Turn, format_truncated};
 use squall_system::panics::{Panic, guard};
 use squall_system::{
-    ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, RaftEvent,
-    RaftEventKinds, Reply, Request, RequestId, System,
+    ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKinds,
+    Reply, Request, RequestId, System,
 };
-use squall_trace::{
-    DropReason, Event, EventKind, FaultId, Histogram, MessageId, PanicInfo, Verdict,
-};
+use squall_trace::{DropReason, Event, EventKind, FaultId, MessageId, PanicInfo, Verdict};
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
 use crate::contract::{EffectivePlan, Unsupported};
 use crate::counters::Counters;
+use crate::deadlines::Deadlines;
 use crate::nemesis::conditions::Action;
 use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
 use crate::phase::{Phase, PhaseState};
@@ -69,13 +71,18 @@ pub(crate) struct World<'a, M> {
     queue: EventQueue<ScheduledEvent<M>>,
     recorder: Recorder<'a>,
     pub(crate) phases: PhaseState,
+    pub(crate) deadlines: Deadlines,
     pub(crate) transport: Transport<M>,
     /// The requests and replies that a clog is holding back, in order of arrival.
     held_client_messages: Vec<ScheduledEvent<M>>,
+    /// Whether any planned fault affects the links of particular clients.
+    has_client_link_faults: bool,
     steps: Steps,
     chosen_loss: ChosenLoss,
     /// The first liveness violation.
     liveness: Option<Violation>,
+    /// The first recovery that exceeded `expect.recovery.max`.
+    slow_recovery: Option<Violation>,
     /// If the run was stopped by an event or step limit, the message that says so.
     cut_off: Option<String>,
     /// The earliest time at which the history is next pruned.
@@ -97,14 +104,25 @@ impl<'a, M> World<'a, M> {
         let members =
             InitialMembers { voters: initial_voters(plan), learners: initial_learners(plan) };
         let cluster = &plan.scenario.cluster;
+        let election_timeout = effective_plan.election_timeout();
+        let deadlines = Deadlines::new(&plan.scenario.limits, election_timeout);
+        let meter = AvailabilityMeter::new(
+            members.into(),
+            cluster.clients,
+            election_timeout,
+            plan.scenario.recovery.max,
+        );
         let monitor = LivenessMonitor::new(
-            members.voters,
+            members.into(),
             cluster.total_nodes(),
             cluster.clients,
-            effective_plan.liveness_bound(),
+            deadlines.progress(),
             contract.capabilities.tolerates_partial_partitions,
         );
-        let mut recorder = Recorder::new(members, contract.files, monitor, observer);
+        let mut recorder = Recorder::new(members, contract.files, monitor, meter, observer);
+        if plan.scenario.exempt.contains_key("linearizable") {
+            recorder.checker.allow_no_success();
+        }
         recorder.misses = MissTracker::new(effective_plan);
         recorder.assertions = AssertionMonitor::new(&plan.scenario.assertions);
         World {
@@ -113,13 +131,21 @@ impl<'a, M> World<'a, M> {
             queue: EventQueue::default(),
             recorder,
             held_client_messages: Vec::new(),
+            deadlines,
             phases: PhaseState::new(plan.scenario.limits.duration),
             transport: Transport::new(&plan.scenario, contract.link, &rng),
+            has_client_link_faults: plan
+                .faults
+                .iter()
+                .filter_map(|planned| planned.fault.shape())
+                .any(|shape| !shape.clients().is_empty()),
             steps: Steps::default(),
             chosen_loss: ChosenLoss::default(),
             liveness: None,
+            slow_recovery: None,
             cut_off: None,
-            prune_at: PRUNE_AFTER,
+            // A forced membership needs the whole history.
+            prune_at: if effective_plan.forces_membership() { Nanos::MAX } else { PRUNE_AFTER },
             session: Session::current(),
             backtrace: None,
             rng: RunRng::new(rng, plan.reseed),
@@ -214,11 +240,6 @@ impl<'a, M> World<'a, M> {
         (!text.is_empty()).then(|| text.into())
     }
 
-    /// Returns whether the checker can compare the nodes' disks with the committed log.
-    pub(crate) fn can_check_disks(&self) -> bool {
-        self.recorder.checker.can_check_disks()
-    }
-
     /// Returns the number of events recorded so far.
     pub(crate) fn events(&self) -> u64 {
         self.recorder.events.count()
@@ -233,7 +254,7 @@ impl<'a, M> World<'a, M> {
 
     /// Extends the phase's deadline to at least `time` nanoseconds from now.
     pub(crate) fn extend_deadline(&mut self, time: Nanos) {
-        self.phases.deadline = self.phases.deadline.max(self.now() + time);
+        self.phases.deadline = self.phases.deadline.max(self.now().saturating_add(time));
     }
 
     /// Schedules every planned fault, or registers its trigger.
@@ -269,7 +290,6 @@ impl<'a, M> World<'a, M> {
     pub(crate) fn end_fault_phase(&mut self) {
         self.enter(Phase::Settle);
         self.phases.healed_at = self.now();
-        self.extend_deadline(self.scenario().limits.settle);
         self.network_mut().heal_all();
         let misses = &mut self.recorder.misses;
         for (action, seen) in self.recorder.conditions.end_fault_phase() {
@@ -293,13 +313,30 @@ impl<'a, M> World<'a, M> {
         switched
     }
 
-    /// Reports the current link states to the liveness monitor. Does nothing after the fault phase.
-    pub(crate) fn update_links(&mut self, status: impl Fn(NodeId) -> NodeStatus) {
-        if self.phases.is_fault_phase() {
-            let (now, nodes) = (self.now(), self.nodes());
-            let is_cut = |from, to| self.transport.cut_by(from, to).is_some();
-            self.recorder.liveness.update_link_states(now, nodes, is_cut, status);
+    /// Reports the current link states, and the nodes that are `paused` or `impaired`, to the
+    /// liveness monitor and the availability meter.
+    pub(crate) fn update_health(&mut self, mut paused: NodeSet, impaired: NodeSet) {
+        let (now, nodes, network) = (self.now(), self.nodes(), self.transport.network());
+        let is_blocked = |from, to| network.is_blocked(now, from, to);
+        self.recorder.liveness.update_link_states(now, nodes, is_blocked);
+        let peers = |node| {
+            (1..=nodes).filter(|&peer| !is_blocked(node, peer) && !is_blocked(peer, node)).collect()
+        };
+        let peers = (1..=nodes).map(peers).collect();
+        let mut is_network_degraded = network.is_degraded();
+        if self.has_client_link_faults {
+            let clients = (1..=self.scenario().cluster.clients).map(client_endpoint);
+            let links = clients.flat_map(|client| (1..=nodes).map(move |node| (client, node)));
+            let mut cuts =
+                links.map(|(client, node)| is_blocked(client, node) || is_blocked(node, client));
+            is_network_degraded |= cuts.clone().any(|is_cut| is_cut);
+            if cuts.all(|is_cut| is_cut) {
+                // To the clients, a cluster that they can't reach is not running.
+                paused = NodeSet::first_n(nodes);
+            }
         }
+        let health = ClusterHealth { peers, paused, impaired, is_network_degraded };
+        self.recorder.availability.set_health(now, health);
     }
 
     pub(crate) fn scenario(&self) -> &'a Scenario {
@@ -321,6 +358,14 @@ impl<'a, M> World<'a, M> {
 
     pub(crate) fn monitor_mut(&mut self) -> &mut LivenessMonitor {
         &mut self.recorder.liveness
+    }
+
+    pub(crate) fn availability_mut(&mut self) -> &mut AvailabilityMeter {
+        &mut self.recorder.availability
+    }
+
+    pub(crate) fn checker(&self) -> &Checker {
+        &self.recorder.checker
     }
 
     pub(crate) fn misses_mut(&mut self) -> &mut MissTracker {
@@ -475,7 +520,9 @@ impl<'a, M> World<'a, M> {
     /// has a violation while `stop-on-violation` is set.
     pub(crate) fn is_within_limits(&mut self) -> bool {
         let limits = &self.plan.scenario.limits;
-        if limits.stop_on_violation && self.recorder.has_violation(limits.check_max) {
+        if limits.stop_on_violation
+            && (self.slow_recovery.is_some() || self.recorder.has_violation(limits.check_max))
+        {
             return self.cut_off(None);
         }
         let now = || squall_trace::text::time(self.queue.now());
@@ -534,6 +581,18 @@ impl<'a, M> World<'a, M> {
         self.phases.enter(Phase::Finished);
     }
 
+    /// Records a violation if a recovery has exceeded `expect.recovery.max`. The run continues.
+    pub(crate) fn check_recovery_time(&mut self) {
+        let Some(violation) = self.recorder.availability.take_slow_recovery() else { return };
+        // A failing run must have its full history.
+        if self.recorder.checker.is_pruned() {
+            self.recorder.events.abandon();
+        }
+        self.prune_at = Nanos::MAX;
+        self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
+        self.slow_recovery = Some(violation);
+    }
+
     /// Returns the limits for the linearizability search. They include a per-seed random choice of
     /// whether the search may try the Raft log order as a candidate linearization.
     fn check_limits(&self) -> SearchLimits {
@@ -584,11 +643,27 @@ impl<'a, M> World<'a, M> {
         self.chosen_loss.next_effect = next;
     }
 
+    /// Returns whether the `liveness` check was exercised and, if the scenario bounds recovery
+    /// times, whether the `recovery` check was.
+    fn progress_checks(&self, availability: &Availability) -> Vec<(&'static str, bool)> {
+        let has_lost_quorum = availability.waivers.contains_key(&ProgressWaiver::QuorumLost);
+        let had_to_settle = self.phases.healed_at > 0 && !has_lost_quorum;
+        let was_required = had_to_settle || self.recorder.counters.demands > 0;
+        let mut checks = vec![("liveness", was_required && !availability.has_excused_outage)];
+        if self.scenario().recovery.iter().next().is_some() {
+            checks.push(("recovery", availability.recoveries.count() > 0));
+        }
+        checks
+    }
+
     /// Runs the final checks and builds the report. If the run must be repeated without pruning the
     /// history, also returns the length and hash of the events that the observer has already
     /// received.
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
         let at = self.queue.now();
+        let availability = self.recorder.availability.finish(at);
+        self.check_recovery_time();
+        let may_test_nothing = self.scenario().exempt.contains_key("linearizable");
         let history = std::mem::take(&mut self.recorder.history).finish();
         let is_complete = self.phases.healed_at > 0;
         let misses =
@@ -607,7 +682,7 @@ impl<'a, M> World<'a, M> {
         let raft_events = self.recorder.checker.reported_raft_events();
         let undetectable = self.recorder.checker.undetectable().collect();
         counters.mark_reported(raft_events);
-        checks.push(("liveness", self.phases.healed_at > 0 || counters.demands > 0));
+        checks.extend(self.progress_checks(&availability));
         let limits = self.check_limits();
         let has_pruned = self.recorder.checker.is_pruned();
         let checked = self.recorder.checker.finish(&history, limits);
@@ -624,11 +699,12 @@ impl<'a, M> World<'a, M> {
         self.recorder.events.add_violations(&found);
         self.recorder.events.add_violations(&failed_assertions);
         let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
-        found.extend(self.liveness.into_iter().chain(failed_assertions));
+        found.extend(self.liveness.into_iter().chain(self.slow_recovery).chain(failed_assertions));
         let has_assertions = !self.plan.scenario.assertions.is_empty();
         checks.extend(has_assertions.then_some(("assertion", undecided.is_none())));
         let verdict = if found.is_empty() {
-            let vacuous = || exercised.is_vacuous().then(|| NOTHING_TESTED_MESSAGE.to_owned());
+            let is_vacuous = exercised.is_vacuous() && !may_test_nothing;
+            let vacuous = || is_vacuous.then(|| NOTHING_TESTED_MESSAGE.to_owned());
             let reason = self.cut_off.or_else(|| misses.inconclusive_reason());
             reason
                 .or(unchecked)
@@ -652,7 +728,7 @@ impl<'a, M> World<'a, M> {
             backtrace: self.backtrace,
             history: (!has_pruned).then_some(history),
             recovery: self.phases.recovery,
-            recoveries: self.recorder.liveness.recoveries,
+            availability,
             missed: misses.faults,
             missed_operations: misses.operations,
             fault_kinds: misses.fault_kinds,
@@ -797,9 +873,8 @@ pub struct RunReport {
     /// The virtual time, in nanoseconds, that the cluster took to converge after the faults ended,
     /// or 0 if it did not converge.
     pub recovery: Nanos,
-    /// The distribution of recovery times during the fault phase. Each is measured from when a
-    /// quorum became available until the cluster's first response.
-    pub recoveries: Histogram,
+    /// The outages and recoveries that the clients observed.
+    pub availability: Availability,
     /// The planned faults that had no effect.
     pub missed: Vec<MissedFault>,
     /// The scripted operations that never started or are unsupported.

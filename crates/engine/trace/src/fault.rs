@@ -3,7 +3,8 @@
 use std::fmt;
 
 use squall_history::CowStr;
-use squall_system::{AdminRequest, NodeId, NodeSet};
+use squall_history::line::parse_prefixed_number;
+use squall_system::{AdminRequest, ConfigOverrides, NodeId, NodeSet};
 
 use crate::codec::{Groups, Links, NonEmptyNodes, NonEmptyText, Settings, action_name, fields};
 use crate::text::duration;
@@ -76,6 +77,16 @@ impl FaultDetail {
                 })
             }
         })
+    }
+
+    /// Returns the voters that a `restart` fault forces on its targets, if it does so.
+    #[must_use]
+    pub fn forced_members(&self) -> Option<NodeSet> {
+        let setting = self.settings.iter().find(|(name, _)| name == ConfigOverrides::MEMBERS_KEY);
+        let (_, FaultParameter::Text(nodes)) = setting? else { return None };
+        let node =
+            |name| parse_prefixed_number(name, 'n').filter(|id| (1..=NodeSet::MAX).contains(id));
+        nodes.trim_matches(['{', '}']).split(' ').map(node).collect()
     }
 
     /// Adds a numeric parameter. If the value has a unit, `name` must end in it, as in `every_ns`.

@@ -1,5 +1,5 @@
-//! Bugs that slow down recovery without violating safety (*Raft §5.2, §5.3 and §9.3*). They don't
-//! make any single run fail, and are detected by measuring recovery times across many seeds.
+//! Bugs that slow down recovery without violating safety (*Raft §5.2, §5.3 and §9.3*). They are
+//! detected by bounds on recovery times, often only across many seeds.
 
 use std::collections::BTreeMap;
 

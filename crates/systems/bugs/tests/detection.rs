@@ -73,13 +73,16 @@ fn every_bug_is_detected_within_its_seed_limit() {
 }
 
 /// Returns the first seed at which the accumulated recovery times exceed the scenario's bounds.
-/// Every run must pass.
+/// No run may fail for another reason.
 fn first_seed_over_bounds(scenario: &Scenario, seeds: u64) -> Option<u64> {
     let mut all = Histogram::default();
     (0..seeds).find(|&seed| {
         let report = squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {});
+        if report.verdict.signature().as_deref() == Some("recovery/slow") {
+            return true;
+        }
         assert_eq!(report.verdict, Verdict::Pass, "{:?} seed {seed}", scenario.injected_bug);
-        all.merge(&report.recoveries);
+        all.merge(&report.availability.recoveries);
         !squall_sweep::recovery::check_recovery_bounds(scenario.recovery, &all).0.is_empty()
     })
 }

@@ -105,6 +105,32 @@ impl SimulationReport {
         self.report.fault_kinds.iter().map(|(kind, had_effect)| (kind.as_str(), *had_effect))
     }
 
+    /// Returns the longest time for which clients waited without a successful read while a quorum
+    /// was running and connected, or `None` if no client waited for a read during such a time.
+    #[must_use]
+    pub fn longest_read_outage(&self) -> Option<Duration> {
+        let outage = self.report.availability.longest_read_outage?;
+        Some(Duration::from_nanos(outage.duration))
+    }
+
+    /// Returns the longest time for which clients waited without a successful write while a quorum
+    /// was running and connected, or `None` if no client waited for a write during such a time.
+    #[must_use]
+    pub fn longest_write_outage(&self) -> Option<Duration> {
+        let outage = self.report.availability.longest_write_outage?;
+        Some(Duration::from_nanos(outage.duration))
+    }
+
+    /// Returns the reasons why the cluster was not always required to make progress, each with the
+    /// simulated time for which it applied.
+    ///
+    /// Set `limits.require-progress` in the scenario to require progress whenever a quorum is
+    /// running and connected.
+    pub fn progress_not_required(&self) -> impl Iterator<Item = (&'static str, Duration)> {
+        let waivers = self.report.availability.waivers.iter();
+        waivers.map(|(waiver, duration)| (waiver.reason(), Duration::from_nanos(*duration)))
+    }
+
     /// Returns counts of operations, elections, faults and other occurrences.
     #[must_use]
     pub fn counters(&self) -> &Counters {
@@ -220,10 +246,19 @@ impl fmt::Display for SimulationReport {
         match &self.report.verdict {
             Verdict::Pass => {
                 let skipped: Vec<&str> = self.skipped().map(|(item, _)| item).collect();
-                if skipped.is_empty() {
-                    write!(f, "passed")
-                } else {
-                    write!(f, "passed (skipped as unsupported: {})", skipped.join(", "))
+                write!(f, "passed")?;
+                if !skipped.is_empty() {
+                    write!(f, " (skipped as unsupported: {})", skipped.join(", "))?;
+                }
+                let outage = self.longest_read_outage().max(self.longest_write_outage());
+                match outage.filter(|_| self.report.availability.has_excused_outage) {
+                    Some(outage) => {
+                        write!(
+                            f,
+                            ", with an outage of {outage:.3?} while progress was not required"
+                        )
+                    }
+                    None => Ok(()),
                 }
             }
             Verdict::Unknown(reason) => write!(f, "inconclusive: {reason}"),

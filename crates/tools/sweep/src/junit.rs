@@ -40,17 +40,7 @@ fn scenario_suite(
         .failures()
         .filter(|signature| signature.scenarios.contains_key(&scenario.name))
         .collect();
-    // Only scenarios with `[[assert]]` entries have the assertion check.
-    let applies = |name: &&str| *name != "assertion" || scenario.checks.contains_key(*name);
-    let mut names: Vec<&str> =
-        checks.iter().copied().filter(|name| *name != DETERMINISM).filter(applies).collect();
-    for signature in &failures {
-        let check = check_name(signature);
-        if !names.contains(&check) {
-            names.push(check);
-        }
-    }
-    for name in names {
+    for name in check_names(scenario, checks, &failures) {
         let found = failures.iter().filter(|signature| check_name(signature) == name);
         let found: Vec<String> =
             found.map(|signature| failure_description(signature, scenario)).collect();
@@ -77,9 +67,9 @@ fn scenario_suite(
             &missed,
         ));
     }
-    if let Some(found) = recovery(scenario) {
+    if let Some(found) = recovery(scenario, &failures) {
         suite.add_test_case(test_case(
-            "recovery",
+            RECOVERY,
             &scenario.name,
             RecoveryBounds::FAILURE_SIGNATURE,
             &found,
@@ -122,12 +112,37 @@ fn inconclusive_runs(summary: &SweepSummary, scenario: &ScenarioSummary) -> Vec<
     messages.collect()
 }
 
+/// Returns the checks that get a test case of their own: those that apply to the scenario, and any
+/// others that failed.
+fn check_names<'a>(
+    scenario: &ScenarioSummary,
+    checks: &[&'a str],
+    failures: &[&'a FailureGroup],
+) -> Vec<&'a str> {
+    // Only scenarios with `[[assert]]` entries have the assertion check.
+    let applies = |name: &&str| *name != "assertion" || scenario.checks.contains_key(*name);
+    let mut names: Vec<&str> =
+        checks.iter().copied().filter(|name| *name != DETERMINISM).filter(applies).collect();
+    for signature in failures {
+        let check = check_name(signature);
+        if !names.contains(&check) {
+            names.push(check);
+        }
+    }
+    names.retain(|name| *name != RECOVERY);
+    names
+}
+
 /// Returns a message for each exceeded recovery bound, or `None` if the scenario has no bounds.
-fn recovery(scenario: &ScenarioSummary) -> Option<Vec<String>> {
+fn recovery(scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> Option<Vec<String>> {
     let rerun = scenario.rerun.clone().unwrap_or_default();
     let found = scenario.slow.iter().map(|message| format!("{message}\n{rerun}"));
-    scenario.bounded.then(|| found.collect())
+    let runs = failures.iter().filter(|failure| check_name(failure) == RECOVERY);
+    let runs = runs.map(|failure| failure_description(failure, scenario));
+    scenario.bounded.then(|| found.chain(runs).collect())
 }
+
+const RECOVERY: &str = "recovery";
 
 const DETERMINISM: &str = "determinism";
 

@@ -34,7 +34,7 @@ pub(crate) type Section = fn(&mut String, &SweepSummary);
 
 /// The sections that also appear at the end of the HTML report.
 pub(crate) const NOTES: &[Section] =
-    &[counters, notes_heading, self_checks, unexercised, environment];
+    &[outages, counters, notes_heading, self_checks, unexercised, environment];
 
 /// Renders the summary as GitHub-flavored Markdown, truncated to fit in a job summary.
 #[must_use]
@@ -50,6 +50,7 @@ pub fn markdown(summary: &SweepSummary) -> String {
     failure_times(&mut text, summary);
     unknowns(&mut text, summary);
     recoveries(&mut text, summary);
+    outages(&mut text, summary);
     counters(&mut text, summary);
     reproduce_commands(&mut text, summary);
     environment(&mut text, summary);
@@ -455,14 +456,23 @@ fn recoveries(text: &mut String, summary: &SweepSummary) {
     }
     text.push_str("\n### Simulated time to recover\n\n");
     text.push_str(
-        "Measured from the moment when the cluster is able to make progress again until its \
-             first response.\n\n",
+        "The time for which clients waited for a healthy quorum after a failover or after the \
+             quorum had returned.\n\n",
     );
     text.push_str("| scenario | recoveries | p50 | p99 | max |\n|---|---:|---:|---:|---:|\n");
     for (name, found) in rows {
         let (p50, p99, max) = (time(found.p50), time(found.p99), time(found.max));
         let count = format_thousands(found.count);
         text.push_str(&format!("| {name} | {count} | {p50} | {p99} | {max} |\n"));
+    }
+}
+
+/// Appends the longest outages, and the reasons why progress was not always required.
+fn outages(text: &mut String, summary: &SweepSummary) {
+    let lines = view::availability(summary);
+    if !lines.is_empty() {
+        text.push_str("\n### Outages while a quorum was running and connected\n\n");
+        text.extend(lines.iter().map(|line| format!("* {}\n", escape_cell(line))));
     }
 }
 

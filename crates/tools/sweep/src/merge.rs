@@ -135,7 +135,14 @@ fn summarize_scenario(
         0 => (Vec::new(), Vec::new()),
         _ => recovery::check_recovery_bounds(scenario.recovery, &recoveries),
     };
-    let rerun = footer.slowest.filter(|_| !slow.is_empty());
+    let rerun = footer.slowest.zip(recovery::exceeded_bound(scenario.recovery, &recoveries));
+    let rerun = rerun.map(|(slowest, bound)| {
+        let bound = squall_scenario::format_duration(bound);
+        format!(
+            "{} --set expect.recovery.max={bound}",
+            reproduce(plan, &planned.name, slowest.seed)
+        )
+    });
     ScenarioSummary {
         name: planned.name.clone(),
         argument: planned.argument.clone(),
@@ -159,7 +166,8 @@ fn summarize_scenario(
         recovery: RecoveryStats::from_histogram(&recoveries),
         slowest: footer.slowest,
         bounded: scenario.recovery != RecoveryBounds::default(),
-        rerun: rerun.map(|slowest| reproduce(plan, &planned.name, slowest.seed)),
+        availability: footer.availability.clone(),
+        rerun,
         slow,
         unchecked,
         exempt: scenario.exempt,

@@ -15,7 +15,7 @@ use squall_scenario::SweepExpectation;
 use squall_system::Digest;
 use squall_trace::Histogram;
 
-use crate::recovery::SlowestRecovery;
+use crate::recovery::{AvailabilityStats, SlowestRun};
 
 /// The format version of plans, records and summaries. A plan with a different major version is
 /// rejected.
@@ -107,7 +107,10 @@ pub struct ChunkFooter {
     pub recoveries: BTreeMap<u32, u64>,
     /// The run with the longest recovery, or `None` if there were no recoveries.
     #[serde(default)]
-    pub slowest: Option<SlowestRecovery>,
+    pub slowest: Option<SlowestRun>,
+    /// The longest outages, and the reasons why progress was not always required.
+    #[serde(default, skip_serializing_if = "AvailabilityStats::is_empty")]
+    pub availability: AvailabilityStats,
     /// A checksum of the whole record, as 16 hex digits. Only set in the serialized form.
     check: String,
 }
@@ -176,6 +179,7 @@ impl ChunkRecord {
         let verdict = run.finding.as_ref().map(|finding| finding.verdict);
         let count = |ending| u64::from(verdict == ending);
         let digest = Digest::new().bytes(self.footer.scenario.as_bytes()).u64(run.seed);
+        let this_run = |t| SlowestRun { t, seed: run.seed };
         let mut footer = ChunkFooter {
             run: 1,
             pass: count(None),
@@ -188,10 +192,16 @@ impl ChunkRecord {
             faults: run.faults.into_iter().map(|(kind, effect)| (kind, effect.into())).collect(),
             unreported: run.unreported.into_iter().map(|kind| (kind.to_owned(), 1)).collect(),
             recoveries: run.recoveries.buckets().collect(),
-            slowest: run
-                .recoveries
-                .quantile_upper_bound(1_000)
-                .map(|t| SlowestRecovery { t, seed: run.seed }),
+            slowest: run.recoveries.quantile_upper_bound(1_000).map(this_run),
+            availability: AvailabilityStats {
+                longest_read_outage: run.longest_read_outage.map(this_run),
+                longest_write_outage: run.longest_write_outage.map(this_run),
+                progress_not_required: run
+                    .progress_not_required
+                    .iter()
+                    .map(|reason| ((*reason).to_owned(), 1))
+                    .collect(),
+            },
             ..ChunkFooter::default()
         };
         for (name, value) in run.counters {
@@ -235,8 +245,9 @@ impl ChunkRecord {
             }
         }
         add_counts(&mut sum.knobs, &footer.knobs);
-        sum.slowest = SlowestRecovery::slower(sum.slowest, footer.slowest);
+        sum.slowest = SlowestRun::slower(sum.slowest, footer.slowest);
         add_counts(&mut sum.recoveries, &footer.recoveries);
+        sum.availability.add(&footer.availability);
         self.findings.extend(part.findings);
     }
 
@@ -407,6 +418,12 @@ pub struct RunRecord {
     pub knobs: BTreeSet<String>,
     /// The durations of the run's recoveries.
     pub recoveries: Histogram,
+    /// The run's longest interval without a successful read, in simulated nanoseconds.
+    pub longest_read_outage: Option<u64>,
+    /// The run's longest interval without a successful write, in simulated nanoseconds.
+    pub longest_write_outage: Option<u64>,
+    /// The reasons why progress was not always required.
+    pub progress_not_required: Vec<&'static str>,
     /// The details of the run, if it didn't pass.
     pub finding: Option<SeedFinding>,
 }
@@ -438,6 +455,9 @@ impl RunRecord {
             unreported: Vec::new(),
             knobs,
             recoveries: Histogram::default(),
+            longest_read_outage: None,
+            longest_write_outage: None,
+            progress_not_required: Vec::new(),
             finding: None,
         }
     }

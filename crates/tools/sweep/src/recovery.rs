@@ -1,6 +1,6 @@
-//! Recovery time statistics, and their comparison with a scenario's `[expect] recovery` bounds.
+//! Outage and recovery time statistics, and their comparison with the percentiles in a scenario's
+//! `[expect] recovery` bounds. Each run checks the bound on the maximum by itself.
 //!
-//! A recovery lasts from when the cluster can make progress again until its first response.
 //! Durations are stored in a [`squall_trace::Histogram`], so that results can be merged exactly. A
 //! reported percentile is the upper edge of its bucket, but a bound only counts as exceeded if the
 //! lower edge is above the bound. The check can therefore miss a percentile that is up to 12.5%
@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use squall_scenario::RecoveryBounds;
+use squall_system::Nanos;
 use squall_trace::Histogram;
 use squall_trace::text::time;
 
+use crate::record::add_counts;
 use crate::summary::SweepSummary;
 
 /// Recovery time statistics across many runs. Times are in simulated nanoseconds, rounded up by at
@@ -33,16 +35,16 @@ pub struct RecoveryStats {
     pub buckets: BTreeMap<u32, u64>,
 }
 
-/// The run with the longest recovery.
+/// The run with the longest recovery or outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SlowestRecovery {
-    /// The recovery time in simulated nanoseconds, rounded up by at most 12.5%.
+pub struct SlowestRun {
+    /// The duration in simulated nanoseconds. A recovery time is rounded up by at most 12.5%.
     pub t: u64,
     /// The seed of the run.
     pub seed: u64,
 }
 
-impl SlowestRecovery {
+impl SlowestRun {
     /// Returns the slower of two runs, preferring the lower seed in a tie.
     #[must_use]
     pub fn slower(one: Option<Self>, other: Option<Self>) -> Option<Self> {
@@ -51,17 +53,63 @@ impl SlowestRecovery {
     }
 }
 
+/// The availability that clients observed across many runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AvailabilityStats {
+    /// The run with the longest interval without a successful read while a quorum was running and
+    /// connected.
+    pub longest_read_outage: Option<SlowestRun>,
+    /// The run with the longest interval without a successful write while a quorum was running and
+    /// connected.
+    pub longest_write_outage: Option<SlowestRun>,
+    /// For each reason why progress was not always required, the number of runs that it applied to.
+    pub progress_not_required: BTreeMap<String, u64>,
+}
+
+impl AvailabilityStats {
+    /// Adds the statistics of other runs.
+    pub fn add(&mut self, other: &AvailabilityStats) {
+        self.longest_read_outage =
+            SlowestRun::slower(self.longest_read_outage, other.longest_read_outage);
+        self.longest_write_outage =
+            SlowestRun::slower(self.longest_write_outage, other.longest_write_outage);
+        add_counts(&mut self.progress_not_required, &other.progress_not_required);
+    }
+
+    /// Returns `true` if nothing was measured.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == AvailabilityStats::default()
+    }
+}
+
+/// Returns the highest percentile bound that the recovery times definitely exceed. The slowest run
+/// exceeds it too.
+pub(crate) fn exceeded_bound(bounds: RecoveryBounds, all: &Histogram) -> Option<Nanos> {
+    let exceeded = percentiles(bounds).filter(|(_, part, bound)| {
+        all.count() >= min_samples(*part) && is_exceeded(all, *part, *bound)
+    });
+    exceeded.map(|(_, _, bound)| bound).max()
+}
+
+fn percentiles(bounds: RecoveryBounds) -> impl Iterator<Item = (&'static str, u64, Nanos)> {
+    RecoveryBounds { max: None, ..bounds }.iter()
+}
+
+fn is_exceeded(all: &Histogram, part: u64, bound: Nanos) -> bool {
+    all.quantile_lower_bound(part).is_some_and(|min| min > bound)
+}
+
 /// Returns the minimum sample size for checking a percentile, given in thousandths. With fewer
 /// samples, one slow recovery would decide the result.
 fn min_samples(part: u64) -> u64 {
     match part {
-        1_000 => 1,
         990 => 100,
         _ => 20,
     }
 }
 
-/// Checks recovery times against their bounds. Returns two lists of messages: the bounds that are
+/// Checks the percentiles of recovery times. Returns two lists of messages: the bounds that are
 /// definitely exceeded, and those with too few samples to check.
 #[must_use]
 pub fn check_recovery_bounds(
@@ -69,14 +117,14 @@ pub fn check_recovery_bounds(
     all: &Histogram,
 ) -> (Vec<String>, Vec<String>) {
     let (mut broken, mut open) = (Vec::new(), Vec::new());
-    for (name, part, bound) in bounds.iter() {
+    for (name, part, bound) in percentiles(bounds) {
         let (count, needed) = (all.count(), min_samples(part));
         if count < needed {
             let reason = format!(
                 "this percentile requires at least {needed} recoveries, but only {count} were measured"
             );
             open.push(format!("{name} was not checked: {reason}; run more seeds"));
-        } else if all.quantile_lower_bound(part).is_some_and(|min| min > bound) {
+        } else if is_exceeded(all, part, bound) {
             let (found, bound) =
                 (time(all.quantile_upper_bound(part).unwrap_or_default()), time(bound));
             broken.push(format!(
@@ -143,21 +191,21 @@ mod tests {
         assert_eq!(broken, [""; 0]);
         let message = "p99 was not checked: this percentile requires at least 100 recoveries, but only 99 were measured; run more seeds";
         assert_eq!(open, [message]);
-        // One slow recovery in 200 affects the maximum but not the 99th percentile.
+        // One slow recovery in 200 does not affect the 99th percentile.
         let mut mixed = all(199, 10);
         mixed.merge(&all(1, 400));
         assert_eq!(check_recovery_bounds(bound(300), &mixed).0, [""; 0]);
-        let max = RecoveryBounds { max: Some(300_000_000), ..RecoveryBounds::default() };
-        assert_eq!(check_recovery_bounds(max, &mixed).0.len(), 1);
+        assert_eq!(exceeded_bound(bound(300), &mixed), None);
+        assert_eq!(exceeded_bound(bound(300), &all(100, 400)), Some(300_000_000));
     }
 
     #[test]
     fn slowest_recovery_is_order_independent() {
-        let slow = |t, seed| Some(SlowestRecovery { t, seed });
+        let slow = |t, seed| Some(SlowestRun { t, seed });
         for (one, other) in [(slow(5, 9), slow(5, 3)), (slow(5, 3), slow(4, 1))] {
-            assert_eq!(SlowestRecovery::slower(one, other), slow(5, 3));
-            assert_eq!(SlowestRecovery::slower(other, one), slow(5, 3));
+            assert_eq!(SlowestRun::slower(one, other), slow(5, 3));
+            assert_eq!(SlowestRun::slower(other, one), slow(5, 3));
         }
-        assert_eq!(SlowestRecovery::slower(None, slow(1, 1)), slow(1, 1));
+        assert_eq!(SlowestRun::slower(None, slow(1, 1)), slow(1, 1));
     }
 }

@@ -11,7 +11,7 @@ use squall_trace::CoveragePoint;
 
 use crate::plan::Seeds;
 use crate::record::{CoverageTotals, Distribution, Divergence};
-use crate::recovery::{RecoveryStats, SlowestRecovery};
+use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
 
 /// The bucket width of the time-to-failure histogram, in simulated milliseconds.
 pub const FAILURE_TIME_BUCKET_MILLIS: u64 = 500;
@@ -34,10 +34,7 @@ pub(crate) const ALL_FAULTS_SKIPPED: &str = "faults/all-skipped";
 
 /// Every sweep-level failure signature, with its description.
 pub const SIGNATURES: &[(&str, &str)] = &[
-    (
-        RecoveryBounds::FAILURE_SIGNATURE,
-        "across all seeds, recovery took longer than `[expect] recovery` allows",
-    ),
+    (RecoveryBounds::FAILURE_SIGNATURE, "recovery took longer than `[expect] recovery` allows"),
     (MISSED, "no seed produced the failure named in `[expect]` within the allowed number of seeds"),
     (NOT_REACHED, "no seed reached a coverage point listed in `[require]`"),
     (ALL_FAULTS_SKIPPED, "the system supports none of the scenario's faults, so none was injected"),
@@ -288,7 +285,10 @@ pub struct ScenarioSummary {
     pub recovery: Option<RecoveryStats>,
     /// The run with the longest recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub slowest: Option<SlowestRecovery>,
+    pub slowest: Option<SlowestRun>,
+    /// The longest outages, and the reasons why progress was not always required.
+    #[serde(default)]
+    pub availability: AvailabilityStats,
     /// Whether the scenario sets any `[expect] recovery` bounds.
     #[serde(default)]
     pub bounded: bool,
@@ -298,7 +298,7 @@ pub struct ScenarioSummary {
     /// A message for each recovery bound that had too few samples to check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unchecked: Vec<String>,
-    /// The command line that reproduces the slowest recovery, if a bound was exceeded.
+    /// The command line that makes the run with the slowest recovery fail, if a bound was exceeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rerun: Option<String>,
 }

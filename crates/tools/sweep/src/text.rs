@@ -68,6 +68,7 @@ pub fn render(summary: &SweepSummary) -> String {
         write_line(&mut text, " stopped", stopped);
     }
     write_recovery(&mut text, summary);
+    write_availability(&mut text, summary);
     write_signatures(&mut text, summary);
     for (_, message) in summary.missed_expected_failures() {
         write_line(&mut text, "! missed", message);
@@ -129,6 +130,12 @@ fn write_recovery(text: &mut String, summary: &SweepSummary) {
             write_line(text, "", &format!("the slowest recovery took {}:", time(slowest.t)));
             text.push_str(&format!("          {rerun}\n"));
         }
+    }
+}
+
+fn write_availability(text: &mut String, summary: &SweepSummary) {
+    for (line, message) in crate::view::availability(summary).iter().enumerate() {
+        write_line(text, if line == 0 { "  outage" } else { "" }, message);
     }
 }
 

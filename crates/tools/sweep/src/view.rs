@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_trace::CoveragePoint;
 
+use crate::format::format_thousands;
+use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::summary::{RunId, SweepSummary};
 
 /// The minimum number of failures with one signature in a scenario for computing correlations.
@@ -213,6 +215,29 @@ pub fn bar(part: u64, whole: u64, width: u64) -> String {
     let width_used = part.saturating_mul(width).checked_div(whole).unwrap_or(0);
     let width_used = if part > 0 { width_used.max(1) } else { 0 };
     "#".repeat(usize::try_from(width_used.min(width)).expect("the bar width fits in usize"))
+}
+
+/// Describes the longest read and write outages of a sweep, and the reasons why progress was not
+/// always required.
+pub(crate) fn availability(summary: &SweepSummary) -> Vec<String> {
+    let longest = |name: &str, outage: fn(&AvailabilityStats) -> Option<SlowestRun>| {
+        let each = summary.scenarios.iter().rev();
+        let each = each.filter_map(|one| Some((outage(&one.availability)?, &one.name)));
+        let (SlowestRun { t, seed }, scenario) = each.max_by_key(|(run, _)| run.t)?;
+        Some(format!(
+            "longest for {name}: {} ({scenario}, seed {seed})",
+            squall_trace::text::time(t)
+        ))
+    };
+    let mut all = AvailabilityStats::default();
+    summary.scenarios.iter().for_each(|scenario| all.add(&scenario.availability));
+    let waivers = all.progress_not_required.iter().map(|(reason, runs)| {
+        let (runs, total) = (format_thousands(*runs), format_thousands(summary.run));
+        format!("progress not always required in {runs} of {total} runs: {reason}")
+    });
+    let reads = longest("reads", |stats| stats.longest_read_outage);
+    let writes = longest("writes", |stats| stats.longest_write_outage);
+    reads.into_iter().chain(writes).chain(waivers).collect()
 }
 
 #[cfg(test)]

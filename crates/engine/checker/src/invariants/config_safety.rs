@@ -60,6 +60,11 @@ impl ConfigSafety {
         ConfigSafety { known: [(members.index, (members, None))].into(), votes: BTreeMap::new() }
     }
 
+    /// Forgets all configurations before `current`, which was reached by a forced membership.
+    pub(crate) fn restart_from(&mut self, current: Configuration) {
+        self.known = [(current.index, (current, None))].into();
+    }
+
     /// Checks a vote, election, append or configuration event against the membership rules.
     /// `replica` must already have been updated with the event.
     pub(crate) fn observe(

@@ -6,23 +6,25 @@
 //! write's index. A disk holds that entry if its log has the same term and digest at the index, or
 //! if it has a snapshot with the expected digest that covers the index.
 //!
-//! Writes that were acknowledged without a log index are left to [`super::lost_writes`] and the
-//! linearizability check.
+//! The disks can't show whether a write that was acknowledged without a log index is durable. If
+//! there is such a write, clients also read every key after a power failure, so that
+//! [`super::lost_writes`] and the linearizability check detect its loss.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use squall_history::{History, Operation, Outcome, Violation};
-use squall_system::{NodeId, NodeSet, Output};
+use squall_history::{History, OpId, Operation, Outcome, Violation};
+use squall_system::{ClientId, NodeId, NodeSet, Op, Output};
 use squall_trace::DiskContents;
 
 use crate::committed::{Committed, CommittedEntry};
 use crate::configuration::{Configuration, node_list};
+use crate::membership::MembershipTracker;
 use crate::states::StateDigests;
 use crate::violation_log::ViolationLog;
 
 invariant! {
     /// acknowledged writes survive a power failure at the end of the run
-    "durability" needs Write, End {
+    "durability" needs Write, FinalPowerFailure {
         /// an acknowledged write is missing at the end of the run
         AckedWriteLost = "acked-write-lost" from [LOG, COMMIT, CONF, SNAPSHOT_TAKEN],
         /// a write was acknowledged at an index that was never committed
@@ -48,9 +50,29 @@ pub(crate) struct Durability {
     pruned_writes: u64,
     /// The highest index whose committed entry may have been pruned.
     pruned_log: u64,
+    /// The clients whose latest operation is a write.
+    writers: BTreeSet<ClientId>,
+    /// Whether a write was acknowledged without a log index.
+    pub(crate) has_unindexed_write: bool,
 }
 
 impl Durability {
+    /// Records the start of a client operation.
+    pub(crate) fn invoke(&mut self, id: OpId, op: &Op) {
+        match op.is_read() {
+            true => self.writers.remove(&id.client),
+            false => self.writers.insert(id.client),
+        };
+    }
+
+    /// Records the outcome of a client operation.
+    pub(crate) fn complete(&mut self, id: OpId, outcome: &Outcome) {
+        if matches!(outcome, Outcome::Ok { index: 0, output, .. } if *output != Output::Swapped(false))
+        {
+            self.has_unindexed_write |= self.writers.contains(&id.client);
+        }
+    }
+
     /// Records the state recovered from a node's disk.
     pub(crate) fn observe(&mut self, seq: u64, node: NodeId, found: &DiskContents) {
         self.disks.insert(node, (seq, found.clone()));
@@ -81,13 +103,14 @@ impl Durability {
     /// so it requires every one of them to be durable.
     pub(crate) fn pruned_writes_are_durable(
         &self,
-        configuration: &Configuration,
+        membership: &MembershipTracker,
         committed: &Committed,
         states: &StateDigests,
     ) -> bool {
-        if !self.can_check(committed, states) {
+        if !self.can_check(membership, committed, states) {
             return true;
         }
+        let configuration = membership.configuration();
         let has_snapshot = |found: &DiskContents| {
             found.refused.is_none()
                 && found.first_index > self.pruned_log
@@ -104,19 +127,20 @@ impl Durability {
         })
     }
 
-    /// Checks every acknowledged write in `history`. Does nothing if no disk was read, or if no
-    /// node ever reported a commit or a state.
+    /// Checks every acknowledged write in `history`. Does nothing if no disk was read, if no node
+    /// ever reported a commit or a state, or if the final voters are unknown.
     pub(crate) fn finish(
         &self,
         history: &History,
-        configuration: &Configuration,
+        membership: &MembershipTracker,
         committed: &Committed,
         states: &StateDigests,
         findings: &mut ViolationLog,
     ) {
-        if !self.can_check(committed, states) {
+        if !self.can_check(membership, committed, states) {
             return;
         }
+        let configuration = membership.configuration();
         let mut lost: BTreeMap<Kind, (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
@@ -140,8 +164,15 @@ impl Durability {
         }
     }
 
-    fn can_check(&self, committed: &Committed, states: &StateDigests) -> bool {
-        !self.disks.is_empty() && (committed.last_index() > 0 || !states.is_empty())
+    fn can_check(
+        &self,
+        membership: &MembershipTracker,
+        committed: &Committed,
+        states: &StateDigests,
+    ) -> bool {
+        !self.disks.is_empty()
+            && membership.membership().uncertain.is_empty()
+            && (committed.last_index() > 0 || !states.is_empty())
     }
 
     /// Returns `true` if the entry at `index` was committed too late to belong to an operation that

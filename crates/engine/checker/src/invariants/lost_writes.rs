@@ -22,10 +22,12 @@ type KeyOperations<'a> = Vec<&'a Operation>;
 
 /// Reports a violation if the final value of some key doesn't reflect the last acknowledged write
 /// to that key. If several keys are affected, only the earliest loss is reported.
-pub(crate) fn find(history: &History, findings: &mut ViolationLog) {
+///
+/// Only the operations that were invoked before the event `end` are considered.
+pub(crate) fn find(history: &History, end: u64, findings: &mut ViolationLog) {
     let mut keys: BTreeMap<&Key, KeyOperations<'_>> = BTreeMap::new();
     for operation in &history.operations {
-        if !matches!(operation.outcome, Outcome::Failed(_)) {
+        if operation.invoked_seq < end && !matches!(operation.outcome, Outcome::Failed(_)) {
             keys.entry(operation.op.key()).or_default().push(operation);
         }
     }
@@ -144,7 +146,7 @@ mod tests {
 
     fn check(operations: Vec<Operation>) -> Vec<Violation> {
         let mut findings = ViolationLog::default();
-        find(&History { initial: None, operations }, &mut findings);
+        find(&History { initial: None, operations }, u64::MAX, &mut findings);
         findings.into_sorted()
     }
 

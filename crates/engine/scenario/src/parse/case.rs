@@ -1,11 +1,14 @@
 //! The parser for case files, which combine a few case-specific keys with a scenario.
 
+use squall_system::Nanos;
+use squall_system::options::MILLI;
+
 use super::draw::draws;
 use super::reader::Reader;
 use super::sections::{TOP_KEYS, scenario};
 use super::source::{Field, Node, Span, Value};
 use super::{decode_text, finish, parse_scenario_bytes, parse_tree, set};
-use crate::case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, scenario_expect};
+use crate::case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, apply_expectation};
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
 
@@ -98,9 +101,12 @@ fn case(
     let Value::Table(fields) = &root.value else { return None };
     let pinned = fields.iter().any(|field| field.name == "fault");
     if let Value::Table(base_fields) = &mut tree.value {
-        // A case never inherits the expected verdict, and pinned faults disable all sampling.
-        base_fields.retain(|field| {
-            field.name != "expect" && !(pinned && ["draw", "swarm"].contains(&&*field.name))
+        // A case never inherits what a whole sweep must achieve, and pinned faults disable all
+        // sampling.
+        base_fields.retain(|field| match &*field.name {
+            "expect" | "require" => false,
+            "draw" | "swarm" => !pinned,
+            _ => true,
         });
         let is_scenario_key = |field: &&Field| !CASE_KEYS.contains(&field.name.as_str());
         for field in
@@ -133,12 +139,23 @@ fn case(
         diagnostic.label = format!("in the base scenario: {}", diagnostic.label);
         diagnostic.related = None;
     }
-    let (mut scenario, expect) = (scenario?, expect?);
+    let (mut scenario, Expectations { verdict: expect, required_checks, recovery_max }) =
+        (scenario?, expect?);
     if pinned {
         scenario.swarm = Vec::new();
     }
-    scenario.expect = scenario_expect(&expect);
-    Some(Case { title: title?, expect, base_scenario: based_on, scenario, seed: seed?, recorded })
+    apply_expectation(&mut scenario, &expect);
+    // A bound that is already set comes from `--set`.
+    scenario.recovery.max = scenario.recovery.max.or(recovery_max);
+    Some(Case {
+        title: title?,
+        expect,
+        required_checks,
+        base_scenario: based_on,
+        scenario,
+        seed: seed?,
+        recorded,
+    })
 }
 
 /// Adds `optional = true` to every `[[op]]` entry that doesn't have that key.
@@ -207,15 +224,37 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
     Some(())
 }
 
-fn expect(reader: &mut Reader, node: &Node) -> Option<ExpectedCaseVerdict> {
-    let table = reader.table(node, "`expect`", &["verdict", "sig"]);
+/// The contents of a case's `expect` table.
+struct Expectations {
+    verdict: ExpectedCaseVerdict,
+    required_checks: Vec<String>,
+    recovery_max: Option<Nanos>,
+}
+
+fn expect(reader: &mut Reader, node: &Node) -> Option<Expectations> {
+    let table = reader.table(node, "`expect`", &["verdict", "sig", "checks", "recovery"]);
+    let checks = reader.optional(table, "checks", |r, n| r.nonempty_list(n, Reader::nonempty));
+    let recovery_max = reader.optional(table, "recovery", |reader, node| {
+        let bounds = reader.table(node, "a case's `recovery`", &["max"]);
+        reader.required(bounds, "max", |r, n| r.duration_at_least(n, MILLI))
+    });
     let verdicts = [("pass", false), ("fail", true)];
     let fails = reader.required(table, "verdict", |r, n| r.keyword(n, "verdict", &verdicts))?;
-    if fails {
-        let signature = reader.required(table, "sig", signature)?;
-        return Some(ExpectedCaseVerdict::Fail { signature });
+    if let (Some(span), true) = (table.key_span("checks"), fails) {
+        reader.error(
+            "S014",
+            "`checks` requires `verdict = \"pass\"`",
+            span,
+            "the verdict is \"fail\"",
+        );
     }
-    Some(ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) })
+    let verdict = match fails {
+        true => ExpectedCaseVerdict::Fail { signature: reader.required(table, "sig", signature)? },
+        false => {
+            ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) }
+        }
+    };
+    Some(Expectations { verdict, required_checks: checks.unwrap_or_default(), recovery_max })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {

@@ -200,6 +200,7 @@ fn makes_unavailable(fault: &Fault) -> bool {
         Fault::Crash(_)
             | Fault::Restart(_)
             | Fault::CrashLoop(_)
+            | Fault::Destroy(_)
             | Fault::Pause(_)
             | Fault::Disk(_)
     )

@@ -117,6 +117,18 @@ impl Layers {
         self.update_cache();
     }
 
+    /// Returns whether a fault overrides the conditions of any link.
+    pub(super) fn has_fault(&self) -> bool {
+        self.layers.iter().any(|layer| layer.fault.is_some())
+    }
+
+    /// Returns whether the link loses every message, whatever its type.
+    pub(super) fn loses_everything(&self, from: u64, to: u64) -> bool {
+        let applies =
+            |layer: &Layer| layer.kinds == u64::MAX && layer.applies_to(from, to, 0.into());
+        self.global.unwrap_or_else(|| self.overlay(applies)).loss == super::MILLION
+    }
+
     fn update_cache(&mut self) {
         let is_global = self.layers.iter().all(Layer::is_global);
         self.global = is_global.then(|| self.overlay(|_| true));

@@ -84,7 +84,7 @@ pub(crate) enum NodeLifecycle {
     /// The node exited because it was removed from the cluster. It restarts on its old disk if it
     /// is needed again.
     Removed,
-    /// The node has exited permanently or refused to start.
+    /// The node has exited permanently, refused to start or been destroyed.
     Halted,
 }
 
@@ -152,6 +152,8 @@ pub(crate) struct SimNode<S: System> {
     /// Whether a fault may have destroyed durable data on this node. Such nodes count toward
     /// `budget.data-loss`.
     pub(crate) may_have_lost_data: bool,
+    /// Whether the node was lost permanently through no fault of its own.
+    pub(crate) is_destroyed: bool,
     /// Whether the node may rejoin after losing durable data without noticing. Such nodes count
     /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
@@ -213,6 +215,7 @@ impl<S: System> SimNode<S> {
             has_prior_state: false,
             stall: (0, 0),
             may_have_lost_data: false,
+            is_destroyed: false,
             allows_silent_loss: false,
             mailbox: VecDeque::new(),
             unanswered: Vec::new(),
@@ -1027,8 +1030,16 @@ impl<S: System> SimNode<S> {
         self.restart_after(world, downtime);
     }
 
+    /// Kills the node if it is running, and prevents it from ever starting again.
+    pub(crate) fn destroy(&mut self, world: &mut World<'_, S::Message>, fault: FaultId) {
+        if self.is_up() {
+            self.terminate(world, CrashMode::Kill, fault, None, None);
+        }
+        (self.lifecycle, self.is_destroyed) = (NodeLifecycle::Halted, true);
+    }
+
     /// Schedules a restart after `downtime` nanoseconds.
-    fn restart_after(&mut self, world: &mut World<'_, S::Message>, downtime: Nanos) {
+    pub(crate) fn restart_after(&mut self, world: &mut World<'_, S::Message>, downtime: Nanos) {
         let incarnation = self.incarnation;
         world.schedule(
             world.now() + downtime,
@@ -1262,6 +1273,11 @@ impl<S: System> SimNode<S> {
         let is_sound = !self.may_have_lost_data && self.stall.0 <= now && !self.disk().is_faulty();
         let is_awake = self.paused_by == 0 && !self.is_stopping();
         self.is_up() && is_sound && is_awake && self.crash.is_none() && self.crash_loop.is_none()
+    }
+
+    /// Returns `true` if the node's disk is faulty or its timers are stalled.
+    pub(crate) fn is_impaired(&self, now: Nanos) -> bool {
+        self.stall.0 > now || self.disk().is_faulty() || self.timers_stalled_by != 0
     }
 
     /// Ends all faults that are active on this node. Damage that they have already caused remains.

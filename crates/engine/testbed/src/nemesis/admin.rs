@@ -198,7 +198,13 @@ impl<S: System> Injector<'_, '_, S> {
             Some((node.is_leader(), view.term, view.applied, view))
         });
         let best = views.max_by_key(|&(leads, term, applied, _)| (leads, term, applied));
-        let view = best.map(|(.., view)| view).unwrap_or_default();
+        let mut view = best.map(|(.., view)| view).unwrap_or_default();
+        if view.voters.is_empty() && self.cluster.leader().is_some() {
+            // The system doesn't include its configuration in its status.
+            let known = self.world.monitor().membership();
+            (view.voters, view.learners) = (known.voters, known.learners);
+            view.outgoing = known.outgoing.union(known.uncertain);
+        }
         let members = view.voters.union(view.learners).union(view.outgoing);
         // A removed node will exit even if it is still running, so it can only rejoin if the system
         // supports restarts.

@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 
+use squall_checker::Membership;
 use squall_scenario::{
     CrashMode, DataLoss, Disk, DiskFaultKind, DiskFaultOptions, Fault, FaultTarget, Plan,
 };
@@ -184,7 +185,7 @@ impl<S: System> Injector<'_, '_, S> {
 
     /// Returns the nodes other than `id` that cannot have lost durable data.
     pub(super) fn intact_nodes_except(&self, id: NodeId) -> NodeSet {
-        self.cluster.ids(|node| !node.may_have_lost_data && node.id != id)
+        self.cluster.ids(|node| !node.may_have_lost_data && !node.is_destroyed && node.id != id)
     }
 
     /// Returns `true` if node `id` can lose its data and still leave a majority of undamaged
@@ -192,7 +193,7 @@ impl<S: System> Injector<'_, '_, S> {
     /// alone doesn't ensure this, because the cluster may have shrunk.
     fn is_dispensable(&self, id: NodeId) -> bool {
         let intact = self.intact_nodes_except(id);
-        let (voters, outgoing) = self.world.monitor().configuration();
+        let Membership { voters, outgoing, .. } = self.world.monitor().membership();
         let configurations = self.nemesis.admin.requested_voters.iter().chain([&voters, &outgoing]);
         configurations.filter(|set| !set.is_empty()).all(|set| set.has_majority_in(intact))
     }

@@ -362,7 +362,11 @@ fn initial_miss_reason(fault: &Fault) -> Option<MissReason> {
         Fault::Pause(_) => Some(MissReason::NoInput),
         Fault::TickStall(_) => Some(MissReason::NoTimer),
         Fault::Load(_) => Some(MissReason::NoClientOperation),
-        Fault::CrashLoop(_) | Fault::Restart(_) | Fault::Drift(_) | Fault::Jump(_) => None,
+        Fault::CrashLoop(_)
+        | Fault::Destroy(_)
+        | Fault::Restart(_)
+        | Fault::Drift(_)
+        | Fault::Jump(_) => None,
     }
 }
 

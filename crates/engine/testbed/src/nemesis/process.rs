@@ -1,9 +1,9 @@
-//! Injection of process faults (crashes, restarts, pauses and crash loops) and of client load
+//! Injection of process faults (crashes, restarts, pauses and permanent losses) and of client load
 //! changes.
 
 use squall_scenario::{
-    Crash, CrashLoop, CrashMode, CrashPoint, EffectClass, FaultTarget, Load, Pace, PaceOverride,
-    Pause, Restart,
+    Crash, CrashLoop, CrashMode, CrashPoint, Destroy, EffectClass, FaultTarget, Load, Pace,
+    PaceOverride, Pause, Restart,
 };
 use squall_sim::RngStream;
 use squall_system::options::OptionValue;
@@ -12,7 +12,7 @@ use squall_trace::{Event, FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::client::LoadOverride;
-use crate::cluster::{ArmedCrash, CrashLoopState, SimNode};
+use crate::cluster::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
 use crate::nemesis::missed::MissReason;
 
 /// One incarnation of a node that a fault takes down until a condition is met.
@@ -56,19 +56,53 @@ impl<S: System> Inject<S> for Crash {
     }
 }
 
+impl<S: System> Inject<S> for Destroy {
+    const SUSPENDS_LIVENESS: bool = false;
+
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        let stopped = injector
+            .cluster
+            .ids(|node| matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed));
+        let victims = match self.target {
+            FaultTarget::Node(id) if stopped.contains(id) => [id].into_iter().collect(),
+            target => injector.victims(target, None, &mut injection.stream)?,
+        };
+        injector.fault_started(injection.number, "destroy", FaultDetail::for_nodes("", victims));
+        for id in victims.iter() {
+            injector.cluster[id].destroy(injector.world, injection.number);
+        }
+        Ok(())
+    }
+}
+
 impl<S: System> Inject<S> for Restart {
     const SUSPENDS_LIVENESS: bool = false;
 
     fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
-        let victims = injector.victims(self.target, Some(self.how), &mut injection.stream)?;
+        // A node that has exited after its removal can still be forced to become a member again.
+        let is_forced = self.setup.get(ConfigOverrides::MEMBERS_KEY).is_some();
+        let victims = match self.target {
+            FaultTarget::Node(id)
+                if is_forced && injector.cluster[id].lifecycle == NodeLifecycle::Removed =>
+            {
+                [id].into_iter().collect()
+            }
+            target => injector.victims(target, Some(self.how), &mut injection.stream)?,
+        };
         let detail =
             with_setup(FaultDetail::for_nodes(crash_label(self.how), victims), &self.setup);
         let (fault, downtime) = (injection.number, injection.duration);
         let cause = injector.fault_started(fault, "restart", detail);
         injector.track_downtime(injection, victims);
         for id in victims.iter() {
-            injector.cluster[id].setup = self.setup.clone();
-            injector.cluster[id].take_down(injector.world, self.how, fault, downtime, cause);
+            let node = &mut injector.cluster[id];
+            node.setup = self.setup.clone();
+            if node.is_up() {
+                node.take_down(injector.world, self.how, fault, downtime, cause);
+            } else {
+                node.lifecycle = NodeLifecycle::Down;
+                node.restart_after(injector.world, downtime);
+            }
         }
         Ok(())
     }

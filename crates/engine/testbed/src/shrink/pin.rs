@@ -13,6 +13,7 @@ use squall_system::{AdminRequest, Nanos, NodeSet};
 use squall_trace::{EventKind, FaultId};
 
 use super::Search;
+use crate::plan::assign_unique_ids;
 
 /// The observed behavior of one fault in a run.
 #[derive(Default)]
@@ -39,7 +40,10 @@ pub(super) fn pin(search: &mut Search<'_>) {
             injected.get(&number).map_or(vec![fault.clone()], |s| pins(fault, s))
         })
         .collect();
-    if search.attempt_change(|scenario| scenario.faults = pinned.concat()) {
+    if search.attempt_change(|scenario| {
+        scenario.faults = pinned.concat();
+        assign_unique_ids(&mut scenario.faults);
+    }) {
         return;
     }
     for (fault, pins) in faults.iter().zip(&pinned) {
@@ -47,6 +51,7 @@ pub(super) fn pin(search: &mut Search<'_>) {
             let index = scenario.faults.iter().position(|known| known == fault);
             if let Some(index) = index {
                 scenario.faults.splice(index..=index, pins.iter().cloned());
+                assign_unique_ids(&mut scenario.faults);
             }
         });
     }

@@ -60,6 +60,10 @@ impl<M> Transport<M> {
         self.nodes
     }
 
+    pub(super) fn network(&self) -> &Network {
+        &self.network
+    }
+
     pub(super) fn network_mut(&mut self) -> &mut Network {
         &mut self.network
     }

@@ -39,6 +39,11 @@ fn repository_corpus_verifies() {
         assert!(result.stdout.contains(word), "no files from {word} were verified: {result:?}");
     }
     assert!(files >= 4, "{result:?}");
+    for entry in fs::read_dir(Path::new(&repository_corpus()).join("regressions")).unwrap() {
+        let path = entry.unwrap().path();
+        let has_guard = fs::read_to_string(&path).unwrap().contains("[require]");
+        assert!(has_guard, "{} does not state the conditions that it guards", path.display());
+    }
 }
 
 #[test]
@@ -120,6 +125,8 @@ fn golden_trace_must_replay_exactly() {
     let differs = tmp.run(&["corpus", "verify"]);
     assert_eq!(differs.code, 8, "{differs:?}");
     assert!(differs.stdout.contains("NONDET"), "{differs:?}");
+    assert!(expect(&tmp, 0, "corpus update").stdout.contains("updated"));
+    expect(&tmp, 0, "corpus verify");
 }
 
 #[test]
@@ -218,4 +225,127 @@ fn case_can_refer_to_a_scenario_by_name() {
     let set = ["run", "traces/named.case.toml", "--set", "workload.keys=1", "--format", "json"];
     assert_ne!(tmp.run(&set).json()["hash"], plain["hash"]);
     assert_eq!(tmp.run(&["corpus", "verify"]).code, 0);
+}
+
+/// Runs a command, asserts its exit code, and returns its output.
+#[track_caller]
+fn expect(tmp: &TestDir, code: i32, command: &str) -> CompletedProcess {
+    let result = tmp.run(&command.split(' ').collect::<Vec<_>>());
+    assert_eq!(result.code, code, "{command}: {result:?}");
+    result
+}
+
+/// Adds a case to the corpus, and returns its path.
+#[track_caller]
+fn add(tmp: &TestDir, arguments: &str) -> String {
+    let added = expect(tmp, 0, &format!("corpus add {arguments}"));
+    added.stdout.split_whitespace().nth(1).expect("the output names the case").to_owned()
+}
+
+/// Replaces the lines of a file that start with `prefix`.
+fn replace_line(tmp: &TestDir, path: &str, prefix: &str, new: &str) {
+    let text = fs::read_to_string(tmp.path(path)).expect("cannot read the case");
+    assert!(text.lines().any(|line| line.starts_with(prefix)), "no `{prefix}` in {text}");
+    let lines = text
+        .lines()
+        .map(|line| if line.starts_with(prefix) { new.to_owned() } else { format!("{line}\n") });
+    tmp.write(path, lines.collect::<String>());
+}
+
+/// Shrinks the trace `failure.jsonl`, which has an injected bug, and takes the case through both
+/// ways of making it a regression test: adding it before the fix, and converting a known bug.
+fn check_regression_workflow(tmp: &TestDir, budget: &str) {
+    expect(tmp, 0, &format!("shrink failure.jsonl -q -o small.case.toml --budget {budget}"));
+    let early = add(tmp, "small.case.toml --expect pass --dir early");
+    expect(tmp, 100, "corpus verify --dir early");
+    replace_line(tmp, &early, "inject-bug", "");
+    expect(tmp, 0, "corpus verify --dir early");
+    assert!(expect(tmp, 0, "corpus update --dir early").stdout.contains("updated"));
+
+    let known = add(tmp, "small.case.toml");
+    replace_line(tmp, &known, "inject-bug", "");
+    assert!(expect(tmp, 7, "corpus verify").stdout.contains("--expect pass"));
+    let fixed = add(tmp, &format!("{known} --expect pass"));
+    expect(tmp, 0, "corpus verify");
+    let read = |path: &str| fs::read_to_string(tmp.path(path)).expect("cannot read the case");
+    assert_eq!(read(&early), read(&fixed));
+}
+
+#[test]
+fn case_without_operations_passes_once_the_bug_is_fixed() {
+    let tmp = TestDir::empty("no-operations");
+    let scenario = "about = 'x'\ninject-bug = 'send-before-persist'\n\
+                    cluster = { nodes = 2, clients = 0 }\ndisk.sync = '20ms'\nlimits.duration = '500ms'\n\
+                    swarm = [{ pause = { every = '100ms', for = '1ms', target = 'any' } }]\n\
+                    fault = [{ pause = { at = '490ms', for = '1ms', node = 'n1' } }]";
+    tmp.write("s.toml", scenario);
+    expect(&tmp, 100, "run s.toml --seed 0 --trace failure.jsonl");
+    add(&tmp, "failure.jsonl --dir unshrunk");
+    check_regression_workflow(&tmp, "60s");
+}
+
+#[test]
+#[ignore = "shrinks a failure of every injected bug"]
+fn regression_workflow_works_for_every_injected_bug() {
+    let broken = |bug: &&squall::InjectedBug<_>| {
+        let workflow = std::panic::catch_unwind(|| {
+            let tmp = TestDir::empty(&format!("workflow-{}", bug.id));
+            // A bug that only slows recovery needs the bound that its sweep would suggest.
+            let bound =
+                if bug.only_slows_recovery() { " --set expect.recovery.max=1s" } else { "" };
+            let mut runs = (0..bug.max_seeds.max(100))
+                .flat_map(|seed| [bug.scenario, "swarm"].map(|name| (name, seed)));
+            let found = runs.any(|(name, seed)| {
+                let run =
+                    format!("run {name} --seed {seed} --inject-bug {}{bound} --no-verify", bug.id);
+                let arguments: Vec<&str> = run.split(' ').collect();
+                tmp.run(&arguments).code == 100
+                    && tmp.run(&[&arguments[..], &["--trace", "failure.jsonl"]].concat()).code
+                        == 100
+            });
+            assert!(found, "{} was not detected", bug.id);
+            check_regression_workflow(&tmp, "2s");
+        });
+        workflow.is_err()
+    };
+    let broken: Vec<&str> = squall_bugs::all().filter(broken).map(|bug| bug.id).collect();
+    assert!(broken.is_empty(), "{broken:?}");
+}
+
+/// Creates a corpus with one passing case, in which all nodes crash. Returns the case's path.
+fn with_passing_case(name: &str) -> (TestDir, String) {
+    let tmp = TestDir::empty(name);
+    let scenario = "about = 'x'\ncluster = { nodes = 3, clients = 1 }\nlimits.duration = '600ms'\n\
+                    fault = [{ crash = { at = '500ms', for = '10ms', target = 'all' } }]";
+    tmp.write("s.toml", scenario);
+    expect(&tmp, 0, "run s.toml --seed 1 --trace pass.jsonl");
+    let path = add(&tmp, "pass.jsonl");
+    (tmp, path)
+}
+
+#[test]
+fn drifted_case_fails_until_it_is_updated() {
+    let (tmp, path) = with_passing_case("drift");
+    replace_line(&tmp, &path, "name =", "# A comment.\nname = 's'\nworkload.keys = 2\n");
+    let drifted = expect(&tmp, 7, "corpus verify");
+    assert!(drifted.stdout.contains("DRIFTED") && drifted.stdout.contains("corpus update"));
+    expect(&tmp, 0, "corpus verify --allow-drift");
+    assert!(expect(&tmp, 0, "corpus update").stdout.contains("updated"));
+    expect(&tmp, 0, "corpus verify");
+    assert!(fs::read_to_string(tmp.path(&path)).unwrap().contains("# A comment."));
+}
+
+#[test]
+fn passing_case_must_reach_its_conditions() {
+    let (tmp, path) = with_passing_case("guard");
+    replace_line(&tmp, &path, "crash =", "pause = { at = '500ms', for = '10ms', node = 'n1' }\n");
+    replace_line(&tmp, &path, "expect =", "expect = { verdict = 'pass', checks = ['lease'] }\n");
+    let before = fs::read(tmp.path(&path)).unwrap();
+    for command in ["corpus verify --allow-drift", "corpus update", &format!("replay {path}")] {
+        let stdout = expect(&tmp, 6, command).stdout;
+        assert!(stdout.contains("coverage/all-down") && stdout.contains("check/lease"), "{stdout}");
+    }
+    assert_eq!(fs::read(tmp.path(&path)).unwrap(), before);
+    replace_line(&tmp, &path, "expect =", "expect = { verdict = 'pass', checks = ['leas'] }\n");
+    assert!(expect(&tmp, 2, "corpus verify").stderr.contains("unknown check `leas`"));
 }

@@ -83,7 +83,9 @@ fn list_schema_and_explain_cover_each_topic() {
         let needs = "  needs  a granted vote; otherwise the check is reported as `not exercised`";
         assert!(explained.contains(needs), "{explained}");
     }
-    assert!(tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a run that continues"));
+    assert!(
+        tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a quorum that is required")
+    );
     for (kind, about) in AnomalyKind::CHECK.kinds {
         let signature = format!("linearizable/{kind}");
         let explained = tmp.run(&["explain", &signature]);
@@ -168,7 +170,7 @@ fn unknown_signature_cannot_be_expected() {
         ("vote-persistence/forgoten", "s.toml:4: `vote-persistence/forgoten`"),
         ("vote-persistence/forgoten", "did you mean `vote-persistence/forgotten`?"),
         ("vote-persistance/*", "did you mean the check `vote-persistence`?"),
-        ("recovery/slow", "applies to a whole sweep"),
+        ("canary/not-caught", "applies to a whole sweep"),
     ] {
         let text =
             format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");

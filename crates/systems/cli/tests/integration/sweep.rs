@@ -283,14 +283,23 @@ fn recovery_bounds_are_enforced() {
         tmp.write("bounded.toml", &text);
         run(&tmp, "sweep bounded.toml -n 30 --seed 1 --junit j.xml")
     };
-    let result = bounded("p50 = \"1ms\", max = \"1ms\"");
+    let result = bounded("p50 = \"1ms\"");
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("!   slow  bounded: p50 of "), "{result:?}");
     assert!(result.stdout.contains(", above the limit of 0.001s"), "{result:?}");
     assert!(result.stdout.contains("\n          squall run bounded.toml --seed "), "{result:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
+    // The suggested command makes the slowest seed fail on its own.
+    let rerun = result.stdout.lines().find_map(|line| line.trim().strip_prefix("squall "));
+    let alone = run(&tmp, rerun.expect("the summary suggests a command"));
+    assert!(alone.code == 100 && alone.stdout.contains("FAIL  recovery/slow"), "{alone:?}");
+    let result = bounded("max = \"1ms\"");
+    assert!(result.code == 100 && result.stdout.contains("recovery/slow"), "{result:?}");
+    let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
+    assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
     let result = bounded("max = \"30s\"");
+    assert!(result.stdout.contains("  outage  longest for reads: 0."), "{result:?}");
     assert_eq!(result.code, 0, "{result:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("<testcase name=\"recovery\" classname=\"bounded\"/>"), "{junit}");
@@ -301,15 +310,13 @@ fn recovery_bounds_are_enforced() {
 }
 
 #[test]
-fn slow_recovery_fails_sweep_without_failing_runs() {
+fn slow_recovery_bug_fails_sweep() {
     let tmp = TestDir::with_scenarios("sweep-slowed");
     let sweep = "sweep power-cuts -n 20 --seed 1 --format json --junit j.xml";
     let sound = run(&tmp, sweep);
     assert_eq!(sound.code, 0, "{sound:?}");
     let slowed = run(&tmp, &format!("{sweep} --inject-bug reconnect-backoff"));
     assert_eq!(slowed.code, 100, "{slowed:?}");
-    let summary = summary(&slowed);
-    assert_eq!((&summary["pass"], &summary["fail"]), (&20.into(), &0.into()), "{summary}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
 }

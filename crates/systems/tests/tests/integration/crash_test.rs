@@ -110,12 +110,12 @@ fn failing_or_idle_plan_is_rejected() {
 
 #[test]
 fn nodes_that_join_later_are_crashed_too() {
-    let join = "[{ reconfigure = { at = '10ms', add = ['n2'] } }]";
+    let join = "[{ reconfigure = { at = '600ms', add = ['n2'] } }]";
     let cluster = [("cluster.nodes", "1"), ("cluster.spares", "2"), ("fault", join)];
-    let mut plan = short(1, &cluster).expect("the run passes without crashes");
-    plan.scenario.limits.duration += 300_000_000;
+    let plan = short(1, &cluster).expect("the run passes without crashes");
     let found = covered(&plan, CrashTestOptions { max_outcomes: 1, shard: (1, 32), ..EXTENT });
     // n3 never starts, so it has no effects to list.
     assert_eq!(found.effects.keys().copied().collect::<Vec<_>>(), [1, 2]);
+    assert_eq!(found.idle_spares.iter().collect::<Vec<_>>(), [3]);
     assert!(found.failures.is_empty(), "{:?}", found.failures.keys());
 }

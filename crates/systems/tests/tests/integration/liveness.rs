@@ -357,7 +357,9 @@ fn recoveries_are_measured() {
     let mut all = squall_trace::Histogram::default();
     for seed in 0..5 {
         all.merge(
-            &squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {}).recoveries,
+            &squall_bugs::run(&squall_testbed::plan(&scenario, seed), &mut |_| {})
+                .availability
+                .recoveries,
         );
     }
     // There is one recovery at startup and one after each cluster-wide crash.

@@ -3,6 +3,7 @@
 
 mod assertions;
 mod async_persist;
+mod availability;
 mod calls;
 mod conditions;
 mod contract;

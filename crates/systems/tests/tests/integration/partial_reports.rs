@@ -124,13 +124,13 @@ fn declaring_a_kind_without_reporting_it_enables_its_checks() {
 
 /// The reference node, reporting only some kinds of Raft event and none of their optional fields.
 /// It has no message summaries, and no status unless it reports its role.
-struct Reticent {
+pub(crate) struct Reticent {
     node: RaftNode,
     kinds: RaftEventKinds,
 }
 
 impl Reticent {
-    fn run(plan: &Plan, kinds: &[RaftEventKind]) -> RunReport {
+    pub(crate) fn run(plan: &Plan, kinds: &[RaftEventKind]) -> RunReport {
         let config =
             (Config::from_settings(&plan.scenario.node_settings()), RaftEventKinds::of(kinds));
         squall_testbed::run_system::<Reticent>(plan, &config, &mut |_| {})

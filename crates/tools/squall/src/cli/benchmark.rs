@@ -342,7 +342,8 @@ fn run(scenario: &Scenario, seed: u64) -> RunReport {
 enum Detector {
     /// The bug is detected as soon as any run fails.
     Verdict,
-    /// The bug is detected once the recovery times of the runs so far exceed the scenario's bounds.
+    /// The bug is detected once the recovery times of the runs so far exceed the scenario's bounds,
+    /// or one run exceeds the maximum.
     Recovery(RecoveryBounds, Histogram),
 }
 
@@ -362,9 +363,11 @@ impl Detector {
                 _ => None,
             },
             Detector::Recovery(bounds, all) => {
-                all.merge(&report.recoveries);
+                all.merge(&report.availability.recoveries);
                 let (broken, _) = recovery::check_recovery_bounds(*bounds, all);
-                (!broken.is_empty()).then(|| RecoveryBounds::FAILURE_SIGNATURE.to_owned())
+                let signature = RecoveryBounds::FAILURE_SIGNATURE.to_owned();
+                let is_slow = report.verdict.signature().as_ref() == Some(&signature);
+                (is_slow || !broken.is_empty()).then_some(signature)
             }
         }
     }

@@ -22,6 +22,10 @@ pub(crate) enum CaseOutcome {
     NotReproduced,
     /// The case should have passed, but it failed.
     Failed,
+    /// The case passed, but no longer reaches a condition that it guards.
+    NotReached,
+    /// The verdict is the expected one, but the trace hash differs from the recorded one.
+    Drifted,
     /// The run was inconclusive.
     Unknown,
     /// Rerunning the case in a second process produced a different trace hash.
@@ -33,7 +37,8 @@ impl CaseOutcome {
     pub(crate) fn exit_code(self) -> u8 {
         match self {
             CaseOutcome::AsExpected => exit::PASS,
-            CaseOutcome::NotReproduced => exit::NOT_REPRODUCED,
+            CaseOutcome::NotReproduced | CaseOutcome::Drifted => exit::NOT_REPRODUCED,
+            CaseOutcome::NotReached => exit::VACUOUS,
             CaseOutcome::Failed => exit::FAIL,
             CaseOutcome::Unknown => exit::UNKNOWN,
             CaseOutcome::Nondeterministic => exit::NONDETERMINISM,
@@ -46,6 +51,8 @@ impl CaseOutcome {
             CaseOutcome::AsExpected => "ok",
             CaseOutcome::NotReproduced => "not-reproduced",
             CaseOutcome::Failed => "failed",
+            CaseOutcome::NotReached => "not-reached",
+            CaseOutcome::Drifted => "drifted",
             CaseOutcome::Unknown => "unknown",
             CaseOutcome::Nondeterministic => "differs",
         }
@@ -73,6 +80,13 @@ pub(crate) fn parse(
     let case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
     program::check(&case.scenario)?;
     find::check_settings(file, bytes, overrides, &case.scenario, color)?;
+    let is_check = |name: &&String| squall_testbed::checks().any(|(check, _)| check == *name);
+    if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {
+        let program = program::command_name();
+        return Err(CommandError::bad_input(format!(
+            "{file}: unknown check `{name}` in `expect.checks`; see `{program} list checks`"
+        )));
+    }
     Ok(case)
 }
 
@@ -85,7 +99,48 @@ pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError>
         true => compare_verdict(&case.expect, &report.verdict),
         false => CaseOutcome::Nondeterministic,
     };
-    Ok((outcome, report))
+    let is_idle = report.verdict == Verdict::Pass && !unreached(case, &report).is_empty();
+    match outcome {
+        CaseOutcome::AsExpected if is_idle => Ok((CaseOutcome::NotReached, report)),
+        _ => Ok((outcome, report)),
+    }
+}
+
+/// Returns the conditions that the case guards and its run did not reach, under the names that
+/// `squall explain` accepts.
+pub(crate) fn unreached(case: &Case, report: &RunReport) -> Vec<String> {
+    let points = case.scenario.required_coverage.iter();
+    let points = points.filter(|point| report.coverage.iter().all(|hit| hit.point != **point));
+    let checks = case.required_checks.iter().filter(|check| !is_exercised(report, check));
+    let points = points.map(|point| format!("coverage/{}", point.name()));
+    points.chain(checks.map(|check| format!("check/{check}"))).collect()
+}
+
+/// Returns `true` if the case states any condition that its run must reach.
+pub(crate) fn has_guard(case: &Case) -> bool {
+    !case.required_checks.is_empty() || !case.scenario.required_coverage.is_empty()
+}
+
+/// Makes a passing case require what its run reaches: every coverage point, and the check that
+/// used to fail. Conditions that the case already states are kept instead.
+pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
+    if has_guard(case) {
+        return;
+    }
+    case.scenario.required_coverage = report.coverage.iter().map(|hit| hit.point).collect();
+    let check = case.expect.signature().and_then(|signature| signature.split('/').next());
+    case.required_checks
+        .extend(check.filter(|check| is_exercised(report, check)).map(str::to_owned));
+}
+
+fn is_exercised(report: &RunReport, check: &str) -> bool {
+    report.exercised.iter().any(|(name, is_exercised)| *name == check && *is_exercised)
+}
+
+/// Returns `true` if the case has a recorded trace hash, and the run has a different one.
+pub(crate) fn has_drifted(case: &Case, report: &RunReport) -> bool {
+    let hash = squall_trace::format_hash(report.hash);
+    case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash)
 }
 
 /// Compares a verdict with the expected one. A run can have several violations, and any of them may

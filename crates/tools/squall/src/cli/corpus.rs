@@ -9,6 +9,11 @@
 //! The layout is only a convention, since each file states its own expectation. A subdirectory that
 //! contains a `.corpus` file is a separate corpus, for example for another binary, and is skipped
 //! unless `--dir` names it.
+//!
+//! A case can keep its verdict while its run changes so much that it no longer tests anything. Two
+//! mechanisms expose that. A passing case states the conditions that it guards, which `add` derives
+//! from its run. Every case also records its trace hash, and `verify` fails if the hash has drifted
+//! until `update` has confirmed the verdict and the conditions, and recorded the new hash.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,9 +21,12 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
+use serde::Deserialize;
 use serde_json::json;
-use squall_scenario::{Case, ExpectedCaseVerdict};
+use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict};
 use squall_testbed::RunReport;
+use squall_trace::Verdict;
+use toml::Spanned;
 
 use super::{case, exit, find, format, output, program, progress, replay, runs};
 use crate::cli::args::FormatArgs;
@@ -29,6 +37,8 @@ use crate::cli::output::{Color, CommandError, Format, Style};
 /// cases link to it for editor validation.
 const SCHEMA: &str = "case.schema.json";
 
+const DEFAULT_DIRECTORY: &str = "traces";
+
 /// Arguments of `squall corpus`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CorpusArgs {
@@ -36,7 +46,7 @@ pub(crate) struct CorpusArgs {
     #[command(subcommand)]
     pub(crate) command: CorpusCommand,
     /// The corpus directory. Subdirectories that contain a `.corpus` file are skipped.
-    #[arg(long, global = true, value_name = "DIR", default_value = "traces")]
+    #[arg(long, global = true, value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     pub(crate) dir: PathBuf,
 }
 
@@ -48,6 +58,8 @@ pub(crate) enum CorpusCommand {
     List(FormatArgs),
     /// Run all cases and replay all reference (golden) traces
     Verify(CorpusVerifyArgs),
+    /// Record the new trace of every case and reference trace that has changed but is still valid
+    Update(CorpusUpdateArgs),
     /// List redundant cases, and delete them if --yes is given
     Prune(CorpusPruneArgs),
 }
@@ -68,7 +80,11 @@ pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError
     match &args.command {
         CorpusCommand::Add(what) => add(what, &args.dir, color),
         CorpusCommand::List(what) => list(what, &args.dir, color),
-        CorpusCommand::Verify(what) => verify(what, &args.dir, color),
+        CorpusCommand::Verify(what) => {
+            let policy = if what.allow_drift { OnDrift::Allow } else { OnDrift::Fail };
+            verify(&what.output, policy, &args.dir, color)
+        }
+        CorpusCommand::Update(what) => verify(what, OnDrift::Record, &args.dir, color),
         CorpusCommand::Prune(what) => prune(what, &args.dir, color),
     }
 }
@@ -171,14 +187,12 @@ pub(crate) fn add(
         );
         return Err(CommandError::new(exit::NOT_REPRODUCED, message));
     }
-    if outcome == CaseOutcome::Unknown || outcome == CaseOutcome::Nondeterministic {
-        let message = format!(
-            "cannot add {name} to the corpus: running it gave the result `{}`",
-            outcome.name()
-        );
+    if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
+        let message =
+            format!("cannot add {name} to the corpus: {}", describe(&case, outcome, &report));
         return Err(CommandError::new(outcome.exit_code(), message));
     }
-    case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
+    record_run(&mut case, outcome, &report);
     let path = directory.join(case_path(&case, &report));
     if path.exists() {
         return Err(CommandError::bad_input(format!("{} already exists", path.display())));
@@ -203,9 +217,30 @@ pub(crate) fn add(
     if outcome == CaseOutcome::Failed {
         let now = case::verdict_label(&report);
         text.push_str(&format!("          this case does not pass yet: it fails with {now}\n"));
+        let update = corpus_command("update", directory);
+        text.push_str(&format!("          once the bug is fixed, run `{update}`\n"));
     }
     output::print_result(&text)?;
     Ok(exit::PASS)
+}
+
+/// Stores the trace hash of a run in its case and, if the run passed, the conditions that it
+/// reached. A case that doesn't pass yet gets neither, because the fix will change its run.
+fn record_run(case: &mut Case, outcome: CaseOutcome, report: &RunReport) {
+    let origin = case::origin(&case.scenario, report.hash, report.events);
+    case.recorded = (outcome == CaseOutcome::AsExpected).then_some(origin);
+    if report.verdict == Verdict::Pass {
+        case::add_guard(case, report);
+    }
+}
+
+/// Returns the command line that runs a `corpus` subcommand on `directory`.
+fn corpus_command(subcommand: &str, directory: &Path) -> String {
+    let command = format!("{} corpus {subcommand}", program::command_name());
+    match directory == Path::new(DEFAULT_DIRECTORY) {
+        true => command,
+        false => format!("{command} --dir {}", format::quote_path(directory)),
+    }
 }
 
 /// Builds a case from the trace at `path`.
@@ -231,6 +266,11 @@ fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Cas
     let mut case = case::load(path, &[], color)?;
     if args.expect.is_some() {
         case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
+    }
+    if matches!(case.expect, ExpectedCaseVerdict::Fail { .. }) {
+        // The signature is all that a failing case has to reach.
+        case.required_checks.clear();
+        case.scenario.required_coverage.clear();
     }
     if let Some(title) = &args.title {
         case.title.clone_from(title);
@@ -408,11 +448,29 @@ fn redundant_cases(cases: &[(PathBuf, Case)], keep: usize) -> Vec<&PathBuf> {
 /// Arguments of `squall corpus verify`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CorpusVerifyArgs {
+    /// Accept a case whose trace hash has changed, if its verdict and conditions still hold.
+    #[arg(long)]
+    pub(crate) allow_drift: bool,
+    #[command(flatten)]
+    pub(crate) output: CorpusUpdateArgs,
+}
+
+/// Arguments of `squall corpus update`, which `squall corpus verify` also accepts.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusUpdateArgs {
     #[command(flatten)]
     pub(crate) result: FormatArgs,
     /// Print only the unexpected results and the summary.
     #[arg(short, long)]
     pub(crate) quiet: bool,
+}
+
+/// What to do with a file that is still valid, but whose trace has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OnDrift {
+    Fail,
+    Allow,
+    Record,
 }
 
 /// The result of verifying one corpus file.
@@ -423,14 +481,21 @@ struct VerifiedFile {
     outcome: CaseOutcome,
     /// The actual verdict or signature.
     actual: String,
-    /// An optional remark appended to the human-readable line.
-    note: String,
+    /// A human-readable description of the outcome.
+    message: String,
+    /// The guarded conditions that the run did not reach.
+    unreached: Vec<String>,
+    /// Whether the file was rewritten.
+    is_updated: bool,
+    /// The command to run next, if the outcome calls for a particular one.
+    next: Option<String>,
 }
 
 /// Runs every case and replays every recorded trace in the corpus, and returns the exit code of the
 /// most severe outcome.
-pub(crate) fn verify(
-    args: &CorpusVerifyArgs,
+fn verify(
+    args: &CorpusUpdateArgs,
+    on_drift: OnDrift,
     directory: &Path,
     color: Color,
 ) -> Result<u8, CommandError> {
@@ -444,12 +509,13 @@ pub(crate) fn verify(
     for (done, entry) in entries.iter().enumerate() {
         progress::VERIFIED.set(done as u64, entries.len() as u64);
         let verified = match entry {
-            CorpusEntry::Case(path) => verify_case(path, color)?,
-            CorpusEntry::Trace(path) => verify_trace(path)?,
+            CorpusEntry::Case(path) => verify_case(path, on_drift, directory, color)?,
+            CorpusEntry::Trace(path) => verify_trace(path, on_drift)?,
         };
         outcomes.push(verified.outcome);
+        let is_routine = verified.outcome == CaseOutcome::AsExpected && !verified.is_updated;
         let text = match args.result.format {
-            Format::Human if args.quiet && verified.outcome == CaseOutcome::AsExpected => continue,
+            Format::Human if args.quiet && is_routine => continue,
             Format::Human => render_text(&verified, color.on_stdout()),
             Format::Json => json_line(&verified),
         };
@@ -473,32 +539,132 @@ pub(crate) fn verify(
     Ok(code)
 }
 
-fn verify_case(path: &Path, color: Color) -> Result<VerifiedFile, CommandError> {
-    let case = case::load(path, &[], color)?;
-    let (outcome, report) = case::run(&case)?;
+fn verify_case(
+    path: &Path,
+    on_drift: OnDrift,
+    directory: &Path,
+    color: Color,
+) -> Result<VerifiedFile, CommandError> {
+    let mut case = case::load(path, &[], color)?;
+    let (mut outcome, report) = case::run(&case)?;
+    let is_valid = outcome == CaseOutcome::AsExpected;
+    let is_updated =
+        is_valid && on_drift == OnDrift::Record && update_case(path, &mut case, &report)?;
+    if is_valid && on_drift == OnDrift::Fail && case::has_drifted(&case, &report) {
+        outcome = CaseOutcome::Drifted;
+    }
+    let has_passed = report.verdict == Verdict::Pass;
+    let quoted = format::quote_path(path);
+    let next = match outcome {
+        CaseOutcome::AsExpected => None,
+        CaseOutcome::Drifted => Some(corpus_command("update", directory)),
+        CaseOutcome::NotReproduced if has_passed => {
+            Some(format!("{} {quoted} --expect pass", corpus_command("add", directory)))
+        }
+        _ => Some(format!("{} replay {quoted}", program::command_name())),
+    };
+    let mut message = describe(&case, outcome, &report) + &case::hash_change_note(&case, &report);
+    if is_valid && has_passed && !case::has_guard(&case) {
+        message.push_str("  (requires no condition)");
+    }
     Ok(VerifiedFile {
         path: path.display().to_string(),
         expect: case::format_expectation(&case.expect),
         outcome,
         actual: case::verdict_label(&report),
-        note: case::hash_change_note(&case, &report),
+        message,
+        unreached: case::unreached(&case, &report),
+        is_updated,
+        next,
     })
 }
 
-fn verify_trace(path: &Path) -> Result<VerifiedFile, CommandError> {
-    let (code, now) = replay::replay_quietly(path)?;
-    let outcome = match code {
-        exit::NOT_REPRODUCED => CaseOutcome::NotReproduced,
-        exit::NONDETERMINISM => CaseOutcome::Nondeterministic,
-        _ => CaseOutcome::AsExpected,
+/// Describes the outcome of running a case.
+fn describe(case: &Case, outcome: CaseOutcome, report: &RunReport) -> String {
+    let expect = case::format_expectation(&case.expect);
+    match (outcome, &report.verdict) {
+        (CaseOutcome::AsExpected | CaseOutcome::Drifted, _) => expect,
+        (CaseOutcome::Nondeterministic, _) => {
+            format!("expected {expect}, but the events differ between runs")
+        }
+        (CaseOutcome::NotReached, _) => {
+            let unreached = case::unreached(case, report).join(", ");
+            format!("the case passes, but no longer reaches {unreached}")
+        }
+        (_, Verdict::Unknown(reason)) => {
+            format!("expected {expect}, but the run was inconclusive: {reason}")
+        }
+        _ => format!("expected {expect}, got {}", case::verdict_label(report)),
+    }
+}
+
+/// Records the run of a valid case in its file, and returns `true` if the file has changed.
+///
+/// A case without a recording is only changed if `corpus add` wrote it before its bug was fixed.
+/// Otherwise it was written by hand, and doesn't pin its trace.
+fn update_case(path: &Path, case: &mut Case, report: &RunReport) -> Result<bool, CommandError> {
+    let text = String::from_utf8_lossy(&crate::lookup::read(path)?).into_owned();
+    let updated = if case::has_drifted(case, report) {
+        let origin = case::origin(&case.scenario, report.hash, report.events);
+        let updated = replace_origin(&text, &origin).ok_or_else(|| {
+            CommandError::bad_input(format!("cannot update `recorded` in {}", path.display()))
+        })?;
+        case.recorded = Some(origin);
+        updated
+    } else if let (None, Some(head)) = (&case.recorded, text.strip_suffix(&case.to_toml())) {
+        record_run(case, CaseOutcome::AsExpected, report);
+        format!("{head}{}", case.to_toml())
+    } else {
+        return Ok(false);
     };
+    runs::write_atomically(path, |out| out.write_all(updated.as_bytes()))?;
+    Ok(true)
+}
+
+/// Returns the text of a case file with new values in its `recorded` table. The comments and the
+/// layout of a TOML file are preserved.
+fn replace_origin(text: &str, origin: &CaseOrigin) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Spans {
+        recorded: BTreeMap<String, Spanned<toml::Value>>,
+    }
+    let CaseOrigin { squall, system, hash, events } = origin;
+    let new = json!({ "squall": squall, "system": system, "hash": hash, "events": events });
+    if let Ok(mut document) = serde_json::from_str::<serde_json::Value>(text) {
+        document["recorded"] = new;
+        return Some(format!("{document:#}\n"));
+    }
+    let mut old: Vec<_> = toml::from_str::<Spans>(text).ok()?.recorded.into_iter().collect();
+    old.sort_by_key(|(_, value)| value.span().start);
+    let mut text = text.to_owned();
+    for (key, value) in old.into_iter().rev() {
+        text.replace_range(value.span(), &toml::Value::try_from(&new[key]).ok()?.to_string());
+    }
+    Some(text)
+}
+
+fn verify_trace(path: &Path, on_drift: OnDrift) -> Result<VerifiedFile, CommandError> {
+    let (code, actual) = replay::replay_quietly(path)?;
+    let has_changed = matches!(code, exit::NOT_REPRODUCED | exit::NONDETERMINISM);
+    let is_updated = has_changed && on_drift == OnDrift::Record && replay::record_again(path)?;
     let expect = "the recorded events".to_owned();
+    let (outcome, message) = match code {
+        _ if is_updated || !has_changed => (CaseOutcome::AsExpected, expect.clone()),
+        exit::NOT_REPRODUCED => {
+            (CaseOutcome::NotReproduced, format!("expected {expect}, got {actual}"))
+        }
+        _ => (CaseOutcome::Nondeterministic, format!("expected {expect}, but the events differ")),
+    };
+    let replay = format!("{} replay {}", program::command_name(), format::quote_path(path));
     Ok(VerifiedFile {
         path: path.display().to_string(),
         expect,
         outcome,
-        actual: now,
-        note: String::new(),
+        actual,
+        message,
+        unreached: Vec::new(),
+        is_updated,
+        next: (outcome != CaseOutcome::AsExpected).then_some(replay),
     })
 }
 
@@ -508,7 +674,9 @@ fn worst_exit_code(outcomes: &[CaseOutcome]) -> u8 {
         CaseOutcome::Nondeterministic,
         CaseOutcome::Failed,
         CaseOutcome::NotReproduced,
+        CaseOutcome::Drifted,
         CaseOutcome::Unknown,
+        CaseOutcome::NotReached,
         CaseOutcome::AsExpected,
     ];
     let worst = order.into_iter().find(|outcome| outcomes.contains(outcome));
@@ -516,30 +684,19 @@ fn worst_exit_code(outcomes: &[CaseOutcome]) -> u8 {
 }
 
 fn render_text(verified: &VerifiedFile, color: bool) -> String {
-    let VerifiedFile { path, expect, outcome, actual: now, note } = verified;
-    let (label, style, what) = match outcome {
-        CaseOutcome::AsExpected => ("ok", Style::Success, format!("{expect}{note}")),
-        CaseOutcome::NotReproduced => {
-            ("NO-REPRO", Style::Warning, format!("expected {expect}, got {now}{note}"))
-        }
-        CaseOutcome::Failed => {
-            ("FAIL", Style::Failure, format!("expected {expect}, got {now}{note}"))
-        }
-        CaseOutcome::Unknown => {
-            ("UNKNOWN", Style::Warning, format!("expected {expect}, but the run was inconclusive"))
-        }
-        CaseOutcome::Nondeterministic => (
-            "NONDET",
-            Style::Failure,
-            format!("expected {expect}, but the events differ between runs"),
-        ),
+    let VerifiedFile { path, message, next, .. } = verified;
+    let (label, style) = match verified.outcome {
+        CaseOutcome::AsExpected if verified.is_updated => ("updated", Style::Success),
+        CaseOutcome::AsExpected => ("ok", Style::Success),
+        CaseOutcome::NotReproduced => ("NO-REPRO", Style::Warning),
+        CaseOutcome::Drifted => ("DRIFTED", Style::Warning),
+        CaseOutcome::NotReached => ("VACUOUS", Style::Warning),
+        CaseOutcome::Unknown => ("UNKNOWN", Style::Warning),
+        CaseOutcome::Failed => ("FAIL", Style::Failure),
+        CaseOutcome::Nondeterministic => ("NONDET", Style::Failure),
     };
-    let mut text = format!("{}  {path}  {what}\n", output::label(label, style, color));
-    if *outcome != CaseOutcome::AsExpected {
-        let command = program::command_name();
-        text.push_str(&format!("          {command} replay {}\n", format::shell_quote(path)));
-    }
-    text
+    let next = next.as_ref().map_or(String::new(), |command| format!("          {command}\n"));
+    format!("{}  {path}  {message}\n{next}", output::label(label, style, color))
 }
 
 fn json_line(verified: &VerifiedFile) -> String {
@@ -549,6 +706,8 @@ fn json_line(verified: &VerifiedFile) -> String {
         "expect": verified.expect,
         "now": verified.actual,
         "outcome": verified.outcome.name(),
+        "unreached": verified.unreached,
+        "updated": verified.is_updated,
     });
     format!("{line}\n")
 }
@@ -556,6 +715,20 @@ fn json_line(verified: &VerifiedFile) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn origin_is_replaced_in_any_layout() {
+        let (squall, system) = ("2".to_owned(), "a \"b\"".to_owned());
+        let origin = CaseOrigin { squall, system, hash: "new".to_owned(), events: 12 };
+        let inline = "# Kept.\nrecorded = { hash = 'old', events = 3 } # Too.\nseed = 1\n";
+        let expected = inline.replace("'old'", "\"new\"").replace('3', "12");
+        assert_eq!(replace_origin(inline, &origin), Some(expected));
+        let table = replace_origin("[recorded]\nsystem = ''\nsquall = ''\n", &origin);
+        let table: toml::Value = toml::from_str(&table.unwrap()).unwrap();
+        assert_eq!(table["recorded"]["system"].as_str(), Some("a \"b\""));
+        let json = replace_origin(r#"{ "seed": 1, "recorded": {} }"#, &origin).unwrap();
+        assert!(json.contains("\"seed\": 1") && json.contains("\"events\": 12"), "{json}");
+    }
 
     #[test]
     fn most_severe_outcome_sets_exit_code() {

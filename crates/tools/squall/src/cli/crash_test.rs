@@ -247,6 +247,10 @@ fn render_text(
     if found.skipped_outcomes > 0 {
         text.push_str(&output::detail("skipped", &left));
     }
+    for node in found.idle_spares.iter() {
+        let message = format!("the spare n{node}, because no scripted fault adds it");
+        text.push_str(&output::detail("skipped", &message));
+    }
     text + &output::detail("wall", &format::wall_time(wall))
 }
 
@@ -275,6 +279,7 @@ fn to_json(
         "pairs": found.pairs,
         "runs": found.points_covered(),
         "skipped": found.skipped_outcomes,
+        "idle_spares": found.idle_spares.iter().map(|node| format!("n{node}")).collect::<Vec<_>>(),
         "undecided": found.inconclusive.0,
         "failures": failures.collect::<Vec<_>>(),
     })

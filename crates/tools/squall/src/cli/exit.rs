@@ -16,9 +16,10 @@ pub(crate) const NOTHING_TO_RUN: u8 = 4;
 /// The result is inconclusive, because a limit was reached or there was nothing to check.
 pub(crate) const UNKNOWN: u8 = 5;
 /// A sweep found no failures, but the result can't be trusted: it either failed to detect the known
-/// bug that it runs as a self-test (the canary), or never reached a required coverage point.
+/// bug that it runs as a self-test (the canary), or never reached a required coverage point. Also
+/// used when a regression case passes without reaching the conditions that it guards.
 pub(crate) const VACUOUS: u8 = 6;
-/// A recorded failure no longer reproduces with the same signature.
+/// A recorded failure no longer reproduces with the same signature, or a case's trace has changed.
 pub(crate) const NOT_REPRODUCED: u8 = 7;
 /// Two runs with the same scenario and seed produced different events.
 pub(crate) const NONDETERMINISM: u8 = 8;
@@ -57,8 +58,12 @@ pub(crate) const CODES: &[ExitCodeInfo] = &[
     code(BAD_INPUT, &[], "invalid arguments or input file"),
     code(NOTHING_TO_RUN, &["NOTHING"], "there was nothing to run"),
     code(UNKNOWN, &["UNKNOWN"], "inconclusive: a limit was reached, or there was nothing to check"),
-    code(VACUOUS, &["VACUOUS"], "unreliable pass: a sweep missed a known bug or a coverage goal"),
-    code(NOT_REPRODUCED, &["NO-REPRO"], "the recorded failure no longer reproduces"),
+    code(VACUOUS, &["VACUOUS"], "unreliable pass: a known bug or a required condition was missed"),
+    code(
+        NOT_REPRODUCED,
+        &["NO-REPRO", "DRIFTED"],
+        "the recorded failure or trace no longer reproduces",
+    ),
     code(
         NONDETERMINISM,
         &["NONDET", "NONDETERMINISTIC"],

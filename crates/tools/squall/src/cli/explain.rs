@@ -115,7 +115,10 @@ fn exit_code(word: &str) -> Option<String> {
 /// an empty string if the check applies to every run.
 fn prerequisites_line(check: &str) -> String {
     let needs = match check {
-        "liveness" => Some("a run that continues until all faults are healed".to_owned()),
+        "liveness" => {
+            Some("a quorum that is required to make progress, and no excused outage".to_owned())
+        }
+        "recovery" => Some("a recovery in a scenario with `[expect] recovery`".to_owned()),
         _ => squall_checker::exercised::describe_prerequisites(check),
     };
     needs.map_or(String::new(), |needs| {
@@ -165,18 +168,17 @@ fn signature(word: &str) -> Option<String> {
 /// Explains a signature that applies to a whole sweep rather than to one run.
 fn sweep_signature(word: &str) -> Option<String> {
     let (signature, about) = squall_sweep::SIGNATURES.iter().find(|(known, _)| *known == word)?;
-    let mut text =
-        format!("{signature}: {about}\n  check  applies to a whole sweep, not to a single run\n");
-    if *signature == RecoveryBounds::FAILURE_SIGNATURE {
-        let program = program::command_name();
-        text.push_str(&format!(
-            "  next   rerun the slowest seed from the sweep's summary with `{program} run \
-                 SCENARIO --seed N --trace FILE`\nTo set the bounds, add this to the \
-                 scenario:\n\n[expect]\nrecovery = {{ p50 = \"300ms\", p99 = \"600ms\", max = \
-                 \"2s\" }}\n"
+    if *signature != RecoveryBounds::FAILURE_SIGNATURE {
+        return Some(format!(
+            "{signature}: {about}\n  check  applies to a whole sweep, not to a single run\n"
         ));
     }
-    Some(text)
+    Some(format!(
+        "{signature}: {about}\n  check  `max` applies to every run, and `p50` and `p99` to a whole \
+         sweep\n  next   run the command from the sweep's summary, and shrink the failure\nTo set \
+         the bounds, add this to the scenario:\n\n[expect]\nrecovery = {{ p50 = \"300ms\", p99 = \
+         \"600ms\", max = \"2s\" }}\n"
+    ))
 }
 
 fn unknown_term(word: &str) -> CommandError {

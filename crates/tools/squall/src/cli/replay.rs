@@ -112,6 +112,21 @@ pub(crate) fn replay_quietly(path: &Path) -> Result<(u8, String), CommandError> 
     Ok((result.code, case::verdict_label(&result.report)))
 }
 
+/// Overwrites the trace at `path` with a new run of its plan, provided that the run is
+/// deterministic and has the recorded verdict and signature. Returns `true` if it did so.
+pub(crate) fn record_again(path: &Path) -> Result<bool, CommandError> {
+    let RecordedRun { header, plan, footer, .. } = read(path)?;
+    let header = record::header(&plan, &header.overrides);
+    let report = program::run(&plan, &mut |_| {});
+    let is_equivalent = footer.verdict == report.verdict.name()
+        && footer.signature == report.verdict.signature()
+        && fresh::hash_in_child(&header)? == report.hash;
+    if is_equivalent {
+        record::run_traced_to_file(path, &plan, &header)?;
+    }
+    Ok(is_equivalent)
+}
+
 /// Reads a complete trace and returns its plan and footer.
 pub(crate) fn read_plan_and_footer(path: &Path) -> Result<(Plan, TraceFooter), CommandError> {
     read(path).map(|recorded| (recorded.plan, recorded.footer))
@@ -308,12 +323,13 @@ fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: boo
         _ => format!("hash {hash}{moved}"),
     };
     let (word, style, text) = match (outcome, &case.expect) {
-        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Pass { .. }) => {
+        (CaseOutcome::AsExpected | CaseOutcome::Drifted, ExpectedCaseVerdict::Pass { .. }) => {
             ("PASS", Style::Success, format!("as expected, {same}"))
         }
-        (CaseOutcome::AsExpected, ExpectedCaseVerdict::Fail { signature }) => {
-            ("FAIL", Style::Failure, format!("{signature}  as expected, {same}"))
-        }
+        (
+            CaseOutcome::AsExpected | CaseOutcome::Drifted,
+            ExpectedCaseVerdict::Fail { signature },
+        ) => ("FAIL", Style::Failure, format!("{signature}  as expected, {same}")),
         (CaseOutcome::NotReproduced, _) => {
             let text =
                 format!("does not reproduce: expected {expect}, but the verdict is now {now}");
@@ -321,6 +337,15 @@ fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: boo
         }
         (CaseOutcome::Failed, _) => {
             ("FAIL", Style::Failure, format!("{now}  expected pass, {same}"))
+        }
+        (CaseOutcome::NotReached, _) => {
+            let unreached = case::unreached(case, report).join(", ");
+            let text = format!("the case passes, but no longer reaches {unreached}");
+            (
+                "VACUOUS",
+                Style::Warning,
+                format!("{}\n          {same}", format::wrap(&text, 10, 10)),
+            )
         }
         (CaseOutcome::Unknown, _) => {
             ("UNKNOWN", Style::Warning, format!("expected {expect}, {same}"))
@@ -349,6 +374,7 @@ fn json_line(
         "seed": case.seed,
         "exit": code,
         "outcome": outcome.name(),
+        "unreached": case::unreached(case, report),
         "expect": { "verdict": case.expect.name(), "sig": case.expect.signature() },
         "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
         "now": report_json(report),

@@ -127,8 +127,7 @@ fn shrink_and_save(
         line.show(progress);
         if is_file && progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
             written = Instant::now();
-            let case =
-                candidate_case(&failure.title, progress.signature, progress.best, progress.size);
+            let case = candidate_case(&failure.title, progress.signature, progress.best);
             write_error = write(&path, &case, &[]).err();
         }
         write_error.is_none() && !signals.received() && started.elapsed() < search
@@ -215,19 +214,15 @@ pub(crate) fn load_failure(source: &Path, color: Color) -> Result<Failure, Comma
     Ok(Failure { title, signature, plan })
 }
 
-/// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so its
-/// trace hash is a placeholder.
-fn candidate_case(
-    title: &str,
-    signature: &str,
-    candidate: &ShrinkCandidate,
-    size: RunSize,
-) -> Case {
+/// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
+/// has no recorded trace hash.
+fn candidate_case(title: &str, signature: &str, candidate: &ShrinkCandidate) -> Case {
     let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
     let plan = squall_testbed::plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
-    let recorded = case::origin(&candidate.scenario, 0, size.events);
-    Case::from_run(title.to_owned(), expect, &candidate.scenario, run, recorded)
+    let recorded = case::origin(&candidate.scenario, 0, 0);
+    let case = Case::from_run(title.to_owned(), expect, &candidate.scenario, run, recorded);
+    Case { recorded: None, ..case }
 }
 
 /// Converts the smallest failing run to a case and verifies it: after a round trip through TOML,
@@ -237,7 +232,7 @@ fn verified_case(
     shrunk: &ShrinkResult,
     color: Color,
 ) -> Result<Case, CommandError> {
-    let case = candidate_case(&failure.title, &failure.signature, &shrunk.best, shrunk.size[1]);
+    let case = candidate_case(&failure.title, &failure.signature, &shrunk.best);
     let mut case = case::parse("the shrunk case", case.to_toml().as_bytes(), &[], color)?;
     let (outcome, report) = case::run(&case)?;
     if outcome != CaseOutcome::AsExpected {
@@ -287,7 +282,7 @@ fn save_other_failures(
             continue;
         }
         let title = format!("{signature}, found while shrinking {}", failure.signature);
-        write(&to, &candidate_case(&title, signature, candidate, RunSize::default()), &[])?;
+        write(&to, &candidate_case(&title, signature, candidate), &[])?;
         written.push((signature.clone(), to));
     }
     Ok(written)

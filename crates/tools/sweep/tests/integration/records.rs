@@ -83,6 +83,9 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         },
         knobs: BTreeSet::from(["crash".to_owned()]),
         recoveries,
+        longest_read_outage: Some(seed % 50),
+        longest_write_outage: None,
+        progress_not_required: if seed < 3 { vec!["a reason"] } else { Vec::new() },
         finding,
     }
 }
@@ -255,6 +258,9 @@ fn failures_are_grouped_by_signature() {
     // Each seed has `seed % 3` recoveries, which adds up to 109, with durations of up to 109 ms.
     let recovery = summary.scenarios[0].recovery.as_ref().expect("the runs had recoveries");
     assert_eq!(recovery.count, 109);
+    let availability = &summary.scenarios[0].availability;
+    let longest = availability.longest_read_outage.map(|run| (run.t, run.seed));
+    assert_eq!((longest, availability.longest_write_outage), (Some((49, 49)), None));
     let within = |reported: u64, millis: u64| {
         (millis..=millis + millis / 8).contains(&(reported / 1_000_000))
     };

@@ -210,6 +210,7 @@ fn end() -> impl Strategy<Value = (Limits, SweepExpectation)> {
                 settle,
                 heal,
                 available_within,
+                require_progress: available_within % 2 == 1,
                 events_max,
                 steps_max,
                 check_max,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use squall_history::Violation;
 use squall_scenario::Plan;
 use squall_system::{Nanos, RaftEventKind};
-use squall_testbed::{MissedFault, MissedOperation, RunReport, Unsupported};
+use squall_testbed::{Availability, MissedFault, MissedOperation, Outage, RunReport, Unsupported};
 use squall_trace::Verdict;
 
 use crate::cli::format::{count, format_thousands, wrap};
@@ -133,7 +133,7 @@ impl RunResult<'_> {
         let elections = counters.elections.map(|n| count(n, "election", "elections") + ", ");
         let snapshots = counters.snapshots_installed.map(|n| count(n, "snapshot", "snapshots"));
         format!(
-            "          {}{}, {}, {},\n          {} dropped, {} duplicated{}\n{}{}{}{}",
+            "          {}{}, {}, {},\n          {} dropped, {} duplicated{}\n{}{}{}{}{}",
             elections.unwrap_or_default(),
             count(counters.faults, "fault", "faults"),
             count(counters.power_losses + counters.kills, "crash", "crashes"),
@@ -141,6 +141,7 @@ impl RunResult<'_> {
             count(dropped, "message", "messages"),
             format_thousands(counters.duplicated),
             snapshots.map_or(String::new(), |snapshots| format!(", {snapshots} installed")),
+            self.format_availability(),
             self.format_coverage(),
             self.format_unexercised_checks(),
             self.format_unreported(),
@@ -164,6 +165,23 @@ impl RunResult<'_> {
             }
         };
         format!("          {}\n", wrap(&message, TEXT_COLUMN, TEXT_COLUMN + 13))
+    }
+
+    /// Formats the longest outages, and the reasons why progress was not always required.
+    fn format_availability(&self) -> String {
+        let availability = &self.report.availability;
+        let outages = longest_outages(availability).map(|text| format!("longest outage: {text}"));
+        let waivers = availability.waivers.iter().map(|(waiver, duration)| {
+            let duration = squall_trace::text::time(*duration);
+            format!("progress not required for {duration}: {}", waiver.reason())
+        });
+        let hint = availability.has_excused_outage.then(|| {
+            "to make this outage a failure, set `limits.require-progress = true`".to_owned()
+        });
+        let lines = outages.into_iter().chain(waivers).chain(hint);
+        lines
+            .map(|line| format!("          {}\n", wrap(&line, TEXT_COLUMN, TEXT_COLUMN + 2)))
+            .collect()
     }
 
     /// Lists as many of the reached coverage points as fit on one line.
@@ -284,6 +302,8 @@ impl RunResult<'_> {
             detail("verified", &verified)
                 + &self.format_missed_faults()
                 + &evidence(first)
+                + &longest_outages(&self.report.availability)
+                    .map_or(String::new(), |text| detail("outage", &text))
                 + &detail("notation", crate::check::NOTATION)
                 + &self.format_next_steps(),
         ];
@@ -355,6 +375,7 @@ impl RunResult<'_> {
             "checks": report.exercised.iter().map(check).collect::<BTreeMap<_, _>>(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
             "undetectable": report.undetectable,
+            "availability": availability_json(&report.availability),
             "t": report.end_time,
             "events": report.events,
             "hash": format!("{:016x}", report.hash),
@@ -373,6 +394,31 @@ impl RunResult<'_> {
 /// Returns the simulated time at which a violation occurred, or `end` if no time was recorded.
 pub(crate) fn failure_time(violation: &Violation, end: Nanos) -> Nanos {
     if violation.at == 0 { end } else { violation.at }
+}
+
+/// Formats the longest read and write outages, or returns `None` if neither was measured.
+fn longest_outages(availability: &Availability) -> Option<String> {
+    let outages = [
+        ("reads", availability.longest_read_outage),
+        ("writes", availability.longest_write_outage),
+    ];
+    let describe = |(name, outage): (&str, Option<Outage>)| {
+        Some(format!("{} for {name}", squall_trace::text::time(outage?.duration)))
+    };
+    let parts: Vec<String> = outages.into_iter().filter_map(describe).collect();
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+fn availability_json(availability: &Availability) -> Value {
+    let outage = |outage: Outage| json!({ "t": outage.start, "duration": outage.duration });
+    let waivers = availability.waivers.iter().map(|(waiver, duration)| {
+        json!({ "kind": waiver.name(), "why": waiver.reason(), "duration": duration })
+    });
+    json!({
+        "longest_read_outage": availability.longest_read_outage.map(outage),
+        "longest_write_outage": availability.longest_write_outage.map(outage),
+        "progress_not_required": waivers.collect::<Vec<_>>(),
+    })
 }
 
 /// Formats the evidence for a violation: the last few events, nodes and log indexes involved.

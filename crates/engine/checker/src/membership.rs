@@ -1,0 +1,241 @@
+//! The committed membership of the cluster, which determines the quorums for the liveness and
+//! durability checks.
+//!
+//! There are three sources for it:
+//!
+//! * Normally, it is the latest committed configuration that any node has reported.
+//! * If the system doesn't report configurations, it is derived from the membership requests and
+//!   their responses. A request that has not been confirmed may take effect at any time, so the
+//!   nodes that it affects are *uncertain*.
+//! * An operator can force a set of voters to recover from the loss of a quorum. The forced voters
+//!   replace all reported configurations until the log has caught up with them.
+
+use squall_history::OpId;
+use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, RaftEvent};
+use squall_trace::FaultDetail;
+
+use crate::configuration::{Configuration, InitialMembers};
+use crate::per_node::PerNode;
+
+/// The committed membership of the cluster, as far as the events reveal it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Membership {
+    /// The nodes that are known to be voters.
+    pub voters: NodeSet,
+    /// The voters of the old configuration during joint consensus, and otherwise empty.
+    pub outgoing: NodeSet,
+    /// The nodes that are known to be learners.
+    pub learners: NodeSet,
+    /// The nodes that may or may not be voters, because the outcome of a membership change is
+    /// unknown. Always empty for a system that reports its configurations.
+    pub uncertain: NodeSet,
+}
+
+impl Membership {
+    /// Returns every node that is or may be a voter.
+    #[must_use]
+    pub fn possible_voters(&self) -> NodeSet {
+        self.voters.union(self.outgoing).union(self.uncertain)
+    }
+
+    /// Returns `true` if `nodes` is a quorum, no matter which of the uncertain nodes are voters.
+    #[must_use]
+    pub fn is_quorum(&self, nodes: NodeSet) -> bool {
+        // In the worst case, exactly the uncertain nodes outside `nodes` are voters.
+        let voters = self.voters.union(self.uncertain.difference(nodes));
+        voters.has_majority_in(nodes) && self.outgoing.has_majority_in(nodes)
+    }
+}
+
+impl From<InitialMembers> for Membership {
+    fn from(InitialMembers { voters, learners }: InitialMembers) -> Self {
+        Membership { voters, learners, ..Membership::default() }
+    }
+}
+
+/// Derives the [`Membership`] from a run's events.
+#[derive(Debug, Default)]
+pub(crate) struct MembershipTracker {
+    configuration: Configuration,
+    uncertain: NodeSet,
+    /// Whether the membership follows the nodes' reports instead of the membership requests.
+    is_reported: bool,
+    /// The membership requests that have not been confirmed, if `is_reported` is false.
+    requests: Vec<(OpId, Vec<ConfChange>)>,
+    /// The voters that each node will be forced to use at its next start, or the empty set.
+    next_forced: PerNode<NodeSet>,
+    /// While a forced membership overrides the log, the last index that was certain to survive it.
+    forced_after: Option<u64>,
+    /// Reported configurations below this index predate the end of a forced membership.
+    valid_from: u64,
+}
+
+impl MembershipTracker {
+    pub(crate) fn new(members: InitialMembers) -> Self {
+        MembershipTracker { configuration: members.into(), ..MembershipTracker::default() }
+    }
+
+    /// Returns the latest committed configuration, without the uncertain nodes.
+    pub(crate) fn configuration(&self) -> &Configuration {
+        &self.configuration
+    }
+
+    #[inline]
+    pub(crate) fn membership(&self) -> Membership {
+        let Configuration { voters, outgoing, learners, .. } = self.configuration;
+        Membership { voters, outgoing, learners, uncertain: self.uncertain }
+    }
+
+    /// Returns `true` if a forced membership has replaced the configuration at `index`, so that a
+    /// node that reports this configuration may not be using it.
+    pub(crate) fn is_overridden(&self, index: u64) -> bool {
+        self.forced_after.is_some() || index < self.valid_from
+    }
+
+    /// Processes the report of a committed configuration. Returns `true` if it ends a forced
+    /// membership.
+    pub(crate) fn observe_committed(&mut self, note: &RaftEvent) -> bool {
+        let RaftEvent::Conf { index, voters, outgoing, learners } = *note else { return false };
+        let ends_override = self.forced_after.is_some_and(|kept| {
+            index > kept && voters == self.configuration.voters && outgoing.is_empty()
+        });
+        if ends_override {
+            (self.forced_after, self.valid_from) = (None, index);
+        } else if self.forced_after.is_some() {
+            return false;
+        }
+        if !self.is_reported || index > self.configuration.index {
+            self.configuration = Configuration { index, voters, outgoing, learners };
+            (self.is_reported, self.uncertain) = (true, NodeSet::EMPTY);
+        }
+        ends_override
+    }
+
+    /// Records that an operator has requested a membership change or a leadership transfer.
+    pub(crate) fn request(&mut self, id: OpId, request: &AdminRequest) {
+        let (AdminRequest::Reconfigure { changes, .. }, false) = (request, self.is_reported) else {
+            return;
+        };
+        for change in changes {
+            let (node, voters) = (change.node(), &mut self.configuration.voters);
+            if voters.contains(node) != matches!(change, ConfChange::AddVoter(_)) {
+                voters.remove(node);
+                self.uncertain.insert(node);
+            }
+        }
+        self.requests.push((id, changes.clone()));
+    }
+
+    /// Records that the request `id` has succeeded.
+    pub(crate) fn confirm(&mut self, id: OpId) {
+        let Some(position) = self.requests.iter().position(|(known, _)| *known == id) else {
+            return;
+        };
+        let (_, changes) = self.requests.swap_remove(position);
+        if self.is_reported {
+            return;
+        }
+        let Configuration { index, voters, learners, .. } = &mut self.configuration;
+        // The true index is unknown. It only matters that this is not the initial configuration.
+        *index = 1.max(*index);
+        for change in changes {
+            self.uncertain.remove(change.node());
+            voters.remove(change.node());
+            learners.remove(change.node());
+            match change {
+                ConfChange::AddVoter(node) => voters.insert(node),
+                ConfChange::AddLearner(node) => learners.insert(node),
+                ConfChange::Remove(_) => {}
+            }
+        }
+    }
+
+    /// Records the start of a `restart` fault, which may force a membership on its targets.
+    pub(crate) fn prepare_restart(&mut self, detail: &FaultDetail) {
+        for node in detail.nodes.iter() {
+            self.next_forced[node] = detail.forced_members().unwrap_or_default();
+        }
+    }
+
+    /// Returns the voters that a starting node is forced to use, unless they are already in force.
+    pub(crate) fn take_forced(&mut self, node: NodeId) -> Option<NodeSet> {
+        let voters = std::mem::take(&mut self.next_forced[node]);
+        let is_in_force = self.forced_after.is_some() && self.configuration.voters == voters;
+        (!voters.is_empty() && !is_in_force).then_some(voters)
+    }
+
+    /// Makes `voters` the only members. All of them hold the committed log up to the index `kept`.
+    pub(crate) fn force(&mut self, voters: NodeSet, kept: u64) {
+        let forced = Configuration { index: kept.max(1), voters, ..Configuration::default() };
+        let index = self.configuration.index;
+        if index > kept || self.configuration != (Configuration { index, ..forced }) {
+            self.configuration = forced;
+            (self.forced_after, self.is_reported) = (Some(kept), false);
+            self.uncertain = NodeSet::EMPTY;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use squall_system::ConfTransition;
+
+    use super::*;
+
+    fn set(nodes: &[NodeId]) -> NodeSet {
+        nodes.iter().copied().collect()
+    }
+
+    fn three() -> MembershipTracker {
+        MembershipTracker::new(InitialMembers { voters: set(&[1, 2, 3]), learners: set(&[]) })
+    }
+
+    fn request(tracker: &mut MembershipTracker, number: u64, change: ConfChange) -> OpId {
+        let (id, transition) = (OpId { client: 0, number }, ConfTransition::Auto);
+        tracker.request(id, &AdminRequest::Reconfigure { changes: vec![change], transition });
+        id
+    }
+
+    fn report(tracker: &mut MembershipTracker, index: u64, voters: &[NodeId]) -> bool {
+        let (voters, none) = (set(voters), NodeSet::EMPTY);
+        let note = RaftEvent::Conf { index, voters, outgoing: none, learners: none };
+        tracker.observe_committed(&note)
+    }
+
+    #[test]
+    fn unconfirmed_change_requires_a_quorum_of_both_outcomes() {
+        let mut tracker = three();
+        let removal = request(&mut tracker, 1, ConfChange::Remove(3));
+        assert!(tracker.membership().is_quorum(set(&[1, 2])));
+        assert!(!tracker.membership().is_quorum(set(&[1, 3])), "n3 may have been removed");
+        tracker.confirm(removal);
+        let addition = request(&mut tracker, 2, ConfChange::AddVoter(4));
+        assert!(!tracker.membership().is_quorum(set(&[1, 4])), "n4 may not have been added");
+        tracker.confirm(addition);
+        assert!(tracker.membership().is_quorum(set(&[1, 4])));
+        assert_eq!(tracker.membership().possible_voters(), set(&[1, 2, 4]));
+    }
+
+    #[test]
+    fn reported_configurations_take_precedence_over_requests() {
+        let mut tracker = three();
+        report(&mut tracker, 0, &[1, 2, 3]);
+        let removal = request(&mut tracker, 1, ConfChange::Remove(3));
+        tracker.confirm(removal);
+        assert_eq!(tracker.membership().voters, set(&[1, 2, 3]));
+    }
+
+    #[test]
+    fn forced_membership_lasts_until_the_log_matches_it() {
+        let mut tracker = three();
+        report(&mut tracker, 50, &[1, 2, 3, 4]);
+        tracker.force(set(&[1]), 20);
+        assert!(!report(&mut tracker, 5, &[1]), "this configuration is replayed from the old log");
+        assert!(!report(&mut tracker, 22, &[1, 2]));
+        assert_eq!(tracker.membership().voters, set(&[1]));
+        assert!(report(&mut tracker, 23, &[1]));
+        assert!(tracker.is_overridden(22) && !tracker.is_overridden(23));
+        report(&mut tracker, 30, &[1, 5]);
+        assert_eq!(tracker.membership().voters, set(&[1, 5]));
+    }
+}
