@@ -4,6 +4,9 @@
 //! `squall-kit` with a subtly wrong version behind a runtime switch. All mutants are applied to a
 //! copy of the sources and compiled once; an environment variable then enables one at a time. A
 //! mutant is killed if a sweep fails. Equivalent mutants are marked with a `survives` reason.
+//!
+//! The first failure of each mutant is saved as a trace, and every fact in its explanation is
+//! verified.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -75,6 +78,7 @@ pub(crate) fn run(sh: &Shell, filter: &[String], seeds: u64) -> Result<()> {
     let mut others = repo::passing_scenarios(sh)?;
     others.retain(|name| name != "swarm");
 
+    let traces = repo::scratch(sh, "mutant-traces")?;
     let (mut killed, mut missed, mut mislabeled) = (0, 0, 0);
     for mutant in &selected {
         let mut failure = None;
@@ -91,6 +95,9 @@ pub(crate) fn run(sh: &Shell, filter: &[String], seeds: u64) -> Result<()> {
                 break;
             }
         }
+        if let Some(failure) = &failure {
+            save_trace(sh, &squall, mutant, &failure["first"], &traces)?;
+        }
         let outcome = match (&failure, &mutant.survives) {
             (Some(failure), _) => {
                 format!("killed by {}: {}", failure["first"]["scenario"], failure["sig"])
@@ -105,6 +112,29 @@ pub(crate) fn run(sh: &Shell, filter: &[String], seeds: u64) -> Result<()> {
     }
     println!("{killed} of {} mutants killed, {missed} missed", selected.len());
     ensure!(mislabeled == 0, "{mislabeled} mutants are marked as equivalent but were killed");
+    let traces = sh.read_dir(traces)?;
+    let verify = cmd!(sh, "cargo run --profile test -p squall-tests --bin verify-explanations");
+    verify.arg("--").args(traces).quiet().run().context("an explanation is false")
+}
+
+/// Reruns the seed that killed a mutant, and saves its trace in the directory `traces`.
+fn save_trace(
+    sh: &Shell,
+    squall: &Path,
+    mutant: &Mutant,
+    first: &Value,
+    traces: &Path,
+) -> Result<()> {
+    let scenario = first["scenario"].as_str().context("the failure has no scenario")?;
+    let seed = first["seed"].to_string().replace('"', "");
+    let trace = traces.join(format!("{}-{}.jsonl.zst", mutant.package, mutant.id));
+    // A mutant may also be killed by hanging or aborting, which leaves nothing to explain.
+    let run = cmd!(sh, "{squall} run {scenario} --seed {seed} --no-verify --trace {trace}");
+    let output = run.env("SQUALL_MUTANT", mutant.number.to_string()).ignore_status().output()?;
+    if output.status.code() != Some(100) {
+        println!("{}/{}: the rerun ended with {}", mutant.package, mutant.id, output.status);
+        sh.remove_path(trace)?;
+    }
     Ok(())
 }
 

@@ -1,12 +1,14 @@
 //! Tests that the built-in scenarios detect every injected bug within its seed limit, with one of
-//! the expected checks.
+//! the expected checks, and that the explanations of the failures are true.
 
 use std::path::Path;
 
 use squall::InjectedBug;
 use squall_bugs::InjectionPoint;
+use squall_report::why::{ExplainTarget, why};
 use squall_scenario::Scenario;
-use squall_trace::{Histogram, Verdict};
+use squall_tests::explanations;
+use squall_trace::{Event, EventKind, Histogram, Verdict};
 
 #[expect(clippy::disallowed_methods, reason = "the tests read the scenario files")]
 fn scenario(name: &str) -> Scenario {
@@ -19,12 +21,30 @@ fn scenario(name: &str) -> Scenario {
 
 /// Runs one seed and returns the signatures of its violations.
 fn signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
-    match squall_bugs::run(&squall_testbed::plan(scenario, seed), &mut |_| {}).verdict {
+    observed_signatures(scenario, seed, &mut |_| {})
+}
+
+fn observed_signatures(
+    scenario: &Scenario,
+    seed: u64,
+    observer: &mut dyn FnMut(&Event),
+) -> Vec<String> {
+    match squall_bugs::run(&squall_testbed::plan(scenario, seed), observer).verdict {
         Verdict::Fail(violations) => {
             violations.iter().map(squall_history::Violation::signature).collect()
         }
         _ => Vec::new(),
     }
+}
+
+/// Runs one seed, verifies the explanation of each violation, and returns their signatures.
+fn explained_signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
+    let mut events = Vec::new();
+    let signatures = observed_signatures(scenario, seed, &mut |event| events.push(event.clone()));
+    if let Err(error) = explanations::verify_violations(&events) {
+        panic!("{:?}, seed {seed} of {}: {error}", scenario.injected_bug, scenario.name);
+    }
+    signatures
 }
 
 /// Returns the first seed of a scenario that detected a bug when the benchmark was last recorded.
@@ -43,14 +63,16 @@ fn check_detected(bug: &InjectedBug<InjectionPoint>) -> Result<(), String> {
     // The benchmark's recorded seeds usually still work, which saves the search.
     for scenario in &scenarios {
         let seed = recorded_seed(bug.id, &scenario.name).filter(|seed| *seed < bug.max_seeds);
-        if seed.is_some_and(|seed| signatures(scenario, seed).iter().any(|s| bug.expects(s))) {
+        if seed
+            .is_some_and(|seed| explained_signatures(scenario, seed).iter().any(|s| bug.expects(s)))
+        {
             return Ok(());
         }
     }
     let mut others = Vec::new();
     for seed in 0..bug.max_seeds {
         for scenario in &scenarios {
-            let found = signatures(scenario, seed);
+            let found = explained_signatures(scenario, seed);
             if found.iter().any(|signature| bug.expects(signature)) {
                 return Ok(());
             }
@@ -70,6 +92,64 @@ fn every_bug_is_detected_within_its_seed_limit() {
     let bugs = squall_bugs::all().filter(|bug| !bug.only_slows_recovery());
     let missed: Vec<String> = bugs.filter_map(|bug| check_detected(bug).err()).collect();
     assert!(missed.is_empty(), "{missed:#?}");
+}
+
+/// Returns the events of the first run of a bug's own scenario in which it is detected.
+fn failing_run(id: &str) -> Vec<Event> {
+    let bug = squall_bugs::all().find(|bug| bug.id == id).expect("the bug exists");
+    let mut scenario = Scenario { injected_bug: Some(id.to_owned()), ..scenario(bug.scenario) };
+    scenario.limits.stop_on_violation = true;
+    let mut seeds = recorded_seed(id, bug.scenario).into_iter().chain(0..bug.max_seeds);
+    let run = |seed| {
+        let mut events = Vec::new();
+        let found = observed_signatures(&scenario, seed, &mut |event| events.push(event.clone()));
+        found.first().is_some_and(|signature| bug.expects(signature)).then_some(events)
+    };
+    seeds.find_map(run).expect("the bug is detected")
+}
+
+#[test]
+fn explanations_name_the_faulty_step_and_stay_true_with_fewer_raft_events() {
+    for (bug, claim) in [
+        ("send-before-persist-appends", "AckNotPersisted"),
+        ("ack-before-apply", "ReadBeforeApply"),
+        ("snapshot-before-apply", "StateOfOtherIndex"),
+    ] {
+        let events = failing_run(bug);
+        let explanation = explanations::verify_violations(&events).unwrap().remove(0);
+        let found = explanation.findings.iter().find(|fact| fact.claim.name() == claim);
+        let mut fact = found.unwrap_or_else(|| panic!("{bug}: {}", explanation.render(8))).clone();
+
+        // The verifier rejects the same claim about another step.
+        let same_kind = |event: &&Event| {
+            let step = &events[fact.step as usize].kind;
+            (event.kind.name(), event.kind.subject().node) == (step.name(), fact.node)
+        };
+        let other = events.iter().filter(same_kind).find(|event| event.seq != fact.step);
+        fact.step = other.expect("the node took a similar step").seq;
+        fact.evidence = vec![fact.step];
+        assert!(!explanations::holds(&events, events.len() as u64, &fact), "{fact:?}");
+
+        // Whatever the system doesn't report, the remaining facts are true of the complete run.
+        for hidden in
+            ["raft.", "raft.role", "raft.append", "raft.persisted", "raft.commit", "raft.conf"]
+        {
+            let hide = |event: &Event| match event.kind {
+                EventKind::Note { node, .. } if event.kind.name().starts_with(hidden) => Event {
+                    kind: EventKind::Timer { node, timer: "hidden".into() },
+                    ..event.clone()
+                },
+                _ => event.clone(),
+            };
+            let partial: Vec<Event> = events.iter().map(hide).collect();
+            for fact in why(&partial, &ExplainTarget::Violation(None)).unwrap().facts() {
+                assert!(
+                    explanations::holds(&events, events.len() as u64, fact),
+                    "{bug} without {hidden}: {fact}"
+                );
+            }
+        }
+    }
 }
 
 /// Returns the first seed at which the accumulated recovery times exceed the scenario's bounds.

@@ -1,4 +1,7 @@
-//! Compiles and runs the Rust examples in the book as doctests. The integration tests are in `tests/`.
+//! Test support that several crates share, and the Rust examples in the book as doctests. The
+//! integration tests are in `tests/`.
+
+pub mod explanations;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../../book/src/guide/test-storage.md")]

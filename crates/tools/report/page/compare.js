@@ -9,7 +9,7 @@ function createTwin(page, document) {
   const run = readRun(document);
   const twin = Object.create(page);
   const steps = run.steps.flatMap(({ pos, operation }) => [pos, operation?.end ?? -1]);
-  const causes = withCauses(run, [...reasonPositions(run, run.about.why?.reasons ?? []), ...steps]);
+  const causes = withCauses(run, [...reasonPositions(run), ...steps]);
   Object.assign(twin, { run, twin: page, letter: 'B', axis: new Axis(run, Infinity),
     causes, relatedFaults: activeFaults(run), hits: [],
     query: '', matches: undefined, showsPoints: false, selected: -1,

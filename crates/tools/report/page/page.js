@@ -19,7 +19,7 @@ class Page {
     [this.selected, this.cursor] = [-1, run.count - 1];
     this.shown = new Map();
     this.key = keyOfViolation(run);
-    const reasons = reasonPositions(run, run.about.why?.reasons ?? []);
+    const reasons = reasonPositions(run);
     this.causes = withCauses(run, [...reasons, ...run.steps.flatMap(({ pos, operation }) => [pos, operation?.end ?? -1])]);
     this.relatedFaults = faultsOf(run, reasons);
     if (!this.relatedFaults.size) this.relatedFaults = activeFaults(run);
@@ -250,10 +250,12 @@ function withCauses(run, positions) {
   return found;
 }
 
-/** Returns the positions of all events in an explanation tree. */
-function reasonPositions(run, reasons) {
-  return reasons.flatMap(({ seq, because }) =>
-    [seq === null ? -1 : posOfSeq(run, seq), ...reasonPositions(run, because)]).filter((pos) => pos >= 0);
+/** Returns the positions of the events that prove the findings, and of the faults in the explanation. */
+function reasonPositions(run) {
+  const { findings = [], sections = [] } = run.about.why ?? {};
+  const positions = (facts) => facts.flatMap(({ evidence }) => evidence.map(({ seq }) => posOfSeq(run, seq)));
+  const faults = positions(sections.flatMap(({ facts }) => facts)).filter((pos) => run.events[pos]?.fault);
+  return [...positions(findings), ...faults].filter((pos) => pos >= 0);
 }
 
 /** Returns the IDs of the faults that the given events refer to. */

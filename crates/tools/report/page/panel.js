@@ -40,23 +40,41 @@ function renderWhy(page) {
   }));
   renderOrder(run);
   const { why } = run.about;
-  find('#cause').textContent = why ? collapsePadding(why.sentence) : '';
-  find('#reasons').replaceChildren(...(why ? [reasonTree(page, why.reasons)] : []));
+  if (!why) return;
+  const findings = why.findings.flatMap((fact) =>
+    [element('p', collapsePadding(fact.text)), eventList(page, fact.evidence, fact.seq)]);
+  find('#cause').replaceChildren(...(findings.length ? findings
+    : [element('p', 'The trace establishes no cause beyond the violation itself.')]));
+  const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
+  find('#reasons').replaceChildren(...property, ...why.sections.map(({ title, facts }) => {
+    const section = element('details');
+    section.open = !why.findings.length || facts.length <= MAX_OPEN_ROWS;
+    section.append(element('summary', title), eventList(page, facts.map(factRow)));
+    return section;
+  }));
 }
 
-/** Renders a tree of events, newest first, with the causes of each event nested below it. */
-function reasonTree(page, reasons) {
+/** The number of rows above which a section of an explanation starts out collapsed. */
+const MAX_OPEN_ROWS = 8;
+
+/** Converts a fact to a row for `eventList`. The state of a node has no time. */
+function factRow({ kind, node, seq, text, evidence }) {
+  const step = kind === 'State' ? { who: node } : evidence.find((event) => event.seq === seq);
+  return { ...step, seq, text };
+}
+
+/** Renders rows that each select their event when clicked, and highlights the event `marked`. */
+function eventList(page, rows, marked) {
   const list = element('ul');
-  for (const { seq, at, who, what, folded, because } of reasons) {
+  for (const { seq, t, who, text } of rows) {
     const item = element('li');
     const button = element('button', undefined, { type: 'button' });
-    const more = folded ? ` (and ${folded} more)` : '';
-    button.append(element('time', at === null ? 'never' : shortTime(at)), ` ${who} `, collapsePadding(what) + more);
-    const pos = seq === null ? -1 : posOfSeq(page.run, seq);
-    if (pos < 0) button.disabled = true;
+    button.append(element('time', t === undefined ? '' : shortTime(t)), ` ${who} `, collapsePadding(text));
+    button.classList.toggle('step', seq === marked);
+    const pos = posOfSeq(page.run, seq);
+    button.disabled = pos < 0;
     button.addEventListener('click', () => page.select(pos));
     item.append(button);
-    if (because.length) item.append(reasonTree(page, because));
     list.append(item);
   }
   return list;

@@ -20,7 +20,7 @@ use crate::curve;
 use crate::diff::{diff, render};
 use crate::elide::{MAX_EVENTS, elide};
 use crate::input::ReportInput;
-use crate::why::{ExplainTarget, Reason, why};
+use crate::why::{ExplainTarget, why};
 
 /// The maximum number of differing operations, elections and violations that a comparison of two
 /// runs lists.
@@ -157,25 +157,8 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
 
 /// Returns the explanation of the first violation, or null if there is none.
 fn explanation(input: &ReportInput) -> Value {
-    let found = why(&input.events, &ExplainTarget::Violation(None)).ok();
-    found.map_or(
-        Value::Null,
-        |why| json!({"sentence": why.sentence, "reasons": reasons_to_json(&why.reasons)}),
-    )
-}
-
-fn reasons_to_json(reasons: &[Reason]) -> Value {
-    let reason = |reason: &Reason| {
-        json!({
-            "seq": reason.seq,
-            "at": reason.at,
-            "who": reason.actor,
-            "what": reason.description,
-            "folded": reason.omitted,
-            "because": reasons_to_json(&reason.because),
-        })
-    };
-    reasons.iter().map(reason).collect()
+    let target = ExplainTarget::Violation(input.violations.first().map(Violation::signature));
+    why(&input.events, &target).map_or(Value::Null, |explanation| explanation.to_json())
 }
 
 /// Returns the time at which the first violation became certain, or the end of the run if there is

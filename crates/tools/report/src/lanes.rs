@@ -15,8 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_system::{NodeId, RaftEvent, Role};
 use squall_trace::{Event, EventKind, MessageId, Query, text};
 
-use crate::why::truncate;
-
 /// The default maximum number of rows in a text timeline.
 pub const DEFAULT_MAX_ROWS: usize = 60;
 
@@ -198,4 +196,12 @@ impl Lanes {
             }
         }
     }
+}
+
+/// Shortens `text` to `width` characters, ending in `..` if it was longer.
+pub(crate) fn truncate(text: &str, width: usize) -> String {
+    if text.chars().count() <= width {
+        return text.to_owned();
+    }
+    text.chars().take(width - 2).chain("..".chars()).collect()
 }

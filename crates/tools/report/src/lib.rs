@@ -4,7 +4,7 @@
 //! * [`write_report`] turns a [`ReportInput`], built from a trace or an imported history, into a
 //!   single self-contained HTML file. The file embeds the events and a script that draws them, and
 //!   makes no network requests.
-//! * [`why`] explains a violation with a summary and the events that led to it.
+//! * [`why`] explains a violation with facts that cite the events that prove them.
 //! * [`diff`] finds the point at which two runs diverge, and [`write_comparison`] shows both in one
 //!   report.
 //! * [`lanes`] draws a timeline in the terminal, with one column per node.

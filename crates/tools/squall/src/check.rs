@@ -102,7 +102,7 @@ impl Simulation {
             message += &describe_nondeterminism(report);
         } else if let Some(explanation) = report.explain() {
             for line in explanation.lines() {
-                let _ = writeln!(message, "  {line}");
+                let _ = writeln!(message, "{}", format!("  {line}").trim_end());
             }
             let _ = write!(message, "\n  notation   {NOTATION}");
             let directory = self.artifact_dir.join(recording::run_id(report.hash()));

@@ -7,8 +7,11 @@ use squall_trace::{Event, Verdict, text};
 
 use crate::recording::BUFFERED_EVENTS_MAX;
 
-/// The maximum number of events in an explanation. `squall inspect --why` shows more.
+/// The number of cited events to show for a run that is too long to explain.
 const EVENTS_SHOWN: usize = 5;
+
+/// The width of an explanation, which leaves room to indent it in an 80-column terminal.
+const COLUMNS: usize = 78;
 
 /// Calls `run`, and returns its report with an explanation of the first violation, split into lines.
 /// The explanation is empty if the run does not fail.
@@ -40,16 +43,10 @@ pub(crate) fn run_and_explain(
     (report, lines)
 }
 
-/// Renders the cause of a violation, followed by the events that demonstrate it, newest first.
+/// Renders the summary of a violation's explanation.
 fn cause_lines(events: &[Event], violation: &Violation) -> Option<Vec<String>> {
     let why = why::why(events, &ExplainTarget::Violation(Some(violation.signature()))).ok()?;
-    let reasons = &why.reasons[..why.reasons.len().min(EVENTS_SHOWN)];
-    let width = reasons.iter().map(|reason| reason.actor.len()).max().unwrap_or(0);
-    let rows = reasons.iter().map(|reason| {
-        let time = reason.at.map_or("never".to_owned(), text::time);
-        format!("{time:>8}  {:<width$}  {}", reason.actor, reason.description)
-    });
-    Some([why.sentence].into_iter().chain(rows).collect())
+    Some(why.summary(COLUMNS).lines().map(str::to_owned).collect())
 }
 
 /// Formats the last few events that a violation cites as evidence, one per line.

@@ -44,11 +44,40 @@ fn every_known_bug_reproduces_and_has_a_report() {
     }
 }
 
+/// Known bugs, each with the node that the first finding must blame and its kind of claim.
+const FIRST_FINDINGS: &[(&str, &str)] = &[
+    ("little-raft-0.2-leader-ignores-a-later-term", "n3 IgnoredTerm"),
+    ("noraft-0.4-lone-leader-commits-nothing", "n1 NotCommitting"),
+    ("noraft-0.4-older-log-wins", "n5 VotedForOutdatedLog"),
+    ("noraft-0.7-half-removed-leader-blocks-elections", "n1 NeverCampaigned"),
+    ("noraft-0.7-removed-leader-votes-twice", "n1 VoteCleared"),
+    ("openraft-0.9-deposed-leader-replicates", "n5 SentInOldTerm"),
+    ("openraft-0.9-write-never-answered", "n3 RequestInterrupted"),
+    ("raft-0.7-joint-is-never-left", "n1 StayedJoint"),
+    ("raft-0.7-learner-of-a-later-term", "n3 Ignored"),
+    ("raft-consensus-0.4-heartbeat-commits-nothing", "n1 CommitIgnored"),
+    ("raft-io-1.0-old-probe-confirms-reads", "n1 ReadUnconfirmed"),
+];
+
 #[test]
-fn explanation_cites_the_stale_vote() {
-    let case = format!("{KNOWN_BUGS}/little-raft-0.2-counts-an-old-vote.case.toml");
-    let why = run_adapters(0, &["inspect", &case, "--why"]);
-    assert!(why.contains("by counting a vote that"), "{why}");
+fn explanations_of_known_bugs_are_true_and_name_the_faulty_step() {
+    let mut expected = FIRST_FINDINGS.to_vec();
+    for file in fs::read_dir(KNOWN_BUGS).unwrap() {
+        let case = file.unwrap().path();
+        let Some(name) = case.file_name().unwrap().to_str().unwrap().strip_suffix(".case.toml")
+        else {
+            continue;
+        };
+        let trace = format!("{}/explained-{name}.jsonl", env!("CARGO_TARGET_TMPDIR"));
+        run_adapters(100, &["run", case.to_str().unwrap(), "--no-verify", "--trace", &trace]);
+        let explanations = squall_tests::explanations::verify_trace(trace.as_ref());
+        let explanations = explanations.unwrap_or_else(|error| panic!("{name}: {error}"));
+        fs::remove_file(trace).unwrap();
+        let first = explanations[0].findings.first();
+        let first = first.map(|fact| format!("n{} {}", fact.node.unwrap_or(0), fact.claim.name()));
+        expected.retain(|(case, finding)| *case != name || first.as_deref() != Some(finding));
+    }
+    assert_eq!(expected, [], "these cases have a different first finding");
 }
 
 #[test]

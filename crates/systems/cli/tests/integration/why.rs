@@ -19,7 +19,10 @@ fn suggested_inspect_command_explains_the_failure() {
         line.expect("the failure suggests an inspect command").split_whitespace().collect();
     let reason = dir.run(&words[2..]);
     let message = reason.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(reason.code == 0 && message.contains("without checking that"), "{reason:?}");
+    assert!(
+        reason.code == 0 && message.contains("without confirmation from a quorum"),
+        "{reason:?}"
+    );
     // Every kind of reference in the explanation is a valid `--why` target.
     let seq = reason.stdout.split("seq ").nth(1).and_then(|rest| rest.split_whitespace().next());
     for target in [seq.expect("the explanation cites an event"), "n1", "n1@1", "n1>n2#1", "c1.1"] {

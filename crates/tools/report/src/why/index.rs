@@ -1,294 +1,351 @@
-//! An index over the events of a trace, for lookups by sequence number, node and message.
+//! Queries for the state of a node at any point in a run.
 //!
-//! The trace is untrusted, and its sequence numbers, causes and IDs may be inconsistent. Lookups
-//! return `None` instead of panicking.
+//! Every query takes a sequence number, `before`, and considers only earlier events. It returns
+//! the value together with the event that reported it, or `None` if the system hasn't reported it.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 
-use squall_system::{MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, Role};
-use squall_trace::{Event, EventKind, MessageId, NodeState, StateTable};
+use squall_system::{MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, RaftEventKind, Role};
+use squall_trace::{Event, EventKind};
 
-use super::reason::Reason;
+use super::fact::{Claim, Configuration, Entry, Fact, NodeView};
 
-/// The events of a trace, indexed by node and by message.
-#[derive(Debug)]
-pub(crate) struct TraceIndex<'a> {
-    events: &'a [Event],
-    /// The positions in `events` of each node's events.
-    nodes: BTreeMap<NodeId, Vec<usize>>,
-    /// The position in `events` of each message's send event.
-    sent: BTreeMap<MessageId, usize>,
+/// A value, and the event that reported it.
+pub(super) type Reported<'a, T> = Option<(T, &'a Event)>;
+
+/// A part of a node's state or activity, by which its events are indexed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Topic {
+    /// Starts, crashes, halts and panics.
+    Process,
+    Role,
+    Vote,
+    Log,
+    Persisted,
+    Commit,
+    /// Changes to the state machine.
+    Applied,
+    Configuration,
+    Sent,
+    Received,
+    Disk,
+    Other,
 }
 
-/// A configuration that a node has reported.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Members<'a> {
-    /// The event that reported the configuration.
-    pub(crate) event: &'a Event,
-    /// The log index of the configuration entry.
-    pub(crate) index: u64,
-    pub(crate) voters: NodeSet,
-    /// The outgoing voters, if the configuration is joint.
-    pub(crate) outgoing: NodeSet,
-    pub(crate) learners: NodeSet,
-}
-
-impl Members<'_> {
-    /// Returns all voters, outgoing voters and learners.
-    pub(crate) fn all(&self) -> NodeSet {
-        self.voters.union(self.outgoing).union(self.learners)
+/// Returns the topics of an event. It is the primary source of information about the first one.
+fn topics(kind: &EventKind) -> &'static [Topic] {
+    match kind {
+        EventKind::Start { .. } => &[Topic::Process],
+        _ if kind.stops_node() => &[Topic::Process],
+        EventKind::Send { .. } => &[Topic::Sent],
+        EventKind::Receive { .. } => &[Topic::Received],
+        EventKind::Disk { .. } | EventKind::DiskFault { .. } => &[Topic::Disk],
+        EventKind::Note { note, .. } => match note {
+            RaftEvent::Recovered { .. } => {
+                &[Topic::Other, Topic::Role, Topic::Log, Topic::Commit, Topic::Applied]
+            }
+            RaftEvent::SnapshotInstalled { .. } => {
+                &[Topic::Other, Topic::Log, Topic::Commit, Topic::Applied]
+            }
+            RaftEvent::Truncate { .. } => &[Topic::Other, Topic::Log],
+            RaftEvent::Role { .. } => &[Topic::Role],
+            RaftEvent::Vote { .. } => &[Topic::Vote],
+            RaftEvent::Append { .. } => &[Topic::Log],
+            RaftEvent::Persisted { .. } => &[Topic::Persisted],
+            RaftEvent::Commit { .. } => &[Topic::Commit],
+            RaftEvent::Apply { .. } => &[Topic::Applied],
+            RaftEvent::Conf { .. } => &[Topic::Configuration],
+            _ => &[Topic::Other],
+        },
+        _ => &[Topic::Other],
     }
+}
+
+/// Returns the Raft event that `event` reports, if any.
+pub(super) fn raft(event: &Event) -> Option<RaftEvent> {
+    if let EventKind::Note { note, .. } = event.kind { Some(note) } else { None }
+}
+
+/// Returns the node at which `event` occurs, if any.
+pub(super) fn node_of(event: &Event) -> Option<NodeId> {
+    event.kind.subject().node
+}
+
+/// Collects nodes into a set, ignoring the invalid IDs that a corrupt trace may contain.
+pub(super) fn node_set(nodes: impl IntoIterator<Item = NodeId>) -> NodeSet {
+    nodes.into_iter().filter(|node| (1..=NodeSet::MAX).contains(node)).collect()
+}
+
+/// A message, with the event in which it was sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Message<'a> {
+    pub(super) from: NodeId,
+    pub(super) to: NodeId,
+    pub(super) fields: MessageSummary,
+    pub(super) sent: &'a Event,
+}
+
+impl<'a> Message<'a> {
+    /// Returns the message that is sent in the event `sent`, if any.
+    pub(super) fn of(sent: &'a Event) -> Option<Self> {
+        let EventKind::Send { message, summary, .. } = &sent.kind else { return None };
+        Some(Message { from: message.from, to: message.to, fields: *summary, sent })
+    }
+
+    /// Returns `true` if this is a response of the given kind that is known to accept the request.
+    pub(super) fn accepts(&self, kind: MessageKind) -> bool {
+        self.fields.kind == kind && self.fields.reject == Some(false)
+    }
+
+    /// Returns `true` if this is a response of the given kind that may accept a request of `term`.
+    pub(super) fn may_accept(&self, kind: MessageKind, term: u64) -> bool {
+        self.fields.kind == kind
+            && self.fields.reject != Some(true)
+            && self.fields.term.is_none_or(|sent| sent == term)
+    }
+
+    /// Returns the indexes of the entries in an append, if they are known.
+    pub(super) fn entries(&self) -> Option<std::ops::RangeInclusive<u64>> {
+        let (previous, count) = (self.fields.index?, self.fields.entries?);
+        (self.fields.kind == MessageKind::Append && count > 0)
+            .then(|| previous.saturating_add(1)..=previous.saturating_add(count.into()))
+    }
+}
+
+/// The events of a run, indexed by node and topic.
+pub(super) struct TraceIndex<'a> {
+    pub(super) events: &'a [Event],
+    /// The nodes at which any event occurs.
+    pub(super) nodes: NodeSet,
+    by_topic: BTreeMap<(NodeId, Topic), Vec<&'a Event>>,
+    /// The deliveries, drops, duplications and corruptions of each message, by its send event.
+    transit: BTreeMap<u64, Vec<&'a Event>>,
+    reported: BTreeSet<Topic>,
+    message_kinds: BTreeSet<&'static str>,
 }
 
 impl<'a> TraceIndex<'a> {
-    /// Builds the index in a single pass.
-    pub(crate) fn new(events: &'a [Event]) -> TraceIndex<'a> {
-        let mut nodes: BTreeMap<NodeId, Vec<usize>> = BTreeMap::new();
-        let mut sent = BTreeMap::new();
-        for (position, event) in events.iter().enumerate() {
-            if let Some(node) = event.kind.subject().node {
-                nodes.entry(node).or_default().push(position);
+    pub(super) fn new(events: &'a [Event]) -> Self {
+        let (mut by_topic, mut transit) =
+            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        let (mut reported, mut message_kinds) = (BTreeSet::new(), BTreeSet::new());
+        for event in events {
+            let subject = event.kind.subject();
+            let Some(node) = subject.node else { continue };
+            let topics = topics(&event.kind);
+            reported.insert(topics[0]);
+            for topic in topics {
+                by_topic.entry((node, *topic)).or_default().push(event);
             }
-            if let EventKind::Send { message, .. } = &event.kind {
-                sent.insert(*message, position);
+            if topics[0] == Topic::Sent {
+                message_kinds.extend(subject.message_kind.map(MessageKind::name));
+            } else if subject.message.is_some() {
+                transit.entry(event.cause).or_default().push(event);
             }
         }
-        TraceIndex { events, nodes, sent }
+        // A snapshot that is installed silently would invalidate the reported log and commit index.
+        if message_kinds.contains(MessageKind::Snapshot.name())
+            && !squall_trace::reported_raft_events(events)
+                .contains(RaftEventKind::SnapshotInstalled)
+        {
+            reported.retain(|topic| ![Topic::Log, Topic::Commit].contains(topic));
+        }
+        let nodes = node_set(by_topic.keys().map(|(node, _)| *node));
+        TraceIndex { events, nodes, by_topic, transit, reported, message_kinds }
     }
 
-    /// Returns all events in order.
-    pub(crate) fn events(&self) -> &'a [Event] {
-        self.events
+    /// Returns `true` if the system reports changes to `topic`, so that their absence is evidence.
+    pub(super) fn reports(&self, topic: Topic) -> bool {
+        self.reported.contains(&topic)
     }
 
-    /// Returns the events whose sequence numbers are in `seqs`.
-    pub(crate) fn range(&self, seqs: Range<u64>) -> &'a [Event] {
-        let from = self.events.partition_point(|event| event.seq < seqs.start);
-        let to = self.events.partition_point(|event| event.seq < seqs.end);
-        self.events.get(from..to).unwrap_or_default()
+    /// Returns `true` if the system labels some of its messages as `kind`.
+    pub(super) fn labels(&self, kind: MessageKind) -> bool {
+        self.message_kinds.contains(kind.name())
     }
 
-    /// Returns the event with the sequence number `seq`.
-    pub(crate) fn event(&self, seq: u64) -> Option<&'a Event> {
-        let position = self.events.binary_search_by_key(&seq, |event| event.seq).ok()?;
-        self.events.get(position)
+    pub(super) fn event(&self, seq: u64) -> Option<&'a Event> {
+        self.events.binary_search_by_key(&seq, |event| event.seq).ok().map(|at| &self.events[at])
     }
 
-    /// Returns every node that has at least one event.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        self.nodes.keys().copied()
+    /// Returns the event that caused `event`. Causes always come first, so chains of them end.
+    pub(super) fn cause(&self, event: &Event) -> Option<&'a Event> {
+        self.event(event.cause).filter(|cause| cause.seq < event.seq)
     }
 
-    /// Returns the events at `node` whose sequence numbers are in `seqs`.
-    pub(crate) fn at_node(
+    /// Returns the events of all nodes before `before`.
+    pub(super) fn until(&self, before: u64) -> &'a [Event] {
+        &self.events[..self.events.partition_point(|event| event.seq < before)]
+    }
+
+    /// Returns a node's events on `topic` whose sequence numbers are in `range`.
+    pub(super) fn history(
         &self,
         node: NodeId,
-        seqs: Range<u64>,
-    ) -> impl DoubleEndedIterator<Item = &'a Event> + use<'a, '_> {
-        let positions = self.nodes.get(&node).map_or(&[][..], Vec::as_slice);
-        let seq = |position: &usize| self.events[*position].seq;
-        let from = positions.partition_point(|position| seq(position) < seqs.start);
-        let to = positions.partition_point(|position| seq(position) < seqs.end);
-        positions.get(from..to).unwrap_or_default().iter().map(|position| &self.events[*position])
+        topic: Topic,
+        range: std::ops::Range<u64>,
+    ) -> impl DoubleEndedIterator<Item = &'a Event> {
+        let all = self.by_topic.get(&(node, topic)).map_or(&[][..], Vec::as_slice);
+        let all = &all[..all.partition_point(|event| event.seq < range.end)];
+        all[all.partition_point(|event| event.seq < range.start)..].iter().copied()
     }
 
-    /// Returns the Raft events of `node` whose sequence numbers are in `seqs`.
-    pub(crate) fn raft_events(
+    /// Returns the event in which a node last started.
+    pub(super) fn start(&self, node: NodeId, before: u64) -> Option<&'a Event> {
+        self.history(node, Topic::Process, 0..before).rfind(|event| !event.kind.stops_node())
+    }
+
+    /// Returns a node's events on `topic` since it last started. The result is empty if the system
+    /// doesn't report the topic, because a value from recovery might be out of date.
+    pub(super) fn current(
         &self,
         node: NodeId,
-        seqs: Range<u64>,
-    ) -> impl DoubleEndedIterator<Item = (&'a Event, &'a RaftEvent)> + use<'a, '_> {
-        self.at_node(node, seqs).filter_map(|event| match &event.kind {
-            EventKind::Note { note, .. } => Some((event, note)),
-            _ => None,
-        })
+        topic: Topic,
+        before: u64,
+    ) -> impl DoubleEndedIterator<Item = &'a Event> {
+        let start = self.start(node, before).map_or(0, |start| start.seq);
+        self.history(node, topic, start..if self.reports(topic) { before } else { 0 })
     }
 
-    /// Returns the node's last start event at or before `seq`.
-    pub(crate) fn start_event(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
-        let mut before = self.at_node(node, 0..seq.saturating_add(1)).rev();
-        before.find(|event| matches!(event.kind, EventKind::Start { .. }))
+    /// Returns the messages that a node sent.
+    pub(super) fn sent(
+        &self,
+        node: NodeId,
+        range: std::ops::Range<u64>,
+    ) -> impl DoubleEndedIterator<Item = Message<'a>> {
+        self.history(node, Topic::Sent, range).filter_map(Message::of)
     }
 
-    /// Returns the sequence number of the node's last start event at or before `seq`, or 0 if there
-    /// is none.
-    pub(crate) fn start_seq(&self, node: NodeId, seq: u64) -> u64 {
-        self.start_event(node, seq).map_or(0, |event| event.seq)
+    /// Returns the messages that a node received, each with its delivery.
+    pub(super) fn received(
+        &self,
+        node: NodeId,
+        range: std::ops::Range<u64>,
+    ) -> impl DoubleEndedIterator<Item = (Message<'a>, &'a Event)> {
+        let deliveries = self.history(node, Topic::Received, range);
+        deliveries.filter_map(|delivery| Some((Message::of(self.cause(delivery)?)?, delivery)))
     }
 
-    /// Creates a [`Reason`] for `event`, with the event that directly caused it as its child.
-    pub(crate) fn reason_with_cause(&self, event: &Event) -> Reason {
-        Reason::of(event).because(self.event(event.cause).map(Reason::of))
+    /// Returns the events that happened to a message after it was sent.
+    pub(super) fn transit(&self, sent: &Event) -> impl Iterator<Item = &'a Event> {
+        self.transit.get(&sent.seq).into_iter().flatten().copied()
     }
 
-    /// Creates a [`Reason`] for `event`. If a fault caused the event, the start of that fault is
-    /// added as a child.
-    pub(crate) fn reason_with_fault(&self, event: &Event) -> Reason {
-        let id = event.kind.subject().fault;
-        let mut before = self.range(0..event.seq.saturating_add(1)).iter().rev();
-        let start = id.and_then(|id| {
-            before.find(
-                |start| matches!(start.kind, EventKind::FaultStart { fault, .. } if fault == id),
-            )
+    pub(super) fn role(&self, node: NodeId, before: u64) -> Reported<'a, Role> {
+        let event = self.current(node, Topic::Role, before).next_back()?;
+        let RaftEvent::Role { role, .. } = raft(event)? else { return None };
+        Some((role, event))
+    }
+
+    /// Returns a node's reported term, unless its messages show that the report is out of date.
+    pub(super) fn term(&self, node: NodeId, before: u64) -> Reported<'a, u64> {
+        let event = self.current(node, Topic::Role, before).next_back()?;
+        let term = event.kind.subject().term?;
+        let is_outdated = self.sent(node, event.seq..before).next_back().is_some_and(|message| {
+            use MessageKind::{Other, PreVote, PreVoteResponse};
+            ![PreVote, PreVoteResponse, Other].contains(&message.fields.kind)
+                && message.fields.term > Some(term)
         });
-        Reason::of(event).because(start.map(Reason::of))
+        (!is_outdated).then_some((term, event))
     }
 
-    /// Returns the crash, halt or panic that stopped the node after its last successful recovery
-    /// before `seq`. If there is none, returns the event whose sequence number is `seq`.
-    pub(crate) fn stop_event(&self, node: NodeId, seq: u64) -> Option<&'a Event> {
-        let mut notes = self.raft_events(node, 0..seq).rev();
-        let began = notes.find(|(_, note)| matches!(note, RaftEvent::Recovered { .. }));
-        let mut life = self.at_node(node, began.map_or(0, |(event, _)| event.seq)..seq);
-        let end = life.find(|event| event.kind.stops_node());
-        end.or_else(|| self.event(seq))
+    /// Returns the term in which a node is leader, or `None` if it isn't known to be one.
+    pub(super) fn leads(&self, node: NodeId, before: u64) -> Reported<'a, u64> {
+        self.role(node, before).filter(|(role, _)| *role == Role::Leader)?;
+        self.term(node, before)
     }
 
-    /// Returns the state of a node just after the event `seq`.
-    pub(crate) fn state(&self, node: NodeId, seq: u64) -> NodeState {
-        let from = self.start_seq(node, seq);
-        let mut table = StateTable::new();
-        let life = self.at_node(node, from..seq.saturating_add(1));
-        life.filter(|event| !matches!(event.kind, EventKind::Disk { .. }))
-            .for_each(|event| table.observe(event));
-        table.node(node).cloned().unwrap_or_default()
-    }
-
-    /// Returns the node's last log index just after the event `seq`.
-    pub(crate) fn last_index(&self, node: NodeId, seq: u64) -> u64 {
-        let from = self.start_seq(node, seq);
-        let mut notes = self.raft_events(node, from..seq.saturating_add(1)).rev();
-        let last = notes.find_map(|(_, note)| match *note {
-            RaftEvent::Append { index, .. } | RaftEvent::SnapshotInstalled { index, .. } => {
-                Some(index)
-            }
-            RaftEvent::Truncate { from } => Some(from.saturating_sub(1)),
-            RaftEvent::Recovered { first_index, snapshot_index, .. } => {
-                Some(first_index.saturating_sub(1).max(snapshot_index))
-            }
-            _ => None,
-        });
-        last.unwrap_or_default()
-    }
-
-    /// Returns the term and index of the node's last entry at `seq`, and the event that appended
-    /// it.
-    pub(crate) fn last_entry(&self, node: NodeId, seq: u64) -> Option<(u64, u64, &'a Event)> {
-        let last = self.last_index(node, seq);
-        let mut notes = self.raft_events(node, 0..seq).rev();
-        notes.find_map(|(event, note)| match *note {
-            RaftEvent::Append { index, term, .. } if index == last => Some((term, index, event)),
-            _ => None,
-        })
-    }
-
-    /// Describes the node's role at `seq`, as in `leader in term 4`.
-    pub(crate) fn describe_role(&self, node: NodeId, seq: u64) -> String {
-        let from = self.start_seq(node, seq);
-        let mut notes = self.raft_events(node, from..seq.saturating_add(1)).rev();
-        notes
-            .find_map(|(_, note)| match note {
-                RaftEvent::Role { role, term, .. } => {
-                    Some(format!("{} in term {term}", role.name()))
-                }
-                _ => None,
-            })
-            .unwrap_or_else(|| "role unknown".into())
-    }
-
-    /// Returns the node's configuration just after the event `seq`, if it has reported one in that
-    /// incarnation.
-    pub(crate) fn members(&self, node: NodeId, seq: u64) -> Option<Members<'a>> {
-        let from = self.start_seq(node, seq);
-        self.raft_events(node, from..seq.saturating_add(1)).rev().find_map(members)
-    }
-
-    /// Returns the send event and the summary of a message.
-    pub(crate) fn sent(&self, message: MessageId) -> Option<(&'a Event, &'a MessageSummary)> {
-        let event = self.events.get(*self.sent.get(&message)?)?;
-        match &event.kind {
-            EventKind::Send { summary, .. } => Some((event, summary)),
-            _ => None,
+    pub(super) fn commit(&self, node: NodeId, before: u64) -> Reported<'a, u64> {
+        let event = self.current(node, Topic::Commit, before).next_back()?;
+        match raft(event)? {
+            RaftEvent::Recovered { commit, .. } => Some((commit, event)),
+            _ => Some((event.kind.subject().index?, event)),
         }
     }
 
-    /// Returns the first event that delivers or drops a message.
-    pub(crate) fn delivery_or_drop(&self, message: MessageId) -> Option<&'a Event> {
-        let sent = self.sent.get(&message)?;
-        self.events.get(sent + 1..)?.iter().find(|event| match &event.kind {
-            EventKind::Receive { message: other, .. } | EventKind::Drop { message: other, .. } => {
-                *other == message
-            }
-            _ => false,
-        })
+    pub(super) fn applied(&self, node: NodeId, before: u64) -> Reported<'a, u64> {
+        let event = self.current(node, Topic::Applied, before).next_back()?;
+        match raft(event)? {
+            RaftEvent::Recovered { snapshot_index, .. } => Some((snapshot_index, event)),
+            _ => Some((event.kind.subject().index?, event)),
+        }
     }
 
-    /// Returns the messages of one type that `node` received within `seqs`.
-    pub(crate) fn received(
+    pub(super) fn configuration(&self, node: NodeId, before: u64) -> Reported<'a, Configuration> {
+        let event = self.current(node, Topic::Configuration, before).next_back()?;
+        let RaftEvent::Conf { index, voters, outgoing, learners } = raft(event)? else {
+            return None;
+        };
+        Some((Configuration { index, voters, outgoing, learners }, event))
+    }
+
+    /// Returns the entry at `index` in a node's log, or `None` if it is missing or unknown.
+    pub(super) fn entry(&self, node: NodeId, index: u64, before: u64) -> Reported<'a, Entry> {
+        let is_decisive = |event: &&Event| match raft(event) {
+            Some(RaftEvent::Append { index: appended, .. }) => appended <= index,
+            Some(RaftEvent::Truncate { from }) => from <= index,
+            _ => true,
+        };
+        let event = self.current(node, Topic::Log, before).rfind(is_decisive)?;
+        let (end, term) = log_end(event)?;
+        (end == index).then_some((Entry { term: term?, index }, event))
+    }
+
+    pub(super) fn last_entry(&self, node: NodeId, before: u64) -> Reported<'a, Entry> {
+        let event = self.current(node, Topic::Log, before).next_back()?;
+        Some((self.entry(node, log_end(event)?.0, before)?.0, event))
+    }
+
+    /// Returns the first event in `range` in which a node reports that its log is persisted up to
+    /// `index`.
+    pub(super) fn persisted(
         &self,
         node: NodeId,
-        kind: MessageKind,
-        seqs: Range<u64>,
-    ) -> impl DoubleEndedIterator<Item = Received<'a>> + use<'a, '_> {
-        self.at_node(node, seqs).filter_map(move |event| match &event.kind {
-            EventKind::Receive { message, kind: found, .. } if *found == kind => {
-                let (sent, summary) = self.sent(*message)?;
-                Some(Received { event, from: message.from, sent, summary })
-            }
-            _ => None,
+        index: u64,
+        range: std::ops::Range<u64>,
+    ) -> Option<&'a Event> {
+        self.history(node, Topic::Persisted, range).find(|event| {
+            matches!(raft(event), Some(RaftEvent::Persisted { last_index, .. }) if last_index >= index)
         })
     }
 
-    /// Returns the most recent election before `seq`, as the new leader, its term, and the event in
-    /// which it became leader.
-    pub(crate) fn last_election(&self, seq: u64) -> Option<(NodeId, u64, &'a Event)> {
-        self.range(0..seq).iter().rev().find_map(|event| match event.kind {
-            EventKind::Note { node, note: RaftEvent::Role { role: Role::Leader, term, .. } } => {
-                Some((node, term, event))
-            }
-            _ => None,
-        })
+    pub(super) fn view(&self, node: NodeId, before: u64) -> NodeView {
+        let process = self.history(node, Topic::Process, 0..before).next_back();
+        NodeView {
+            is_up: process.is_some_and(|event| !event.kind.stops_node()),
+            role: self.role(node, before).map(|(role, _)| role),
+            term: self.term(node, before).map(|(term, _)| term),
+            last: self.last_entry(node, before).map(|(last, _)| last),
+            commit: self.commit(node, before).map(|(commit, _)| commit),
+            applied: self.applied(node, before).map(|(applied, _)| applied),
+            configuration: self.configuration(node, before).map(|(configuration, _)| configuration),
+        }
+    }
+
+    /// Returns a node's state after the event `step`, or `None` if it has never started.
+    pub(super) fn state(&self, node: NodeId, step: u64) -> Option<Fact> {
+        use Topic::{Applied, Commit, Configuration, Log, Process, Role};
+        let before = step.saturating_add(1);
+        self.start(node, before)?;
+        let sources = [Process, Role, Log, Commit, Applied, Configuration]
+            .map(|topic| self.current(node, topic, before).next_back());
+        let claim = Claim::State { state: self.view(node, before) };
+        let fact = Fact { node: Some(node), step, claim, evidence: Vec::new() };
+        Some(fact.citing(sources.into_iter().flatten()))
     }
 }
 
-/// A delivered message.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Received<'a> {
-    /// The delivery event.
-    pub(crate) event: &'a Event,
-    pub(crate) from: NodeId,
-    /// The send event.
-    pub(crate) sent: &'a Event,
-    pub(crate) summary: &'a MessageSummary,
-}
-
-/// Returns the configuration that a Raft event reports, if any.
-pub(crate) fn members<'a>((event, note): (&'a Event, &'a RaftEvent)) -> Option<Members<'a>> {
-    match *note {
-        RaftEvent::Conf { index, voters, outgoing, learners } => {
-            Some(Members { event, index, voters, outgoing, learners })
+/// Returns the index at which a node's log ends after `event`, and the term of that entry if the
+/// event reports it.
+pub(super) fn log_end(event: &Event) -> Option<(u64, Option<u64>)> {
+    match raft(event)? {
+        RaftEvent::Append { index, term, .. } => Some((index, Some(term))),
+        RaftEvent::Truncate { from } => Some((from.saturating_sub(1), None)),
+        RaftEvent::SnapshotInstalled { index, term, .. } => Some((index, term)),
+        RaftEvent::Recovered { first_index, base_term, .. } => {
+            let is_known = base_term > 0 || first_index <= 1;
+            Some((first_index.saturating_sub(1), is_known.then_some(base_term)))
         }
         _ => None,
-    }
-}
-
-/// Returns the ID of the fault that an event refers to, such as `f17`.
-pub(crate) fn fault(event: &Event) -> Option<String> {
-    event.kind.subject().fault.filter(|fault| *fault != 0).map(|fault| format!("f{fault}"))
-}
-
-/// Formats nodes as an English list: `n1, n2 and n3`.
-pub(crate) fn nodes(nodes: impl IntoIterator<Item = NodeId>) -> String {
-    english_list(nodes.into_iter().map(|node| format!("n{node}")))
-}
-
-/// Joins names into an English list: `a, b and c`.
-pub(crate) fn english_list(names: impl IntoIterator<Item = String>) -> String {
-    let names: Vec<String> = names.into_iter().collect();
-    match names.split_last() {
-        None => "no node".into(),
-        Some((last, [])) => last.clone(),
-        Some((last, others)) => format!("{} and {last}", others.join(", ")),
     }
 }

@@ -1,40 +1,57 @@
-//! Explains why a run failed, with a short summary and the events that led to the violation.
+//! Explains why a run failed, using only facts that its events prove.
 //!
 //! [`why`] returns an [`Explanation`] of a violation, or of an event, fault, node, message, log
-//! entry or operation in a trace. Each family of violations has its own rules, which search the
-//! events for a cause. The rules rely on what Raft requires, not on the internals of the system
-//! under test.
+//! entry or operation. An explanation consists of [`Fact`]s. Each has a typed [`Claim`], from which
+//! its text is rendered, and cites the events that prove it.
 //!
+//! The analysis depends on the kinds of event that a violation cites, not on the check that
+//! reported it, so a new check needs no support here. Starting from the cited events, it follows
+//! each one back to the events that justify it: a commit to its acknowledgments, a leader to its
+//! votes, an entry to the message that carried it. This is a *backward slice* (Weiser, *Program
+//! Slicing*, 1981). Every step in the slice is compared with Raft's rules for a single node, and a
+//! step that breaks one becomes a *finding*. For example, a commit without a durable quorum leads
+//! to an acknowledgment, which may turn out to precede the follower's fsync.
+//!
+//! A claim that something didn't happen is made only if the system reports that kind of event.
 //! Producing an explanation always terminates, even if the trace is corrupt.
 
-mod commits;
-mod disk;
-mod failures;
+mod divergence;
+mod explanation;
+mod fact;
 mod index;
-mod liveness;
-mod loss;
-mod members;
 mod operations;
-mod reads;
-mod reason;
-mod recovery;
-mod retries;
-mod states;
+mod rules;
+mod stall;
+mod storage;
 mod target;
-mod votes;
-mod walk;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use squall_history::Violation;
-use squall_history::violation::without_location;
-use squall_trace::Event;
+use squall_history::violation::{ViolationKind, without_location};
+use squall_history::{OpId, Violation};
+use squall_system::{NodeId, NodeSet, RaftEvent};
+use squall_trace::{Event, EventKind, Phase, text};
 
-use index::TraceIndex;
-pub use reason::DEFAULT_MAX_LINES;
-pub(crate) use reason::truncate;
-pub use reason::{Explanation, Reason};
+pub use explanation::{DEFAULT_MAX_ROWS, Explanation, Section};
+pub use fact::{Claim, Configuration, Entry, Fact, NodeView, Time};
+use index::{Topic, TraceIndex, node_of, node_set, raft};
+use stall::Stall;
 pub use target::ExplainTarget;
+
+/// The maximum number of events in a backward slice.
+const MAX_SLICE: usize = 200;
+
+/// The maximum number of dependencies between an event in a slice and the events that it explains.
+const MAX_DEPTH: usize = 5;
+
+/// The maximum number of events in a section, and of operations to examine.
+const MAX_EVENTS: usize = 40;
+
+/// The maximum number of findings, and of faults, in an explanation.
+const MAX_FINDINGS: usize = 4;
+
+/// The number of events before a violation that are checked if the slice has no findings.
+const RECENT_EVENTS: usize = 2_000;
 
 /// Explains `target` using the events of a run.
 ///
@@ -43,111 +60,409 @@ pub use target::ExplainTarget;
 /// Returns an error message if `target` doesn't occur in `events`.
 pub fn why(events: &[Event], target: &ExplainTarget) -> Result<Explanation, String> {
     let trace = TraceIndex::new(events);
-    let (about, found) = match target {
+    let mut builder = Builder { trace: &trace, explanation: Explanation::default() };
+    match target {
         ExplainTarget::Violation(signature) => {
-            let (event, violation) = violation(events, signature.as_deref())?;
-            let found = apply_rule(&trace, event, violation);
-            let found = found.unwrap_or_else(|| walk::list_evidence(&trace, violation));
-            (squall_trace::text::describe(&event.kind), Some(found))
+            let (event, violation) = find_violation(events, signature.as_deref())?;
+            builder.violation(event, violation);
         }
-        ExplainTarget::Event(seq) => {
-            let event = trace.event(*seq);
-            let about = event.map_or(String::new(), squall_trace::text::format_event_line);
-            (about, event.map(|event| walk::event(&trace, event)))
+        _ => {
+            builder.item(target).ok_or_else(|| format!("`{target}` does not occur in the trace"))?
         }
-        ExplainTarget::Fault(fault) => (target.to_string(), walk::fault(&trace, *fault)),
-        ExplainTarget::Node(node) => (target.to_string(), walk::node(&trace, *node)),
-        ExplainTarget::Message(message) => (target.to_string(), walk::message(&trace, *message)),
-        ExplainTarget::Entry(node, index) => {
-            (target.to_string(), walk::entry(&trace, *node, *index))
-        }
-        ExplainTarget::Operation(op) => (target.to_string(), walk::operation(&trace, *op)),
-    };
-    let mut why = found.ok_or_else(|| format!("`{target}` does not occur in the trace"))?.sorted();
-    why.about = reason::abbreviate(&about);
-    Ok(why)
+    }
+    Ok(builder.finish())
 }
 
 /// Returns the violation with the given signature, and the event that reported it. If `signature`
 /// is `None`, returns the earliest violation, judged by the last event that each one cites.
-fn violation<'a>(
+fn find_violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
 ) -> Result<(&'a Event, &'a Violation), String> {
-    let found = events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
-    let all: Vec<(&Event, &Violation)> = found.collect();
+    let all = || events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
     let Some(signature) = signature else {
-        let first =
-            all.iter().min_by_key(|(_, found)| found.core.last().copied().unwrap_or(u64::MAX));
-        return first.copied().ok_or_else(|| "the trace contains no violation".to_owned());
+        let first = all().min_by_key(|(_, found)| found.core.last().copied().unwrap_or(u64::MAX));
+        return first.ok_or_else(|| "the trace contains no violation".to_owned());
     };
-    // The `#` suffix of a signature is optional.
-    let is_wanted = |found: &Violation| {
-        let whole = found.signature();
-        whole == signature || whole.split('#').next() == Some(signature)
-    };
-    let wanted = all.iter().find(|(_, found)| is_wanted(found));
-    wanted.copied().ok_or_else(|| {
-        let names: BTreeSet<String> = all.iter().map(|(_, found)| found.signature()).collect();
+    let is_wanted = |whole: String| whole == signature || without_location(&whole) == signature;
+    all().find(|(_, found)| is_wanted(found.signature())).ok_or_else(|| {
+        let names: BTreeSet<String> = all().map(|(_, found)| found.signature()).collect();
         let names: Vec<String> = names.into_iter().collect();
         format!("the trace has no violation `{signature}`; it contains: {}", names.join(", "))
     })
 }
 
-/// A function that searches the trace for the cause of a violation.
-type Rule = fn(&TraceIndex<'_>, &Event, &Violation) -> Option<Explanation>;
-
-/// The explanation rules, each paired with the check name or violation signature that it applies
-/// to. The first matching rule is used.
-const RULES: &[(&str, Rule)] = &[
-    ("commit-quorum", |trace, _, found| commits::explain_commit(trace, found)),
-    ("vote-persistence", |trace, _, found| votes::explain_forgotten_state(trace, found)),
-    ("term-monotonic", |trace, _, found| votes::explain_forgotten_state(trace, found)),
-    ("log-persistence", |trace, _, found| votes::explain_forgotten_state(trace, found)),
-    ("commit-monotonic", |trace, _, found| votes::explain_forgotten_state(trace, found)),
-    ("election-safety", |trace, _, found| votes::two_leaders(trace, found)),
-    ("leader-completeness", |trace, _, found| votes::explain_incomplete_leader(trace, found)),
-    ("config-safety/two-at-once", |trace, _, found| members::two_at_once(trace, found)),
-    ("config-safety/diverged", |trace, _, found| members::explain_config_mismatch(trace, found)),
-    ("config-safety/out-of-order", |trace, _, found| {
-        members::explain_configuration_rollback(trace, found)
-    }),
-    ("config-safety/elected-without-quorum", |trace, _, found| {
-        votes::elected_without_quorum(trace, found)
-    }),
-    ("admin-responses", |trace, _, found| members::explain_premature_success(trace, found)),
-    ("log-matching", different_states),
-    ("state-machine-safety", different_states),
-    ("snapshot-prefix", different_states),
-    ("convergence", different_states),
-    ("sut/panic", |trace, _, found| failures::explain_panic(trace, found)),
-    ("sut", |trace, _, found| failures::explain_halt(trace, found)),
-    ("durability", |trace, _, found| {
-        failures::explain_unreadable_disks(trace, found)
-            .or_else(|| operations::explain_contradiction(trace, found))
-    }),
-    ("read-freshness", |trace, _, found| operations::explain_stale_read(trace, found)),
-    ("read-quorum", |trace, _, found| reads::explain_unconfirmed_read(trace, found)),
-    ("lease", |trace, _, found| operations::explain_stale_read(trace, found)),
-    ("linearizable", |trace, _, found| operations::explain_contradiction(trace, found)),
-    ("exactly-once", |trace, _, found| operations::explain_contradiction(trace, found)),
-    ("liveness", liveness::explain_stall),
-];
-
-/// Returns the check names and signatures for which there is an explanation rule.
-pub fn supported_signatures() -> impl Iterator<Item = &'static str> {
-    RULES.iter().map(|(name, _)| *name)
+struct Builder<'t, 'a> {
+    trace: &'t TraceIndex<'a>,
+    explanation: Explanation,
 }
 
-/// Applies the rule for a violation. Returns `None` if there is no rule or it finds no cause.
-fn apply_rule(trace: &TraceIndex<'_>, event: &Event, found: &Violation) -> Option<Explanation> {
-    let signature = found.signature();
-    let signature = without_location(&signature);
-    let matches = |name: &str| name == &*found.check || name == signature;
-    let (_, rule) = RULES.iter().find(|(name, _)| matches(name))?;
-    rule(trace, event, found)
+impl<'a> Builder<'_, 'a> {
+    fn violation(&mut self, event: &'a Event, violation: &Violation) {
+        let (trace, liveness) = (self.trace, squall_checker::liveness::Liveness::CHECK);
+        let check =
+            squall_checker::checks().chain([liveness]).find(|check| check.name == violation.check);
+        self.explanation.about = text::describe(&event.kind);
+        self.explanation.is_violation = true;
+        self.explanation.property = check.map(|check| check.about);
+        let cited: Vec<&Event> =
+            violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
+        let ops = &violation.ops[violation.ops.len().saturating_sub(MAX_EVENTS)..];
+        // An unknown check that fires only some time after its last event has been waiting too.
+        let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
+        if is_overdue || [liveness.name, "availability", "recovery"].contains(&&*violation.check) {
+            let reached = trace.until(event.seq).iter().find(|later| later.at > violation.at);
+            self.stall(
+                &cited,
+                ops,
+                node_set(violation.nodes.iter().copied()),
+                reached.unwrap_or(event),
+            );
+        } else {
+            self.list(Section::CITED, cited.iter().copied());
+            self.steps(&cited, ops);
+        }
+    }
+
+    /// Explains an item other than a violation. Returns `None` if it doesn't occur in the trace.
+    fn item(&mut self, target: &ExplainTarget) -> Option<()> {
+        let trace = self.trace;
+        let matching = |is_wanted: &dyn Fn(&Event) -> bool| -> Vec<&'a Event> {
+            trace.events.iter().filter(|event| is_wanted(event)).collect()
+        };
+        self.explanation.about = format!("The events that involve {target}");
+        let mut ops = Vec::new();
+        let events = match *target {
+            ExplainTarget::Violation(_) => return None,
+            ExplainTarget::Event(seq) => {
+                let event = trace.event(seq)?;
+                if let Some(violation) = event.kind.violation() {
+                    self.violation(event, violation);
+                    return Some(());
+                }
+                self.explanation.about = text::format_event_line(event);
+                self.steps(&[event], &[]);
+                return Some(());
+            }
+            ExplainTarget::Fault(fault) => {
+                let effects = matching(&|event| event.kind.subject().fault == Some(fault));
+                let groups = stall::group(effects.iter().copied());
+                self.section(
+                    "Effects",
+                    groups.iter().filter_map(|events| stall::repeated(events)).collect(),
+                );
+                return effects.first().map(drop);
+            }
+            ExplainTarget::Node(node) => {
+                let events = [Topic::Process, Topic::Role]
+                    .map(|topic| trace.history(node, topic, 0..u64::MAX));
+                sorted(events.into_iter().flatten())
+            }
+            ExplainTarget::Message(id) => {
+                matching(&|event| event.kind.subject().message == Some(id))
+            }
+            ExplainTarget::Entry(node, index) => entry_events(trace, node, index),
+            ExplainTarget::Operation(op) => {
+                ops.push(op);
+                operations::events(trace, op)
+            }
+        };
+        let last = *events.last()?;
+        self.list("History", events);
+        if let ExplainTarget::Message(_) = target {
+            self.list("Effects", matching(&|event| event.cause == last.seq));
+        }
+        self.steps(&[last], &ops);
+        Some(())
+    }
+
+    /// Explains how the events `cited` and the operations `ops` came about.
+    fn steps(&mut self, cited: &[&'a Event], ops: &[OpId]) {
+        let trace = self.trace;
+        let has_actor =
+            |event: &&&Event| node_of(event).is_some() || event.kind.subject().op.is_some();
+        let Some(&last) = cited.iter().rfind(has_actor).or(cited.last()) else { return };
+        let chain = chain(trace, last);
+        let responders = cited.iter().filter_map(|event| match event.kind {
+            EventKind::Return { node, .. } => Some(node),
+            _ => node_of(event),
+        });
+        let nodes =
+            node_set(responders.chain(chain.iter().rev().take(4).copied().filter_map(node_of)));
+        let recoveries = nodes.iter().filter_map(|node| {
+            let first = trace.current(node, Topic::Other, last.seq.saturating_add(1));
+            first.take(2).find(|event| matches!(raft(event), Some(RaftEvent::Recovered { .. })))
+        });
+        let recoveries: Vec<&Event> = recoveries.collect();
+        let mut facts: Vec<Fact> = divergence::logs(trace, cited).into_iter().collect();
+        facts.extend(divergence::configurations(trace, cited));
+        facts.extend(divergence::states(trace, last.seq).into_iter().flatten());
+        // Of the writes that the final power failure lost, the first stands for all.
+        let ops = if matches!(last.kind, EventKind::DiskContents { .. }) {
+            &ops[..ops.len().min(1)]
+        } else {
+            ops
+        };
+        facts.extend(operations::examine(trace, ops));
+        // A restart is relevant if it lost data, or lies between the cited events of its node.
+        let is_spanned = |recovery: &Event| {
+            let own = || cited.iter().filter(|event| node_of(event) == node_of(recovery));
+            own().any(|event| event.seq < recovery.seq)
+                && own().any(|event| event.seq >= recovery.seq)
+        };
+        let is_relevant =
+            |recovery: &&Event| is_spanned(recovery) || rules::check(trace, recovery).is_some();
+        let recoveries: Vec<&Event> = recoveries.into_iter().filter(is_relevant).collect();
+        let steps = facts.iter().filter_map(|fact| trace.event(fact.step));
+        let roots =
+            cited.iter().chain(chain.iter().rev().take(3)).chain(&recoveries).copied().chain(steps);
+        let mut broken: Vec<Fact> =
+            slice(trace, roots).filter_map(|event| rules::check(trace, event)).collect();
+        deduplicate(&mut broken);
+        broken.sort_by_key(|fact| fact.step);
+        facts.splice(0..0, broken);
+        if chain.len() > 1 {
+            self.list(Section::CHAIN, chain.iter().copied());
+        }
+        let related = cited
+            .iter()
+            .rev()
+            .take(MAX_FINDINGS)
+            .flat_map(|event| rules::dependencies(trace, event));
+        let is_new = |event: &&Event| !cited.contains(event) && !chain.contains(event);
+        self.list("Earlier events that they rely on", sorted(related.filter(is_new)));
+        let own = node_of(last).into_iter().flat_map(|node| {
+            let events = trace
+                .until(last.seq)
+                .iter()
+                .rev()
+                .filter(move |event| node_of(event) == Some(node));
+            events.filter(|event| {
+                raft(event).is_some() || matches!(event.kind, EventKind::Receive { .. })
+            })
+        });
+        self.list("Preceding events at the same node", sorted(own.take(DEFAULT_MAX_ROWS)));
+        self.disks(&mut facts, cited, &recoveries, last);
+        if self.explanation.is_violation {
+            let retried = ops.iter().filter_map(|op| operations::proposed_repeatedly(trace, *op));
+            self.irregularities(retried.take(2).collect(), facts.is_empty().then_some(last.seq));
+        }
+        self.conclude(facts, nodes, last);
+    }
+
+    /// Adds the findings and the last disk operations of the nodes whose recovery went wrong.
+    fn disks(
+        &mut self,
+        facts: &mut Vec<Fact>,
+        cited: &[&'a Event],
+        recoveries: &[&'a Event],
+        last: &'a Event,
+    ) {
+        let trace = self.trace;
+        let failed = cited.iter().copied().filter(|event| match &event.kind {
+            EventKind::DiskContents { found, .. } => found.refused.is_some(),
+            EventKind::Halt { .. } | EventKind::Panic { .. } => {
+                trace.cause(event).is_some_and(|input| {
+                    matches!(input.kind, EventKind::Start { incarnation: 1.., .. })
+                })
+            }
+            _ => false,
+        });
+        let mut suspects: Vec<&Event> = failed.collect();
+        facts.extend(suspects.first().map(|failure| Fact::new(failure, Claim::FailedToRecover {})));
+        let is_short = |event: &&Event| {
+            let EventKind::DiskContents { node, found } = &event.kind else { return false };
+            let end =
+                found.first_index.saturating_add(found.entries.len() as u64).saturating_sub(1);
+            let last = trace.last_entry(*node, event.seq);
+            found.refused.is_none()
+                && last.is_some_and(|(last, _)| last.index > end.max(found.snapshot_index))
+        };
+        suspects.extend(recoveries.iter().copied().chain(cited.iter().copied().filter(is_short)));
+        let restarts =
+            facts.iter().filter(|fact| matches!(fact.claim, Claim::RestartedAfterWrite { .. }));
+        suspects.extend(restarts.filter_map(|fact| trace.start(fact.node?, fact.step)));
+        if let Some((node, recovery)) =
+            suspects.first().and_then(|event| Some((node_of(event)?, *event)))
+        {
+            facts.extend(storage::hazards(trace, node, recovery));
+            let mut process = trace.history(node, Topic::Process, 0..recovery.seq);
+            let stop = process.rfind(|event| event.kind.stops_node());
+            let stop = stop
+                .filter(|_| !matches!(recovery.kind, EventKind::DiskContents { .. }))
+                .unwrap_or(recovery);
+            let operations = trace.history(node, Topic::Disk, 0..stop.seq).rev().take(MAX_EVENTS);
+            self.list(Section::DISK, sorted(operations.chain([stop])));
+        }
+        let phase = trace
+            .until(last.seq)
+            .iter()
+            .rfind(|event| matches!(event.kind, EventKind::Phase { .. }));
+        let phase =
+            phase.filter(|event| event.kind == EventKind::Phase { name: Phase::DurabilityCheck });
+        if let Some(phase) = phase.filter(|_| self.explanation.is_violation) {
+            deduplicate(facts);
+            facts.truncate(MAX_FINDINGS - 1);
+            facts.push(Fact::new(phase, Claim::FinalPowerFailure { at: Time(phase.at) }));
+        }
+    }
+
+    /// Explains why the nodes made no progress between the first `cited` event and `end`.
+    fn stall(&mut self, cited: &[&'a Event], ops: &[OpId], affected: NodeSet, end: &'a Event) {
+        let trace = self.trace;
+        let stall = Stall::new(trace, cited.first().map_or(0, |event| event.at), end);
+        let mut facts = stall.findings(affected);
+        for op in ops.iter().take(1) {
+            facts.splice(
+                0..0,
+                affected.iter().find_map(|node| operations::interrupted(trace, node, *op)),
+            );
+            self.list("The waiting operation", operations::events(trace, *op));
+        }
+        self.section(Section::REPEATS, stall.repeats(affected));
+        let successes = trace.until(end.seq).iter().rev().filter(|event| {
+            matches!(raft(event), Some(RaftEvent::Commit { .. } | RaftEvent::Role { .. }))
+        });
+        self.list("Last changes of role or commit index", sorted(successes.take(MAX_FINDINGS)));
+        let began = cited.first().map_or(end.seq, |event| event.seq);
+        self.irregularities(Vec::new(), facts.is_empty().then_some(began));
+        let nodes = affected.union(node_set(facts.iter().filter_map(|fact| fact.node)));
+        self.conclude(facts, if nodes.is_empty() { trace.nodes } else { nodes }, end);
+    }
+
+    /// Lists `facts`, and the steps shortly before the event `before` that break a rule, although
+    /// nothing is known to link them to the violation.
+    fn irregularities(&mut self, facts: Vec<Fact>, before: Option<u64>) {
+        let recent = self.trace.until(before.unwrap_or(0)).iter().rev().take(RECENT_EVENTS);
+        let mut broken: Vec<Fact> =
+            recent.filter_map(|event| rules::check(self.trace, event)).collect();
+        deduplicate(&mut broken);
+        self.section(Section::OTHER, broken.into_iter().take(MAX_FINDINGS).chain(facts).collect());
+    }
+
+    /// Adds the findings, the faults that involve `nodes`, and the states at the event `last`.
+    fn conclude(&mut self, mut findings: Vec<Fact>, nodes: NodeSet, last: &Event) {
+        let trace = self.trace;
+        deduplicate(&mut findings);
+        findings.truncate(MAX_FINDINGS);
+        let nodes = nodes.union(node_set(findings.iter().filter_map(|fact| fact.node)));
+        self.explanation.findings = findings;
+        let shown = self.explanation.facts().flat_map(|fact| &fact.evidence);
+        let named: BTreeSet<_> =
+            shown.filter_map(|seq| trace.event(*seq)?.kind.subject().fault).collect();
+        let mut faults: Vec<&Event> = trace
+            .until(last.seq)
+            .iter()
+            .rev()
+            .filter(|event| match &event.kind {
+                EventKind::FaultStart { fault, detail, .. } => {
+                    named.contains(fault)
+                        || detail.nodes.is_empty()
+                        || !detail.nodes.intersection(nodes).is_empty()
+                }
+                _ => false,
+            })
+            .collect();
+        faults.sort_by_key(|start| {
+            !start.kind.subject().fault.is_some_and(|fault| named.contains(&fault))
+        });
+        faults.truncate(MAX_FINDINGS);
+        let ids: BTreeSet<_> =
+            faults.iter().filter_map(|start| start.kind.subject().fault).collect();
+        let ends = trace.until(last.seq).iter().filter(
+            |event| matches!(event.kind, EventKind::FaultEnd { fault, .. } if ids.contains(&fault)),
+        );
+        let damage =
+            nodes.iter().filter_map(|node| Some(storage::damage(trace, node, last.seq)?.1));
+        self.list(
+            "Latest faults that involve these nodes",
+            sorted(faults.into_iter().chain(ends).chain(damage)),
+        );
+        self.section(
+            Section::STATES,
+            trace.nodes.iter().filter_map(|node| trace.state(node, last.seq)).collect(),
+        );
+    }
+
+    /// Adds a section with the last few of `events`.
+    fn list(&mut self, title: &'static str, events: impl IntoIterator<Item = &'a Event>) {
+        let mut facts: Vec<Fact> = events.into_iter().map(Fact::event).collect();
+        facts.drain(..facts.len().saturating_sub(MAX_EVENTS));
+        self.section(title, facts);
+    }
+
+    fn section(&mut self, title: &'static str, facts: Vec<Fact>) {
+        if !facts.is_empty() {
+            self.explanation.sections.push(Section { title, facts });
+        }
+    }
+
+    fn finish(self) -> Explanation {
+        let cited = self.explanation.facts().flat_map(|fact| &fact.evidence);
+        let events =
+            cited.filter_map(|seq| Some((*seq, self.trace.event(*seq)?.clone()))).collect();
+        let about = explanation::abbreviate(&self.explanation.about);
+        Explanation { about, events, ..self.explanation }
+    }
 }
 
-fn different_states(trace: &TraceIndex<'_>, _: &Event, found: &Violation) -> Option<Explanation> {
-    states::explain_state_mismatch(trace, found.core.last().copied().unwrap_or(u64::MAX))
+/// Returns `last` and the events that caused it in turn, oldest first, along with anything that the
+/// network did to the messages among them.
+fn chain<'a>(trace: &TraceIndex<'a>, last: &'a Event) -> Vec<&'a Event> {
+    let causes = std::iter::successors(Some(last), |event| trace.cause(event)).take(MAX_EVENTS);
+    sorted(causes.flat_map(|event| {
+        let tampering = trace.transit(event).filter(|later| {
+            matches!(later.kind, EventKind::Duplicate { .. } | EventKind::Corrupt { .. })
+                && later.seq < last.seq
+        });
+        tampering.chain([event])
+    }))
+}
+
+/// Returns `roots` and the events that they depend on, nearest first.
+fn slice<'a>(
+    trace: &TraceIndex<'a>,
+    roots: impl Iterator<Item = &'a Event>,
+) -> impl Iterator<Item = &'a Event> {
+    let (mut queue, mut seen): (VecDeque<_>, _) =
+        (roots.map(|root| (root, 0)).collect(), BTreeSet::new());
+    let next = move || loop {
+        let (event, depth) = queue.pop_front()?;
+        if depth <= MAX_DEPTH && seen.insert(event.seq) {
+            queue.extend(
+                rules::dependencies(trace, event).into_iter().map(|next| (next, depth + 1)),
+            );
+            return Some(event);
+        }
+    };
+    std::iter::from_fn(next).take(MAX_SLICE)
+}
+
+/// Returns the events that appended, removed and applied the entries at `index` in a node's log.
+fn entry_events<'a>(trace: &TraceIndex<'a>, node: NodeId, index: u64) -> Vec<&'a Event> {
+    let events = [Topic::Log, Topic::Applied].map(|topic| trace.history(node, topic, 0..u64::MAX));
+    sorted(events.into_iter().flatten().filter(|event| match raft(event) {
+        Some(RaftEvent::Append { index: at, .. } | RaftEvent::Apply { index: at, .. }) => {
+            at == index
+        }
+        Some(RaftEvent::Truncate { from }) => {
+            from <= index && trace.entry(node, index, event.seq).is_some()
+        }
+        Some(RaftEvent::SnapshotInstalled { index: end, .. }) => {
+            end >= index
+                && trace.applied(node, event.seq).is_none_or(|(applied, _)| applied < index)
+        }
+        _ => false,
+    }))
+}
+
+/// Returns `events` in order, without duplicates.
+fn sorted<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<&'a Event> {
+    events.map(|event| (event.seq, event)).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// Keeps only the first fact with each kind of claim.
+fn deduplicate(facts: &mut Vec<Fact>) {
+    let mut seen = BTreeSet::new();
+    facts.retain(|fact| seen.insert(fact.claim.name()));
 }

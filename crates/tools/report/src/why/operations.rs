@@ -1,176 +1,229 @@
-//! Explains anomalies in the client history.
-//!
-//! Among a set of contradictory operations, one is usually wrong on its own: an unsafe read, a
-//! write that was acknowledged too early, or a request that took effect twice.
+//! Examines how nodes served client operations.
 
-use squall_history::{OpId, Outcome, Violation};
-use squall_system::{MessageKind, NodeId, RaftEvent, ReadPath};
+use squall_history::{OpId, Outcome};
+use squall_system::{MessageKind, NodeId, Op, RaftEvent, ReadPath};
 use squall_trace::{Event, EventKind};
 
-use super::index::TraceIndex;
-use super::reads::{self, Read};
-use super::reason::{Explanation, Reason};
-use super::retries;
-use super::states;
+use super::fact::{Claim, Fact, Time};
+use super::index::{Message, Topic, TraceIndex, node_of, node_set, raft};
+use super::rules;
 
-/// Explains a violation of the read freshness or lease check.
-pub(crate) fn explain_stale_read(
-    trace: &TraceIndex<'_>,
-    violation: &Violation,
-) -> Option<Explanation> {
-    let read = violation.core.iter().rev().filter_map(|seq| trace.event(*seq));
-    let read = read.into_iter().find_map(|event| Read::of(trace, event))?;
-    reads::explain_unsafe(trace, &read)
+/// Returns the events that belong to an operation.
+pub(super) fn events<'a>(trace: &TraceIndex<'a>, op: OpId) -> Vec<&'a Event> {
+    trace.events.iter().filter(|event| event.kind.subject().op == Some(op)).collect()
 }
 
-/// Explains a set of operations whose results contradict each other.
-pub(crate) fn explain_contradiction(
-    trace: &TraceIndex<'_>,
-    violation: &Violation,
-) -> Option<Explanation> {
-    let until = violation.core.last().copied().unwrap_or(u64::MAX);
-    if let Some(why) = states::explain_accepted_corruption(trace, until) {
-        return Some(why);
-    }
-    let involved = |op: &&OpId| is_named(&violation.message, **op);
-    let (first, others): (Vec<&OpId>, Vec<&OpId>) = violation.ops.iter().partition(involved);
-    let ops = || first.iter().chain(&others).map(|op| **op);
-    let returns: Vec<(OpId, &Event)> =
-        ops().filter_map(|op| Some((op, returned(trace, op)?))).collect();
-    let early = || returns.iter().find_map(|(op, event)| explain_early_ack(trace, *op, event));
-    let unsafe_read = || returns.iter().find_map(|(op, event)| unsafe_read(trace, *op, event));
-    let twice = || retries::explain_duplicate_effect(trace, &violation.ops);
-    if violation.check.starts_with("exactly-once") || violation.kind.starts_with("duplicate") {
-        return early().or_else(twice).or_else(unsafe_read);
-    }
-    let found =
-        unsafe_read().or_else(early).or_else(|| states::explain_state_mismatch(trace, u64::MAX));
-    found.or_else(twice)
+/// A successful operation.
+struct Completed<'a> {
+    id: OpId,
+    op: &'a Op,
+    invoked: &'a Event,
+    returned: &'a Event,
+    node: NodeId,
+    /// The index at which the operation took effect, if the node reported it.
+    index: Option<u64>,
 }
 
-/// Explains what was wrong with a successful operation, if it was an unsafe read or a write that
-/// was acknowledged too early.
-pub(crate) fn explain_if_unsafe(trace: &TraceIndex<'_>, op: OpId) -> Option<Explanation> {
-    let end = returned(trace, op)?;
-    unsafe_read(trace, op, end).or_else(|| explain_early_ack(trace, op, end))
-}
-
-/// Returns `true` if `sentence` mentions the operation `id`.
-fn is_named(sentence: &str, id: OpId) -> bool {
-    let name = id.to_string();
-    let words = sentence.split(|c: char| !c.is_ascii_alphanumeric() && c != '.');
-    words.map(|word| word.trim_end_matches('.')).any(|word| word == name)
-}
-
-/// Returns the event in which an operation completed successfully, if it did.
-fn returned<'a>(trace: &TraceIndex<'a>, op: OpId) -> Option<&'a Event> {
-    trace.events().iter().rev().find(|event| match &event.kind {
-        EventKind::Return { id, outcome, .. } => {
-            *id == op && matches!(**outcome, Outcome::Ok { .. })
-        }
-        _ => false,
+fn completed<'a>(events: &[&'a Event]) -> Option<Completed<'a>> {
+    let invoked = *events.first()?;
+    let EventKind::Invoke { id, op } = &invoked.kind else { return None };
+    events.iter().find_map(|returned| {
+        let EventKind::Return { node, outcome, .. } = &returned.kind else { return None };
+        let Outcome::Ok { index, .. } = **outcome else { return None };
+        let index = Some(index).filter(|index| *index > 0);
+        (*node != 0).then_some(Completed { id: *id, op, invoked, returned, node: *node, index })
     })
 }
 
-fn unsafe_read(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
-    let EventKind::Return { node, .. } = &end.kind else {
-        return None;
-    };
-    let read = Read::find_last(trace, *node, op, end.seq)?;
-    let mut why = reads::explain_unsafe(trace, &read)?;
-    why.reasons.insert(0, Reason::of(end));
-    Some(why)
-}
-
-/// Detects a write that was acknowledged before it was applied.
-fn explain_early_ack(trace: &TraceIndex<'_>, op: OpId, end: &Event) -> Option<Explanation> {
-    let EventKind::Return { node, outcome, .. } = &end.kind else {
-        return None;
-    };
-    let Outcome::Ok { index, path: ReadPath::Log, .. } = **outcome else {
-        return None;
-    };
-    let node = *node;
-    let taken = trace
-        .at_node(node, 0..end.seq)
-        .rev()
-        .find(|event| matches!(event.kind, EventKind::Request { id, .. } if id == op))?;
-    let is_end =
-        |event: &&Event| matches!(event.kind, EventKind::Crash { .. } | EventKind::Halt { .. });
-    // The response was sent in the node's last step that has the same cause.
-    let own = trace.at_node(node, taken.seq..end.seq).take_while(|event| !is_end(event));
-    let left = own.filter(|event| event.cause == end.cause || event.seq == end.cause).last()?;
-    let over = left.seq + 1;
-    let state = trace.state(node, left.seq);
-    let proposed = trace.raft_events(node, taken.seq..over).find(
-        |(_, note)| matches!(note, RaftEvent::Proposed { request, .. } if OpId::from_request_id(*request) == op),
-    );
-    if index != 0 && state.applied.unwrap_or(0) >= index {
-        return None;
+impl Completed<'_> {
+    /// Creates a fact about the node that responded.
+    fn fact(&self, claim: Claim) -> Fact {
+        Fact { node: Some(self.node), ..Fact::new(self.returned, claim) }
     }
-    let what = if state.synced.unwrap_or(0) >= index && index > 0 {
-        "committed"
-    } else {
-        "durable on a quorum"
-    };
-    let sentence = match index {
-        0 => format!(
-            "n{node} acknowledged op {op} as soon as it had proposed it, before the entry was \
-             committed."
-        ),
-        _ if state.commit.unwrap_or(0) >= index => format!(
-            "n{node} acknowledged op {op} before applying its entry {index}: it had only applied \
-             up to index {}.",
-            state.applied.unwrap_or(0)
-        ),
-        _ => format!(
-            "n{node} acknowledged op {op} before its entry {index} was {what}: it had synced up \
-             to index {} and committed up to index {}.",
-            state.synced.unwrap_or(0),
-            state.commit.unwrap_or(0)
-        ),
-    };
-    let missing = match index > 0 && state.commit.unwrap_or(0) >= index {
-        true => "the entry is not applied",
-        false => "the entry is not committed",
-    };
-    let mut reasons =
-        vec![Reason::of(end), Reason::missing(node, format!("{missing} before the response"))];
-    reasons.extend(proposed.map(|(event, _)| proposal_reason(trace, node, event)));
-    reasons.push(Reason::of(taken));
-    let lost = trace
-        .at_node(node, taken.seq..u64::MAX)
-        .find(is_end)
-        .filter(|event| event.at <= end.at + 1_000_000_000);
-    let sentence = match lost {
-        Some(event) if index > state.synced.unwrap_or(0) => {
-            reasons.insert(0, trace.reason_with_fault(event));
-            format!("{sentence} n{node} then went down, and the entry was lost.")
-        }
-        _ => sentence,
-    };
-    Some(Explanation::new(sentence, reasons))
 }
 
-/// Creates a [`Reason`] for a proposal. If the request was forwarded to the leader, the reason also
-/// shows whether that message was delivered.
-fn proposal_reason(trace: &TraceIndex<'_>, node: NodeId, proposed: &Event) -> Reason {
-    let sent =
-        trace.at_node(node, proposed.seq..u64::MAX).take(20).find_map(|event| match &event.kind {
-            EventKind::Send { message, summary, .. } if summary.kind == MessageKind::Propose => {
-                Some((event, *message))
-            }
-            _ => None,
-        });
-    let forwarded = matches!(
-        proposed.kind,
-        EventKind::Note { note: RaftEvent::Proposed { forwarded: true, .. }, .. }
-    );
-    let Some((event, message)) = sent.filter(|_| forwarded) else {
-        return Reason::of(proposed);
+/// Returns the irregularities in the handling of the operations `ops`.
+pub(super) fn examine(trace: &TraceIndex<'_>, ops: &[OpId]) -> Vec<Fact> {
+    let all: Vec<Vec<&Event>> = ops.iter().map(|op| events(trace, *op)).collect();
+    let done: Vec<Completed<'_>> = all.iter().filter_map(|events| completed(events)).collect();
+    let writes = done.iter().filter(|write| !write.op.is_read());
+    let mut facts: Vec<Fact> = writes
+        .filter_map(|write| {
+            answered_early(trace, write).or_else(|| answered_immediately(trace, write))
+        })
+        .collect();
+    for (op, events) in ops.iter().zip(&all).rev() {
+        for read in events {
+            facts.extend(
+                outlived_lease(trace, *op, read).or_else(|| unsafe_read(trace, *op, events, read)),
+            );
+        }
+    }
+    facts.extend(read_after_write(trace, &done));
+    facts
+}
+
+fn answered_immediately(trace: &TraceIndex<'_>, write: &Completed<'_>) -> Option<Fact> {
+    let attempt = trace.cause(write.returned)?;
+    let is_first =
+        matches!(attempt.kind, EventKind::Attempt { id, attempt: 1, .. } if id == write.id);
+    let is_replicated = match trace.configuration(write.node, attempt.seq) {
+        Some((configuration, _)) => !configuration.has_quorum(node_set([write.node])),
+        None => trace.nodes.len() > 1,
     };
-    let fate = trace.delivery_or_drop(message).map(Reason::of);
-    let fate = fate
-        .unwrap_or_else(|| Reason::absent(message.to_string(), "the message is never delivered"));
-    Reason::of(proposed).because([fate, Reason::of(event)])
+    let claim = Claim::AnsweredImmediately { op: write.id };
+    (is_first && is_replicated).then(|| write.fact(claim).citing([write.invoked, attempt]))
+}
+
+/// Finds out how another node became leader while the node that served `read` held a lease.
+fn outlived_lease(trace: &TraceIndex<'_>, op: OpId, read: &Event) -> Option<Fact> {
+    let (leader, RaftEvent::Read { path: ReadPath::Lease, .. }) = (node_of(read)?, raft(read)?)
+    else {
+        return None;
+    };
+    let (term, elected) = trace.leads(leader, read.seq)?;
+    let (_, successor) = trace
+        .nodes
+        .iter()
+        .filter_map(|node| trace.leads(node, read.seq))
+        .find(|(later, _)| *later > term)?;
+    for event in trace.history(leader, Topic::Other, elected.seq..successor.seq).rev() {
+        if let Some(RaftEvent::Transfer { to }) = raft(event)
+            && node_of(successor) == Some(to)
+        {
+            return Some(
+                Fact::new(read, Claim::ReadAfterTransfer { op, to }).citing([event, successor]),
+            );
+        }
+    }
+    let votes = rules::dependencies(trace, successor).into_iter().filter_map(Message::of);
+    let contacts = votes.filter_map(|vote| {
+        let (_, contact) = trace
+            .received(vote.from, 0..vote.sent.seq)
+            .rfind(|(message, _)| message.from == leader)?;
+        Some((vote.sent.at.saturating_sub(contact.at), vote, contact))
+    });
+    let (gap, vote, contact) = contacts.min_by_key(|(gap, ..)| *gap)?;
+    let restart = trace.history(vote.from, Topic::Process, contact.seq..vote.sent.seq).next_back();
+    let fact = Fact::new(vote.sent, Claim::VotedAfterContact { leader, gap: Time(gap) });
+    Some(fact.citing([contact, successor, read]).citing(restart))
+}
+
+fn answered_early(trace: &TraceIndex<'_>, write: &Completed<'_>) -> Option<Fact> {
+    let (op, index, seq) = (write.id, write.index?, write.returned.seq);
+    // The client receives the response later than the node sends it, so this misses some cases.
+    let commits = trace.history(write.node, Topic::Commit, 0..seq);
+    let (commit, committed) = trace.commit(write.node, seq)?;
+    if commit < index && commits.rev().all(|event| event.kind.subject().index < Some(index)) {
+        let claim = Claim::AnsweredBeforeCommit { op, index, commit };
+        return Some(write.fact(claim).citing([write.invoked, committed]));
+    }
+    let previous = trace.history(write.node, Topic::Persisted, 0..seq).next_back()?;
+    let is_early = trace.nodes.iter().all(|node| trace.persisted(node, index, 0..seq).is_none());
+    is_early.then(|| write.fact(Claim::AnsweredBeforePersist { op, index }).citing([previous]))
+}
+
+/// Finds that an operation was proposed more than once, which is harmless only with sessions.
+pub(super) fn proposed_repeatedly(trace: &TraceIndex<'_>, op: OpId) -> Option<Fact> {
+    let mut proposals = events(trace, op);
+    proposals.retain(|event| matches!(raft(event), Some(RaftEvent::Proposed { .. })));
+    let claim = Claim::ProposedRepeatedly { op, count: proposals.len() };
+    Some(Fact::new(proposals.get(1)?, claim).citing(proposals))
+}
+
+/// Checks a read that bypasses the log against the steps of ReadIndex (*thesis §6.4*).
+fn unsafe_read(trace: &TraceIndex<'_>, op: OpId, events: &[&Event], read: &Event) -> Option<Fact> {
+    let (node, RaftEvent::Read { path, index, .. }) = (node_of(read)?, raft(read)?) else {
+        return None;
+    };
+    // Measure from the first attempt at this node, since the read may answer any of them.
+    let arrived = *events.iter().find(|event| {
+        matches!(event.kind, EventKind::Request { node: at, .. } if at == node)
+            && event.seq < read.seq
+    })?;
+    let commits = trace.nodes.iter().filter_map(|node| trace.commit(node, arrived.seq));
+    let newest = commits
+        .max_by_key(|(commit, event)| (*commit, !event.seq))
+        .filter(|(commit, _)| *commit > index);
+    let fact = |claim| Fact::new(read, claim).citing([arrived]);
+    if let Some((commit, committed)) =
+        trace.commit(node, arrived.seq).filter(|(commit, _)| *commit > index)
+    {
+        return Some(fact(Claim::ReadBeforeApply { op, index, commit }).citing([committed]));
+    }
+    if path == ReadPath::FollowerReadIndex {
+        let answers = |since| {
+            let received = trace.received(node, since..read.seq).map(|(message, _)| message);
+            received.filter(|message| message.fields.kind == MessageKind::ReadIndexResponse)
+        };
+        if let Some(lowest) = answers(arrived.seq).min_by_key(|answer| answer.fields.index)
+            && let Some(required) = lowest.fields.index.filter(|required| *required > index)
+        {
+            return Some(
+                fact(Claim::ReadBelowReadIndex { op, index, required }).citing([lowest.sent]),
+            );
+        }
+        let answer = answers(0).next_back()?;
+        let (index, (committed, event)) = (answer.fields.index?, newest?);
+        let claim = Claim::StaleReadIndex { to: node, index, op, committed };
+        return (index < committed)
+            .then(|| Fact::new(answer.sent, claim).citing([event, arrived, read]));
+    }
+    let (configuration, _) = trace.configuration(node, read.seq)?;
+    let recent = trace
+        .received(node, arrived.seq..read.seq)
+        .filter(|(message, _)| message.sent.seq > arrived.seq);
+    let heard = node_set(recent.map(|(message, _)| message.from).chain([node]));
+    let is_suspect = path == ReadPath::ReadIndex || newest.is_some() && path != ReadPath::Session;
+    (is_suspect && !configuration.has_quorum(heard)).then(|| {
+        let role = trace.role(node, read.seq).map(|(_, event)| event);
+        fact(Claim::ReadUnconfirmed { op, heard, configuration })
+            .citing(role)
+            .citing(trace.cause(read))
+    })
+}
+
+/// Relates the last operation that observes a key to the last write that had completed before it.
+fn read_after_write(trace: &TraceIndex<'_>, done: &[Completed<'_>]) -> Option<Fact> {
+    let observers = done
+        .iter()
+        .filter(|read| matches!(read.op, Op::Get { .. } | Op::Cas { .. } | Op::Call { .. }));
+    let read = observers.max_by_key(|read| read.returned.seq)?;
+    let writes = done.iter().filter(|write| {
+        !write.op.is_read()
+            && write.op.key() == read.op.key()
+            && write.returned.seq < read.invoked.seq
+    });
+    let write = writes.max_by_key(|write| write.returned.seq)?;
+    let (op, cited) = (read.id, [write.invoked, write.returned]);
+    let restart =
+        trace.start(read.node, read.invoked.seq).filter(|start| start.seq > write.returned.seq);
+    let claim = match (read.index.zip(write.index), write.id) {
+        (Some((index, written)), write) if index < written => {
+            Claim::ReadMissedWrite { op, index, write, written }
+        }
+        (Some((index, written)), write) => Claim::ReadCoveredWrite { op, index, write, written },
+        (None, write) => restart.map(|_| Claim::RestartedAfterWrite { op, write })?,
+    };
+    Some(read.fact(claim).citing(cited).citing(restart))
+}
+
+/// Finds the first change to a node's role or log after it received an operation that it never
+/// completed.
+pub(super) fn interrupted(trace: &TraceIndex<'_>, node: NodeId, op: OpId) -> Option<Fact> {
+    let events = events(trace, op);
+    let own: Vec<&Event> =
+        events.iter().copied().filter(|event| node_of(event) == Some(node)).collect();
+    let is_answered = events
+        .iter()
+        .any(|event| matches!(event.kind, EventKind::Return { node: from, .. } if from == node));
+    let arrived = own.iter().rfind(|event| matches!(event.kind, EventKind::Request { .. }))?;
+    let after = |topic| trace.history(node, topic, arrived.seq..u64::MAX);
+    let is_append = |event: &&Event| matches!(raft(event), Some(RaftEvent::Append { .. }));
+    let changes = [after(Topic::Role).next(), after(Topic::Log).find(|event| !is_append(event))];
+    let first =
+        changes.into_iter().flatten().min_by_key(|event| event.seq).filter(|_| !is_answered)?;
+    let appended = after(Topic::Log).find(is_append).filter(|append| append.cause == arrived.cause);
+    let fact = Fact::new(first, Claim::RequestInterrupted { op });
+    Some(fact.citing(changes.into_iter().flatten()).citing([*arrived]).citing(appended))
 }

@@ -367,20 +367,3 @@ fn max_toml_integer() -> u64 {
 fn to_toml(value: &Value) -> String {
     toml::Value::try_from(value).map_or_else(|_| value.to_string(), |value| value.to_string())
 }
-
-#[cfg(test)]
-mod tests {
-
-    /// Returns whether `name` is a known signature, or a check that has at least one signature.
-    fn is_known(name: &str) -> bool {
-        let all = if name.contains('/') { name.to_owned() } else { format!("{name}/*") };
-        super::is_signature(&all)
-    }
-
-    #[test]
-    fn explanation_rules_name_existing_signatures() {
-        for name in squall_report::why::supported_signatures() {
-            assert!(is_known(name), "{name}");
-        }
-    }
-}

@@ -4,9 +4,8 @@ use std::fs::File;
 use std::path::Path;
 
 use clap::Args as ClapArgs;
-use serde_json::{Value, json};
 use squall_report::lanes::DEFAULT_MAX_ROWS;
-use squall_report::why::{DEFAULT_MAX_LINES, ExplainTarget, Explanation, Reason};
+use squall_report::why::{self, ExplainTarget};
 use squall_system::diagnostics::{LogFilter, LogRecord};
 use squall_system::{MessageKind, Nanos};
 use squall_trace::logs::{EventOrLog, interleave};
@@ -14,7 +13,7 @@ use squall_trace::text::{escape_controls, format_event_line, format_log_line};
 use squall_trace::{Checkpoint, Event, EventKind, Query, StateTable};
 
 use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{case, exit, find, format, logs, program, runs};
+use crate::cli::{case, exit, find, logs, program, runs};
 
 /// Arguments of `squall inspect`.
 #[derive(Debug, ClapArgs)]
@@ -28,9 +27,9 @@ pub(crate) struct InspectArgs {
     /// Show the state of every node at this simulated time, such as 1.4905s.
     #[arg(long, value_name = "TIME", conflicts_with = "query")]
     pub(crate) at: Option<String>,
-    /// Show the chain of events that led to WHAT, newest first. WHAT is an event number, a fault
-    /// (f3), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation (c2.5).
-    /// Defaults to the violation.
+    /// Explain WHAT, with the events that led to it. WHAT is a violation's signature, an event
+    /// number, a fault (f3), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation
+    /// (c2.5). Defaults to the first violation.
     #[arg(
         long,
         value_name = "WHAT",
@@ -39,7 +38,7 @@ pub(crate) struct InspectArgs {
         conflicts_with_all = ["query", "at"]
     )]
     pub(crate) why: Option<String>,
-    /// With --why, show the full explanation instead of one screenful.
+    /// With --why, don't shorten the lists of events.
     #[arg(long, requires = "why")]
     pub(crate) full: bool,
     /// Draw one column per node, showing roles, elections and crashes over time. With a filter,
@@ -56,7 +55,7 @@ pub(crate) struct InspectArgs {
     /// Output format.
     #[arg(long, default_value = "human")]
     pub(crate) format: Format,
-    /// Maximum number of lines to print.
+    /// Maximum number of events to print. With --why, the limit applies to each list.
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<usize>,
 }
@@ -82,11 +81,12 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     match (at, target) {
         (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
         (None, Some(target)) => {
-            let lines =
-                args.limit.unwrap_or(if args.full { usize::MAX } else { DEFAULT_MAX_LINES });
-            let reason =
-                squall_report::why::why(&events, &target).map_err(CommandError::bad_input)?;
-            output::print_result(&format_explanation(&reason, lines, args.format))?;
+            let rows = if args.full { limit } else { args.limit.unwrap_or(why::DEFAULT_MAX_ROWS) };
+            let explanation = why::why(&events, &target).map_err(CommandError::bad_input)?;
+            output::print_result(&match args.format {
+                Format::Human => explanation.render(rows),
+                Format::Json => format!("{}\n", explanation.to_json()),
+            })?;
         }
         (None, None) if args.lanes => {
             let wanted = args.query.as_ref().map(|_| &query);
@@ -163,37 +163,6 @@ fn format_state(events: &[Event], at: Nanos, format: Format) -> String {
         text.push('\n');
     }
     text
-}
-
-/// Formats a `--why` explanation as text or as one JSON object.
-fn format_explanation(explanation: &Explanation, lines: usize, format: Format) -> String {
-    match format {
-        Format::Human => format::wrap_lines(&explanation.render(lines)),
-        Format::Json => {
-            let reasons: Vec<Value> = explanation.reasons.iter().map(reason).collect();
-            let object = json!({
-                "type": "why",
-                "about": explanation.about,
-                "sentence": explanation.sentence,
-                "reasons": reasons,
-            });
-            format!("{object}\n")
-        }
-    }
-}
-
-/// Converts one step of an explanation to JSON, recursively including the steps that caused it.
-/// `seq` and `t` are null if the step describes something that never happened, such as a missing
-/// fsync.
-fn reason(reason: &Reason) -> Value {
-    json!({
-        "seq": reason.seq,
-        "t": reason.at,
-        "who": reason.actor,
-        "what": reason.description,
-        "folded": reason.omitted,
-        "because": reason.because.iter().map(self::reason).collect::<Vec<Value>>(),
-    })
 }
 
 /// Reads the events of a trace, or runs a case to produce them. A truncated trace is read as far as

@@ -1,6 +1,7 @@
 //! A builder for short handwritten traces.
 
-use squall_history::{OpId, Outcome};
+use squall_history::{OpId, Outcome, Violation};
+use squall_report::why::{ExplainTarget, Explanation, why};
 use squall_system::{
     DiskError, DiskFault, EffectKind, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, Op,
     Output, RaftEvent, ReadPath, Role,
@@ -185,13 +186,15 @@ impl TraceBuilder {
         self.events.push(event);
     }
 
-    /// Returns the summary of the explanation for the first violation.
-    pub(crate) fn sentence(&self) -> String {
-        let why = squall_report::why::why(
-            &self.events,
-            &squall_report::why::ExplainTarget::Violation(None),
-        );
-        why.expect("the trace has a violation").sentence
+    /// Appends a violation of an unknown check that cites the last event, and explains it.
+    pub(crate) fn explain(&mut self, ops: &[OpId]) -> Explanation {
+        let last = self.events.last().expect("the trace is not empty");
+        let (at, core) = (last.at, vec![last.seq]);
+        let (check, kind, message) = ("custom".into(), "broken".into(), "a check failed".into());
+        let found =
+            Violation { check, kind, message, at, core, ops: ops.into(), ..Violation::default() };
+        self.add(EventKind::Violation { found: Box::new(found) });
+        why(&self.events, &ExplainTarget::Violation(None)).expect("the trace has a violation")
     }
 }
 

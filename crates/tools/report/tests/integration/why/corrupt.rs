@@ -97,7 +97,8 @@ fn targets(events: &[Event]) -> Vec<ExplainTarget> {
 fn explain_all(events: &[Event]) {
     for target in targets(events) {
         if let Ok(why) = why(events, &target) {
-            assert!(why.render(10).lines().count() < 20, "{target}");
+            assert!(why.render(3).lines().count() < 120, "{target}");
+            assert!(why.summary(80).lines().count() < 50 && why.to_json().is_object(), "{target}");
         }
     }
 }

@@ -1,7 +1,5 @@
-//! Tests that each explanation rule identifies its cause in a minimal trace.
+//! Tests of explanations on short handwritten traces.
 
 mod builder;
 mod corrupt;
-mod operations;
 mod rules;
-mod text;

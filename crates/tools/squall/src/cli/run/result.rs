@@ -277,15 +277,8 @@ impl RunResult<'_> {
             ));
         }
         let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
-        let explanation: Vec<String> = self
-            .explanation
-            .iter()
-            .enumerate()
-            .map(|(index, line)| {
-                // The first line is a sentence, and the others are rows that start with a time.
-                format!("  {}", wrap(line, 2, if index == 0 { 2 } else { 16 }))
-            })
-            .collect();
+        let indent = |line: &String| format!("  {line}").trim_end().to_owned();
+        let explanation: Vec<String> = self.explanation.iter().map(indent).collect();
         let verified = match self.verified {
             Verification::FreshProcess => {
                 let hash = squall_trace::format_hash(self.report.hash);

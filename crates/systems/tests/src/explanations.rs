@@ -1,0 +1,882 @@
+//! An independent check that every fact in an explanation is true.
+//!
+//! The explanation engine searches backward through an index of the trace. This module shares no
+//! code with it: it replays the trace forward into a model of each node, and tests the wording of
+//! each claim against that model and the raw events.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+use std::path::Path;
+
+use squall_history::{OpId, Outcome};
+use squall_report::why::{
+    Claim, Configuration, Entry, ExplainTarget, Explanation, Fact, NodeView, Time, why,
+};
+use squall_system::{
+    EffectKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, ReadPath, Role,
+};
+use squall_trace::{CrashKind, DropReason, Event, EventKind, Phase};
+
+/// Reads a trace file and calls [`verify_violations`].
+///
+/// # Errors
+///
+/// Fails if the file can't be read or a fact is false.
+#[expect(clippy::disallowed_types, reason = "the trace is a real file")]
+pub fn verify_trace(path: &Path) -> Result<Vec<Explanation>, String> {
+    let file = std::fs::File::open(path).map_err(|error| error.to_string())?;
+    let mut events = Vec::new();
+    for line in squall_trace::reader(file).map_err(|error| error.to_string())? {
+        events.extend(line.map_err(|error| error.to_string())?.event);
+    }
+    verify_violations(&events)
+}
+
+/// Explains every violation in a run, earliest first, and verifies each fact.
+///
+/// # Errors
+///
+/// Returns the first fact that is false.
+pub fn verify_violations(events: &[Event]) -> Result<Vec<Explanation>, String> {
+    let mut violations: Vec<_> =
+        events.iter().filter_map(|event| Some((event, event.kind.violation()?))).collect();
+    violations.sort_by_key(|(_, violation)| violation.core.last().copied());
+    let mut explanations = Vec::new();
+    for (event, violation) in violations {
+        let explanation = why(events, &ExplainTarget::Event(event.seq))?;
+        let end = events[..event.seq as usize].partition_point(|event| event.at <= violation.at);
+        if let Some(fact) = explanation.facts().find(|fact| !holds(events, end as u64, fact)) {
+            return Err(format!("{}: false fact \"{fact}\": {fact:?}", violation.signature()));
+        }
+        explanations.push(explanation);
+    }
+    Ok(explanations)
+}
+
+/// Returns `true` if the complete trace `events` proves `fact`. Claims about a stall refer to the
+/// time just before the event `end`.
+#[must_use]
+pub fn holds(events: &[Event], end: u64, fact: &Fact) -> bool {
+    let Some(step) = events.get(fact.step as usize) else { return false };
+    let is_state = matches!(fact.claim, Claim::State { .. });
+    let is_cited = is_state || fact.evidence.contains(&fact.step);
+    let actor = match step.kind {
+        EventKind::Return { node, .. } if fact.node.is_some() => Some(node),
+        _ => step.kind.subject().node,
+    };
+    let check = Check { events, end, step, node: fact.node.unwrap_or(0), fact };
+    let families =
+        [Check::context, Check::election, Check::replication, Check::divergence, Check::read];
+    let more = [Check::storage, Check::operation, Check::stalled_exchange, Check::stalled_node];
+    is_cited
+        && (is_state || actor == fact.node)
+        && fact.evidence.last().is_some_and(|last| *last < events.len() as u64)
+        && families.iter().chain(&more).any(|family| family(&check) == Some(true))
+}
+
+/// The state that a node has reported since it last started.
+#[derive(Clone, Debug, Default)]
+struct Node {
+    is_up: bool,
+    role: Option<Role>,
+    term: Option<u64>,
+    /// Whether the last message shows that the node has left `term` without reporting it.
+    is_term_outdated: bool,
+    /// The term and digest of each entry. The entry before the log's start has no digest.
+    log: BTreeMap<u64, (u64, Option<u64>)>,
+    commit: Option<u64>,
+    applied: Option<u64>,
+    configuration: Option<Configuration>,
+    /// The highest index reported as persisted since the entry there was appended.
+    persisted: u64,
+}
+
+impl Node {
+    fn observe(&mut self, event: RaftEvent) {
+        match event {
+            RaftEvent::Recovered {
+                term, commit, first_index, base_term, snapshot_index, ..
+            } => {
+                (self.term, self.commit) = (term, Some(commit));
+                self.applied = Some(snapshot_index);
+                self.log = BTreeMap::from([(first_index.saturating_sub(1), (base_term, None))]);
+            }
+            RaftEvent::Role { role, term, .. } => {
+                (self.role, self.term, self.is_term_outdated) = (Some(role), Some(term), false)
+            }
+            RaftEvent::Append { index, term, digest, .. } => {
+                self.observe(RaftEvent::Truncate { from: index });
+                self.log.insert(index, (term, Some(digest)));
+            }
+            RaftEvent::Truncate { from } => {
+                self.log.split_off(&from);
+                self.persisted = self.persisted.min(from.saturating_sub(1));
+            }
+            RaftEvent::Persisted { last_index, .. } => {
+                self.persisted = self.persisted.max(last_index)
+            }
+            RaftEvent::Commit { index } => self.commit = Some(index),
+            RaftEvent::Apply { index, .. } => self.applied = Some(index),
+            RaftEvent::SnapshotInstalled { index, term, .. } => {
+                self.log = term.map(|term| (index, (term, None))).into_iter().collect();
+                (self.commit, self.applied) = (Some(index), Some(index));
+            }
+            RaftEvent::Conf { index, voters, outgoing, learners } => {
+                self.configuration = Some(Configuration { index, voters, outgoing, learners });
+            }
+            _ => {}
+        }
+    }
+
+    fn last(&self) -> Option<Entry> {
+        self.log.last_key_value().map(|(index, (term, _))| Entry { term: *term, index: *index })
+    }
+
+    fn has(&self, entry: Entry) -> bool {
+        self.log.get(&entry.index).is_some_and(|(term, _)| *term == entry.term)
+    }
+
+    fn is_leader(&self) -> bool {
+        self.role == Some(Role::Leader)
+    }
+}
+
+/// A message, as of the event that sent or delivered it.
+#[derive(Clone, Copy, Debug)]
+struct Message {
+    from: NodeId,
+    to: NodeId,
+    fields: MessageSummary,
+    /// The sequence number of the event that sent the message.
+    sent: u64,
+    at: u64,
+}
+
+impl Message {
+    fn is(&self, kind: MessageKind, reject: bool) -> bool {
+        self.fields.kind == kind && self.fields.reject == Some(reject)
+    }
+
+    fn end(&self) -> Option<u64> {
+        Some(self.fields.index? + u64::from(self.fields.entries?))
+    }
+}
+
+fn raft(event: &Event) -> Option<(NodeId, RaftEvent)> {
+    if let EventKind::Note { node, note } = event.kind { Some((node, note)) } else { None }
+}
+
+fn is_quorum(configuration: Configuration, nodes: NodeSet) -> bool {
+    let is_majority = |of: NodeSet| of.is_empty() || 2 * of.intersection(nodes).len() > of.len();
+    is_majority(configuration.voters) && is_majority(configuration.outgoing)
+}
+
+/// The verification of one fact. Each family of claims has a method, which returns `Some(true)`
+/// only for a true claim of that family.
+struct Check<'a> {
+    events: &'a [Event],
+    end: u64,
+    step: &'a Event,
+    node: NodeId,
+    fact: &'a Fact,
+}
+
+impl<'a> Check<'a> {
+    fn before(&self, seq: u64) -> std::slice::Iter<'a, Event> {
+        self.events[..seq as usize].iter()
+    }
+
+    fn evidence(&self) -> impl Iterator<Item = &'a Event> {
+        self.fact.evidence.iter().map(|seq| &self.events[*seq as usize])
+    }
+
+    fn model(&self, node: NodeId, before: u64) -> Node {
+        let mut model = Node::default();
+        for event in self.before(before) {
+            match event.kind {
+                EventKind::Note { node: at, note } if at == node => model.observe(note),
+                EventKind::Start { node: at, .. } if at == node => {
+                    model = Node { is_up: true, ..Node::default() };
+                }
+                EventKind::Send { message, .. } if message.from == node => {
+                    let fields = self.message(event).expect("the event is a send").fields;
+                    let is_own = !matches!(
+                        fields.kind,
+                        MessageKind::PreVote | MessageKind::PreVoteResponse | MessageKind::Other
+                    );
+                    model.is_term_outdated = is_own && fields.term > model.term;
+                }
+                ref kind if kind.stops_node() && kind.subject().node == Some(node) => {
+                    model.is_up = false
+                }
+                _ => {}
+            }
+        }
+        model
+    }
+
+    /// Returns the model of the fact's node just before the step.
+    fn own(&self) -> Node {
+        self.model(self.node, self.step.seq)
+    }
+
+    /// Returns `true` if the system reports events called `name`.
+    fn reports(&self, name: &str) -> bool {
+        self.events.iter().any(|event| event.kind.name() == name)
+    }
+
+    fn notes(&self, before: u64) -> impl DoubleEndedIterator<Item = RaftEvent> {
+        self.before(before)
+            .filter_map(raft)
+            .filter(|(at, _)| *at == self.node)
+            .map(|(_, note)| note)
+    }
+
+    fn message(&self, event: &Event) -> Option<Message> {
+        let sent = if event.kind.name() == "msg.send" {
+            event
+        } else {
+            self.events.get(event.cause as usize)?
+        };
+        let EventKind::Send { message, summary, .. } = &sent.kind else { return None };
+        Some(Message {
+            from: message.from,
+            to: message.to,
+            fields: *summary,
+            sent: sent.seq,
+            at: event.at,
+        })
+    }
+
+    fn sent(&self, from: NodeId, before: u64) -> impl Iterator<Item = Message> {
+        let sends =
+            self.before(before).filter(|event| matches!(event.kind, EventKind::Send { .. }));
+        sends.filter_map(|event| self.message(event)).filter(move |message| message.from == from)
+    }
+
+    fn received(&self, to: NodeId, before: u64) -> impl Iterator<Item = Message> {
+        let deliveries =
+            self.before(before).filter(|event| matches!(event.kind, EventKind::Receive { .. }));
+        deliveries.filter_map(|event| self.message(event)).filter(move |message| message.to == to)
+    }
+
+    /// Returns the other nodes that have acknowledged `index` to the fact's node in its term.
+    fn acks(&self, index: u64, before: u64) -> NodeSet {
+        let term = self.model(self.node, before).term;
+        let acks = self.received(self.node, before).filter(|Message { fields, .. }| {
+            let covers = match fields.kind {
+                MessageKind::AppendResponse => fields.index.is_none_or(|acked| acked >= index),
+                kind => kind == MessageKind::HeartbeatResponse && fields.index >= Some(index),
+            };
+            covers && fields.reject != Some(true) && (fields.term == term || fields.term.is_none())
+        });
+        acks.map(|ack| ack.from).collect()
+    }
+
+    /// Returns the other nodes whose votes in `term` the fact's node may have had at the step.
+    fn votes(&self, term: u64) -> NodeSet {
+        let grants =
+            self.received(self.node, self.step.seq).filter(|Message { fields, .. }| {
+                fields.kind == MessageKind::VoteResponse
+                    && fields.reject != Some(true)
+                    && fields.term.unwrap_or(term) == term
+            });
+        grants.map(|vote| vote.from).collect()
+    }
+
+    fn context(&self) -> Option<bool> {
+        Some(match self.fact.claim {
+            Claim::Happened {} => true,
+            Claim::Repeated { count, since: Time(since) } => {
+                let key = |event: &Event| {
+                    let subject = event.kind.subject();
+                    let link = subject.message.map(|message| (message.from, message.to));
+                    (event.kind.name(), subject.node, link, subject.message_kind)
+                };
+                let recent =
+                    self.before(self.step.seq + 1).rev().take_while(|event| event.at >= since);
+                let same = recent
+                    .filter(|event| discriminant(&event.kind) == discriminant(&self.step.kind));
+                same.filter(|event| key(event) == key(self.step)).count() >= count
+            }
+            Claim::State {
+                state: NodeView { is_up, role, term, last, commit, applied, configuration },
+            } => {
+                let model = self.model(self.node, self.step.seq + 1);
+                let matches = |shown: Option<u64>, actual, name| {
+                    shown.is_none() || shown == actual && self.reports(name)
+                };
+                is_up == model.is_up
+                    && role.is_none_or(|role| Some(role) == model.role)
+                    && configuration.is_none_or(|used| Some(used) == model.configuration)
+                    && matches(term, model.term.filter(|_| !model.is_term_outdated), "raft.role")
+                    && matches(commit, model.commit, "raft.commit")
+                    && matches(applied, model.applied, "raft.apply")
+                    && (last.is_none() || last == model.last() && self.reports("raft.append"))
+            }
+            _ => false,
+        })
+    }
+
+    fn election(&self) -> Option<bool> {
+        let (node, seq, step) = (self.node, self.step.seq, self.message(self.step));
+        Some(match self.fact.claim {
+            Claim::VotedTwice { term, first, second } => {
+                let grants = self.sent(node, seq + 1).filter(|vote| {
+                    vote.is(MessageKind::VoteResponse, false) && vote.fields.term == Some(term)
+                });
+                let candidates: NodeSet = grants.map(|vote| vote.to).collect();
+                first != second && candidates.contains(first) && candidates.contains(second)
+            }
+            Claim::VotedForOutdatedLog { candidate, own, theirs } => {
+                let request = self.received(node, seq).find(|request| {
+                    (request.from, request.fields.kind) == (candidate, MessageKind::Vote)
+                        && Some(request.fields.term) == step.map(|vote| vote.fields.term)
+                })?;
+                step?.is(MessageKind::VoteResponse, false)
+                    && step?.to == candidate
+                    && (self.own().last()?, self.model(candidate, request.sent).last()?)
+                        == (own, theirs)
+                    && (own.term, own.index) > (theirs.term, theirs.index)
+            }
+            Claim::VoteNotPersisted { term } => {
+                let is_request = step?.fields.kind == MessageKind::Vote;
+                let candidate = if is_request { node } else { step?.to };
+                (is_request || step?.is(MessageKind::VoteResponse, false))
+                    && step?.fields.term == Some(term)
+                    && self.reports("raft.persisted")
+                    && !self.notes(seq).any(|note| {
+                        matches!(note, RaftEvent::Persisted { term: saved, vote, .. }
+                            if (saved, vote) == (term, candidate))
+                    })
+            }
+            Claim::ElectedWithoutQuorum { term, votes, configuration } => {
+                let after = self.model(node, seq + 1);
+                (after.is_leader(), after.term, after.configuration)
+                    == (true, Some(term), Some(configuration))
+                    && votes == self.votes(term).iter().chain([node]).collect()
+                    && !is_quorum(configuration, votes)
+            }
+            Claim::ElectedWithoutVotes { term } => {
+                let after = self.model(node, seq + 1);
+                (after.is_leader(), after.term) == (true, Some(term)) && self.votes(term).is_empty()
+            }
+            Claim::VoteCleared { term, candidate } => {
+                let saves = |note, candidate| matches!(note, RaftEvent::Persisted { term: saved, vote, .. } if (saved, vote) == (term, candidate));
+                candidate != 0
+                    && saves(raft(self.step)?.1, 0)
+                    && self.notes(seq).any(|note| saves(note, candidate))
+            }
+            Claim::OlderConfiguration { index, earlier } => {
+                let start = self.evidence().find(|event| event.kind.name() == "node.start")?;
+                let used = |note| matches!(note, RaftEvent::Conf { index, .. } if index == earlier);
+                index < earlier
+                    && start.seq < seq
+                    && self.model(node, seq + 1).configuration?.index == index
+                    && self.notes(start.seq).any(used)
+            }
+            _ => false,
+        })
+    }
+
+    fn replication(&self) -> Option<bool> {
+        let (node, seq, step) = (self.node, self.step.seq, self.message(self.step));
+        let input = || self.message(self.events.get(self.step.cause as usize)?);
+        let appends = |input: Message| match raft(self.step)? {
+            (_, RaftEvent::Append { index, .. }) => {
+                Some(input.fields.index? < index && index <= input.end()?)
+            }
+            _ => None,
+        };
+        let acks = |to, index| {
+            step.is_some_and(|ack| {
+                ack.is(MessageKind::AppendResponse, false)
+                    && (ack.to, ack.fields.index) == (to, Some(index))
+            })
+        };
+        Some(match self.fact.claim {
+            Claim::SentInOldTerm { to, message_term, term } => {
+                (step?.to, step?.fields.term, self.own().term)
+                    == (to, Some(message_term), Some(term))
+                    && message_term < term
+                    && step?.fields.entries? > 0
+            }
+            Claim::SentBeyondLog { to, end, last } => {
+                (step?.to, step?.end()?, self.own().last()?.index) == (to, end, last) && end > last
+            }
+            Claim::AcceptedOldTerm { from, message_term, term } => {
+                let earlier = self.model(node, self.step.cause).term?;
+                (input()?.from, input()?.fields.term?, earlier) == (from, message_term, term)
+                    && message_term < term
+                    && appends(input()?)?
+            }
+            Claim::AcceptedMismatch { from, expected, own } => {
+                let Message { from: sender, fields, .. } = input()?;
+                (sender, fields.index?, fields.log_term?) == (from, expected.index, expected.term)
+                    && (own.index == expected.index && own != expected)
+                    && self.own().has(own)
+                    && appends(input()?)?
+            }
+            Claim::AcceptedCorrupted { from } => {
+                let id = self.step.kind.subject().message;
+                let fates = self.before(seq).filter(|event| event.kind.subject().message == id);
+                self.step.kind.name() == "msg.recv"
+                    && step?.from == from
+                    && fates.map(|event| event.kind.name()).eq(["msg.send", "msg.corrupt"])
+            }
+            Claim::AckNotPersisted { to, index } => {
+                acks(to, index) && self.reports("raft.persisted") && self.own().persisted < index
+            }
+            Claim::AckBeyondLog { to, index, last } => {
+                acks(to, index) && self.own().last()?.index == last && last < index
+            }
+            Claim::AckMismatch { to, own, theirs } => {
+                acks(to, own.index)
+                    && (own.index == theirs.index && own != theirs)
+                    && self.own().has(own)
+                    && self.model(to, seq).has(theirs)
+            }
+            Claim::CommittedWithoutQuorum { index, copies, configuration } => {
+                let (own, mut known) = (self.own(), self.acks(index, seq));
+                if own.persisted >= index || copies.contains(node) {
+                    known.insert(node);
+                }
+                raft(self.step)?.1 == RaftEvent::Commit { index }
+                    && (own.is_leader(), own.configuration) == (true, Some(configuration))
+                    && known == copies
+                    && !is_quorum(configuration, copies)
+            }
+            _ => false,
+        })
+    }
+
+    fn divergence(&self) -> Option<bool> {
+        let state = |event| {
+            let (node, note) = raft(event)?;
+            let (index, digest) = match note {
+                RaftEvent::Apply { index, digest, .. }
+                | RaftEvent::SnapshotTaken { index, digest, .. }
+                | RaftEvent::SnapshotInstalled { index, digest, .. }
+                | RaftEvent::Recovered { snapshot_index: index, snapshot_digest: digest, .. } => {
+                    (index, digest)
+                }
+                _ => return None,
+            };
+            Some((index, digest.filter(|_| index > 0)?, node))
+        };
+        let reports = || self.events.iter().filter_map(state);
+        // Checks that `index` is the first conflict, and that `others` reported another state.
+        let first_conflict = |index, others: NodeSet| {
+            let (at, own, _) = state(self.step)?;
+            let mut groups: BTreeMap<(u64, u64), NodeSet> = BTreeMap::new();
+            for (index, digest, node) in reports().filter(|report| report.0 <= index) {
+                groups.entry((index, digest)).or_default().insert(node);
+            }
+            let lower: Vec<u64> = groups.keys().map(|key| key.0).filter(|at| *at < index).collect();
+            let is_first = lower.len() == lower.iter().collect::<BTreeSet<_>>().len();
+            let differ = groups
+                .iter()
+                .any(|(key, nodes)| key.0 == index && key.1 != own && *nodes == others);
+            (at == index && is_first && differ).then(|| groups[&(index, own)])
+        };
+        Some(match self.fact.claim {
+            Claim::StateDiverged { index, minority, majority } => {
+                first_conflict(index, majority)? == minority && minority.len() < majority.len()
+            }
+            Claim::StatesTied { index, others } => {
+                first_conflict(index, others)?.len() == others.len()
+            }
+            Claim::StateOfOtherIndex { index, other } => {
+                let (at, digest, _) = state(self.step)?;
+                at == index
+                    && other != index
+                    && reports().any(|report| (report.0, report.1) == (other, digest))
+            }
+            Claim::ConfigurationDiverged { index, same, others } => {
+                let used = |node| {
+                    let notes =
+                        self.events.iter().filter_map(raft).filter(move |(at, _)| *at == node);
+                    notes.map(|(_, note)| note).filter(
+                        |note| matches!(note, RaftEvent::Conf { index: at, .. } if *at == index),
+                    )
+                };
+                let own = raft(self.step)?.1;
+                same.iter().all(|node| used(node).any(|note| note == own))
+                    && !others.is_empty()
+                    && others.iter().all(|node| used(node).any(|note| note != own))
+            }
+            Claim::LogDiverged { index, same, others } => {
+                let entries = self.evidence().filter_map(raft).filter(
+                    |(_, note)| matches!(note, RaftEvent::Append { index: at, .. } if *at == index),
+                );
+                let (own, theirs): (Vec<_>, Vec<_>) =
+                    entries.partition(|(node, _)| *node == self.node);
+                let (own, (other, theirs)) = (own.first()?.1, *theirs.first()?);
+                let had = |nodes: NodeSet, entry| {
+                    nodes.iter().all(|node| {
+                        self.events.iter().any(|event| raft(event) == Some((node, entry)))
+                    })
+                };
+                let after = self.fact.evidence.last()? + 1;
+                let (ours, other) =
+                    (self.model(self.node, after).log, self.model(other, after).log);
+                let agree = |(at, entry): (&u64, &(u64, Option<u64>))| {
+                    other.get(at).is_none_or(|other| {
+                        other == entry || other.1.is_none() || entry.1.is_none()
+                    })
+                };
+                own != theirs
+                    && had(same, own)
+                    && had(others, theirs)
+                    && ours.range(..index).all(agree)
+            }
+            _ => false,
+        })
+    }
+
+    fn storage(&self) -> Option<bool> {
+        let (node, seq) = (self.node, self.step.seq);
+        let disk = |event: &'a Event| match &event.kind {
+            EventKind::Disk { node: at, act, path, error, .. } if *at == node => {
+                Some((*act, &**path, error.is_none()))
+            }
+            _ => None,
+        };
+        let first = self.evidence().next()?;
+        let since = || self.before(seq).skip(first.seq as usize).filter_map(disk);
+        let is_power_failure = matches!(
+            self.step.kind,
+            EventKind::Crash { how: CrashKind::Power, .. } | EventKind::DiskContents { .. }
+        );
+        let is_persisted = self.step.kind.name() == "raft.persisted";
+        let saved = || {
+            self.notes(seq).rev().find_map(|note| match note {
+                RaftEvent::Persisted { term, last_index, .. } => Some((term, last_index)),
+                _ => None,
+            })
+        };
+        Some(match &self.fact.claim {
+            Claim::PersistedWithoutSync {} => {
+                is_persisted
+                    && ["raft.append", "raft.vote", "raft.snap-installed"]
+                        .contains(&first.kind.name())
+                    && !since().any(|(act, _, is_ok)| act == EffectKind::Sync && is_ok)
+            }
+            Claim::PersistedAfterError { path } => {
+                is_persisted && since().any(|(_, file, is_ok)| file == path && !is_ok)
+            }
+            Claim::UnsyncedWrite { path } => {
+                is_power_failure
+                    && matches!(disk(first)?, (EffectKind::Append | EffectKind::Write, file, true) if file == path)
+                    && !since().any(|operation| operation == (EffectKind::Sync, path, true))
+            }
+            Claim::UnsyncedName { path } => {
+                let (act, file, _) = disk(first)?;
+                let is_parent = |dir: &str| Path::new(path).parent() == Some(Path::new(dir));
+                let is_new = !self.before(first.seq).filter_map(disk).any(|(act, file, is_ok)| {
+                    file == path && is_ok && matches!(act, EffectKind::Append | EffectKind::Write)
+                });
+                (is_power_failure && file == path && (is_new || act == EffectKind::Rename))
+                    && !since().any(|(act, dir, is_ok)| {
+                        act == EffectKind::SyncDir && is_ok && is_parent(dir)
+                    })
+            }
+            Claim::LostTerm { persisted, recovered } => {
+                (saved()?.0, self.model(node, seq + 1).term?) == (*persisted, *recovered)
+                    && recovered < persisted
+            }
+            Claim::LostEntries { persisted, recovered } => {
+                let later = self.events[seq as usize + 1..]
+                    .iter()
+                    .filter(|event| raft(event).is_some_and(|(at, _)| at == node));
+                let mut later = later.skip_while(|event| event.cause == self.step.cause);
+                let log = self
+                    .model(node, later.next().map_or(self.events.len() as u64, |event| event.seq));
+                (saved()?.1, log.last()?.index) == (*persisted, *recovered) && recovered < persisted
+            }
+            Claim::DiskDamaged { fault } => {
+                matches!(first.kind, EventKind::DiskFault { node: at, what, .. } if (at, what.name()) == (node, *fault))
+                    && first.seq < seq
+            }
+            Claim::FailedToRecover {} => match &self.step.kind {
+                EventKind::DiskContents { found, .. } => found.refused.is_some(),
+                kind => {
+                    kind.stops_node()
+                        && self.events.get(self.step.cause as usize)?.kind.name() == "node.start"
+                }
+            },
+            Claim::FinalPowerFailure { at } => {
+                (&self.step.kind, self.step.at)
+                    == (&EventKind::Phase { name: Phase::DurabilityCheck }, at.0)
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns the event in which an operation succeeded, and its index.
+    fn success(&self, op: OpId) -> Option<(&'a Event, u64)> {
+        self.events.iter().find_map(|event| match &event.kind {
+            EventKind::Return { id, outcome, .. } if *id == op => match **outcome {
+                Outcome::Ok { index, .. } => Some((event, index)),
+                _ => None,
+            },
+            _ => None,
+        })
+    }
+
+    fn first(&self, name: &str, op: OpId, node: Option<NodeId>) -> Option<u64> {
+        let mut events = self.events.iter().filter(|event| event.kind.name() == name);
+        let is_wanted = |event: &&Event| {
+            (event.kind.subject().op, event.kind.subject().node) == (Some(op), node)
+        };
+        events.find(is_wanted).map(|event| event.seq)
+    }
+
+    fn operation(&self) -> Option<bool> {
+        let (node, seq) = (self.node, self.step.seq);
+        let answers = |op, index| self.success(op) == Some((self.step, index));
+        let precedes = |write, written, op| {
+            let (returned, index) = self.success(write)?;
+            Some(index == written && returned.seq < self.first("op.invoke", op, None)?)
+        };
+        Some(match self.fact.claim {
+            Claim::AnsweredBeforeCommit { op, index, commit } => {
+                answers(op, index)
+                    && self.reports("raft.commit")
+                    && self.own().commit? == commit
+                    && commit < index
+            }
+            Claim::AnsweredBeforePersist { op, index } => {
+                let covers = |(_, note)| matches!(note, RaftEvent::Persisted { last_index, .. } if last_index >= index);
+                answers(op, index)
+                    && self.reports("raft.persisted")
+                    && !self.before(seq).filter_map(raft).any(covers)
+            }
+            Claim::AnsweredImmediately { op } => {
+                self.success(op)?.0 == self.step
+                    && self.first("op.attempt", op, None)? == self.step.cause
+            }
+            Claim::ProposedRepeatedly { op, count } => {
+                let proposals =
+                    self.events.iter().filter(|event| event.kind.name() == "raft.propose");
+                let all: Vec<_> =
+                    proposals.filter(|event| event.kind.subject().op == Some(op)).collect();
+                all.len() == count && all.get(1..)?.contains(&self.step)
+            }
+            Claim::ReadMissedWrite { op, index, write, written } => {
+                answers(op, index) && precedes(write, written, op)? && index < written
+            }
+            Claim::ReadCoveredWrite { op, index, write, written } => {
+                answers(op, index) && precedes(write, written, op)? && index >= written
+            }
+            Claim::RestartedAfterWrite { op, write } => {
+                let mut between = self.before(seq).skip(self.success(write)?.0.seq as usize);
+                self.success(op)?.0 == self.step
+                    && between.any(|event| matches!(event.kind, EventKind::Start { node: at, .. } if at == node))
+            }
+            _ => false,
+        })
+    }
+
+    fn read(&self) -> Option<bool> {
+        let (node, seq, subject) = (self.node, self.step.seq, self.step.kind.subject());
+        let arrival = |op, node| self.first("op.request", op, Some(node));
+        let serves = |op| self.step.kind.name() == "raft.read" && subject.op == Some(op);
+        let is_lease_read = |note| matches!(note, RaftEvent::Read { path: ReadPath::Lease, .. });
+        Some(match self.fact.claim {
+            Claim::ReadBelowReadIndex { op, index, required } => {
+                let answers =
+                    self.received(node, seq).skip(self.received(node, arrival(op, node)?).count());
+                let answers =
+                    answers.filter(|answer| answer.fields.kind == MessageKind::ReadIndexResponse);
+                serves(op)
+                    && subject.index? == index
+                    && index < required
+                    && answers.map(|answer| answer.fields.index).min()? == Some(required)
+            }
+            Claim::ReadAfterTransfer { op, to } => {
+                serves(op)
+                    && is_lease_read(raft(self.step)?.1)
+                    && self.notes(seq).any(|note| note == RaftEvent::Transfer { to })
+            }
+            Claim::VotedAfterContact { leader, gap } => {
+                let contact =
+                    self.received(node, seq).filter(|message| message.from == leader).last()?;
+                let mut later = self.events[seq as usize..].iter().filter_map(raft);
+                self.message(self.step)?.fields.kind == MessageKind::VoteResponse
+                    && self.step.at - contact.at == gap.0
+                    && later.any(|(at, note)| at == leader && is_lease_read(note))
+            }
+            Claim::ReadBeforeApply { op, index, commit } => {
+                serves(op)
+                    && subject.index? == index
+                    && index < commit
+                    && self.model(node, arrival(op, node)?).commit? == commit
+            }
+            Claim::ReadUnconfirmed { op, heard, configuration } => {
+                let arrived = arrival(op, node)?;
+                let senders = self.received(node, seq).filter(|message| message.sent > arrived);
+                serves(op)
+                    && heard == senders.map(|message| message.from).chain([node]).collect()
+                    && self.own().configuration? == configuration
+                    && !is_quorum(configuration, heard)
+            }
+            Claim::StaleReadIndex { to, index, op, committed } => {
+                let read = self.evidence().find(|event| event.kind.name() == "raft.read")?;
+                let answers = self
+                    .received(to, read.seq)
+                    .filter(|message| message.fields.kind == MessageKind::ReadIndexResponse);
+                let (last, arrived) = (answers.last()?, arrival(op, to)?);
+                let nodes: NodeSet =
+                    self.evidence().filter_map(raft).map(|(node, _)| node).collect();
+                (last.sent, last.fields.index?, read.kind.subject().op?) == (seq, index, op)
+                    && index < committed
+                    && nodes.iter().any(|node| self.model(node, arrived).commit == Some(committed))
+            }
+            Claim::RequestInterrupted { op } => {
+                let is_result = |event: &Event| matches!(event.kind, EventKind::Return { id, node: from, .. } if (id, from) == (op, node));
+                arrival(op, node)? < seq
+                    && ["raft.role", "raft.truncate", "raft.snap-installed", "raft.recovered"]
+                        .contains(&self.step.kind.name())
+                    && !self.events.iter().any(is_result)
+            }
+            _ => false,
+        })
+    }
+
+    fn stalled_exchange(&self) -> Option<bool> {
+        use MessageKind::{
+            Append, AppendResponse, PreVote, PreVoteResponse, Snapshot, Vote, VoteResponse,
+        };
+        let (node, end) = (self.node, self.end);
+        let sent = |to, Time(since)| {
+            self.sent(node, end).filter(move |message| message.to == to && message.at >= since)
+        };
+        let last = |node| self.model(node, end).last();
+        let refusals = |to| {
+            sent(to, Time(0))
+                .filter(|reply| reply.is(VoteResponse, true) || reply.is(PreVoteResponse, true))
+                .count()
+        };
+        Some(match self.fact.claim {
+            Claim::Ignored { from, count, since } => {
+                let received = self
+                    .received(node, end)
+                    .filter(|message| message.from == from && message.at >= since.0);
+                received.count() == count && sent(from, since).count() == 0
+            }
+            Claim::IgnoredTerm { from, message_term, term } => {
+                let message = self.message(self.step)?;
+                (message.from, message.fields.term?) == (from, message_term)
+                    && message_term > term
+                    && !self.model(node, end).is_term_outdated
+                    && (self.own().term?, self.model(node, end).term?) == (term, term)
+            }
+            Claim::Refused { candidate, count } => refusals(candidate) >= count,
+            Claim::RefusedUpToDate { candidate, count, own, theirs } => {
+                refusals(candidate) >= count
+                    && (last(node)?, last(candidate)?) == (own, theirs)
+                    && (theirs.term, theirs.index) >= (own.term, own.index)
+            }
+            Claim::OutdatedCandidate { peer, count, own, theirs } => {
+                sent(peer, Time(0))
+                    .filter(|request| [Vote, PreVote].contains(&request.fields.kind))
+                    .count()
+                    >= count
+                    && (last(node)?, last(peer)?) == (own, theirs)
+                    && (own.term, own.index) < (theirs.term, theirs.index)
+            }
+            Claim::NeverCampaigned { last: own, since } => {
+                let is_request = |message: Message| [Vote, PreVote].contains(&message.fields.kind);
+                let peers: NodeSet = self
+                    .received(node, end)
+                    .filter(|message| message.at >= since.0)
+                    .map(|message| message.from)
+                    .collect();
+                last(node)? == own
+                    && !self.sent(node, end).filter(|message| message.at >= since.0).any(is_request)
+                    && peers
+                        .iter()
+                        .all(|peer| last(peer) <= Some(own) || !self.model(peer, end).is_up)
+            }
+            Claim::RejectionLoop { leader, count, since } => {
+                sent(leader, since).filter(|reply| reply.is(AppendResponse, true)).count() == count
+            }
+            Claim::SnapshotLoop { to, count, since } => {
+                sent(to, since).filter(|message| message.fields.kind == Snapshot).count() == count
+            }
+            Claim::MessagesTooLarge { to, count, since } => {
+                let drops = self.before(end).filter(|event| {
+                    matches!(event.kind, EventKind::Drop { message, why: DropReason::Size, .. }
+                        if (message.from, message.to) == (node, to) && event.at >= since.0)
+                });
+                drops.count() >= count
+            }
+            Claim::NotReplicating { to, own, theirs, since } => {
+                let has_data = |Message { fields, .. }| {
+                    fields.kind == Snapshot || fields.kind == Append && fields.entries != Some(0)
+                };
+                self.model(node, end).is_leader()
+                    && (last(node)?, last(to)?) == (own, theirs)
+                    && !sent(to, since).any(has_data)
+            }
+            _ => false,
+        })
+    }
+
+    fn stalled_node(&self) -> Option<bool> {
+        let (node, end) = (self.node, self.end);
+        let own = || self.model(node, end);
+        Some(match self.fact.claim {
+            Claim::StayedDown {} => {
+                let mut later = self.before(end).skip(self.step.seq as usize);
+                self.step.kind.stops_node()
+                    && !later.any(|event| matches!(event.kind, EventKind::Start { node: at, .. } if at == node))
+            }
+            Claim::NotCommitting { index, commit, copies, configuration } => {
+                let (own, mut known) = (own(), self.acks(index, end));
+                if own.last()?.index >= index {
+                    known.insert(node);
+                }
+                (own.commit?, own.configuration?) == (commit, configuration)
+                    && self.reports("raft.commit")
+                    && commit < index
+                    && copies.difference(known).is_empty()
+                    && is_quorum(configuration, copies)
+            }
+            Claim::CommitIgnored { from, index, commit } => {
+                let (own, message) = (own(), self.message(self.step)?);
+                (message.from, message.fields.commit?, own.commit?) == (from, index, commit)
+                    && self.reports("raft.commit")
+                    && commit < index.min(own.last()?.index)
+            }
+            Claim::CommitNotDelivered { to, index, commit } => {
+                let start = self.before(end).rfind(
+                    |event| matches!(event.kind, EventKind::Start { node, .. } if node == to),
+                )?;
+                let mut received = self
+                    .received(to, end)
+                    .filter(|message| message.from == node && message.at > start.at);
+                self.model(node, self.step.seq + 1).commit? == index
+                    && received.all(|message| message.fields.commit <= Some(commit))
+            }
+            Claim::NotApplying { commit, applied } => {
+                let own = own();
+                own.commit? >= commit
+                    && own.applied? == applied
+                    && applied < commit
+                    && self.reports("raft.apply")
+            }
+            Claim::StayedJoint { index } => {
+                let (is_leader, used) = (own().is_leader(), own().configuration?);
+                is_leader && used.index == index && !used.outgoing.is_empty()
+            }
+            Claim::StayedLeader { to } => {
+                raft(self.step)?.1 == RaftEvent::Transfer { to }
+                    && own().is_leader()
+                    && own().term == self.own().term
+            }
+            _ => false,
+        })
+    }
+}

@@ -1,0 +1,138 @@
+//! Finds the first index at which replicas differ, and the replica that is in the minority there.
+
+use std::collections::BTreeMap;
+
+use squall_system::{NodeId, NodeSet, RaftEvent};
+use squall_trace::Event;
+
+use super::fact::{Claim, Fact};
+use super::index::{Topic, TraceIndex, log_end, node_of, node_set, raft};
+use super::rules::{carrier, dependencies, trigger};
+
+/// Returns the index and digest of the state machine that `event` reports.
+fn reported_state(event: &Event) -> Option<(u64, u64)> {
+    let (index, digest) = match raft(event)? {
+        RaftEvent::Apply { index, digest, .. }
+        | RaftEvent::SnapshotTaken { index, digest, .. }
+        | RaftEvent::SnapshotInstalled { index, digest, .. } => (index, digest),
+        RaftEvent::Recovered { snapshot_index, snapshot_digest, .. } => {
+            (snapshot_index, snapshot_digest)
+        }
+        _ => return None,
+    };
+    Some((index, digest.filter(|_| index > 0)?))
+}
+
+fn nodes(events: &[&Event]) -> NodeSet {
+    node_set(events.iter().copied().filter_map(node_of))
+}
+
+/// Finds the first index for which nodes reported different states, if they did so by the event
+/// `step`. Later reports are counted too, because they may reveal the majority.
+pub(super) fn states(trace: &TraceIndex<'_>, step: u64) -> Option<Vec<Fact>> {
+    let mut reports: BTreeMap<u64, BTreeMap<u64, Vec<&Event>>> = BTreeMap::new();
+    for event in trace.events {
+        if let Some((index, digest)) = reported_state(event) {
+            reports.entry(index).or_default().entry(digest).or_default().push(event);
+        }
+    }
+    let (&index, groups) = reports.iter().find(|(_, groups)| groups.len() > 1)?;
+    // In a tie, suspect a snapshot before an applied entry, and a later report before an earlier.
+    let is_applied = |event| matches!(raft(event), Some(RaftEvent::Apply { .. }));
+    let mut groups: Vec<(&u64, &Vec<&Event>)> = groups.iter().collect();
+    groups.sort_by_key(|(_, events)| (nodes(events).len(), is_applied(events[0]), !events[0].seq));
+    let ((digest, odd), (_, usual)) = (*groups.first()?, *groups.last()?);
+    let (first, minority, majority) = (odd[0], nodes(odd), nodes(usual));
+    let node = node_of(first).filter(|_| first.seq.min(usual[0].seq) <= step)?;
+    let claim = match minority.len() < majority.len() {
+        true => Claim::StateDiverged { index, minority, majority },
+        false => Claim::StatesTied { index, others: majority },
+    };
+    // Cite the snapshot that the state was built on, and the messages that delivered and committed
+    // the entry.
+    let base = trace.current(node, Topic::Applied, first.seq).rfind(|event| !is_applied(event));
+    let base = base.filter(|base| is_applied(first) && reported_state(base).is_some());
+    let steps = dependencies(trace, first);
+    let messages = steps.iter().filter_map(|step| match raft(step)? {
+        RaftEvent::Append { index, .. } => Some(carrier(trace, node, index, step)?.0.sent),
+        _ => trigger(trace, step),
+    });
+    let diverged = Fact::new(first, claim).citing([usual[0]]).citing(base).citing(messages);
+    let mut facts = vec![diverged.citing(steps.iter().copied())];
+    let others = reports.iter().filter(|(other, _)| **other != index);
+    let twins = others.filter_map(|(other, groups)| Some((*other, groups.get(digest)?[0])));
+    if let Some((other, twin)) = twins
+        .filter(|(_, twin)| twin.seq < first.seq)
+        .min_by_key(|(other, _)| other.abs_diff(index))
+    {
+        facts.push(Fact::new(first, Claim::StateOfOtherIndex { index, other }).citing([twin]));
+    }
+    Some(facts)
+}
+
+/// Finds which nodes used each of two conflicting configurations that a violation cites.
+pub(super) fn configurations(trace: &TraceIndex<'_>, cited: &[&Event]) -> Option<Fact> {
+    let mut used = cited
+        .iter()
+        .rev()
+        .copied()
+        .filter(|event| matches!(raft(event), Some(RaftEvent::Conf { .. })));
+    let last = used.next()?;
+    let index = last.kind.subject().index?;
+    let other =
+        used.find(|other| other.kind.subject().index == Some(index) && raft(other) != raft(last))?;
+    let users = |used| {
+        node_set(trace.events.iter().filter(|event| raft(event) == raft(used)).filter_map(node_of))
+    };
+    let [odd, usual] =
+        if users(last).len() <= users(other).len() { [last, other] } else { [other, last] };
+    let claim = Claim::ConfigurationDiverged { index, same: users(odd), others: users(usual) };
+    Some(Fact::new(odd, claim).citing([usual]).citing(trigger(trace, odd)))
+}
+
+/// Returns the events that appended the entries in a node's log, by index.
+fn log<'a>(trace: &TraceIndex<'a>, node: NodeId, before: u64) -> BTreeMap<u64, &'a Event> {
+    let mut log = BTreeMap::new();
+    for event in trace.current(node, Topic::Log, before) {
+        match (raft(event), log_end(event)) {
+            (Some(RaftEvent::Append { index, .. }), _) => {
+                log.split_off(&index);
+                log.insert(index, event);
+            }
+            (Some(RaftEvent::Truncate { .. }), Some((end, _))) => {
+                log.retain(|index, _| *index <= end)
+            }
+            _ => log.clear(),
+        }
+    }
+    log
+}
+
+/// Finds the first difference between the logs of two nodes whose entries a violation cites.
+pub(super) fn logs(trace: &TraceIndex<'_>, cited: &[&Event]) -> Option<Fact> {
+    let mut entries = cited.iter().rev().copied().filter(|event| {
+        matches!(raft(event), Some(RaftEvent::Append { .. } | RaftEvent::Apply { .. }))
+    });
+    let last = entries.next()?;
+    let other = entries.find(|other| node_of(other) != node_of(last))?;
+    let logs: BTreeMap<NodeId, _> = trace
+        .nodes
+        .iter()
+        .map(|node| (node, log(trace, node, last.seq.saturating_add(1))))
+        .collect();
+    let (ours, theirs) = (logs.get(&node_of(last)?)?, logs.get(&node_of(other)?)?);
+    let (index, mut pair) =
+        ours.range(..=last.kind.subject().index?).find_map(|(index, own)| {
+            let different = theirs.get(index).filter(|theirs| raft(theirs) != raft(own))?;
+            Some((*index, [*own, *different]))
+        })?;
+    let holders = |entry: &Event| {
+        let held = logs.values().filter_map(|log| log.get(&index).copied());
+        node_set(held.filter(|held| raft(held) == raft(entry)).filter_map(node_of))
+    };
+    pair.sort_by_key(|entry| holders(entry).len());
+    let [odd, usual] = pair;
+    let claim = Claim::LogDiverged { index, same: holders(odd), others: holders(usual) };
+    let message = carrier(trace, node_of(odd)?, index, odd).map(|(message, _)| message.sent);
+    Some(Fact::new(odd, claim).citing([usual]).citing(message))
+}

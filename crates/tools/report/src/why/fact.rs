@@ -1,0 +1,338 @@
+//! The typed facts that explanations consist of, and their wording.
+
+use std::fmt;
+
+use squall_history::OpId;
+use squall_system::{Nanos, NodeId, NodeSet, Role};
+use squall_trace::{Event, text};
+
+/// A statement about a run, with the events that prove it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fact {
+    /// The node that the claim is about, if any.
+    pub node: Option<NodeId>,
+    /// The sequence number of the event at which the claim holds.
+    pub step: u64,
+    /// The statement.
+    pub claim: Claim,
+    /// The sequence numbers of the events that prove the claim, in ascending order. Never empty.
+    pub evidence: Vec<u64>,
+}
+
+impl Fact {
+    /// Creates a fact about the node at which `step` occurred.
+    pub(super) fn new(step: &Event, claim: Claim) -> Fact {
+        Fact { node: step.kind.subject().node, step: step.seq, claim, evidence: vec![step.seq] }
+    }
+
+    /// Creates the fact that `event` happened.
+    pub(super) fn event(event: &Event) -> Fact {
+        Fact::new(event, Claim::Happened {})
+    }
+
+    /// Adds `events` to the evidence.
+    pub(super) fn citing<'a>(mut self, events: impl IntoIterator<Item = &'a Event>) -> Fact {
+        self.evidence.extend(events.into_iter().map(|event| event.seq));
+        self.evidence.sort_unstable();
+        self.evidence.dedup();
+        self
+    }
+}
+
+/// Formats the fact as a sentence that starts with its node.
+impl fmt::Display for Fact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.node {
+            Some(node) => write!(f, "n{node} {}", self.claim),
+            None => self.claim.fmt(f),
+        }
+    }
+}
+
+/// Declares each kind of claim with its fields and its wording, which is also its documentation.
+macro_rules! claims {
+    ($($Kind:ident { $($field:ident: $Value:ty),* } $text:literal,)*) => {
+        /// The statement that a [`Fact`] makes.
+        ///
+        /// Each variant is documented with its wording, whose subject is [`Fact::node`]. A claim
+        /// with a `since` field covers the time from then until the violation.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        #[allow(missing_docs, reason = "the wording of each variant explains its fields")]
+        pub enum Claim { $(#[doc = $text] $Kind { $($field: $Value),* },)* }
+
+        impl Claim {
+            /// Returns the name of the variant, such as `VotedTwice`.
+            #[must_use]
+            pub fn name(&self) -> &'static str {
+                match self { $(Claim::$Kind { .. } => stringify!($Kind),)* }
+            }
+        }
+
+        impl fmt::Display for Claim {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                match self { $(Claim::$Kind { $($field),* } => write!(f, $text),)* }
+            }
+        }
+    };
+}
+
+claims! {
+    // Context.
+    Happened {} "took this step.",
+    Repeated { count: usize, since: Time } "last of {count} since {since}",
+    State { state: NodeView } "{state}",
+
+    // Elections.
+    VotedTwice { term: u64, first: NodeId, second: NodeId }
+        "granted its vote in term {term} to both n{first} and n{second}.",
+    VotedForOutdatedLog { candidate: NodeId, own: Entry, theirs: Entry }
+        "voted for n{candidate}, whose log was less up to date than its own: n{candidate}'s ended \
+         at {theirs}, and its own at {own}.",
+    VoteNotPersisted { term: u64 }
+        "announced its vote in term {term} before it had persisted that vote.",
+    ElectedWithoutQuorum { term: u64, votes: NodeSet, configuration: Configuration }
+        "became leader without a quorum of votes for term {term}: counting itself, it had votes \
+         from {votes} ({configuration}).",
+    ElectedWithoutVotes { term: u64 }
+        "became leader without having received any vote for term {term}.",
+    VoteCleared { term: u64, candidate: NodeId }
+        "had persisted its vote for n{candidate} in term {term}, but then persisted the same term \
+         without a vote.",
+    OlderConfiguration { index: u64, earlier: u64 }
+        "was using the configuration at index {index}, although it had used the one at index \
+         {earlier} before a restart.",
+
+    // Replication.
+    SentInOldTerm { to: NodeId, message_term: u64, term: u64 }
+        "sent n{to} entries as the leader of term {message_term}, after it had moved to term \
+         {term}.",
+    SentBeyondLog { to: NodeId, end: u64, last: u64 }
+        "sent n{to} entries that extend to index {end}, but its own log ended at index {last}.",
+    AcceptedOldTerm { from: NodeId, message_term: u64, term: u64 }
+        "appended entries that n{from} sent in term {message_term}, although it was already in \
+         term {term}.",
+    AcceptedMismatch { from: NodeId, expected: Entry, own: Entry }
+        "appended entries from n{from} that follow {expected}, although its log had {own}.",
+    AcceptedCorrupted { from: NodeId }
+        "received a message from n{from} that was corrupted in transit and not discarded.",
+    AckNotPersisted { to: NodeId, index: u64 }
+        "acknowledged index {index} to n{to} before it had persisted that entry.",
+    AckBeyondLog { to: NodeId, index: u64, last: u64 }
+        "acknowledged index {index} to n{to}, but its log ended at index {last}.",
+    AckMismatch { to: NodeId, own: Entry, theirs: Entry }
+        "told n{to} that their logs match, but it had {own} where n{to} had {theirs}.",
+    CommittedWithoutQuorum { index: u64, copies: NodeSet, configuration: Configuration }
+        "committed index {index} without a quorum: the acknowledgments that it had received and \
+         its own persisted log account for {copies} ({configuration}).",
+
+    // Divergence.
+    StateDiverged { index: u64, minority: NodeSet, majority: NodeSet }
+        "diverged at index {index}, the first index with conflicting states: {minority} reported \
+         one state, and {majority} another.",
+    StatesTied { index: u64, others: NodeSet }
+        "reported a different state than {others} at index {index}, the first index with \
+         conflicting states. Neither state has a majority.",
+    StateOfOtherIndex { index: u64, other: u64 }
+        "reported a state for index {index} that equals the state reported for index {other}.",
+    ConfigurationDiverged { index: u64, same: NodeSet, others: NodeSet }
+        "used a conflicting configuration at index {index}: {same} used one, and {others} another.",
+    LogDiverged { index: u64, same: NodeSet, others: NodeSet }
+        "had a conflicting log from index {index}: {same} had one entry there, and {others} \
+         another.",
+
+    // Storage.
+    PersistedWithoutSync {}
+        "reported its log and vote as persisted, but had not synced any file since changing them.",
+    PersistedAfterError { path: String }
+        "reported its state as persisted after an operation on `{path}` had failed.",
+    UnsyncedWrite { path: String }
+        "had written to `{path}` and not synced it when the power failed.",
+    UnsyncedName { path: String }
+        "had created `{path}` and not synced its directory when the power failed.",
+    LostTerm { persisted: u64, recovered: u64 }
+        "had persisted term {persisted}, but restarted in term {recovered}.",
+    LostEntries { persisted: u64, recovered: u64 }
+        "had persisted its log up to index {persisted}, but recovered it only up to index \
+         {recovered}.",
+    DiskDamaged { fault: &'static str } "had suffered a disk fault ({fault}) before it recovered.",
+    FailedToRecover {} "could not recover from the files that it had left on its disk.",
+    FinalPowerFailure { at: Time }
+        "The violation appeared after the power failure that Squall simulates at the end of the \
+         run, at {at}.",
+
+    // Client operations.
+    AnsweredBeforeCommit { op: OpId, index: u64, commit: u64 }
+        "acknowledged op {op} at index {index} when its commit index was only {commit}.",
+    AnsweredBeforePersist { op: OpId, index: u64 }
+        "acknowledged op {op} at index {index} before any node had persisted that index.",
+    AnsweredImmediately { op: OpId }
+        "acknowledged op {op} in the step in which it received it, before any other node could \
+         have stored it.",
+    ProposedRepeatedly { op: OpId, count: usize }
+        "proposed op {op} again. In total, it was proposed {count} times.",
+    ReadMissedWrite { op: OpId, index: u64, write: OpId, written: u64 }
+        "served op {op} from its state at index {index}, although op {write} had already \
+         completed at index {written}.",
+    ReadCoveredWrite { op: OpId, index: u64, write: OpId, written: u64 }
+        "served op {op} from its state at index {index}, so that state should include op {write} \
+         at index {written}.",
+    RestartedAfterWrite { op: OpId, write: OpId }
+        "restarted between the completion of op {write} and its response to op {op}.",
+    ReadBeforeApply { op: OpId, index: u64, commit: u64 }
+        "served op {op} at index {index}, although its own commit index was already {commit} when \
+         the request arrived.",
+    ReadUnconfirmed { op: OpId, heard: NodeSet, configuration: Configuration }
+        "served op {op} without confirmation from a quorum. Since the request arrived, only \
+         {heard} could have confirmed that its state was current ({configuration}).",
+    ReadBelowReadIndex { op: OpId, index: u64, required: u64 }
+        "served op {op} at index {index}, although every read index that it had received since \
+         the request arrived was at least {required}.",
+    ReadAfterTransfer { op: OpId, to: NodeId }
+        "served op {op} from its lease after it had started a leadership transfer to n{to}.",
+    VotedAfterContact { leader: NodeId, gap: Time }
+        "voted for a new leader {gap} after it last received a message from n{leader}, which went \
+         on to serve a lease read.",
+    StaleReadIndex { to: NodeId, index: u64, op: OpId, committed: u64 }
+        "gave n{to} the read index {index}, the last that n{to} received before serving op {op}. \
+         Index {committed} was committed before that request arrived.",
+    RequestInterrupted { op: OpId }
+        "changed its role or replaced its log after it had received op {op}, and the client got \
+         no result from it.",
+
+    // Stalls.
+    StayedDown {} "stopped and did not start again.",
+    Ignored { from: NodeId, count: usize, since: Time }
+        "received {count} messages from n{from} since {since}, and sent it none.",
+    IgnoredTerm { from: NodeId, message_term: u64, term: u64 }
+        "stayed in term {term} after it received a message from n{from} in term {message_term}.",
+    Refused { candidate: NodeId, count: usize } "rejected n{candidate}'s vote requests {count} times.",
+    RefusedUpToDate { candidate: NodeId, count: usize, own: Entry, theirs: Entry }
+        "rejected n{candidate}'s vote requests {count} times, although n{candidate}'s log is at \
+         least as up to date: it ends at {theirs}, and its own at {own}.",
+    OutdatedCandidate { peer: NodeId, count: usize, own: Entry, theirs: Entry }
+        "asked n{peer} for its vote {count} times with a less up-to-date log: its own ends at \
+         {own}, and n{peer}'s at {theirs}.",
+    NeverCampaigned { last: Entry, since: Time }
+        "has requested no votes since {since}, although its log, which ends at {last}, is as up \
+         to date as that of any node that it can reach.",
+    RejectionLoop { leader: NodeId, count: usize, since: Time }
+        "rejected entries from n{leader} {count} times since {since}.",
+    SnapshotLoop { to: NodeId, count: usize, since: Time }
+        "sent n{to} {count} snapshot messages since {since}.",
+    MessagesTooLarge { to: NodeId, count: usize, since: Time }
+        "sent n{to} {count} messages since {since} that were dropped because of their size.",
+    NotReplicating { to: NodeId, own: Entry, theirs: Entry, since: Time }
+        "has sent n{to} neither entries nor a snapshot since {since}, although it is the leader \
+         and n{to}'s log ends at {theirs}, while its own ends at {own}.",
+    NotCommitting { index: u64, commit: u64, copies: NodeSet, configuration: Configuration }
+        "left its commit index at {commit}, although it knew that index {index} is on {copies}, \
+         which is a quorum ({configuration}).",
+    CommitIgnored { from: NodeId, index: u64, commit: u64 }
+        "left its commit index at {commit}, although it has later entries and n{from} told it \
+         that index {index} is committed.",
+    CommitNotDelivered { to: NodeId, index: u64, commit: u64 }
+        "committed index {index}, but none of its messages that reached n{to} had a commit index \
+         above {commit}.",
+    NotApplying { commit: u64, applied: u64 }
+        "committed index {commit}, but applied only up to index {applied}.",
+    StayedJoint { index: u64 }
+        "is the leader and has not left the joint configuration at index {index}.",
+    StayedLeader { to: NodeId }
+        "started a leadership transfer to n{to}, and is still the leader in the same term.",
+}
+
+/// A virtual time in nanoseconds, which is displayed in seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Time(pub Nanos);
+
+impl fmt::Display for Time {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&text::time(self.0))
+    }
+}
+
+/// The position of a log entry. The greater of two last entries belongs to the more up-to-date log
+/// (*Raft §5.4.1*).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Entry {
+    /// The entry's term.
+    pub term: u64,
+    /// The entry's index.
+    pub index: u64,
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "entry {} (term {})", self.index, self.term)
+    }
+}
+
+/// A cluster configuration, as reported by one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Configuration {
+    /// The index of the entry that introduced the configuration.
+    pub index: u64,
+    /// The voters.
+    pub voters: NodeSet,
+    /// The previous voters during joint consensus; empty otherwise.
+    pub outgoing: NodeSet,
+    /// The learners.
+    pub learners: NodeSet,
+}
+
+impl Configuration {
+    pub(super) fn has_quorum(self, nodes: NodeSet) -> bool {
+        self.voters.has_majority_in(nodes) && self.outgoing.has_majority_in(nodes)
+    }
+
+    pub(super) fn members(self) -> NodeSet {
+        self.voters.union(self.outgoing).union(self.learners)
+    }
+}
+
+impl fmt::Display for Configuration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "voters {}", self.voters)?;
+        for (name, nodes) in [("outgoing", self.outgoing), ("learners", self.learners)] {
+            if !nodes.is_empty() {
+                write!(f, ", {name} {nodes}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The state that a node last reported. A field is `None` if the node has not reported it since it
+/// last started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodeView {
+    /// Whether the node is running.
+    pub is_up: bool,
+    /// The node's role.
+    pub role: Option<Role>,
+    /// The node's term.
+    pub term: Option<u64>,
+    /// The last entry in the node's log.
+    pub last: Option<Entry>,
+    /// The commit index.
+    pub commit: Option<u64>,
+    /// The index of the last applied entry.
+    pub applied: Option<u64>,
+    /// The configuration that the node uses.
+    pub configuration: Option<Configuration>,
+}
+
+impl fmt::Display for NodeView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let role = self.role.map_or("running", Role::name);
+        let parts = [
+            Some(if self.is_up { role } else { "down" }.to_owned()),
+            self.term.map(|term| format!("term {term}")),
+            self.last.map(|last| format!("last {last}")),
+            self.commit.map(|commit| format!("commit {commit}")),
+            self.applied.map(|applied| format!("applied {applied}")),
+            self.configuration.map(|configuration| configuration.to_string()),
+        ];
+        f.write_str(&parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+    }
+}

@@ -1,0 +1,445 @@
+//! Checks individual steps against the rules that Raft gives each node (*Raft figure 2*).
+//!
+//! The invariant checks detect that the cluster as a whole has gone wrong. The rules here assign
+//! the blame: each one compares a single step with the state of the node that took it.
+//! [`dependencies`] finds the steps that are worth checking.
+
+use squall_system::{EffectKind, MessageKind, NodeId, NodeSet, RaftEvent, Role};
+use squall_trace::{Event, EventKind};
+
+use super::fact::{Claim, Entry, Fact};
+use super::index::{Message, Topic, TraceIndex, log_end, node_of, node_set, raft};
+
+/// Returns the earlier events that justify `event`, such as the votes that elected a leader.
+pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<&'a Event> {
+    let Some(node) = node_of(event) else { return Vec::new() };
+    let seq = event.seq;
+    let last_sent = |kinds: &[MessageKind]| {
+        let is_binding = |message: &Message<'_>| {
+            kinds.contains(&message.fields.kind) && message.fields.reject != Some(true)
+        };
+        trace.sent(node, 0..seq).rfind(is_binding).map(|message| message.sent)
+    };
+    let configuration = trace.configuration(node, seq).map(|(_, event)| event);
+    let entry = |index| trace.entry(node, index, seq).map(|(_, event)| event);
+    let found = match raft(event) {
+        Some(RaftEvent::Role { role: Role::Leader, term, .. }) => {
+            let votes = votes(trace, node, term, seq).into_iter().map(|vote| Some(vote.sent));
+            votes.chain([configuration]).collect()
+        }
+        Some(RaftEvent::Commit { index }) => match trace.leads(node, seq) {
+            Some((term, elected)) => {
+                let acks =
+                    trace.nodes.iter().map(|peer| ack(trace, node, peer, (term, index), seq));
+                acks.chain([Some(elected), entry(index)]).collect()
+            }
+            None => vec![entry(index), trigger(trace, event)],
+        },
+        Some(RaftEvent::Append { index, .. }) => {
+            vec![carrier(trace, node, index, event).map(|(message, _)| message.sent)]
+        }
+        Some(RaftEvent::Apply { index, .. }) => {
+            let mut commits = trace.current(node, Topic::Commit, seq);
+            vec![entry(index), commits.find(|commit| commit.kind.subject().index >= Some(index))]
+        }
+        Some(RaftEvent::SnapshotInstalled { .. }) => {
+            let mut received = trace.received(node, 0..seq).map(|(message, _)| message);
+            vec![
+                received
+                    .rfind(|message| message.fields.kind == MessageKind::Snapshot)
+                    .map(|m| m.sent),
+            ]
+        }
+        Some(RaftEvent::Read { .. }) => {
+            let latest = |peer| trace.received(node, 0..seq).rfind(|(sent, _)| sent.from == peer);
+            let heard = trace.nodes.iter().map(|peer| Some(latest(peer)?.0.sent));
+            heard
+                .chain([transfer(trace, node, seq).map(|(_, event)| event), configuration])
+                .collect()
+        }
+        Some(RaftEvent::Recovered { .. }) => vec![
+            trace.history(node, Topic::Persisted, 0..seq).next_back(),
+            last_sent(&[MessageKind::Vote, MessageKind::VoteResponse]),
+            last_sent(&[MessageKind::AppendResponse]),
+        ],
+        _ => match (&event.kind, Message::of(event)) {
+            (EventKind::DiskContents { .. }, _) => {
+                vec![trace.history(node, Topic::Persisted, 0..seq).next_back()]
+            }
+            (EventKind::Halt { .. } | EventKind::Panic { .. }, _) => {
+                vec![trigger(trace, event), last_sent(&[MessageKind::AppendResponse])]
+            }
+            (_, Some(message)) if message.accepts(MessageKind::AppendResponse) => {
+                let index = message.fields.index;
+                let persisted = trace.current(node, Topic::Persisted, seq).next_back();
+                vec![index.and_then(entry), persisted, trigger(trace, event)]
+            }
+            (_, Some(message)) => {
+                let commit = trace.commit(node, seq).filter(|_| message.fields.commit > Some(0));
+                let corrupted =
+                    trace.transit(event).filter(|delivery| check(trace, delivery).is_some());
+                corrupted.map(Some).chain([commit.map(|(_, event)| event)]).collect()
+            }
+            _ => Vec::new(),
+        },
+    };
+    found.into_iter().flatten().collect()
+}
+
+/// Returns the event that sent the message that a node was handling in `event`.
+pub(super) fn trigger<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
+    let input = trace.cause(event).filter(|input| matches!(input.kind, EventKind::Receive { .. }));
+    trace.cause(input?)
+}
+
+/// Returns the last message with an entry for `index` that a node received before `append`, and its
+/// delivery. Returns `None` if the node created or recovered the entry itself.
+pub(super) fn carrier<'a>(
+    trace: &TraceIndex<'a>,
+    node: NodeId,
+    index: u64,
+    append: &Event,
+) -> Option<(Message<'a>, &'a Event)> {
+    let start = trace.start(node, append.seq)?;
+    if append.cause == start.seq || trace.leads(node, append.seq).is_some() {
+        return None;
+    }
+    let mut received = trace.received(node, start.seq..append.seq);
+    received.rfind(|(message, _)| message.entries().is_some_and(|sent| sent.contains(&index)))
+}
+
+/// Returns the target of a node's latest leadership transfer in its current role, if it has not
+/// reported the end of that transfer.
+pub(super) fn transfer<'a>(
+    trace: &TraceIndex<'a>,
+    node: NodeId,
+    before: u64,
+) -> Option<(NodeId, &'a Event)> {
+    let (_, elected) = trace.leads(node, before)?;
+    let mut events = trace.history(node, Topic::Other, elected.seq..before).rev();
+    events.find_map(|event| match raft(event)? {
+        RaftEvent::Transfer { to } => Some(Some((to, event))),
+        RaftEvent::TransferEnded { .. } => Some(None),
+        _ => None,
+    })?
+}
+
+/// Returns the messages to a node that may be votes for it in `term`.
+fn votes<'a>(trace: &TraceIndex<'a>, node: NodeId, term: u64, before: u64) -> Vec<Message<'a>> {
+    let received = trace.received(node, 0..before).map(|(message, _)| message);
+    received.filter(|message| message.may_accept(MessageKind::VoteResponse, term)).collect()
+}
+
+/// Returns the last message from `peer` that may acknowledge `index` to the leader of `term`.
+fn ack<'a>(
+    trace: &TraceIndex<'a>,
+    leader: NodeId,
+    peer: NodeId,
+    (term, index): (u64, u64),
+    before: u64,
+) -> Option<&'a Event> {
+    let mut roles = trace.history(leader, Topic::Role, 0..before);
+    let since = roles.find(|event| event.kind.subject().term == Some(term))?.seq;
+    let mut received = trace.received(leader, since..before).map(|(message, _)| message);
+    let found = received.rfind(|message| {
+        let (acked, may_accept) = (message.fields.index, |kind| message.may_accept(kind, term));
+        message.from == peer
+            && (may_accept(MessageKind::AppendResponse) && acked.is_none_or(|acked| acked >= index)
+                || may_accept(MessageKind::HeartbeatResponse) && acked >= Some(index))
+    });
+    found.map(|message| message.sent)
+}
+
+/// Returns the nodes that the leader of `term` may count as having the entry at `index`, and the
+/// events that tell it so.
+pub(super) fn copies<'a>(
+    trace: &TraceIndex<'a>,
+    leader: NodeId,
+    (term, index): (u64, u64),
+    before: u64,
+) -> Option<(NodeSet, Vec<&'a Event>)> {
+    let (_, appended) =
+        trace.entry(leader, index, before).filter(|(entry, _)| entry.term == term)?;
+    let is_known = trace.reports(Topic::Persisted) && trace.leads(leader, appended.seq).is_some();
+    let own = if is_known {
+        trace.persisted(leader, index, appended.seq..before)
+    } else {
+        Some(appended)
+    };
+    let acks =
+        trace.nodes.iter().filter_map(|peer| ack(trace, leader, peer, (term, index), before));
+    let events: Vec<&Event> = acks.chain(own).collect();
+    Some((node_set(events.iter().copied().filter_map(node_of)), events))
+}
+
+/// Returns the way in which `event` breaks a rule, if it does.
+pub(super) fn check<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Option<Fact> {
+    let node = node_of(event)?;
+    if let Some(message) = Message::of(event) {
+        return match message.fields.kind {
+            MessageKind::Vote => vote_not_persisted(trace, message, node),
+            MessageKind::Append => bad_append(trace, message),
+            _ if message.accepts(MessageKind::AppendResponse) => bad_ack(trace, message),
+            _ if message.accepts(MessageKind::VoteResponse) => voted_twice(trace, message)
+                .or_else(|| voted_for_outdated_log(trace, message))
+                .or_else(|| vote_not_persisted(trace, message, message.to)),
+            _ => None,
+        };
+    }
+    match raft(event) {
+        Some(RaftEvent::Role { role: Role::Leader, term, .. }) => {
+            elected_without_quorum(trace, node, term, event)
+                .or_else(|| older_configuration(trace, node, event.seq))
+        }
+        Some(RaftEvent::Commit { index }) => committed_without_quorum(trace, node, index, event),
+        Some(RaftEvent::Append { index, .. }) => accepted_bad_append(trace, node, index, event),
+        Some(RaftEvent::Persisted { term, vote, last_index, .. }) => {
+            persisted_without_sync(trace, node, (term, vote, last_index), event)
+        }
+        Some(RaftEvent::Recovered { .. }) => {
+            lost_state(trace, node, event).or_else(|| vote_cleared(trace, node, event))
+        }
+        _ => accepted_corrupted(trace, event),
+    }
+}
+
+fn voted_twice(trace: &TraceIndex<'_>, vote: Message<'_>) -> Option<Fact> {
+    let term = vote.fields.term?;
+    let earlier = trace.sent(vote.from, 0..vote.sent.seq).rfind(|earlier| {
+        earlier.accepts(MessageKind::VoteResponse)
+            && earlier.fields.term == Some(term)
+            && earlier.to != vote.to
+    })?;
+    let claim = Claim::VotedTwice { term, first: earlier.to, second: vote.to };
+    let process = trace.history(vote.from, Topic::Process, earlier.sent.seq..vote.sent.seq);
+    Some(Fact::new(vote.sent, claim).citing(process.take(2).chain([earlier.sent])))
+}
+
+fn voted_for_outdated_log(trace: &TraceIndex<'_>, vote: Message<'_>) -> Option<Fact> {
+    let (request, delivery) =
+        trace.received(vote.from, 0..vote.sent.seq).find(|(request, _)| {
+            (request.from, request.fields.kind) == (vote.to, MessageKind::Vote)
+                && request.fields.term.is_some()
+                && request.fields.term == vote.fields.term
+        })?;
+    let (theirs, _) = trace.last_entry(vote.to, request.sent.seq)?;
+    let (own, appended) = trace.last_entry(vote.from, vote.sent.seq)?;
+    let claim = Claim::VotedForOutdatedLog { candidate: vote.to, own, theirs };
+    // If the log changed after the delivery, the node may have decided before the change.
+    (own > theirs && appended.seq < delivery.seq)
+        .then(|| Fact::new(vote.sent, claim).citing([appended, request.sent]))
+}
+
+fn vote_not_persisted(
+    trace: &TraceIndex<'_>,
+    sent: Message<'_>,
+    candidate: NodeId,
+) -> Option<Fact> {
+    let term = sent.fields.term.filter(|_| trace.reports(Topic::Persisted))?;
+    let mut votes = trace.current(sent.from, Topic::Vote, sent.sent.seq);
+    let voted = votes.find(|vote| raft(vote) == Some(RaftEvent::Vote { term, candidate }))?;
+    let is_persisted =
+        trace.history(sent.from, Topic::Persisted, 0..sent.sent.seq).rev().any(|event| {
+            matches!(raft(event), Some(RaftEvent::Persisted { term: saved, vote, .. })
+            if saved > term || (saved, vote) == (term, candidate))
+        });
+    (!is_persisted).then(|| Fact::new(sent.sent, Claim::VoteNotPersisted { term }).citing([voted]))
+}
+
+fn elected_without_quorum(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    term: u64,
+    event: &Event,
+) -> Option<Fact> {
+    let mut roles = trace.history(node, Topic::Role, 0..event.seq);
+    if !trace.labels(MessageKind::VoteResponse) || roles.any(|earlier| raft(earlier) == raft(event))
+    {
+        return None;
+    }
+    let granted = votes(trace, node, term, event.seq);
+    let votes = node_set(granted.iter().map(|vote| vote.from).chain([node]));
+    let fact = |claim| {
+        Fact::new(event, claim)
+            .citing(granted.iter().map(|vote| vote.sent))
+            .citing(trigger(trace, event))
+    };
+    let Some((configuration, configured)) = trace.configuration(node, event.seq) else {
+        // A sole voter needs no votes, but it doesn't wait for a message either.
+        trigger(trace, event).filter(|_| granted.is_empty())?;
+        return Some(fact(Claim::ElectedWithoutVotes { term }));
+    };
+    let claim = Claim::ElectedWithoutQuorum { term, votes, configuration };
+    (!configuration.has_quorum(votes)).then(|| fact(claim).citing([configured]))
+}
+
+/// Finds the step in which a node discarded its vote in the term that it later recovered.
+fn vote_cleared(trace: &TraceIndex<'_>, node: NodeId, recovery: &Event) -> Option<Fact> {
+    let term = recovery.kind.subject().term?;
+    let saves = trace.history(node, Topic::Persisted, 0..recovery.seq).filter_map(|event| {
+        match raft(event)? {
+            RaftEvent::Persisted { term: saved, vote, .. } if saved == term => Some((vote, event)),
+            _ => None,
+        }
+    });
+    let mut saves = saves.skip_while(|(vote, _)| *vote == 0);
+    let ((candidate, voted), (_, cleared)) = (saves.next()?, saves.find(|(vote, _)| *vote == 0)?);
+    let role = trace.role(node, cleared.seq).map(|(_, event)| event);
+    let fact = Fact::new(cleared, Claim::VoteCleared { term, candidate });
+    Some(fact.citing([voted]).citing(role).citing(trigger(trace, cleared)))
+}
+
+/// Finds that a restart has taken a node back to an older configuration.
+pub(super) fn older_configuration(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    before: u64,
+) -> Option<Fact> {
+    let (Some(start), Some((configuration, configured))) =
+        (trace.start(node, before), trace.configuration(node, before))
+    else {
+        return None;
+    };
+    let used = trace.history(node, Topic::Configuration, 0..start.seq).next_back()?;
+    let (index, earlier) = (configuration.index, used.kind.subject().index?);
+    let recovered = trace.current(node, Topic::Commit, before).next();
+    (index < earlier).then(|| {
+        let claim = Claim::OlderConfiguration { index, earlier };
+        Fact::new(configured, claim).citing([used, start]).citing(recovered)
+    })
+}
+
+fn bad_append(trace: &TraceIndex<'_>, append: Message<'_>) -> Option<Fact> {
+    let (to, sent, end) = (append.to, append.sent, *append.entries()?.end());
+    let (message_term, (term, changed)) = (append.fields.term?, trace.term(append.from, sent.seq)?);
+    // A node may send messages that it created earlier in the same step, before its term changed.
+    if message_term < term && sent.cause != changed.cause {
+        let claim = Claim::SentInOldTerm { to, message_term, term };
+        return Some(Fact::new(sent, claim).citing([changed]));
+    }
+    let (last, appended) =
+        trace.last_entry(append.from, sent.seq).filter(|_| message_term == term)?;
+    let mut later = trace.history(append.from, Topic::Log, sent.seq..u64::MAX);
+    let is_reported_late = later.next().is_some_and(|next| next.cause == sent.cause);
+    let claim = Claim::SentBeyondLog { to, end, last: last.index };
+    (end > last.index && !is_reported_late).then(|| Fact::new(sent, claim).citing([appended]))
+}
+
+fn accepted_bad_append(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    index: u64,
+    event: &Event,
+) -> Option<Fact> {
+    let (append, delivery) = carrier(trace, node, index, event)?;
+    // With several candidates, it is not known which one the node took the entry from.
+    let rival = carrier(trace, node, index, delivery).filter(|(_, earlier)| {
+        trace.history(node, Topic::Sent, earlier.seq..delivery.seq).next().is_none()
+    });
+    if delivery.seq != event.cause || rival.is_some() {
+        return None;
+    }
+    let (from, message_term) = (append.from, append.fields.term?);
+    if let Some((term, changed)) =
+        trace.term(node, delivery.seq).filter(|(term, _)| *term > message_term)
+    {
+        let claim = Claim::AcceptedOldTerm { from, message_term, term };
+        return Some(Fact::new(event, claim).citing([changed, append.sent]));
+    }
+    let expected = Entry { term: append.fields.log_term?, index: append.fields.index? };
+    let (own, appended) = trace.entry(node, expected.index, event.seq)?;
+    let claim = Claim::AcceptedMismatch { from, expected, own };
+    (own != expected).then(|| Fact::new(event, claim).citing([appended, append.sent]))
+}
+
+fn accepted_corrupted(trace: &TraceIndex<'_>, delivery: &Event) -> Option<Fact> {
+    let EventKind::Receive { message, .. } = delivery.kind else { return None };
+    let sent = trace.cause(delivery)?;
+    let corrupted =
+        trace.transit(sent).find(|event| matches!(event.kind, EventKind::Corrupt { .. }))?;
+    let is_duplicated =
+        trace.transit(sent).any(|event| matches!(event.kind, EventKind::Duplicate { .. }));
+    let claim = Claim::AcceptedCorrupted { from: message.from };
+    (!is_duplicated).then(|| Fact::new(delivery, claim).citing([sent, corrupted]))
+}
+
+fn bad_ack(trace: &TraceIndex<'_>, ack: Message<'_>) -> Option<Fact> {
+    let (node, to, sent, index) = (ack.from, ack.to, ack.sent, ack.fields.index?);
+    // A response from before the node's term changed may describe a log that no longer exists.
+    let own_term = trace.term(node, sent.seq).map(|(term, _)| term);
+    let term =
+        ack.fields.term.or(own_term).filter(|term| own_term.is_none_or(|own| own == *term))?;
+    let request = trigger(trace, sent);
+    let (last, ended) = trace.last_entry(node, sent.seq)?;
+    if index > last.index {
+        let claim = Claim::AckBeyondLog { to, index, last: last.index };
+        return Some(Fact::new(sent, claim).citing([ended]).citing(request));
+    }
+    let (own, appended) = trace.entry(node, index, sent.seq)?;
+    let leader = trace.leads(to, sent.seq).filter(|(led, _)| *led == term);
+    if let Some((theirs, proposed)) = leader.and_then(|_| trace.entry(to, index, sent.seq))
+        && theirs != own
+    {
+        let claim = Claim::AckMismatch { to, own, theirs };
+        return Some(Fact::new(sent, claim).citing([appended, proposed]).citing(request));
+    }
+    carrier(trace, node, index, appended).filter(|_| trace.reports(Topic::Persisted))?;
+    let previous = trace.current(node, Topic::Persisted, sent.seq).next_back();
+    let claim = Claim::AckNotPersisted { to, index };
+    let is_early = trace.persisted(node, index, appended.seq..sent.seq).is_none();
+    is_early.then(|| Fact::new(sent, claim).citing([appended]).citing(previous))
+}
+
+fn committed_without_quorum(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    index: u64,
+    event: &Event,
+) -> Option<Fact> {
+    let (term, _) = trace.leads(node, event.seq)?;
+    let (configuration, _) = trace.configuration(node, event.seq)?;
+    let (copies, acks) = copies(trace, node, (term, index), event.seq)?;
+    let is_known = trace.labels(MessageKind::AppendResponse) || trace.nodes.len() == 1;
+    (is_known && !configuration.has_quorum(copies)).then(|| {
+        let claim = Claim::CommittedWithoutQuorum { index, copies, configuration };
+        Fact::new(event, claim).citing(acks).citing(trigger(trace, event))
+    })
+}
+
+fn persisted_without_sync(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    (term, candidate, last_index): (u64, NodeId, u64),
+    event: &Event,
+) -> Option<Fact> {
+    let start = trace.start(node, event.seq)?;
+    let appended = trace.entry(node, last_index, event.seq).map(|(_, appended)| appended);
+    let mut votes = trace.current(node, Topic::Vote, event.seq);
+    let voted = votes.find(|vote| raft(vote) == Some(RaftEvent::Vote { term, candidate }));
+    let changes = appended.into_iter().chain(voted).filter(|change| change.cause != start.seq);
+    let changed = changes.max_by_key(|change| change.seq)?;
+    let disk = || trace.history(node, Topic::Disk, changed.seq..event.seq);
+    let is_synced = disk().any(|operation| {
+        matches!(operation.kind, EventKind::Disk { act: EffectKind::Sync, error: None, .. })
+    });
+    let written = disk().next_back().filter(|_| !is_synced)?;
+    Some(Fact::new(event, Claim::PersistedWithoutSync {}).citing([changed, written]))
+}
+
+fn lost_state(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> Option<Fact> {
+    let saved = trace.history(node, Topic::Persisted, 0..event.seq).next_back()?;
+    let RaftEvent::Persisted { term, last_index, .. } = raft(saved)? else { return None };
+    let crash = trace.history(node, Topic::Process, saved.seq..event.seq).next();
+    let fact = |claim| Fact::new(event, claim).citing([saved]).citing(crash);
+    if let Some(recovered) = event.kind.subject().term.filter(|recovered| *recovered < term) {
+        return Some(fact(Claim::LostTerm { persisted: term, recovered }));
+    }
+    let is_append = |event: &Event| matches!(raft(event), Some(RaftEvent::Append { .. }));
+    let log = trace.history(node, Topic::Log, event.seq.saturating_add(1)..u64::MAX);
+    let end = log.take_while(|next| next.cause == event.cause && is_append(next)).last();
+    let (recovered, _) = log_end(end.unwrap_or(event))?;
+    // A truncation may reach the disk before the node reports it as persisted.
+    let is_intact = trace.history(node, Topic::Log, saved.seq..event.seq).all(is_append);
+    (trace.reports(Topic::Log) && is_intact && recovered < last_index)
+        .then(|| fact(Claim::LostEntries { persisted: last_index, recovered }).citing(end))
+}

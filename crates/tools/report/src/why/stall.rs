@@ -1,0 +1,345 @@
+//! Finds the point at which a stalled cluster is stuck.
+//!
+//! An entry passes through a pipeline: a leader is elected, replicates the entry and commits it,
+//! and every node learns of the commit and applies the entry. This module looks for the stage whose
+//! input is ready but whose output doesn't appear. It examines only the second half of the stall,
+//! by which time the effects of the last fault have died down.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use squall_history::Outcome;
+use squall_system::{EntryKind, MessageKind, Nanos, NodeId, NodeSet, RaftEvent};
+use squall_trace::{DropReason, Event, EventKind};
+
+use super::fact::{Claim, Fact, Time};
+use super::index::{Message, Topic, TraceIndex, node_of, node_set};
+use super::rules;
+
+/// The number of times that something must happen to count as repeating.
+const MIN_REPEATS: usize = 3;
+
+/// Groups events that have the same kind, node, peer and outcome, in order of first occurrence.
+pub(super) fn group<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<Vec<&'a Event>> {
+    let mut groups: BTreeMap<_, Vec<&Event>> = BTreeMap::new();
+    for event in events {
+        let subject = event.kind.subject();
+        let outcome = match (&event.kind, Message::of(event)) {
+            (_, Some(message)) if message.fields.reject == Some(true) => "rejected",
+            (EventKind::Drop { why, .. }, _) => why.name(),
+            (EventKind::Note { note: RaftEvent::Role { role, .. }, .. }, _) => role.name(),
+            _ => "",
+        };
+        let link = subject.message.map(|message| (message.from, message.to));
+        let kind = (event.kind.name(), event.kind.message_label());
+        groups.entry((subject.node, link, kind, outcome)).or_default().push(event);
+    }
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.sort_by_key(|events| events[0].seq);
+    groups
+}
+
+/// Summarizes a group of similar events by its last one.
+pub(super) fn repeated(events: &[&Event]) -> Option<Fact> {
+    let (first, last) = (*events.first()?, *events.last()?);
+    let claim = Claim::Repeated { count: events.len(), since: Time(first.at) };
+    Some(if events.len() == 1 { Fact::event(last) } else { Fact::new(last, claim).citing([first]) })
+}
+
+/// Returns `true` if `event` is worth showing when it repeats during a stall.
+fn is_activity(event: &Event) -> bool {
+    match &event.kind {
+        EventKind::Send { .. } | EventKind::Drop { .. } | EventKind::AdminFailed { .. } => true,
+        EventKind::Disk { error, .. } => error.is_some(),
+        EventKind::Return { outcome, .. } => !matches!(**outcome, Outcome::Ok { .. }),
+        EventKind::Note { note: RaftEvent::Append { kind, .. }, .. } => *kind == EntryKind::Conf,
+        EventKind::Note { note, .. } => matches!(
+            note,
+            RaftEvent::Role { .. }
+                | RaftEvent::Truncate { .. }
+                | RaftEvent::SnapshotInstalled { .. }
+        ),
+        kind => kind.stops_node(),
+    }
+}
+
+/// The steady state of a stalled cluster.
+pub(super) struct Stall<'t, 'a> {
+    trace: &'t TraceIndex<'a>,
+    /// The sequence numbers of the events in the examined period.
+    window: Range<u64>,
+    since: Time,
+    groups: Vec<Vec<&'a Event>>,
+    /// The nodes that are running, except for those that are cut off from all others.
+    reachable: NodeSet,
+}
+
+impl<'t, 'a> Stall<'t, 'a> {
+    /// Examines a stall that lasted from the time `start` until the event `end`.
+    pub(super) fn new(trace: &'t TraceIndex<'a>, start: Nanos, end: &Event) -> Self {
+        let since = Time(start.midpoint(end.at) / 1_000_000 * 1_000_000);
+        let events = trace.until(end.seq);
+        let events = &events[events.partition_point(|event| event.at < since.0)..];
+        let window = events.first().map_or(end.seq, |first| first.seq)..end.seq;
+        let mut groups = group(events.iter().filter(|event| is_activity(event)));
+        let is_one_step = |events: &[&Event]| {
+            events
+                .iter()
+                .all(|event| event.cause == events[0].cause && event.cause != Event::NO_CAUSE)
+        };
+        groups.retain(|events| events.len() >= MIN_REPEATS && !is_one_step(events));
+        let endpoints = |name| {
+            let messages = events
+                .iter()
+                .filter(|event| event.kind.name() == name)
+                .filter_map(|event| event.kind.subject().message);
+            node_set(messages.flat_map(|message| [message.from, message.to]))
+        };
+        let cut = endpoints("msg.send").difference(endpoints("msg.recv"));
+        let is_reachable = |node: &NodeId| trace.view(*node, end.seq).is_up && !cut.contains(*node);
+        let reachable = node_set(trace.nodes.iter().filter(is_reachable));
+        Stall { trace, window, since, groups, reachable }
+    }
+
+    /// Returns the activity that repeats. The activity of the `affected` nodes comes last, where it
+    /// is least likely to be omitted.
+    pub(super) fn repeats(&self, affected: NodeSet) -> Vec<Fact> {
+        let mut groups: Vec<&Vec<&Event>> = self.groups.iter().collect();
+        groups.sort_by_key(|events| {
+            let subject = events[0].kind.subject();
+            let link = subject.message.map(|message| node_set([message.from, message.to]));
+            let nodes = link.unwrap_or(node_set(subject.node));
+            let is_affected = link.is_none() || !nodes.intersection(affected).is_empty();
+            (nodes.difference(self.reachable).is_empty(), is_affected, link.is_none(), nodes.bits())
+        });
+        groups.into_iter().filter_map(|events| repeated(events)).collect()
+    }
+
+    /// Returns the stages that are stuck, starting with the most conclusive.
+    pub(super) fn findings(&self, affected: NodeSet) -> Vec<Fact> {
+        let (trace, end) = (self.trace, self.window.end);
+        let leaders =
+            self.reachable.iter().filter_map(|node| Some((trace.leads(node, end)?.0, node)));
+        let mut facts: Vec<Fact> =
+            self.reachable.iter().filter_map(|node| self.ignored_term(node)).collect();
+        facts.extend(self.groups.iter().filter_map(|events| self.message_loop(events)));
+        let mut members = self.reachable;
+        if let Some((term, leader)) = leaders.max() {
+            let configuration = trace.configuration(leader, end);
+            members = configuration.map_or(members, |(configuration, _)| configuration.members());
+            facts.extend(self.stuck_leader(leader, term));
+            for node in members.intersection(self.reachable).iter().filter(|node| *node != leader) {
+                let stuck =
+                    self.ignored(node, leader).or_else(|| self.not_replicating(leader, node));
+                facts.extend(stuck.or_else(|| self.commit_not_learned(leader, node)));
+            }
+        } else {
+            facts.extend(
+                self.reachable
+                    .iter()
+                    .filter_map(|node| rules::older_configuration(trace, node, end)),
+            );
+            let mut refusals: Vec<Fact> =
+                self.groups.iter().filter_map(|events| self.failed_election(events)).collect();
+            refusals.sort_by_key(|fact| matches!(fact.claim, Claim::OutdatedCandidate { .. }));
+            facts.extend(self.never_campaigned().into_iter().chain(refusals));
+            for node in self.reachable.iter() {
+                facts.extend(self.reachable.iter().find_map(|from| self.ignored(node, from)));
+                let configuration = trace.configuration(node, end);
+                members = members.union(configuration.map_or(members, |(used, _)| used.members()));
+            }
+        }
+        facts.extend(self.reachable.iter().filter_map(|node| self.not_applying(node)));
+        let stops = members
+            .union(affected)
+            .iter()
+            .filter_map(|node| trace.history(node, Topic::Process, 0..end).next_back());
+        let halts = stops
+            .filter(|stop| matches!(stop.kind, EventKind::Halt { .. } | EventKind::Panic { .. }));
+        facts.extend(
+            halts.map(|halt| {
+                Fact::new(halt, Claim::StayedDown {}).citing(rules::trigger(trace, halt))
+            }),
+        );
+        facts
+    }
+
+    /// Returns `true` if `event` happened before the examined period.
+    fn is_old(&self, event: &Event) -> bool {
+        event.seq < self.window.start
+    }
+
+    fn ignored(&self, node: NodeId, from: NodeId) -> Option<Fact> {
+        let received = self.trace.received(node, self.window.clone());
+        let received: Vec<_> = received.filter(|(message, _)| message.from == from).collect();
+        let (last, delivery) = *received.last().filter(|_| received.len() >= MIN_REPEATS)?;
+        let is_silent =
+            self.trace.sent(node, self.window.clone()).all(|message| message.to != from);
+        let claim = Claim::Ignored { from, count: received.len(), since: self.since };
+        let role = self.trace.term(node, self.window.end).map(|(_, event)| event);
+        is_silent.then(|| Fact::new(delivery, claim).citing([last.sent]).citing(role))
+    }
+
+    fn ignored_term(&self, node: NodeId) -> Option<Fact> {
+        use MessageKind::{Append, AppendResponse, Heartbeat, HeartbeatResponse, Snapshot};
+        let (term, entered) = self.trace.term(node, self.window.end)?;
+        let newer =
+            self.trace.received(node, entered.seq..self.window.end).filter(|(message, _)| {
+                [Append, AppendResponse, Heartbeat, HeartbeatResponse, Snapshot]
+                    .contains(&message.fields.kind)
+                    && message.fields.term > Some(term)
+            });
+        let newer: Vec<_> = newer.take(MIN_REPEATS).collect();
+        let (first, delivery) = *newer.first().filter(|_| newer.len() == MIN_REPEATS)?;
+        let claim = Claim::IgnoredTerm { from: first.from, message_term: first.fields.term?, term };
+        Some(Fact::new(delivery, claim).citing([entered, first.sent]))
+    }
+
+    fn message_loop(&self, events: &[&Event]) -> Option<Fact> {
+        let (last, count, since) = (*events.last()?, events.len(), self.since);
+        let to = last.kind.subject().message.filter(|link| self.reachable.contains(link.to))?.to;
+        if let EventKind::Drop { why: DropReason::Size, .. } = last.kind {
+            let claim = Claim::MessagesTooLarge { to, count, since };
+            return Some(Fact::new(last, claim).citing(self.trace.cause(last)));
+        }
+        let fields = Message::of(last)?.fields;
+        let applied = self.trace.applied(node_of(last)?, self.window.end);
+        let is_stuck = applied.is_none_or(|(_, event)| self.is_old(event));
+        let claim = match fields.kind {
+            MessageKind::Snapshot => Claim::SnapshotLoop { to, count, since },
+            MessageKind::AppendResponse if fields.reject == Some(true) && is_stuck => {
+                Claim::RejectionLoop { leader: to, count, since }
+            }
+            _ => return None,
+        };
+        let (request, fate) = (rules::trigger(self.trace, last), self.trace.transit(last).last());
+        Some(Fact::new(last, claim).citing(request).citing(fate))
+    }
+
+    fn failed_election(&self, events: &[&Event]) -> Option<Fact> {
+        use MessageKind::{PreVote, PreVoteResponse, Vote, VoteResponse};
+        let (last, count) = (Message::of(events.last()?)?, events.len());
+        let log = |node| {
+            self.trace.last_entry(node, self.window.end).filter(|(_, event)| self.is_old(event))
+        };
+        let logs = log(last.from).zip(log(last.to)).map(|((own, _), (theirs, _))| (own, theirs));
+        let (peer, candidate) = (last.to, last.to);
+        let claim = match (last.fields.kind, logs) {
+            (Vote | PreVote, Some((own, theirs)))
+                if own < theirs && self.reachable.contains(peer) =>
+            {
+                Claim::OutdatedCandidate { peer, count, own, theirs }
+            }
+            (VoteResponse | PreVoteResponse, _) if last.fields.reject == Some(true) => match logs {
+                Some((own, theirs)) if own <= theirs => {
+                    Claim::RefusedUpToDate { candidate, count, own, theirs }
+                }
+                Some(_) => return None,
+                None => Claim::Refused { candidate, count },
+            },
+            _ => return None,
+        };
+        let ends = [last.from, last.to].into_iter().filter_map(log).map(|(_, event)| event);
+        Some(Fact::new(last.sent, claim).citing(ends).citing(rules::trigger(self.trace, last.sent)))
+    }
+
+    /// Finds that none of the nodes with the most up-to-date log asks for votes.
+    fn never_campaigned(&self) -> Option<Fact> {
+        use MessageKind::{Other, PreVote, Vote};
+        let (trace, end) = (self.trace, self.window.end);
+        let logs = self.reachable.iter().map(|node| trace.last_entry(node, end));
+        let logs = logs.collect::<Option<Vec<_>>>().filter(|_| trace.labels(Vote))?;
+        let (last, ended) = *logs.iter().max_by_key(|(last, _)| *last)?;
+        let best =
+            logs.iter().filter(|(other, _)| *other == last).filter_map(|(_, event)| node_of(event));
+        let mut sent = best.flat_map(|node| trace.sent(node, self.window.clone()));
+        let is_passive = !sent.any(|message| [Vote, PreVote, Other].contains(&message.fields.kind));
+        let node = node_of(ended).filter(|_| is_passive)?;
+        let role = trace.role(node, end).map(|(_, event)| event);
+        let configured = trace.configuration(node, end).map(|(_, event)| event);
+        let claim = Claim::NeverCampaigned { last, since: self.since };
+        Some(Fact::new(role.unwrap_or(ended), claim).citing([ended]).citing(configured))
+    }
+
+    fn stuck_leader(&self, leader: NodeId, term: u64) -> Vec<Fact> {
+        let (trace, end) = (self.trace, self.window.end);
+        let configuration = trace.configuration(leader, end);
+        let not_committing = || {
+            let (commit, committed) =
+                trace.commit(leader, end).filter(|(_, event)| self.is_old(event))?;
+            let (index, (configuration, configured)) =
+                (trace.last_entry(leader, self.window.start)?.0.index, configuration?);
+            let (copies, acks) = rules::copies(trace, leader, (term, index), end)?;
+            let is_known = acks
+                .iter()
+                .copied()
+                .filter_map(Message::of)
+                .all(|ack| ack.fields.index.is_some() && ack.fields.reject.is_some());
+            let claim = Claim::NotCommitting { index, commit, copies, configuration };
+            (is_known && commit < index && configuration.has_quorum(copies))
+                .then(|| Fact::new(committed, claim).citing(acks).citing([configured]))
+        };
+        let joint =
+            configuration.filter(|(used, event)| !used.outgoing.is_empty() && self.is_old(event));
+        let joint = joint.map(|(used, event)| {
+            let applied = trace.applied(leader, end).map(|(_, event)| event);
+            Fact::new(event, Claim::StayedJoint { index: used.index }).citing(applied)
+        });
+        let transfer = rules::transfer(trace, leader, end).filter(|(_, event)| self.is_old(event));
+        let transfer = transfer.map(|(to, event)| Fact::new(event, Claim::StayedLeader { to }));
+        [not_committing(), transfer, joint].into_iter().flatten().collect()
+    }
+
+    fn not_replicating(&self, leader: NodeId, to: NodeId) -> Option<Fact> {
+        let (trace, end) = (self.trace, self.window.end);
+        let (theirs, ended) = trace.last_entry(to, end).filter(|(_, event)| self.is_old(event))?;
+        trace.last_entry(leader, self.window.start).filter(|(own, _)| *own > theirs)?;
+        let (own, appended) = trace.last_entry(leader, end)?;
+        let previous = trace.sent(leader, 0..end).rfind(|message| {
+            message.to == to
+                && match message.fields.kind {
+                    MessageKind::Append => message.fields.entries != Some(0),
+                    kind => kind == MessageKind::Snapshot || kind == MessageKind::Other,
+                }
+        });
+        let claim = Claim::NotReplicating { to, own, theirs, since: self.since };
+        let step = previous.map_or(appended, |message| message.sent);
+        let reply =
+            trace.sent(to, 0..end).rfind(|reply| reply.to == leader).map(|reply| reply.sent);
+        previous.is_none_or(|message| self.is_old(message.sent)).then(|| {
+            Fact::new(step, claim).citing([ended]).citing(trace.transit(step).last()).citing(reply)
+        })
+    }
+
+    fn commit_not_learned(&self, leader: NodeId, node: NodeId) -> Option<Fact> {
+        let (trace, end) = (self.trace, self.window.end);
+        let (commit, reported) = trace.commit(node, end).filter(|(_, event)| self.is_old(event))?;
+        let (index, committed) =
+            trace.commit(leader, self.window.start).filter(|(index, _)| *index > commit)?;
+        let (next, appended) = trace.entry(node, commit.saturating_add(1), end)?;
+        trace.entry(leader, next.index, end).filter(|(entry, _)| *entry == next)?;
+        let start = trace.start(node, end)?.seq;
+        let received =
+            trace.received(node, start..end).filter(|(message, _)| message.from == leader);
+        let (newest, delivery) = received.max_by_key(|(message, _)| message.fields.commit)?;
+        let told = newest.fields.commit?;
+        if told > commit {
+            let claim = Claim::CommitIgnored { from: leader, index: told, commit };
+            return Some(Fact::new(delivery, claim).citing([reported, appended, newest.sent]));
+        }
+        let mut sent = trace.sent(leader, committed.seq..end);
+        let lost = sent.rfind(|message| message.to == node && message.fields.commit > Some(commit));
+        let lost =
+            lost.into_iter().flat_map(|message| trace.transit(message.sent).chain([message.sent]));
+        let claim = Claim::CommitNotDelivered { to: node, index, commit };
+        Some(Fact::new(committed, claim).citing([newest.sent]).citing(lost))
+    }
+
+    fn not_applying(&self, node: NodeId) -> Option<Fact> {
+        let (applied, event) =
+            self.trace.applied(node, self.window.end).filter(|(_, event)| self.is_old(event))?;
+        let (commit, committed) = self.trace.commit(node, self.window.start)?;
+        (applied < commit)
+            .then(|| Fact::new(committed, Claim::NotApplying { commit, applied }).citing([event]))
+    }
+}
