@@ -222,6 +222,9 @@ impl Checker {
                 self.replicas[*node].stop();
                 sut::report_panic(seq, *node, panic, &mut self.violation_log);
             }
+            EventKind::AssertionFailed { node, name, message } => {
+                sut::report_assertion(seq, *node, name, message, &mut self.violation_log);
+            }
             EventKind::Phase { name: Phase::FinalReads } => {
                 self.durability.settled(seq);
                 let members = self.membership.configuration().members();

@@ -6,6 +6,8 @@
 //! The tracker sees every event of every seed, so it keeps only a few integers per node. It tells
 //! log files from snapshot files by the name prefixes that the system declares.
 
+use std::collections::BTreeMap;
+
 use squall_history::{CowStr, OpId, Outcome};
 use squall_system::EffectKind::{Append, Remove, Rename, Sync, SyncDir, Write};
 use squall_system::{
@@ -55,6 +57,8 @@ pub struct CoverageTracker {
     /// The latest operation of each client, indexed by client ID. Client 0 is the nemesis.
     last_ops: Vec<LastOperation>,
     files: FilePrefixes,
+    /// The hit counts of the application's own coverage points and fault points, by name.
+    application: BTreeMap<String, u32>,
 }
 
 /// The per-node state that is needed to detect coverage points.
@@ -183,6 +187,7 @@ impl CoverageTracker {
             counts,
             last_ops: Vec::new(),
             files: FilePrefixes::DEFAULT,
+            application: BTreeMap::new(),
         }
     }
 
@@ -241,6 +246,14 @@ impl CoverageTracker {
                 faults: counts.faults.names(counts.fault_masks[point as usize]),
             })
             .collect()
+    }
+
+    /// Returns the number of times that the run has reached each `sometimes!` (named `app/NAME`) and
+    /// each `buggify!` (named `buggify/NAME`) in application code. A `sometimes!` that was evaluated
+    /// but never true has a count of 0.
+    #[must_use]
+    pub fn application_points(&self) -> &BTreeMap<String, u32> {
+        &self.application
     }
 
     fn observe_raft_event(&mut self, id: NodeId, note: &RaftEvent) {
@@ -333,6 +346,12 @@ impl CoverageTracker {
                 on_stop(*node, &mut nodes[*node], cluster);
             }
             EventKind::Panic { node, .. } => on_stop(*node, &mut nodes[*node], cluster),
+            EventKind::Sometimes { name, reached, .. } => {
+                *self.application.entry(format!("app/{name}")).or_default() += u32::from(*reached);
+            }
+            EventKind::Buggify { name, .. } => {
+                *self.application.entry(format!("buggify/{name}")).or_default() += 1;
+            }
             EventKind::FaultStart { name, .. } => counts.faults.begin(name),
             EventKind::FaultEnd { name, .. } => counts.faults.end(name),
             EventKind::Phase { name: Phase::Settle } => counts.faults.heal(),

@@ -99,6 +99,9 @@ section! {
         /// The rate at which a node encodes and decodes messages and file data, in bytes per
         /// second. The node is blocked meanwhile. Default: unlimited.
         pub cpu_bandwidth: Option<u64> = None, OptionKind::Limit(1_000, 1 << 40);
+        /// The probability that a `buggify!` fault point in the application's code is enabled in a
+        /// run. 0 disables all of them.
+        pub buggify: Ppm = 250_000, OptionKind::Probability;
     }
 }
 

@@ -118,6 +118,7 @@ pub struct Disk {
     /// The faults that have fired since the last call to [`Disk::take_injected_faults`].
     injected: Vec<InjectedDiskFault>,
     lost_silently: bool,
+    has_returned_error: bool,
     /// The most recently used file, cached because consecutive operations usually share a path.
     recent: Option<(FilePath, InodeId)>,
     latencies: RngStream,
@@ -159,6 +160,7 @@ impl Disk {
             limit: options.capacity.unwrap_or(u64::MAX),
             injected: Vec::new(),
             lost_silently: false,
+            has_returned_error: false,
             names: Namespace::default(),
             inodes: Vec::new(),
             free: Vec::new(),
@@ -734,6 +736,21 @@ impl Disk {
     #[must_use]
     pub fn has_silent_data_loss(&self) -> bool {
         self.lost_silently
+    }
+
+    /// Records the result of an operation that the node will receive, and returns it.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error in `result`.
+    pub fn track_result<T>(&mut self, result: Result<T, DiskError>) -> Result<T, DiskError> {
+        self.has_returned_error |= matches!(result, Err(DiskError::Io | DiskError::Full));
+        result
+    }
+
+    /// Returns whether the node has received an I/O error or a full-disk error since the last call.
+    pub fn take_returned_error(&mut self) -> bool {
+        std::mem::take(&mut self.has_returned_error)
     }
 
     /// Returns the total size of all files, in bytes.

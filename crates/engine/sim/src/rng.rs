@@ -89,6 +89,13 @@ pub enum StreamKey {
     /// The choice of whether the linearizability check may try the order of the Raft log before
     /// searching.
     LogOrder,
+    /// The decisions of one `buggify!` fault point in application code.
+    FaultPoint {
+        /// A hash of the fault point's name.
+        point: u64,
+        /// The node that evaluates the fault point, or 0 for the decision to enable it in this run.
+        node: NodeId,
+    },
     /// Any other purpose.
     Other(u64),
 }
@@ -131,6 +138,7 @@ impl StreamKey {
             StreamKey::Corruption { from, to } => [20, from, to],
             StreamKey::Knob(number) => [21, number, 0],
             StreamKey::Swarm(number) => [22, number, 0],
+            StreamKey::FaultPoint { point, node } => [50, point, node],
         };
         Digest::new().u64(kind).u64(first).u64(second).finish()
     }

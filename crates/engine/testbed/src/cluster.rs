@@ -104,7 +104,10 @@ impl<S: System> Cluster<S> {
         let incarnation = self[id].incarnation;
         let reports = world.effective_plan.contract.raft_events;
         let cause = world.record(cause, EventKind::Start { node: id, incarnation, reports });
+        self[id].disk_mut().take_returned_error();
+        world.begin_turn(id);
         let (effects, booted) = self.boot(world, id);
+        world.end_turn(cause);
         let node = &mut self[id];
         node.effects = effects;
         node.incarnation += 1;
@@ -121,6 +124,9 @@ impl<S: System> Cluster<S> {
                 self[id].run_until_blocked(world);
             }
             Ok(Err(halt)) => self[id].halt(world, halt),
+            Err(panic) if self[id].may_stop_on_disk_error(world) => {
+                self[id].halt(world, node::disk_error_panic(panic));
+            }
             Err(panic) => self[id].panicked(world, panic),
         }
     }

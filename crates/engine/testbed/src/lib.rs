@@ -35,6 +35,7 @@ pub mod explore;
 mod nemesis;
 mod phase;
 mod plan;
+mod probes;
 mod record;
 mod run;
 pub mod shrink;

@@ -97,6 +97,7 @@ fn simulate<S: System>(
     config: &S::Config,
 ) -> (RunReport, Option<Prefix>) {
     let mut run = Simulator::<S>::new(world, config.clone());
+    squall_assert::Session::new(run.world.probes.clone()).scope(|| {
     run.begin();
     while run.world.phases.phase() != Phase::Finished
         && let Some(event) = run.world.step()
@@ -111,6 +112,7 @@ fn simulate<S: System>(
             break;
         }
     }
+    });
     run.world.finish()
 }
 

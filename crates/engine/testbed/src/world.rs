@@ -37,6 +37,7 @@ use crate::deadlines::Deadlines;
 use crate::nemesis::conditions::Action;
 use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
 use crate::phase::{Phase, PhaseState};
+use crate::probes::Probes;
 use crate::record::{Prefix, Recorder};
 use transport::Transport;
 
@@ -77,6 +78,7 @@ pub(crate) struct World<'a, M> {
     held_client_messages: Vec<ScheduledEvent<M>>,
     /// Whether any planned fault affects the links of particular clients.
     has_client_link_faults: bool,
+    pub(crate) probes: Arc<Probes>,
     steps: Steps,
     chosen_loss: ChosenLoss,
     /// The first liveness violation.
@@ -139,6 +141,7 @@ impl<'a, M> World<'a, M> {
                 .iter()
                 .filter_map(|planned| planned.fault.shape())
                 .any(|shape| !shape.clients().is_empty()),
+            probes: Arc::new(Probes::new(rng.clone(), cluster.buggify)),
             steps: Steps::default(),
             chosen_loss: ChosenLoss::default(),
             liveness: None,
@@ -174,6 +177,21 @@ impl<'a, M> World<'a, M> {
     /// Records an event and returns its sequence number, for use as the cause of later events.
     pub(crate) fn record(&mut self, cause: u64, kind: EventKind) -> u64 {
         self.record_by(|recorder| recorder.record(cause, kind))
+    }
+
+    /// Marks the start of a call into the code of `node`.
+    #[inline]
+    pub(crate) fn begin_turn(&self, node: NodeId) {
+        self.probes.begin_turn(node, self.phases.is_fault_phase());
+    }
+
+    /// Marks the end of a call into a node's code, and records the results of the assertions,
+    /// coverage points and fault points that it evaluated.
+    #[inline]
+    pub(crate) fn end_turn(&mut self, cause: u64) {
+        if let Some(events) = self.probes.end_turn() {
+            events.into_iter().for_each(|event| _ = self.record(cause, event));
+        }
     }
 
     /// Records a Raft event reported by a node, and returns its sequence number.
@@ -722,6 +740,7 @@ impl<'a, M> World<'a, M> {
             end_time: at,
             counters,
             coverage: self.recorder.coverage.reached_points(),
+            application_coverage: self.recorder.coverage.application_points().clone(),
             exercised: checks,
             raft_events,
             undetectable,
@@ -859,6 +878,9 @@ pub struct RunReport {
     pub counters: Counters,
     /// The coverage points that the run reached.
     pub coverage: Vec<ReachedPoint>,
+    /// The hit count of each `sometimes!` (named `app/NAME`) and `buggify!` (named `buggify/NAME`)
+    /// in application code. A `sometimes!` that was evaluated but never true has a count of 0.
+    pub application_coverage: BTreeMap<String, u32>,
     /// The name of each check, and whether the run produced anything for it to verify.
     pub exercised: Vec<(&'static str, bool)>,
     /// The kinds of Raft event that the system declared or emitted.

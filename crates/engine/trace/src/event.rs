@@ -18,7 +18,7 @@ use squall_system::{
 };
 
 use crate::codec::{
-    AdminFields, Annotation, ClientOp, DeclaredKinds, Fault, Flatten, LogEntries, MaybeName,
+    AdminFields, Annotation, ClientOp, DeclaredKinds, Fault, Flag, Flatten, LogEntries, MaybeName,
     MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node, Number, OpFields, OpRef,
     Peer, Received, ReportedHex, ReportedTerm, Sent, SentTo, SummaryFields, Text, ViolationFields,
     fields,
@@ -159,6 +159,32 @@ events! {
             node: NodeId = Node,
             /// The location and message of the panic.
             panic: Box<PanicInfo> = Flatten,
+        },
+        /// The condition of an `always!` in application code is false, which fails the run.
+        AssertionFailed "app.assertion-failed" {
+            /// The node that evaluated the condition.
+            node: NodeId = Node,
+            /// The name of the assertion.
+            name: CowStr = Text,
+            /// The failure message.
+            message: Box<str> = Text("msg"),
+        },
+        /// The condition of a `sometimes!` in application code is true, or is evaluated for the first
+        /// time.
+        Sometimes "app.sometimes" {
+            /// The node that evaluated the condition.
+            node: NodeId = Node,
+            /// The name of the coverage point.
+            name: CowStr = Text,
+            /// The value of the condition.
+            reached: bool = Flag,
+        },
+        /// A `buggify!` fault point in application code fires.
+        Buggify "app.buggify" {
+            /// The node that takes the rare code path.
+            node: NodeId = Node,
+            /// The name of the fault point.
+            name: CowStr = Text,
         },
         /// A node reports a change in its Raft state.
         Note (note: RaftEvent) {

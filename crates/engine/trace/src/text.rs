@@ -104,6 +104,14 @@ pub fn describe(kind: &EventKind) -> String {
         EventKind::Panic { panic, .. } => {
             format!("panics{}: {}", panic.location_suffix(), panic.message)
         }
+        EventKind::AssertionFailed { name, message, .. } => {
+            format!("fails the assertion {name}: {message}")
+        }
+        EventKind::Sometimes { name, reached: true, .. } => {
+            format!("reaches the coverage point {name}")
+        }
+        EventKind::Sometimes { name, .. } => format!("does not reach the coverage point {name}"),
+        EventKind::Buggify { name, .. } => format!("triggers the fault point {name}"),
         EventKind::Note { note, .. } => raft_event(note),
         EventKind::Timer { timer, .. } => format!("timer {timer} fires"),
         EventKind::Send { message, summary, .. } => {

@@ -30,6 +30,12 @@ pub struct Contract {
     /// Whether nodes keep their files on the simulated disk. If false, they use storage outside the
     /// simulation, and disk faults are skipped.
     pub uses_simulated_disk: bool,
+    /// Whether a node may respond to a disk error by panicking or exiting, as most applications do.
+    ///
+    /// If true, a node that panics or halts after it has received an I/O error or a full-disk error
+    /// is restarted, as if it had halted with [`crate::HaltReason::DiskFailed`]. If false, it must
+    /// report that reason itself.
+    pub stops_on_disk_error: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
     /// The kinds of [`crate::RaftEvent`] that the system reports whenever they happen. Include a
@@ -145,6 +151,7 @@ impl Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
         uses_simulated_disk: true,
+        stops_on_disk_error: false,
         capabilities: Capabilities::NONE,
         raft_events: RaftEventKinds::NONE,
         min_voters: 1,

@@ -119,6 +119,7 @@ impl System for RaftNode {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
             raft_events: RaftEventKinds::ALL,
+            stops_on_disk_error: false,
             min_voters: 1,
             uses_simulated_disk: true,
             files: FilePrefixes::DEFAULT,

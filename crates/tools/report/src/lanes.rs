@@ -84,6 +84,7 @@ fn is_significant(kind: &EventKind) -> bool {
         | EventKind::Crash { .. }
         | EventKind::Halt { .. }
         | EventKind::Panic { .. }
+        | EventKind::AssertionFailed { .. }
         | EventKind::DiskFault { .. }
         | EventKind::FaultStart { .. }
         | EventKind::FaultEnd { .. }

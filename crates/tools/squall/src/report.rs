@@ -80,6 +80,13 @@ impl SimulationReport {
         self.report.coverage.iter().map(|reached| (reached.point, reached.hits))
     }
 
+    /// Returns the number of hits of each `sometimes!` (named `app/NAME`) and `buggify!` (named
+    /// `buggify/NAME`) in the application's code, in alphabetical order. A `sometimes!` that was
+    /// evaluated but never true has 0 hits.
+    pub fn application_coverage(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.report.application_coverage.iter().map(|(name, hits)| (name.as_str(), *hits))
+    }
+
     /// Returns true if the run reached a coverage point.
     #[must_use]
     pub fn reached(&self, point: CoveragePoint) -> bool {

@@ -128,9 +128,10 @@ pub struct ChunkRecord {
 impl CoverageTotals {
     /// Adds the totals from other runs.
     pub fn add(&mut self, other: &CoverageTotals) {
+        let reached = [*self, *other].into_iter().filter(|totals| totals.seeds > 0);
+        self.first = reached.map(|totals| totals.first).min().unwrap_or(0);
         self.seeds += other.seeds;
         self.hits += other.hits;
-        self.first = self.first.min(other.first);
     }
 }
 
@@ -214,9 +215,12 @@ impl ChunkRecord {
             footer.skipped.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
         }
         for reached in run.coverage {
-            let faults = reached.faults.into_iter().map(|fault| (fault, 1)).collect();
-            footer.matrix.insert(reached.name.clone(), faults);
-            let sum = CoverageTotals { seeds: 1, hits: reached.hits, first: run.seed };
+            if !reached.faults.is_empty() {
+                let faults = reached.faults.into_iter().map(|fault| (fault, 1)).collect();
+                footer.matrix.insert(reached.name.clone(), faults);
+            }
+            let seeds = u64::from(reached.hits > 0);
+            let sum = CoverageTotals { seeds, hits: reached.hits, first: seeds * run.seed };
             footer.coverage.insert(reached.name, sum);
         }
         self.append(ChunkRecord { findings: run.finding.into_iter().collect(), footer });

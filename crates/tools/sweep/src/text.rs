@@ -167,11 +167,12 @@ fn write_signatures(text: &mut String, summary: &SweepSummary) {
     }
 }
 
-/// Appends the required coverage points, with missed ones last, and a count of the optional ones.
+/// Appends the required coverage points and the application's own, with missed requirements last,
+/// and a count of the others.
 fn write_coverage(text: &mut String, summary: &SweepSummary) {
     let rows = view::coverage_rows(summary);
     let (required, others): (Vec<CoverageRow>, Vec<CoverageRow>) =
-        rows.into_iter().partition(|row| !row.required_by.is_empty());
+        rows.into_iter().partition(|row| !row.required_by.is_empty() || row.name.contains('/'));
     let reached = others.iter().filter(|row| row.seeds > 0).count();
     if summary.run == 0 || required.is_empty() && reached == 0 {
         return;
@@ -186,7 +187,11 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
         let by = view::format_required_by(summary, row);
         let mark = if row.missing_in.is_empty() { ' ' } else { '!' };
         let by = wrap(&by, 58, 58);
-        text.push_str(&format!("  {mark} {:<30} {counts}  {by}\n", row.name));
+        let line = format!("  {mark} {:<30} {counts}  {by}", row.name);
+        text.push_str(&format!("{}\n", line.trim_end()));
+        if row.seeds == 0 && row.required_by.is_empty() {
+            text.push_str("      not reached\n");
+        }
         if !row.missing_in.is_empty() {
             let missing = format!("NOT REACHED in {}", row.missing_in.join(", "));
             text.push_str(&format!("      {}\n", wrap(&missing, 6, 6)));

@@ -74,7 +74,7 @@ pub fn coverage_rows(summary: &SweepSummary) -> Vec<CoverageRow> {
     let known = CoveragePoint::ALL.iter().map(|point| point.name().to_owned());
     let scenarios = || summary.scenarios.iter();
     let mut names: Vec<String> = known.collect();
-    // A summary from a newer version may include coverage points that this build doesn't know.
+    // The others are the application's own points, or come from a newer version of Squall.
     let counted: BTreeSet<&String> = scenarios().flat_map(|s| s.coverage.keys()).collect();
     names.extend(
         counted.into_iter().filter(|name| CoveragePoint::from_name(name).is_none()).cloned(),
@@ -99,7 +99,7 @@ fn row(summary: &SweepSummary, name: String) -> CoverageRow {
         if requires {
             row.required_by.push(scenario.name.clone());
         }
-        if let Some(seen) = scenario.coverage.get(&row.name) {
+        if let Some(seen) = scenario.coverage.get(&row.name).filter(|seen| seen.seeds > 0) {
             row.seeds += seen.seeds;
             row.hits += seen.hits;
             let run = RunId { seed: seen.first, scenario: scenario.name.clone() };

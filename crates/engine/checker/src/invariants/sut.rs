@@ -1,4 +1,4 @@
-//! The system under test doesn't panic, and doesn't halt without a good reason.
+//! The system under test doesn't panic, fail its own assertions, or halt without a good reason.
 
 use squall_history::Violation;
 use squall_system::{HaltReason, NodeId, NodeSet};
@@ -7,12 +7,14 @@ use squall_trace::PanicInfo;
 use crate::violation_log::ViolationLog;
 
 invariant! {
-    /// no node panics, halts unexpectedly or refuses to start
+    /// no node panics, fails an assertion, halts unexpectedly or refuses to start
     "sut" needs Start {
         /// a node panicked; the signature ends in `#` and the source location
         Panic = "panic" from [],
         /// a node halted or refused to start; the signature ends in `#` and the reason
         Halt = "halt" from [],
+        /// an `always!` condition was false; the signature ends in `#` and its name
+        Assertion = "assertion" from [],
     }
 }
 
@@ -20,6 +22,19 @@ invariant! {
 pub(crate) fn report_panic(seq: u64, node: NodeId, panic: &PanicInfo, findings: &mut ViolationLog) {
     let message = format!("n{node} panicked{}: {}", panic.location_suffix(), panic.message);
     let found = Violation::new(Kind::Panic, message).with_location(&panic.place);
+    findings.add(found.with_events(&[(node, seq)]));
+}
+
+/// Reports a failed `always!` in application code.
+pub(crate) fn report_assertion(
+    seq: u64,
+    node: NodeId,
+    name: &str,
+    message: &str,
+    findings: &mut ViolationLog,
+) {
+    let message = format!("n{node} failed the assertion `{name}`: {message}");
+    let found = Violation::new(Kind::Assertion, message).with_location(name);
     findings.add(found.with_events(&[(node, seq)]));
 }
 

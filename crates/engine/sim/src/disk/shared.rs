@@ -33,11 +33,13 @@ impl Deref for SharedDisk {
 
 impl Files for SharedDisk {
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
-        self.borrow_mut().read(path)
+        let result = self.borrow_mut().read(path);
+        self.borrow_mut().track_result(result)
     }
 
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
-        self.borrow().list(dir)
+        let result = self.borrow().list(dir);
+        self.borrow_mut().track_result(result)
     }
 
     fn read_at(
@@ -46,7 +48,8 @@ impl Files for SharedDisk {
         offset: u64,
         buffer: &mut [u8],
     ) -> Result<Option<usize>, DiskError> {
-        self.borrow_mut().read_at(path, offset, buffer)
+        let result = self.borrow_mut().read_at(path, offset, buffer);
+        self.borrow_mut().track_result(result)
     }
 
     fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
@@ -54,7 +57,8 @@ impl Files for SharedDisk {
     }
 
     fn resolve(&self, effect: &FileEffect) -> DiskOutcome {
-        self.borrow_mut().call(effect)
+        let outcome = self.borrow_mut().call(effect);
+        DiskOutcome { result: self.borrow_mut().track_result(outcome.result), ..outcome }
     }
 
     fn discard_resolved(&self) {

@@ -380,10 +380,12 @@ impl<S: System> SimNode<S> {
         self.cause = cause;
         let (now, effects) = (self.clock.read(world.now()), &self.effects);
         let system = self.system.as_mut().expect("a running node has a system instance");
+        world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
             system.handle(now, input(), effects);
             system.flush(now, effects);
         });
+        world.end_turn(cause);
         self.refresh_role();
         let has_effects = !self.effects.is_empty();
         if let Some(timer) = timer
@@ -393,9 +395,9 @@ impl<S: System> SimNode<S> {
                 world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
         }
         if let Err(panic) = result {
-            self.panicked(world, panic);
+            self.turn_panicked(world, panic);
         }
-        if has_effects {
+        if !self.effects.is_empty() {
             self.run_until_blocked(world);
         }
     }
@@ -435,6 +437,7 @@ impl<S: System> SimNode<S> {
         self.timers.mailbox_drained();
         let system = self.system.as_mut().expect("a running node has a system instance");
         let effects = &self.effects;
+        world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
             while let Some(QueuedInput { input, cause }) = self.mailbox.pop_front() {
                 self.cause = cause;
@@ -442,6 +445,7 @@ impl<S: System> SimNode<S> {
             }
             system.flush(now, effects);
         });
+        world.end_turn(self.cause);
         self.refresh_role();
         let is_idle = self.effects.is_empty();
         // Don't record ticks that have no effects. They outnumber the others by hundreds to one.
@@ -455,7 +459,7 @@ impl<S: System> SimNode<S> {
             }
         }
         if let Err(panic) = result {
-            self.panicked(world, panic);
+            self.turn_panicked(world, panic);
         }
     }
 
@@ -634,6 +638,7 @@ impl<S: System> SimNode<S> {
         cause: u64,
     ) -> Result<(), DiskError> {
         let result = self.disk.borrow_mut().perform(effect);
+        let result = self.disk.borrow_mut().track_result(result);
         if !self.disk.borrow().injected_faults_is_empty() {
             self.record_disk_faults(world, 0);
         }
@@ -1088,7 +1093,11 @@ impl<S: System> SimNode<S> {
     }
 
     /// Handles a node that exited by itself, and schedules a restart if the reason calls for one.
-    pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, halt: Halt) {
+    pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, mut halt: Halt) {
+        let is_planned = matches!(halt.reason, HaltReason::Stopped | HaltReason::Removed);
+        if !is_planned && self.may_stop_on_disk_error(world) {
+            halt.reason = HaltReason::DiskFailed;
+        }
         let stopping = self.stopping;
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
@@ -1125,6 +1134,22 @@ impl<S: System> SimNode<S> {
         let path = String::new().into();
         let what = DiskFault::Quarantined;
         world.record(cause, EventKind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
+    }
+
+    /// Returns `true` if the node has received a disk error since it started, and its contract
+    /// allows it to stop for that reason. Call this only when the node is stopping.
+    pub(super) fn may_stop_on_disk_error(&mut self, world: &World<'_, S::Message>) -> bool {
+        world.effective_plan.contract.stops_on_disk_error && self.disk_mut().take_returned_error()
+    }
+
+    /// Handles a panic during a turn. If it is an acceptable response to a disk error, the node
+    /// exits after its queued effects, which include the failed disk operation.
+    fn turn_panicked(&mut self, world: &mut World<'_, S::Message>, panic: Panic) {
+        if self.may_stop_on_disk_error(world) {
+            self.effects.halt(disk_error_panic(panic));
+        } else {
+            self.panicked(world, panic);
+        }
     }
 
     /// Records a panic in the node's code, which fails the run. The node is not restarted.
@@ -1293,6 +1318,13 @@ impl<S: System> SimNode<S> {
         self.timers_stalled_by = 0;
         self.clock.drift(now, 0, 0);
     }
+}
+
+/// Describes the exit of a node that panicked after a disk error.
+pub(super) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
+    let panic = squall_trace::PanicInfo { place, message };
+    let detail = format!("panicked{}: {}", panic.location_suffix(), panic.message);
+    Halt { reason: HaltReason::DiskFailed, detail }
 }
 
 /// Returns `true` if the effect is a synchronous call whose result the node has already received.

@@ -67,6 +67,7 @@ pub(crate) struct Process {
     clock: Clock,
     seed: u64,
     diagnostics: Session,
+    assertions: squall_assert::Session,
     /// Exactly one of these two is set.
     file_system: Option<FileSystem>,
     real_dir: Option<RealDir>,
@@ -107,6 +108,7 @@ impl Process {
             seed: boot.random.next_u64(),
             node: Node::new(&boot, data_dir),
             diagnostics: Session::current(),
+            assertions: squall_assert::Session::current(),
             threads: RefCell::default(),
             runnable: RefCell::default(),
             threads_started: Cell::new(0),

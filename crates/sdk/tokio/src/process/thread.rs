@@ -156,7 +156,7 @@ impl Thread {
         let mut result = None;
         process.diagnostics.scope(|| {
             let _ = panics::guard(|| {
-                result = Some(sys::simulate(self, routine));
+                result = Some(process.assertions.scope(|| sys::simulate(self, routine)));
                 self.report_panic();
             });
         });

@@ -1,6 +1,7 @@
 //! Tests of complete simulation runs. They form one binary, because linking takes longer than most
 //! of them.
 
+mod application_macros;
 mod assertions;
 mod async_persist;
 mod availability;

@@ -128,6 +128,18 @@ fn summarize(plan: &SweepPlan, texts: &[String]) -> SweepSummary {
     squall_sweep::merge(&set, &Shard::UNSHARDED.chunks(plan), "RESUME")
 }
 
+#[test]
+fn runs_that_miss_an_application_coverage_point_do_not_count_toward_it() {
+    let mut record = ChunkRecord::new("plan", 1, "a", 0);
+    for (seed, hits) in [(0, 0), (1, 2), (2, 0), (3, 1)] {
+        let point = |name: &str, hits| CoverageHits { name: name.into(), hits, faults: [].into() };
+        let coverage = vec![point("app/common", hits), point("app/rare", 0)];
+        record.push(RunRecord { coverage, ..RunRecord::new(seed) });
+    }
+    let totals = record.footer.coverage.values().map(|sum| (sum.seeds, sum.hits, sum.first));
+    assert_eq!(totals.collect::<Vec<_>>(), [(2, 3, 1), (0, 0, 0)]);
+}
+
 /// Returns the multiplier for randomized tests, from `SQUALL_TEST_SCALE` (default 1).
 fn scale() -> u32 {
     let text = std::env::var("SQUALL_TEST_SCALE");

@@ -186,7 +186,10 @@ impl RunResult<'_> {
 
     /// Lists as many of the reached coverage points as fit on one line.
     fn format_coverage(&self) -> String {
-        let reached = &self.report.coverage;
+        let own = self.report.application_coverage.iter().filter(|(_, hits)| **hits > 0);
+        let built_in = self.report.coverage.iter().map(|reached| reached.point.name());
+        let mut reached: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
+        reached.extend(built_in.map(|name| -> &str { name }));
         if reached.is_empty() {
             return String::new();
         }
@@ -194,8 +197,7 @@ impl RunResult<'_> {
             "          {}: ",
             count(reached.len() as u64, "coverage point", "coverage points")
         );
-        for (shown, point) in reached.iter().enumerate() {
-            let name = point.point.name();
+        for (shown, name) in reached.iter().enumerate() {
             if text.len() + name.len() > LINE_MAX {
                 return text + &format!("and {} more\n", reached.len() - shown);
             }
@@ -343,8 +345,11 @@ impl RunResult<'_> {
         };
         let coverage = report.coverage.iter().map(|reached| {
             let seen = json!({ "hits": reached.hits, "faults": reached.faults });
-            (reached.point.name(), seen)
+            (reached.point.name().to_owned(), seen)
         });
+        let own = report.application_coverage.iter();
+        let coverage = coverage
+            .chain(own.map(|(name, hits)| (name.clone(), json!({ "hits": hits, "faults": [] }))));
         let known = report.counters.entries().into_iter().map(|(name, count)| (name, Some(count)));
         let counters = known.chain(report.counters.unreported().map(|name| (name, None)));
         let set = self.overrides.iter().map(|(key, value)| format!("{key}={value}"));

@@ -224,6 +224,11 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
             hits: u64::from(reached.hits),
             faults: reached.faults.iter().map(|fault| fault.to_string()).collect(),
         })
+        .chain(report.application_coverage.iter().map(|(name, hits)| CoverageHits {
+            name: name.clone(),
+            hits: u64::from(*hits),
+            faults: Vec::new(),
+        }))
         .collect();
     let unreported = squall_system::RaftEventKinds::ALL.without(report.raft_events);
     run.unreported = unreported.iter().map(|kind| kind.name()).collect();

@@ -1,0 +1,121 @@
+//! Connects the `always!`, `sometimes!` and `buggify!` macros in application code to a run.
+//!
+//! The macros are called from deep inside a node, possibly on another thread, so they can't record
+//! events themselves. Their results are queued here and recorded when the node's turn ends.
+
+#![allow(clippy::disallowed_types, reason = "a node's threads run one at a time")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use squall_sim::{KeyedRng, RngStream, StreamKey};
+use squall_system::{Digest, NodeId};
+use squall_trace::EventKind;
+
+/// The probability that an enabled fault point fires, in parts per million. FoundationDB uses the
+/// same value.
+const FIRE_PROBABILITY: u32 = 250_000;
+
+/// The results of the macros in one run.
+pub(crate) struct Probes {
+    rng: KeyedRng,
+    /// The probability that a fault point is enabled in this run, in parts per million.
+    enable_probability: u32,
+    /// The node whose turn it is, or 0. The macros are ignored between turns, when the only code
+    /// that runs is the destructors of a crashed node and the final durability check.
+    node: AtomicU64,
+    is_fault_phase: AtomicBool,
+    has_events: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    events: Vec<EventKind>,
+    /// The coverage points that have been recorded at least once.
+    evaluated: BTreeSet<&'static str>,
+    /// The random stream of each fault point on each node, or `None` if the point is disabled.
+    fault_points: BTreeMap<(&'static str, NodeId), Option<RngStream>>,
+}
+
+impl Probes {
+    pub(crate) fn new(rng: KeyedRng, enable_probability: u32) -> Self {
+        Probes {
+            rng,
+            enable_probability,
+            node: AtomicU64::new(0),
+            is_fault_phase: AtomicBool::new(false),
+            has_events: AtomicBool::new(false),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Attributes the following results to `node`.
+    #[inline]
+    pub(crate) fn begin_turn(&self, node: NodeId, is_fault_phase: bool) {
+        self.node.store(node, Relaxed);
+        self.is_fault_phase.store(is_fault_phase, Relaxed);
+    }
+
+    /// Ends a turn and returns its events, if there are any.
+    #[inline]
+    pub(crate) fn end_turn(&self) -> Option<Vec<EventKind>> {
+        self.node.store(0, Relaxed);
+        self.has_events.load(Relaxed).then(|| {
+            self.has_events.store(false, Relaxed);
+            std::mem::take(&mut self.state().events)
+        })
+    }
+
+    fn current_node(&self) -> Option<NodeId> {
+        Some(self.node.load(Relaxed)).filter(|node| *node != 0)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn push(&self, event: EventKind) {
+        self.state().events.push(event);
+        self.has_events.store(true, Relaxed);
+    }
+}
+
+impl squall_assert::Handler for Probes {
+    fn violated(&self, name: &'static str, message: fmt::Arguments<'_>) {
+        if let Some(node) = self.current_node() {
+            let message = message.to_string().into();
+            self.push(EventKind::AssertionFailed { node, name: name.into(), message });
+        }
+    }
+
+    fn evaluated(&self, name: &'static str, reached: bool) {
+        let Some(node) = self.current_node() else { return };
+        let is_first = self.state().evaluated.insert(name);
+        if reached || is_first {
+            self.push(EventKind::Sometimes { node, name: name.into(), reached });
+        }
+    }
+
+    fn should_inject(&self, name: &'static str) -> bool {
+        let Some(node) = self.current_node().filter(|_| self.is_fault_phase.load(Relaxed)) else {
+            return false;
+        };
+        let stream = |node| {
+            let point = Digest::new().bytes(name.as_bytes()).finish();
+            self.rng.stream(StreamKey::FaultPoint { point, node })
+        };
+        let create = || stream(0).chance(self.enable_probability).then(|| stream(node));
+        let mut state = self.state();
+        let random = state.fault_points.entry((name, node)).or_insert_with(create);
+        let fires = random.as_mut().is_some_and(|random| random.chance(FIRE_PROBABILITY));
+        drop(state);
+        if fires {
+            self.push(EventKind::Buggify { node, name: name.into() });
+        }
+        fires
+    }
+}

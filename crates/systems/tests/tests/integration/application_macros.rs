@@ -1,0 +1,147 @@
+//! Tests `always!`, `sometimes!` and `buggify!`, and the contract for stopping on a disk error.
+
+use std::collections::BTreeSet;
+
+use squall::system::{
+    Boot, Contract, Effects, Halt, Input, Nanos, NodeStatus, Request, RestartContract, System,
+};
+use squall::trace::{EventKind, Phase};
+use squall::{Simulation, SimulationReport, Sut, demo};
+use squall_assert::{always, buggify, sometimes};
+use squall_system::HaltReason;
+
+/// Code that runs before each client operation.
+type Hook = fn(&Effects<()>);
+
+#[derive(Clone, Copy)]
+struct Config {
+    hook: Hook,
+    stops_on_disk_error: bool,
+}
+
+impl std::fmt::Debug for Config {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", self.stops_on_disk_error)
+    }
+}
+
+/// The demo system with a hook.
+struct Hooked(demo::Node, Hook);
+
+impl System for Hooked {
+    type Config = Config;
+    type Message = ();
+
+    fn contract(config: &Config) -> Contract {
+        let Config { stops_on_disk_error, .. } = *config;
+        Contract { restart: RestartContract::Durable, stops_on_disk_error, ..Contract::MINIMAL }
+    }
+
+    fn boot(config: &Config, boot: Boot, effects: &Effects<()>) -> Result<Self, Halt> {
+        Ok(Hooked(demo::Node::boot(&demo::Config::default(), boot, effects)?, config.hook))
+    }
+
+    fn handle(&mut self, now: Nanos, input: Input<()>, effects: &Effects<()>) {
+        if matches!(input, Input::Request { request: Request::Op { .. }, .. }) {
+            (self.1)(effects);
+        }
+        self.0.handle(now, input, effects);
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.0.status()
+    }
+}
+
+fn simulation(stops_on_disk_error: bool, hook: Hook) -> Simulation {
+    let sut = Sut::new::<Hooked>("hooked", "1", move |_| Config { hook, stops_on_disk_error });
+    Simulation::new(sut, "steady").set("cluster.nodes", 1).set("limits.duration", "200ms")
+}
+
+fn signatures(report: &SimulationReport) -> Vec<String> {
+    report.violations().iter().map(|violation| violation.signature()).collect()
+}
+
+/// Returns the times at which a fault point fired.
+fn firings(report: &SimulationReport, point: &str) -> Vec<Nanos> {
+    let fired = |kind: &EventKind| matches!(kind, EventKind::Buggify { name, .. } if name == point);
+    report.events().iter().filter(|event| fired(&event.kind)).map(|event| event.at).collect()
+}
+
+#[test]
+fn false_assertion_is_a_violation() {
+    let hook: Hook = |_| {
+        always!(1 < 2, "holds");
+        always!(2 < 1, "is-ordered", "found {}", 7);
+    };
+    let report = simulation(false, hook).run(0).unwrap();
+    assert_eq!(report.violations()[0].message, "n1 failed the assertion `is-ordered`: found 7");
+    assert_eq!(signatures(&report)[0], "sut/assertion#is-ordered");
+}
+
+#[test]
+fn coverage_points_count_hits_and_include_unreached_ones() {
+    let hook: Hook = |_| {
+        sometimes!(true, "common");
+        sometimes!(false, "rare");
+    };
+    let report = simulation(false, hook).run(0).unwrap();
+    let is_request = |event: &&squall::trace::Event| matches!(event.kind, EventKind::Request { .. });
+    let requests = report.events().iter().filter(is_request).count() as u32;
+    let coverage: Vec<_> = report.application_coverage().collect();
+    assert_eq!(coverage, [("app/common", requests), ("app/rare", 0)]);
+}
+
+#[test]
+fn fault_points_fire_in_some_runs_and_only_during_the_fault_phase() {
+    let simulation = simulation(false, |_| _ = buggify!("point"));
+    let mut is_enabled = BTreeSet::new();
+    for seed in 0..16 {
+        let report = simulation.run(seed).unwrap();
+        let is_settle = |kind: &EventKind| *kind == EventKind::Phase { name: Phase::Settle };
+        let settle = report.events().iter().find(|event| is_settle(&event.kind)).unwrap().at;
+        let firings = firings(&report, "point");
+        assert!(firings.iter().all(|at| *at <= settle), "{firings:?}");
+        is_enabled.insert(!firings.is_empty());
+    }
+    assert_eq!(is_enabled.len(), 2);
+}
+
+#[test]
+fn fault_points_are_independent_and_follow_the_scenario() {
+    let run = |hook, probability| {
+        let simulation = simulation(false, hook).set("cluster.buggify", probability);
+        firings(&simulation.run(3).unwrap(), "point")
+    };
+    let alone: Hook = |_| _ = buggify!("point");
+    assert!(!run(alone, 1).is_empty());
+    assert_eq!(run(|_| _ = (buggify!("other"), buggify!("point")), 1), run(alone, 1));
+    assert_eq!(run(alone, 0), []);
+}
+
+#[test]
+fn contract_decides_whether_stopping_on_a_disk_error_is_a_violation() {
+    let fault = "[{ disk = { at = '50ms', for = '50ms', node = 'n1', what = 'full', room = 0 } }]";
+    let panics: Hook = |effects| effects.disk().append("wal", b"entry").unwrap();
+    let halts: Hook = |effects| {
+        if let Err(error) = effects.disk().append("wal", b"entry") {
+            effects.halt(Halt::library(&error));
+        }
+    };
+    for hook in [panics, halts] {
+        let run = |accepts| simulation(accepts, hook).set("fault", fault).run(0).unwrap();
+        let has_stopped = |report| signatures(report).iter().any(|sig| sig.starts_with("sut/"));
+        let (strict, lenient) = (run(false), run(true));
+        assert!(has_stopped(&strict) && !has_stopped(&lenient));
+        let mut events = lenient.events().iter().map(|event| &event.kind);
+        assert!(events.any(|kind| matches!(kind, EventKind::Disk { error: Some(_), .. })));
+        assert!(matches!(events.next(), Some(EventKind::Halt { reason: HaltReason::DiskFailed, .. })));
+        assert!(events.any(|kind| matches!(kind, EventKind::Start { .. })));
+    }
+}
+
+#[test]
+fn panic_without_a_disk_error_is_always_a_violation() {
+    let report = simulation(true, |_| panic!("unrelated")).run(0).unwrap();
+    assert!(signatures(&report)[0].starts_with("sut/panic"));
+}
