@@ -22,7 +22,8 @@ impl Crate {
 }
 
 /// Returns every dependency that breaks a rule. A crate may depend only on its own layer and lower
-/// ones, except that tests may use the engine. Below `systems`, a Raft library must be optional.
+/// ones, except that tests may use the engine. Below `systems`, a Raft library, or the
+/// crate that wraps it, must be optional.
 fn violations(crates: &[Crate]) -> Vec<String> {
     let mut violations = Vec::new();
     for krate in crates {
@@ -34,7 +35,8 @@ fn violations(crates: &[Crate]) -> Vec<String> {
             {
                 let is_upward = crates.iter().any(|c| c.name() == name && c.layer > highest);
                 let is_required = !is_dev && spec.get("optional") != Some(&Value::Boolean(true));
-                let is_raft = ["raft", "openraft"].contains(&name.as_str());
+                let is_raft = ["raft", "openraft", "squall-raft-rs"].contains(&name.as_str())
+                    && krate.name() != "squall-raft-rs";
                 if is_upward || is_raft && is_required && LAYERS[krate.layer] != "systems" {
                     violations.push(format!("{} -> {name}", krate.name()));
                 }

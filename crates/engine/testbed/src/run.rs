@@ -98,20 +98,20 @@ fn simulate<S: System>(
 ) -> (RunReport, Option<Prefix>) {
     let mut run = Simulator::<S>::new(world, config.clone());
     squall_assert::Session::new(run.world.probes.clone()).scope(|| {
-    run.begin();
-    while run.world.phases.phase() != Phase::Finished
-        && let Some(event) = run.world.step()
-    {
-        if run.world.switch_seed_if_due() {
-            run.reseed();
+        run.begin();
+        while run.world.phases.phase() != Phase::Finished
+            && let Some(event) = run.world.step()
+        {
+            if run.world.switch_seed_if_due() {
+                run.reseed();
+            }
+            if let Some(event) = run.world.filter_client_message(event) {
+                run.dispatch(event);
+            }
+            if !run.world.is_within_limits() {
+                break;
+            }
         }
-        if let Some(event) = run.world.filter_client_message(event) {
-            run.dispatch(event);
-        }
-        if !run.world.is_within_limits() {
-            break;
-        }
-    }
     });
     run.world.finish()
 }

@@ -4,6 +4,8 @@
 //! every event. Like wyhash, each step multiplies two 64-bit words and XORs the halves of the
 //! 128-bit product.
 
+use std::hash::{Hash, Hasher};
+
 /// An incremental 64-bit hash that is stable across platforms and releases.
 ///
 /// ```
@@ -29,6 +31,39 @@ impl Digest {
     #[must_use]
     pub const fn new() -> Self {
         Digest(SEED)
+    }
+
+    /// Returns the hash of a value, such as the `BTreeMap` that holds an application's state.
+    ///
+    /// The result is as stable as the value's [`Hash`] implementation, which the standard library
+    /// may change between Rust releases.
+    ///
+    /// ```
+    /// use squall_system::Digest;
+    ///
+    /// assert_ne!(Digest::of(&("key", 1)), Digest::of(&("key", 2)));
+    /// ```
+    #[must_use]
+    pub fn of(value: &(impl Hash + ?Sized)) -> u64 {
+        struct Adapter(Digest);
+
+        impl Hasher for Adapter {
+            fn write(&mut self, bytes: &[u8]) {
+                self.0 = self.0.bytes(bytes);
+            }
+
+            fn write_usize(&mut self, value: usize) {
+                self.0 = self.0.u64(value as u64);
+            }
+
+            fn finish(&self) -> u64 {
+                self.0.finish()
+            }
+        }
+
+        let mut hasher = Adapter(Digest::new());
+        value.hash(&mut hasher);
+        hasher.finish()
     }
 
     /// Mixes an integer into the hash.

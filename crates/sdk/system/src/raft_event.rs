@@ -190,6 +190,8 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
         /// The node switched to a new cluster configuration (*thesis §4*).
         Conf "raft.conf" {
             /// The index of the entry that introduced the configuration, or 0 for the initial one.
+            /// If the configuration comes from a snapshot that doesn't record that index, the index
+            /// of the snapshot.
             index: u64 = Index,
             /// The voters.
             voters: NodeSet = Nodes,

@@ -37,12 +37,19 @@ openraft::declare_raft_types!(
     /// The `openraft` type configuration.
     pub(crate) Types:
         D = Bytes,
-        R = Reply,
+        R = Applied,
         NodeId = NodeId,
         Node = (),
         SnapshotData = Cursor<Vec<u8>>,
         AsyncRuntime = runtime::Runtime,
 );
+
+/// The reply to an applied entry. It never leaves the node, so it isn't serialized.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct Applied {
+    #[serde(skip)]
+    reply: Option<Reply>,
+}
 
 type Raft = openraft::Raft<Types>;
 

@@ -176,7 +176,7 @@ impl System for Node {
     }
 
     fn summary(message: &Message) -> MessageSummary {
-        squall_node::summarize(message).with_bytes(64)
+        squall_raft_rs::summarize(message).with_bytes(64)
     }
 
     fn describe(message: &Message, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -474,6 +474,7 @@ impl Node {
                     (stored::context(&self.conf_state()), self.replica.snapshot_data());
                 let snapshot = squall_kit::Snapshot { index, term, context, data };
                 message.set_snapshot(stored::snapshot_to_proto(&snapshot));
+                effects.emit(RaftEvent::SnapshotSent { to: message.to, index });
             }
             let report = is_snapshot.then_some(0);
             effects.push(Effect::Send { to: message.to, message, report });

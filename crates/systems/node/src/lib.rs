@@ -43,7 +43,6 @@ mod replicated;
 
 pub use chunked::BACKGROUND_TOKEN_BIT;
 pub use config::Config;
-pub use message::summarize;
 pub use raft_node::RaftNode;
 pub use replicated::Replicated;
 pub use semantics::Semantics;

@@ -221,7 +221,7 @@ impl System for RaftNode {
     }
 
     fn summary(message: &Box<Message>) -> MessageSummary {
-        message::summarize(message)
+        squall_raft_rs::summarize(message)
     }
 
     fn describe(message: &Box<Message>, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -22,3 +22,7 @@ mod node_settings {}
 #[cfg(doctest)]
 #[doc = include_str!("../../../book/src/reference/system-interface.md")]
 mod system_interface {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../book/src/guide/assertions.md")]
+mod assertions {}

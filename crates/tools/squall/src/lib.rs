@@ -168,6 +168,9 @@
 //! * `cli`: the `cli` module and `squall::main`, which give your system the full command line, with
 //!   parallel sweeps, replay, shrinking and trace inspection.
 //! * `tokio`: the `tokio` module, which runs unmodified tokio applications as systems under test.
+//! * `openraft`, `openraft-storage-v1`, `openraft-0-10`: the `openraft` or `openraft_0_10` module,
+//!   which tests an application's own openraft storage and state machine.
+//! * `raft-rs`: the `raft_rs` module, which connects an application's own `Ready` loop.
 //! * `tls`: TLS for the clients of the `torture` command. Implies `cli`.
 
 // This crate runs outside the simulation, so it may use files, the environment and the real clock.
@@ -183,6 +186,10 @@ mod error;
 mod explanation;
 mod logging;
 mod lookup;
+#[cfg(any(feature = "openraft-storage-v1", feature = "openraft-0-10"))]
+mod openraft_modules;
+#[cfg(feature = "raft-rs")]
+pub mod raft_rs;
 mod recording;
 mod report;
 pub mod scenario;
@@ -195,6 +202,8 @@ pub use check::test;
 #[cfg(feature = "cli")]
 pub use cli::main;
 pub use error::Error;
+#[cfg(any(feature = "openraft-storage-v1", feature = "openraft-0-10"))]
+pub use openraft_modules::*;
 pub use report::SimulationReport;
 pub use simulation::Simulation;
 pub use squall_history::Violation;

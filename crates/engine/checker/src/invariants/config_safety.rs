@@ -87,11 +87,15 @@ impl ConfigSafety {
                 self.check_election(event, term, replica, findings);
             }
             RaftEvent::Conf { index, voters, outgoing, learners } => {
-                self.check_configuration(
-                    event,
-                    Configuration { index, voters, outgoing, learners },
-                    findings,
-                );
+                let new = Configuration { index, voters, outgoing, learners };
+                // A snapshot may not record the index of the entry that introduced its members.
+                let in_effect = self.known.range(..index).next_back().map(|(_, (old, _))| *old);
+                let is_restored = index == replica.snapshot
+                    && !self.known.contains_key(&index)
+                    && in_effect.is_some_and(|old| Configuration { index, ..old } == new);
+                if !is_restored {
+                    self.check_configuration(event, new, findings);
+                }
             }
             _ => {}
         }

@@ -69,7 +69,8 @@ impl Handler {
         let host = &self.store.host;
         let id = ProposalId { origin: host.id(), nonce: host.incarnation(), counter: self.id };
         let written = self.raft.client_write(Command { id, session, action }.encode().into()).await;
-        Ok(written.map_err(|error| self.reply_for_error(&error))?.data)
+        let applied = written.map_err(|error| self.reply_for_error(&error))?.data;
+        Ok(applied.reply.expect("every entry has a reply"))
     }
 
     /// Serves a read with ReadIndex, so that no log entry is needed.

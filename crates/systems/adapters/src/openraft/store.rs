@@ -27,7 +27,7 @@ use squall_system::{
 };
 use tokio::sync::{Mutex, Notify};
 
-use super::{Message, Types, Workarounds};
+use super::{Applied, Message, Types, Workarounds};
 use crate::openraft::entry::{
     from_disk, index, leader, log_id, log_term, members, put_members, take_members, term, to_disk,
 };
@@ -498,8 +498,11 @@ impl RaftStateMachine<Types> for Store {
     async fn apply<I: IntoIterator<Item = openraft::Entry<Types>>>(
         &mut self,
         entries: I,
-    ) -> Result<Vec<Reply>, Failure> {
-        let replies = entries.into_iter().map(|entry| self.apply_one(entry)).collect();
+    ) -> Result<Vec<Applied>, Failure> {
+        let replies = entries
+            .into_iter()
+            .map(|entry| Applied { reply: Some(self.apply_one(entry)) })
+            .collect();
         self.notify_applied();
         Ok(replies)
     }

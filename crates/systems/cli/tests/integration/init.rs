@@ -149,6 +149,27 @@ fn system_crate_uses_given_name_and_source() {
 }
 
 #[test]
+fn application_templates_have_every_file_of_the_tested_example() {
+    for (flag, example) in [("--openraft", "openraft-kv"), ("--raft-rs", "raft-rs-kv")] {
+        let tmp = TestDir::empty(example);
+        let result = tmp.run(&["init", flag]);
+        assert_eq!(result.code, 0, "{result:?}");
+        let example = std::path::Path::new(CHECKOUT).join("crates/systems").join(example);
+        for directory in ["src", "examples", "tests/simulation"] {
+            for file in fs::read_dir(example.join(directory)).unwrap() {
+                let name = file.unwrap().file_name();
+                assert!(tmp.path(directory).join(&name).is_file(), "{flag} lacks {name:?}");
+            }
+        }
+        let manifest = fs::read_to_string(tmp.path("Cargo.toml")).unwrap();
+        for path in ["crates/tools/squall\"", "crates/sdk/assert\""] {
+            assert!(manifest.contains(path), "{manifest}");
+        }
+        assert_eq!(tmp.run(&["init", flag, "--histories"]).code, 2);
+    }
+}
+
+#[test]
 fn system_workflow_extracts_reproduce_command() {
     let tmp = TestDir::empty("init-again");
     tmp.run(&["init", "--system", "oar", "--squall", CHECKOUT]);

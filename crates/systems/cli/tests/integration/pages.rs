@@ -22,6 +22,10 @@ use crate::test_dir::{CompletedProcess, TestDir};
 /// The command prefix with which the README runs `squall` from a checkout.
 const CARGO_RUN: &str = "cargo run --bin squall -- ";
 
+/// The pages whose Rust code is quoted from the example applications.
+const QUOTING_PAGES: [&str; 3] =
+    ["README.md", "crates/book/src/guide/openraft.md", "crates/book/src/guide/raft-rs.md"];
+
 /// A line that matches any number of output lines.
 const WILDCARD: &str = "[...]";
 
@@ -277,7 +281,8 @@ fn every_chapter_is_in_the_summary_and_its_rust_code_is_tested() {
         let chapter = chapter.to_string_lossy().into_owned();
         let is_listed = page.path == summary.path || summary.links.contains(&chapter);
         assert!(is_listed, "add {chapter} to SUMMARY.md");
-        if page.blocks.iter().any(|(language, _)| language.starts_with("rust")) {
+        let is_quoting = QUOTING_PAGES.iter().any(|path| page.path == Path::new(path));
+        if !is_quoting && page.blocks.iter().any(|(language, _)| language.starts_with("rust")) {
             assert!(
                 doctests.contains(&chapter),
                 "add {chapter} to the squall-tests crate's lib.rs"
@@ -286,17 +291,22 @@ fn every_chapter_is_in_the_summary_and_its_rust_code_is_tested() {
     }
 }
 
-/// GitHub shows the hidden lines of a doctest, so the README quotes the template of
-/// `squall init --system` instead.
+/// Code that needs a whole application around it can't be a doctest, so these pages quote the
+/// example applications instead. `// ...` stands for omitted lines.
 #[test]
-fn readme_example_matches_init_template() {
-    let template = concat!(
-        include_str!("../../../../tools/squall/src/cli/init/system/lib.rs"),
-        include_str!("../../../../tools/squall/src/cli/init/system/main.rs"),
-        include_str!("../../../../tools/squall/src/cli/init/system/test.rs")
+fn quoted_code_matches_the_example_applications() {
+    let examples = concat!(
+        include_str!("../../../openraft-kv/tests/simulation/sut.rs"),
+        include_str!("../../../openraft-kv/tests/simulation/main.rs"),
+        include_str!("../../../raft-rs-kv/src/server.rs"),
+        include_str!("../../../raft-rs-kv/tests/simulation/sut.rs"),
     );
-    let readme = Page::read(Path::new("README.md"));
-    for item in readme.blocks("rust").flat_map(|(_, block)| block.split("\n\n")) {
-        assert!(template.contains(item.trim()), "not in the template:\n{item}");
+    let lines = |text: &str| text.lines().map(|line| line.trim().to_owned()).collect::<Vec<_>>();
+    let examples = lines(examples);
+    for path in QUOTING_PAGES {
+        let page = Page::read(Path::new(path));
+        for line in page.blocks("rust,ignore").flat_map(|(_, block)| lines(block)) {
+            assert!(line == "// ..." || examples.contains(&line), "{path} misquotes `{line}`");
+        }
     }
 }

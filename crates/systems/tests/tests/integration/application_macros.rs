@@ -86,7 +86,8 @@ fn coverage_points_count_hits_and_include_unreached_ones() {
         sometimes!(false, "rare");
     };
     let report = simulation(false, hook).run(0).unwrap();
-    let is_request = |event: &&squall::trace::Event| matches!(event.kind, EventKind::Request { .. });
+    let is_request =
+        |event: &&squall::trace::Event| matches!(event.kind, EventKind::Request { .. });
     let requests = report.events().iter().filter(is_request).count() as u32;
     let coverage: Vec<_> = report.application_coverage().collect();
     assert_eq!(coverage, [("app/common", requests), ("app/rare", 0)]);
@@ -116,7 +117,7 @@ fn fault_points_are_independent_and_follow_the_scenario() {
     let alone: Hook = |_| _ = buggify!("point");
     assert!(!run(alone, 1).is_empty());
     assert_eq!(run(|_| _ = (buggify!("other"), buggify!("point")), 1), run(alone, 1));
-    assert_eq!(run(alone, 0), []);
+    assert!(run(alone, 0).is_empty());
 }
 
 #[test]
@@ -135,7 +136,10 @@ fn contract_decides_whether_stopping_on_a_disk_error_is_a_violation() {
         assert!(has_stopped(&strict) && !has_stopped(&lenient));
         let mut events = lenient.events().iter().map(|event| &event.kind);
         assert!(events.any(|kind| matches!(kind, EventKind::Disk { error: Some(_), .. })));
-        assert!(matches!(events.next(), Some(EventKind::Halt { reason: HaltReason::DiskFailed, .. })));
+        assert!(matches!(
+            events.next(),
+            Some(EventKind::Halt { reason: HaltReason::DiskFailed, .. })
+        ));
         assert!(events.any(|kind| matches!(kind, EventKind::Start { .. })));
     }
 }

@@ -1,7 +1,8 @@
 //! The `squall init` command, which sets up a project.
 //!
 //! By default it writes a scenario, the scenario schema, `squall.toml`, a `.gitignore` entry and
-//! optionally a GitHub workflow. `--system` adds a crate with an adapter template, and
+//! optionally a GitHub workflow. `--openraft` and `--raft-rs` add an example application with
+//! simulation tests, `--system` adds a crate with an adapter template, and
 //! `--histories` writes only a workflow that checks recorded histories. On a terminal, it asks
 //! interactively if none of these flags is given.
 //!
@@ -13,32 +14,43 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 use super::{exit, format, output, program, runs};
 use crate::cli::output::{Color, CommandError, Style};
 
-/// The opening question of interactive `squall init`, which offers three numbered choices.
+/// The opening question of interactive `squall init`, which offers five numbered choices.
 const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
-     implementation, in Rust\n  3  histories recorded by your own tests, in any language";
+     implementation, in Rust\n  3  histories recorded by your own tests, in any language\n  4  an \
+     application on openraft\n  5  an application on raft-rs";
 
 /// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
+#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "system", "histories"]))]
 pub(crate) struct InitArgs {
     /// The project directory. Defaults to the current directory, or with --system, to a new
     /// directory named after the crate.
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
+    /// Also create an openraft application with its own storage and state machine, and simulation
+    /// tests for it.
+    #[arg(long)]
+    openraft: bool,
+    /// Also create a raft-rs application on tokio with its own storage and `Ready` loop, and
+    /// simulation tests for it.
+    #[arg(long)]
+    raft_rs: bool,
     /// Also create a crate with this name, containing an adapter template for your Raft library and
     /// a test.
     #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
     system: Option<String>,
     /// Create a workflow that checks the histories recorded by your own tests, and an example
     /// history.
-    #[arg(long, conflicts_with = "system")]
+    #[arg(long)]
     histories: bool,
-    /// Where to get squall from: a git URL, which the workflow pins to its current HEAD. With
-    /// --system, a local path or a version also works.
+    /// Where to get squall from: a git URL, which the workflow pins to its current HEAD. For a
+    /// crate, a local path or a version also works. With --openraft and --raft-rs, the default is the
+    /// source directory that this binary was built from.
     #[arg(long, value_name = "SOURCE")]
     squall: Option<String>,
 }
@@ -57,6 +69,24 @@ const NAME: &str = "my-raft";
 
 type Files = Vec<(&'static str, String)>;
 
+/// The manifest of an example application, and its other files by path.
+type Application = (&'static str, &'static [(&'static str, &'static str)]);
+
+macro_rules! application {
+    ($directory:literal: $($path:literal),+) => {
+        application!(@ $directory: $($path,)+ "src/lib.rs", "src/disk.rs", "examples/squall.rs",
+            "tests/simulation/main.rs", "tests/simulation/sut.rs")
+    };
+    (@ $directory:literal: $($path:literal),+) => {(
+        include_str!(concat!("init/", $directory, "/manifest.toml")),
+        &[$(($path, include_str!(concat!("init/", $directory, "/", $path)))),+],
+    )};
+}
+
+const OPENRAFT: Application = application!("openraft": "src/log_store.rs", "src/state_machine.rs");
+
+const RAFT_RS: Application = application!("raft-rs": "src/server.rs", "src/storage.rs");
+
 /// Runs `squall init`.
 pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
     let args = prompt_if_interactive(args)?;
@@ -64,7 +94,9 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
     let directory = args.directory.clone().or(named).unwrap_or_else(|| PathBuf::from("."));
     let squall = args.squall.as_deref();
     let mut files = match &args.system {
-        Some(name) => system_files(name, &dependency_source(squall)?),
+        Some(name) => system_files(name, &dependency_source(squall, "kit")?),
+        None if args.openraft => application_files(OPENRAFT, squall)?,
+        None if args.raft_rs => application_files(RAFT_RS, squall)?,
         None if args.histories => history_check_files(squall)?,
         None => {
             let text = include_str!("init/workflow.yml");
@@ -94,6 +126,9 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
                 "    next  {here}cargo test\n          then follow the numbered comments in \
                  src/lib.rs\n"
             )
+        }
+        None if args.openraft || args.raft_rs => {
+            format!("    next  {here}cargo test\n          then read tests/simulation/sut.rs\n")
         }
         None if args.histories => format!("    next  {here}squall check {EXAMPLE}\n"),
         None if squall.is_some() => format!("    next  {here}squall run basic\n"),
@@ -178,7 +213,7 @@ fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
     let module = |name: &str| name.replace('-', "_");
     let named = |text: &str| text.replace(NAME, name).replace(&module(NAME), &module(name));
     let manifest = named(include_str!("init/system/manifest.toml"))
-        .replace("KIT_SOURCE", kit)
+        .replace("SDK_SOURCE", kit)
         .replace("SOURCE", squall);
     let mut files = repository_files(Some(include_str!("init/system/workflow.yml").to_owned()));
     let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
@@ -192,10 +227,30 @@ fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
     files
 }
 
-/// Returns the manifest keys that locate `squall` and `squall-kit`, such as `git = "..."`.
+/// Returns the files for `--openraft` or `--raft-rs`: the default ones, plus the application.
+fn application_files(
+    (manifest, sources): Application,
+    squall: Option<&str>,
+) -> Result<Files, CommandError> {
+    let checkout = env!("CARGO_MANIFEST_DIR");
+    let squall = squall.or(Path::new(checkout).join("../../sdk").is_dir().then_some(checkout));
+    let [squall, assert] = dependency_source(squall, "assert")?;
+    let command = "cargo run --release --features cli --example squall --";
+    let workflow =
+        include_str!("init/system/workflow.yml").replace("cargo run --release --", command);
+    let mut files = repository_files(Some(workflow));
+    files.push(("Cargo.toml", manifest.replace("SDK_SOURCE", &assert).replace("SOURCE", &squall)));
+    // Squall's own test suite runs these tests too, and can afford fewer seeds.
+    let more_seeds = |text: &str| text.replace("SEEDS: u64 = 1;", "SEEDS: u64 = 10;");
+    files.extend(sources.iter().map(|(path, text)| (*path, more_seeds(text))));
+    Ok(files)
+}
+
+/// Returns the manifest keys, such as `git = "..."`, that locate `squall` and the crate in the
+/// directory `sdk_crate` under `crates/sdk`.
 ///
 /// There is no default source, because a guessed registry name could belong to another crate.
-fn dependency_source(text: Option<&str>) -> Result<[String; 2], CommandError> {
+fn dependency_source(text: Option<&str>, sdk_crate: &str) -> Result<[String; 2], CommandError> {
     let text = text.ok_or_else(|| {
         CommandError::bad_input("missing --squall <SOURCE>: a local path, a git URL or a version")
     })?;
@@ -217,9 +272,9 @@ fn dependency_source(text: Option<&str>) -> Result<[String; 2], CommandError> {
              or a version"
         ))
     })?;
-    let kit = package.join("../../sdk/kit");
-    let kit = kit.canonicalize().unwrap_or(kit);
-    Ok([package, kit].map(|path| format!("path = {:?}", path.display().to_string())))
+    let sdk = package.join("../../sdk").join(sdk_crate);
+    let sdk = sdk.canonicalize().unwrap_or(sdk);
+    Ok([package, sdk].map(|path| format!("path = {:?}", path.display().to_string())))
 }
 
 /// Validates the name of the new crate.
@@ -262,7 +317,8 @@ fn add_to_gitignore(path: &Path) -> Result<bool, CommandError> {
 /// Prompts for the arguments if none were given and this is an interactive terminal; otherwise
 /// returns them unchanged.
 fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
-    let has_flags = args.system.is_some() || args.histories || args.squall.is_some();
+    let has_template = args.openraft || args.raft_rs || args.system.is_some() || args.histories;
+    let has_flags = has_template || args.squall.is_some();
     if has_flags || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(args);
     }
@@ -293,12 +349,14 @@ fn prompt(
         }
     };
     let message_of = |error: CommandError| error.message;
-    let is_subject = |text: &str| match ["1", "2", "3"].contains(&text) {
+    let is_subject = |text: &str| match ["1", "2", "3", "4", "5"].contains(&text) {
         true => Ok(()),
-        false => Err("Enter a number from 1 to 3.".to_owned()),
+        false => Err("Enter a number from 1 to 5.".to_owned()),
     };
     let is_repository = |text: &str| workflow("", text).map(drop).map_err(message_of);
-    match &*ask(&format!("{FIRST_PROMPT}\n1, 2 or 3"), &is_subject)? {
+    let is_source = |text: &str| dependency_source(Some(text), "kit").map(drop).map_err(message_of);
+    let source_question = "Source of the squall dependency (local path, git URL or version)";
+    match &*ask(&format!("{FIRST_PROMPT}\n1 to 5"), &is_subject)? {
         "2" => {
             let is_name = |text: &str| match text {
                 "" => Ok(()),
@@ -306,10 +364,11 @@ fn prompt(
             };
             let name = ask(&format!("Name of the new crate [{NAME}]"), &is_name)?;
             args.system = Some(if name.is_empty() { NAME.to_owned() } else { name });
-            let is_source =
-                |text: &str| dependency_source(Some(text)).map(drop).map_err(message_of);
-            let question = "Source of the squall dependency (local path, git URL or version)";
-            args.squall = Some(ask(question, &is_source)?);
+            args.squall = Some(ask(source_question, &is_source)?);
+        }
+        choice @ ("4" | "5") => {
+            (args.openraft, args.raft_rs) = (choice == "4", choice == "5");
+            args.squall = Some(ask(source_question, &is_source)?);
         }
         "3" => {
             args.histories = true;
@@ -334,12 +393,17 @@ fn flags(args: &InitArgs) -> String {
             .as_ref()
             .map_or(String::new(), |value| format!(" --{flag} {}", format::shell_quote(value)))
     };
-    let histories = if args.histories { " --histories" } else { "" };
+    let switches = [
+        (args.openraft, " --openraft"),
+        (args.raft_rs, " --raft-rs"),
+        (args.histories, " --histories"),
+    ];
+    let switch = switches.into_iter().find(|(is_set, _)| *is_set).map_or("", |(_, flag)| flag);
     let directory = args
         .directory
         .as_ref()
         .map_or(String::new(), |directory| format!(" {}", format::quote_path(directory)));
-    named("system", &args.system) + histories + &named("squall", &args.squall) + &directory
+    named("system", &args.system) + switch + &named("squall", &args.squall) + &directory
 }
 
 #[cfg(test)]
@@ -358,8 +422,9 @@ mod tests {
         let (args, printed) = asked("2\nMy Raft\noar-raft\n1.2\n");
         assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
         assert!(printed.contains("expected a crate name"), "{printed}");
-        let (args, printed) = asked("4\n3\nnowhere\n");
+        assert_eq!(flags(&asked("5\n1.2\n").0.expect("answered")), " --raft-rs --squall 1.2");
+        let (args, printed) = asked("6\n3\nnowhere\n");
         assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
-        assert!(printed.contains("from 1 to 3") && printed.contains("not a URL"), "{printed}");
+        assert!(printed.contains("from 1 to 5") && printed.contains("not a URL"), "{printed}");
     }
 }

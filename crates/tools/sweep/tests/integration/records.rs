@@ -134,7 +134,7 @@ fn runs_that_miss_an_application_coverage_point_do_not_count_toward_it() {
     for (seed, hits) in [(0, 0), (1, 2), (2, 0), (3, 1)] {
         let point = |name: &str, hits| CoverageHits { name: name.into(), hits, faults: [].into() };
         let coverage = vec![point("app/common", hits), point("app/rare", 0)];
-        record.push(RunRecord { coverage, ..RunRecord::new(seed) });
+        record.push(RunRecord { coverage, ..RunRecord::new(seed, [].into()) });
     }
     let totals = record.footer.coverage.values().map(|sum| (sum.seeds, sum.hits, sum.first));
     assert_eq!(totals.collect::<Vec<_>>(), [(2, 3, 1), (0, 0, 0)]);

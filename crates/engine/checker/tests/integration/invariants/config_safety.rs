@@ -47,6 +47,19 @@ fn configurations_appear_in_index_order() {
 }
 
 #[test]
+fn snapshot_may_report_its_configuration_at_its_own_index() {
+    let restored = |voters: &[NodeId]| {
+        let mut run = cluster();
+        run.conf(1, 5, &[1, 2, 3, 4], &[]).conf(1, 9, &[1, 2, 4], &[]);
+        run.report(2, RaftEvent::SnapshotInstalled { index: 7, term: Some(1), digest: None });
+        run.conf(2, 7, voters, &[]);
+        run
+    };
+    restored(&[1, 2, 3, 4]).assert_ok();
+    restored(&[1, 2, 3]).assert_violation("config-safety/out-of-order");
+}
+
+#[test]
 fn simple_change_affects_at_most_one_voter() {
     cluster().conf(1, 5, &[1, 2, 3, 4], &[]).conf(1, 6, &[1, 2, 4], &[]).assert_ok();
     cluster().conf(1, 5, &[1, 2, 3, 4, 5], &[]).assert_violation("config-safety/jumped");

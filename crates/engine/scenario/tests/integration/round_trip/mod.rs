@@ -291,6 +291,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     injected_bug: (require.len() == 1).then(|| "no-fsync".to_owned()),
                     sut: (require.len() == 2).then(|| "exec:./node --id 'a b'".to_owned()),
                     cluster: ClusterOptions {
+                        buggify: 500_000,
                         nodes: NODES - 3,
                         learners: 1,
                         spares: 2,

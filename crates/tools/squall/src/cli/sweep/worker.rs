@@ -227,7 +227,7 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
         .chain(report.application_coverage.iter().map(|(name, hits)| CoverageHits {
             name: name.clone(),
             hits: u64::from(*hits),
-            faults: Vec::new(),
+            faults: Default::default(),
         }))
         .collect();
     let unreported = squall_system::RaftEventKinds::ALL.without(report.raft_events);

@@ -1,0 +1,90 @@
+//! Carries openraft's requests and responses over the simulated network.
+
+#![allow(clippy::disallowed_types, reason = "each node runs on its own thread")]
+
+use std::fmt::{self, Debug};
+use std::marker::PhantomData;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use squall_system::{MessageSummary, NodeId};
+use squall_tokio::{Message, Node, Rpc, RpcError};
+
+/// The bounds that a request or response must satisfy.
+pub(crate) trait Body: Debug + Send + 'static {}
+
+impl<T: Debug + Send + 'static> Body for T {}
+
+/// A message of type `T` whose response has the type `R`.
+///
+/// Many of openraft's types are not `Clone`, so clones of an envelope share one body. That is
+/// sufficient because the contract rules out duplicated messages.
+struct Envelope<T, R = ()> {
+    summary: MessageSummary,
+    body: Arc<Mutex<Option<T>>>,
+    response: PhantomData<fn() -> R>,
+}
+
+impl<T, R> Envelope<T, R> {
+    fn new(summary: MessageSummary, body: T) -> Self {
+        Envelope { summary, body: Arc::new(Mutex::new(Some(body))), response: PhantomData }
+    }
+
+    fn body(&self) -> MutexGuard<'_, Option<T>> {
+        self.body.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn open(self) -> T {
+        self.body().take().expect("messages are never duplicated")
+    }
+}
+
+impl<T, R> Clone for Envelope<T, R> {
+    fn clone(&self) -> Self {
+        Envelope { body: Arc::clone(&self.body), ..*self }
+    }
+}
+
+impl<T: Debug, R> Debug for Envelope<T, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.body().as_ref().map_or(Ok(()), |body| body.fmt(f))
+    }
+}
+
+impl<T: Body, R: Body> Message for Envelope<T, R> {
+    fn summary(&self) -> MessageSummary {
+        self.summary
+    }
+}
+
+impl<T: Body, R: Body> Rpc for Envelope<T, R> {
+    type Response = Envelope<R>;
+}
+
+/// Sends a request to the function that `to` has passed to [`serve`] for the same two types.
+pub(crate) async fn call<T: Body, R: Body>(
+    node: &Node,
+    to: NodeId,
+    summary: MessageSummary,
+    request: T,
+) -> Result<R, RpcError> {
+    Ok(node.call(to, Envelope::<T, R>::new(summary, request)).await?.open())
+}
+
+/// Handles each request of type `T` in a new task. If `handler` returns `None` because openraft has
+/// shut down, the call fails.
+pub(crate) fn serve<T: Body, R: Body>(
+    node: &Node,
+    handler: impl AsyncFn(T) -> Option<(MessageSummary, R)> + 'static,
+) {
+    let (mut calls, handler) = (node.calls::<Envelope<T, R>>(), std::rc::Rc::new(handler));
+    tokio::task::spawn_local(async move {
+        loop {
+            let ((request, responder), handler) = (calls.recv().await, handler.clone());
+            tokio::task::spawn_local(async move {
+                if let Some((summary, response)) = handler(request.open()).await {
+                    responder.respond(Envelope::new(summary, response));
+                }
+            });
+        }
+    });
+}

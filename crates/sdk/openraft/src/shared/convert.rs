@@ -1,0 +1,62 @@
+//! Converts openraft's log IDs, memberships and entries to the tracker's types.
+
+use squall_kit::ClusterConfig;
+use squall_system::NodeId;
+
+use super::openraft::{EntryPayload, Membership, RaftTypeConfig};
+use super::{Application, LogId, SupportedTypes, committed_leader};
+use crate::tracker::{IndexedConfig, LogEntry, MachineState, Position, TERM_FACTOR};
+
+/// Returns `true` if a term can have several leaders, so that only the pair of term and node is
+/// unique. This is openraft's default.
+pub(super) fn has_unique_terms<C: SupportedTypes>() -> bool {
+    committed_leader::<C>(1, 1) != committed_leader::<C>(1, 2)
+}
+
+pub(super) fn position<C: SupportedTypes>(id: Option<&LogId<C>>) -> Position {
+    let Some(id) = id else { return Position::default() };
+    // The fields of a leader ID depend on openraft's features and on the application's types, but
+    // every kind can be constructed and compared. Search for the lowest equal one.
+    let is_below = |packed: u64| {
+        committed_leader::<C>(packed / TERM_FACTOR, packed % TERM_FACTOR) < id.leader_id
+    };
+    let (mut low, mut high) = (0, TERM_FACTOR);
+    while is_below(high) && high < u64::MAX / 2 {
+        (low, high) = (high, high * 2);
+    }
+    while low < high {
+        let middle = low.midpoint(high);
+        (low, high) = if is_below(middle) { (middle + 1, high) } else { (low, middle) };
+    }
+    let term = if has_unique_terms::<C>() { low } else { low / TERM_FACTOR };
+    Position { index: id.index.saturating_add(1), term }
+}
+
+/// Converts a membership. In a joint configuration, openraft lists the outgoing voters first.
+fn members<C: SupportedTypes>(membership: &Membership<NodeId, C::Node>) -> ClusterConfig {
+    let mut halves = membership.get_joint_config().iter().rev();
+    let mut half = || halves.next().into_iter().flatten().copied().collect();
+    ClusterConfig { voters: half(), outgoing: half(), learners: membership.learner_ids().collect() }
+}
+
+pub(super) fn log_entry<A: Application>(entry: &<A::Types as RaftTypeConfig>::Entry) -> LogEntry {
+    let position = position::<A::Types>(Some(&entry.log_id));
+    match &entry.payload {
+        EntryPayload::Blank => LogEntry::blank(position),
+        EntryPayload::Normal(command) => LogEntry::command(position, &A::describe_command(command)),
+        EntryPayload::Membership(membership) => {
+            LogEntry::membership(position, members::<A::Types>(membership))
+        }
+    }
+}
+
+/// Returns the state that a state machine reports about itself.
+pub(super) fn machine_state<C: SupportedTypes>(
+    applied: Option<&LogId<C>>,
+    membership: &super::StoredMembership<C>,
+    digest: Option<u64>,
+) -> MachineState {
+    let index = position::<C>(membership.log_id().as_ref()).index;
+    let config = IndexedConfig { index, members: members::<C>(membership.membership()) };
+    MachineState { applied: position::<C>(applied), config, digest }
+}

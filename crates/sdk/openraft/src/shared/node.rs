@@ -1,0 +1,164 @@
+//! Starts and stops a node.
+
+use std::marker::PhantomData;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use squall_system::options::MILLI;
+use squall_system::{
+    Capabilities, ConfigOverrides, Contract, Halt, HaltReason, Nanos, PortableSettings,
+    RaftEventKind, RaftEventKinds, ReadMode, SettingsSupport, StartMode, Support,
+};
+use squall_tokio::{BoxError, Node, Storage};
+
+use super::openraft::{Config, SnapshotPolicy};
+use super::server::Server;
+use super::{Application, network, storage};
+use crate::Settings;
+use crate::tracker::Tracker;
+
+/// Runs the application `A` on a simulated tokio runtime.
+///
+/// The system under test is `squall_tokio::TokioNode<Openraft<A>>`. The function
+/// `squall::openraft::sut` creates it for you.
+#[derive(Debug)]
+pub struct Openraft<A>(PhantomData<A>);
+
+impl<A: Application> squall_tokio::Application for Openraft<A> {
+    type Config = Settings;
+
+    fn contract(settings: &Settings) -> Contract {
+        use RaftEventKind::{LeaseRefused, Proposed, TornTail, Vote};
+        let mut unreported = RaftEventKinds::of(&[TornTail, Proposed, LeaseRefused]);
+        if !super::has_unique_terms::<A::Types>() {
+            unreported.insert(Vote);
+        }
+        let mut contract = Contract {
+            capabilities: Capabilities {
+                membership: true,
+                joint: true,
+                learners: true,
+                transfer: super::SUPPORTS_TRANSFER,
+                always_replies: true,
+                ..Capabilities::NONE
+            },
+            stops_on_disk_error: true,
+            settings: settings_support(&settings.portable, &config::<A>(&settings.portable)),
+            raft_events: RaftEventKinds::ALL.without(unreported),
+            ..squall_tokio::CONTRACT
+        };
+        A::contract(&mut contract);
+        // openraft's RPCs assume at-most-once delivery.
+        contract.link.duplicates = false;
+        contract
+    }
+
+    fn storage(_: &Settings) -> Storage {
+        A::storage()
+    }
+
+    fn apply_overrides(settings: &Settings, overrides: &ConfigOverrides) -> Settings {
+        let mut settings = *settings;
+        overrides.apply(&mut settings.portable);
+        settings
+    }
+
+    async fn run(settings: Settings, node: Node) -> Result<(), BoxError> {
+        let contract = Self::contract(&settings);
+        if let Err(halt) = run::<A>(settings, &contract, &node).await {
+            node.halt(halt);
+        }
+        Ok(())
+    }
+}
+
+/// Runs a node until it is asked to stop, or fails.
+async fn run<A: Application>(
+    settings: Settings,
+    contract: &Contract,
+    node: &Node,
+) -> Result<(), Halt> {
+    let config = config::<A>(&settings.portable).validate();
+    let config =
+        config.map_err(|error| Halt::library(&format!("invalid configuration: {error}")))?;
+    let opened = A::open(node.data_dir()).await;
+    let (application, mut log, mut machine) = opened.map_err(|error| Halt {
+        reason: HaltReason::Corrupt,
+        detail: format!("cannot open the storage: {error}"),
+    })?;
+    let application = Arc::new(application);
+    let inconsistent = |error: BoxError| Halt {
+        reason: HaltReason::Inconsistent,
+        detail: format!("cannot recover from the storage: {error}"),
+    };
+    let recovered = storage::recover(node, &*application, &mut log, &mut machine).await;
+    let tracker =
+        Tracker::new(node.clone(), settings.workarounds, recovered.map_err(inconsistent)?);
+    let raft = storage::start(Arc::new(config), &tracker, &application, log, machine).await;
+    let raft = raft.map_err(inconsistent)?;
+
+    if let StartMode::Bootstrap { voters, .. } = node.start_mode()
+        && voters.contains(node.id())
+    {
+        let (raft, nodes) = (raft.clone(), Server::<A>::nodes(voters));
+        // This fails harmlessly if the node is already initialized.
+        tokio::task::spawn_local(async move { drop(raft.initialize(nodes).await) });
+    }
+    network::serve::<A>(&raft, &tracker);
+    Rc::new(Server::new(application, raft.clone(), tracker.clone(), contract)).start();
+    tokio::select! {
+        biased;
+        halt = super::watch::<A>(&raft, &tracker) => Err(halt),
+        () = node.stopped() => {
+            // The node exits whether or not the library shuts down cleanly.
+            let _ = raft.shutdown().await;
+            Ok(())
+        }
+    }
+}
+
+/// Returns openraft's configuration for the scenario's settings, as adjusted by the application.
+fn config<A: Application>(settings: &PortableSettings) -> Config {
+    let heartbeat_interval = settings.heartbeat_interval().div_ceil(MILLI);
+    let election_timeout = settings.election_timeout().div_ceil(MILLI).max(heartbeat_interval + 1);
+    let mut config = Config {
+        heartbeat_interval,
+        election_timeout_min: election_timeout,
+        election_timeout_max: 2 * election_timeout,
+        snapshot_policy: match settings.snapshot_every {
+            0 => SnapshotPolicy::Never,
+            entries => SnapshotPolicy::LogsSinceLast(entries),
+        },
+        max_in_snapshot_log_to_keep: settings.catch_up_entries,
+        ..super::base_config(settings)
+    };
+    A::configure(&mut config);
+    config
+}
+
+/// Compares the requested settings with the configuration that is in effect.
+fn settings_support(requested: &PortableSettings, config: &Config) -> SettingsSupport {
+    fn support<T: PartialEq>(requested: T, effective: T) -> Support<T> {
+        if requested == effective { Support::Honored } else { Support::Fixed(effective) }
+    }
+
+    let nanos = |millis: u64| -> Nanos { millis.saturating_mul(MILLI) };
+    let snapshot_every = match config.snapshot_policy {
+        SnapshotPolicy::LogsSinceLast(entries) => entries,
+        SnapshotPolicy::Never => 0,
+    };
+    SettingsSupport {
+        election_timeout: support(requested.election_timeout(), nanos(config.election_timeout_min)),
+        heartbeat_interval: support(
+            requested.heartbeat_interval(),
+            nanos(config.heartbeat_interval),
+        ),
+        pre_vote: super::pre_vote(config)
+            .map_or(Support::Fixed(false), |pre_vote| support(requested.pre_vote, pre_vote)),
+        check_quorum: Support::Fixed(false),
+        snapshot_every: support(requested.snapshot_every, snapshot_every),
+        catch_up_entries: support(requested.catch_up_entries, config.max_in_snapshot_log_to_keep),
+        read_mode: Support::Fixed(ReadMode::ReadIndex),
+        ..SettingsSupport::ALL
+    }
+}

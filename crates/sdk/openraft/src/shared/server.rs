@@ -1,0 +1,242 @@
+//! Serves client requests, membership changes and leadership transfers.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use squall_kit::ClusterConfig;
+use squall_system::diagnostics::{Level, log};
+use squall_system::{
+    AdminRequest, ConfChange, Contract, Key, NodeId, NodeSet, Op, Output, RaftEvent, ReadMode,
+    ReadPath, Refusal, Reply, Request, RequestId, Response, Role, StartMode, Support,
+};
+use squall_tokio::BoxError;
+use tokio::sync::Mutex;
+use tokio::task::spawn_local;
+use tokio::time::{sleep, timeout};
+
+use super::openraft::error::{ChangeMembershipError, ClientWriteError};
+use super::openraft::{ChangeMembers, RaftTypeConfig};
+use super::{Application, Raft};
+use crate::tracker::{State, Tracker};
+
+/// The time after which a request is abandoned, in maximum election timeouts.
+const REQUEST_TIMEOUTS: u32 = 7;
+
+/// The delay between two attempts to complete an interrupted membership change.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+type NodeOf<A> = <<A as Application>::Types as RaftTypeConfig>::Node;
+
+/// The request handlers of one node. A handler that fails early returns its reply as an `Err`.
+pub(super) struct Server<A: Application> {
+    application: Arc<A>,
+    raft: Raft<A>,
+    tracker: Tracker,
+    /// The mechanism by which the application serves reads.
+    read_path: ReadPath,
+    /// Locked during a membership change or transfer, which takes several calls to openraft.
+    admin: Mutex<()>,
+}
+
+impl<A: Application> Server<A> {
+    pub(super) fn new(
+        application: Arc<A>,
+        raft: Raft<A>,
+        tracker: Tracker,
+        contract: &Contract,
+    ) -> Self {
+        let read_path = match contract.settings.read_mode {
+            Support::Fixed(ReadMode::Lease) => ReadPath::Lease,
+            Support::Fixed(ReadMode::Log) => ReadPath::Log,
+            Support::Fixed(ReadMode::Local) => ReadPath::Local,
+            _ => ReadPath::ReadIndex,
+        };
+        Server { application, raft, tracker, read_path, admin: Mutex::new(()) }
+    }
+
+    /// Returns openraft's metadata for a set of nodes.
+    pub(super) fn nodes(ids: NodeSet) -> BTreeMap<NodeId, NodeOf<A>> {
+        ids.iter().map(|id| (id, A::node(id))).collect()
+    }
+
+    /// Starts to accept requests.
+    pub(super) fn start(self: Rc<Self>) {
+        spawn_local(Rc::clone(&self).complete_changes());
+        let mut requests = self.tracker.node.client_requests();
+        spawn_local(async move {
+            loop {
+                let (id, request) = requests.recv().await;
+                spawn_local(Rc::clone(&self).serve(id, request));
+            }
+        });
+    }
+
+    async fn serve(self: Rc<Self>, id: RequestId, request: Request) {
+        let reply = self.dispatch(id, request);
+        let (Ok(reply) | Err(reply)) = if self.tracker.workarounds.time_out_requests {
+            let timed_out = Err(Reply::Unknown("the request timed out"));
+            timeout(self.election_timeout() * REQUEST_TIMEOUTS, reply).await.unwrap_or(timed_out)
+        } else {
+            reply.await
+        };
+        self.tracker.node.reply(id, reply);
+    }
+
+    async fn dispatch(&self, id: RequestId, request: Request) -> Result<Reply, Reply> {
+        if let Request::Op { op: Op::Get { key }, .. } = request {
+            return self.read(id, key).await;
+        }
+        self.require_leader()?;
+        let unknown = |error| failed(&error, Reply::Unknown("the write returned an error"));
+        match request {
+            Request::Op { op, session: None, .. } => {
+                let (output, log_id) =
+                    self.application.write(&self.raft, op).await.map_err(unknown)?;
+                let index = super::position::<A::Types>(Some(&log_id)).index;
+                Ok(Reply::Ok { response: Response::Output(output), index, path: ReadPath::Log })
+            }
+            Request::Op { .. } | Request::OpenSession => {
+                self.application.write_in_session(&self.raft, request).await.map_err(unknown)
+            }
+            Request::Admin(admin) => {
+                let _lock = self.admin.try_lock().or(Err(Reply::Failed(Refusal::ChangePending)))?;
+                let index = match admin {
+                    AdminRequest::Reconfigure { changes, .. } => self.reconfigure(&changes).await?,
+                    AdminRequest::Transfer { to } => self.transfer(to).await.map(|()| 0)?,
+                };
+                Ok(Reply::Ok { response: Response::Changed, index, path: ReadPath::Log })
+            }
+        }
+    }
+
+    async fn read(&self, request: RequestId, key: Key) -> Result<Reply, Reply> {
+        let value = self.application.read(&self.raft, key).await.map_err(|error| {
+            failed(
+                &error,
+                self.require_leader().err().unwrap_or(Reply::Failed(Refusal::ReadTimeout)),
+            )
+        })?;
+        // The exact index at which the application read its state is unknown. An upper bound can
+        // hide a stale read from the index-based checks, but never makes a correct read fail them.
+        let (index, path) = (self.tracker.read(|state| state.applying), self.read_path);
+        let is_exempt = self.tracker.workarounds.allow_reads_behind_commit
+            && self
+                .tracker
+                .read(|state| state.role() == Role::Leader && state.is_catching_up_after_restart());
+        if !is_exempt {
+            self.tracker.node.emit(RaftEvent::Read { request, path, index });
+        }
+        Ok(Reply::Ok { response: Response::Output(Output::Value(value)), index, path })
+    }
+
+    fn require_leader(&self) -> Result<(), Reply> {
+        match self.tracker.read(|state| (state.role(), state.leader())) {
+            (Role::Leader, _) => Ok(()),
+            (_, hint) => Err(Reply::Failed(Refusal::NotLeader { hint })),
+        }
+    }
+
+    fn election_timeout(&self) -> Duration {
+        Duration::from_millis(self.raft.config().election_timeout_max)
+    }
+
+    fn members(&self) -> ClusterConfig {
+        self.tracker.read(|state| state.config.members)
+    }
+
+    /// Performs a membership change in three steps: adds the new nodes as learners, changes the
+    /// voters, and removes the departing nodes. Returns the index of the final configuration.
+    async fn reconfigure(&self, changes: &[ConfChange]) -> Result<u64, Reply> {
+        let all = |members: ClusterConfig| members.voters.union(members.learners);
+        if !self.members().outgoing.is_empty() {
+            return Err(Reply::Failed(Refusal::ChangePending));
+        }
+        let goal = self.members().with_changes(changes).map_err(Reply::Failed)?;
+        let added = all(goal).difference(all(self.members()));
+        if !added.is_empty() {
+            self.change(ChangeMembers::AddNodes(Self::nodes(added)), true).await?;
+        }
+        if goal.voters != self.members().voters {
+            let demotes = !goal.learners.intersection(self.members().voters).is_empty();
+            self.change(ChangeMembers::ReplaceAllVoters(goal.voters.iter().collect()), demotes)
+                .await?;
+        }
+        let removed = all(self.members()).difference(all(goal));
+        if !removed.is_empty() {
+            self.change(ChangeMembers::RemoveNodes(removed.iter().collect()), false).await?;
+        }
+        Ok(self.tracker.read(|state| state.config.index))
+    }
+
+    async fn change(
+        &self,
+        change: ChangeMembers<NodeId, NodeOf<A>>,
+        retain: bool,
+    ) -> Result<(), Reply> {
+        let Err(error) = self.raft.change_membership(change, retain).await else { return Ok(()) };
+        Err(match error.api_error() {
+            Some(ClientWriteError::ChangeMembershipError(error)) => Reply::Failed(match error {
+                ChangeMembershipError::InProgress(_) => Refusal::ChangePending,
+                _ => Refusal::InvalidChange,
+            }),
+            _ => Reply::Unknown("the node is no longer the leader"),
+        })
+    }
+
+    /// Plays the operator for the changes that openraft doesn't complete by itself: leaves a joint
+    /// configuration whose leader was lost, and adds the initial learners.
+    async fn complete_changes(self: Rc<Self>) {
+        let learners = match self.tracker.node.start_mode() {
+            StartMode::Bootstrap { learners, .. } => learners,
+            StartMode::Join => NodeSet::EMPTY,
+        };
+        let next_step = |state: &State| {
+            let ClusterConfig { voters, outgoing, .. } = state.config.members;
+            if state.role() != Role::Leader {
+                None
+            } else if state.config.index == 1 && !learners.is_empty() {
+                Some(ChangeMembers::AddNodes(Self::nodes(learners)))
+            } else if !outgoing.is_empty() {
+                Some(ChangeMembers::ReplaceAllVoters(voters.iter().collect()))
+            } else {
+                None
+            }
+        };
+        loop {
+            self.tracker.wait_until(|state| next_step(state).is_some()).await;
+            let lock = self.admin.lock().await;
+            if let Some(step) = self.tracker.read(next_step) {
+                // After a failure, the loop tries again.
+                let limit = self.election_timeout() * REQUEST_TIMEOUTS;
+                let _ = timeout(limit, self.change(step, true)).await;
+            }
+            drop(lock);
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn transfer(&self, to: NodeId) -> Result<(), Reply> {
+        let node = &self.tracker.node;
+        if to == node.id() {
+            return Ok(());
+        }
+        if !self.members().voters.contains(to) {
+            return Err(Reply::Failed(Refusal::InvalidChange));
+        }
+        node.emit(RaftEvent::Transfer { to });
+        super::start_transfer::<A>(&self.raft, to).await;
+        let elected = self.tracker.wait_until(|state| ![0, node.id()].contains(&state.leader()));
+        let _ = timeout(self.election_timeout() * 2, elected).await;
+        let moved = self.tracker.read(State::leader) == to;
+        node.emit(RaftEvent::TransferEnded { to, moved });
+        if moved { Ok(()) } else { Err(Reply::Failed(Refusal::TransferFailed)) }
+    }
+}
+
+/// Logs an error from the application, and returns `reply`.
+fn failed(error: &BoxError, reply: Reply) -> Reply {
+    log(Level::Debug, "squall_openraft", format_args!("request failed: {error}"));
+    reply
+}

@@ -1,0 +1,44 @@
+//! Summarizes openraft's requests and responses for traces.
+
+use squall_system::{MessageKind, MessageSummary};
+
+use super::openraft::raft::AppendEntriesRequest;
+use super::{LogId, SupportedTypes, Vote, ballot, position};
+use crate::tracker::Tracker;
+
+/// Returns the summary of a message that was sent with `vote`.
+pub(super) fn message<C: SupportedTypes>(
+    kind: MessageKind,
+    name: &str,
+    vote: &Vote<C>,
+) -> MessageSummary {
+    MessageSummary::new(kind).with_name(name).with_term(ballot::<C>(vote).term)
+}
+
+/// Returns the summary of a request that refers to the log entry `id`.
+pub(super) fn request<C: SupportedTypes>(
+    kind: MessageKind,
+    name: &str,
+    vote: &Vote<C>,
+    id: Option<&LogId<C>>,
+) -> MessageSummary {
+    let position = position::<C>(id);
+    message::<C>(kind, name, vote).with_index(position.index).with_log_term(position.term)
+}
+
+/// Returns the summary of an append request, or `None` if a workaround drops the request.
+pub(super) fn append<C: SupportedTypes>(
+    append: &AppendEntriesRequest<C>,
+    tracker: &Tracker,
+) -> Option<MessageSummary> {
+    let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = append;
+    let is_stale = ballot::<C>(vote).term < tracker.read(|state| state.ballot.term);
+    if is_stale && tracker.workarounds.drop_stale_appends {
+        return None;
+    }
+    let summary =
+        request::<C>(MessageKind::Append, "AppendEntriesRequest", vote, prev_log_id.as_ref());
+    let bytes = tracker.read(|state| state.append_bytes(summary.index.unwrap_or(0), entries.len()));
+    let commit = position::<C>(leader_commit.as_ref()).index;
+    Some(summary.with_entries(entries.len() as u32).with_commit(commit).with_bytes(bytes))
+}

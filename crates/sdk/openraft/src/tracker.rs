@@ -1,0 +1,472 @@
+//! Derives Raft events and a node's status from openraft's calls to its storage.
+//!
+//! This module doesn't depend on openraft. Its indexes and terms are in Squall's numbering; see the
+//! crate documentation.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::{self, Debug, Write as _};
+use std::sync::Arc;
+
+use squall_kit::ClusterConfig;
+use squall_system::{Digest, EntryFingerprint, EntryKind, NodeId, NodeStatus, RaftEvent, Role};
+use squall_tokio::Node;
+use tokio::sync::watch;
+
+use crate::Workarounds;
+
+/// The factor that packs a term and a node ID into one number. It exceeds the largest node ID.
+pub(crate) const TERM_FACTOR: u64 = 100;
+
+/// The reason why a node that has lost its storage refuses to start.
+pub(crate) const EMPTY_STORAGE: &str = "the vote is missing, but this node has run before";
+
+/// The position of a log entry. The default value stands for "before the first entry".
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub(crate) index: u64,
+    pub(crate) term: u64,
+}
+
+/// An openraft vote.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Ballot {
+    pub(crate) term: u64,
+    pub(crate) candidate: NodeId,
+    /// Whether a quorum has granted the vote, which makes the candidate the leader.
+    pub(crate) is_committed: bool,
+    /// Whether `term` identifies the candidate. Otherwise openraft overwrites the vote with the
+    /// winner of the term, and the checkers would mistake that for a second vote.
+    pub(crate) is_unique: bool,
+}
+
+impl Ballot {
+    /// Converts the parts of a vote. Term 0 is openraft's placeholder for "no vote".
+    pub(crate) fn new(term: u64, candidate: NodeId, is_committed: bool, is_unique: bool) -> Self {
+        match (term, is_unique) {
+            (0, _) => Ballot::default(),
+            (_, false) => Ballot { term, candidate, is_committed, is_unique },
+            (_, true) => {
+                Ballot { term: term * TERM_FACTOR + candidate, candidate, is_committed, is_unique }
+            }
+        }
+    }
+
+    fn reported_vote(self) -> NodeId {
+        if self.is_unique { self.candidate } else { 0 }
+    }
+}
+
+/// A log entry without its payload.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogEntry {
+    pub(crate) position: Position,
+    kind: EntryKind,
+    digest: u64,
+    /// The approximate size of the payload.
+    bytes: u32,
+    members: Option<ClusterConfig>,
+}
+
+impl LogEntry {
+    pub(crate) fn blank(position: Position) -> Self {
+        LogEntry { position, kind: EntryKind::Empty, digest: 0, bytes: 0, members: None }
+    }
+
+    pub(crate) fn membership(position: Position, members: ClusterConfig) -> Self {
+        let ClusterConfig { voters, outgoing, learners } = members;
+        let digest = Digest::of(&[voters, outgoing, learners]);
+        LogEntry { position, kind: EntryKind::Conf, digest, bytes: 32, members: Some(members) }
+    }
+
+    /// Creates the entry for a command, whose digest and size are those of its `Debug` output.
+    pub(crate) fn command(position: Position, command: &dyn Debug) -> Self {
+        struct Hasher(Digest, u32);
+
+        impl fmt::Write for Hasher {
+            fn write_str(&mut self, text: &str) -> fmt::Result {
+                let bytes = u32::try_from(text.len()).unwrap_or(u32::MAX);
+                *self = Hasher(self.0.bytes(text.as_bytes()), self.1.saturating_add(bytes));
+                Ok(())
+            }
+        }
+
+        let mut hasher = Hasher(Digest::new(), 0);
+        // If `Debug` fails, the output up to that point is still deterministic.
+        let _ = write!(hasher, "{command:?}");
+        let (digest, bytes) = (hasher.0.finish(), hasher.1);
+        LogEntry { position, kind: EntryKind::Command, digest, bytes, members: None }
+    }
+}
+
+/// A cluster configuration and the index of its log entry, or 0 if the node has none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct IndexedConfig {
+    pub(crate) index: u64,
+    pub(crate) members: ClusterConfig,
+}
+
+/// The state of a state machine, after recovery or after it has installed a snapshot.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MachineState {
+    pub(crate) applied: Position,
+    pub(crate) config: IndexedConfig,
+    pub(crate) digest: Option<u64>,
+}
+
+/// The contents of a node's storage when it starts.
+pub(crate) struct Recovered {
+    pub(crate) ballot: Ballot,
+    pub(crate) commit: u64,
+    pub(crate) purged: Position,
+    pub(crate) entries: Vec<LogEntry>,
+    pub(crate) machine: MachineState,
+}
+
+/// A node's Raft state, as far as its storage has seen it.
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    id: NodeId,
+    pub(crate) ballot: Ballot,
+    /// The latest vote that the storage has reported as durable.
+    saved_ballot: Ballot,
+    /// Whether this node won `ballot`, but stepped down when it was removed from the cluster.
+    has_stepped_down: bool,
+    /// The index before the first of `entries`.
+    base: u64,
+    entries: VecDeque<LogEntry>,
+    /// The index up to which the log is durable.
+    durable: u64,
+    /// The last index of each append that has not been flushed yet, by sequence number.
+    flushes: BTreeMap<u64, u64>,
+    appends: u64,
+    commit: u64,
+    machine: MachineState,
+    /// The highest index that has been passed to the state machine. While it exceeds the applied
+    /// index, the actual state may be anywhere between the two.
+    pub(crate) applying: u64,
+    /// The latest configuration, which openraft uses even if it is uncommitted.
+    pub(crate) config: IndexedConfig,
+    /// The vote and the last log index that the node recovered at startup.
+    recovered: (Ballot, u64),
+}
+
+impl State {
+    pub(crate) fn role(&self) -> Role {
+        let is_own = self.ballot.candidate == self.id && !self.has_stepped_down;
+        match (is_own, self.ballot.is_committed) {
+            (true, true) => Role::Leader,
+            (true, false) => Role::Candidate,
+            (false, _) => Role::Follower,
+        }
+    }
+
+    /// Returns the known leader, or 0 for none.
+    pub(crate) fn leader(&self) -> NodeId {
+        if self.ballot.is_committed && !self.has_stepped_down { self.ballot.candidate } else { 0 }
+    }
+
+    pub(crate) fn applied(&self) -> u64 {
+        self.machine.applied.index
+    }
+
+    /// Returns `true` if the node still has the vote that it recovered, and has not applied all the
+    /// entries that it recovered.
+    pub(crate) fn is_catching_up_after_restart(&self) -> bool {
+        self.ballot == self.recovered.0 && self.applied() < self.recovered.1
+    }
+
+    /// Returns the approximate size of an append request with `count` entries after index `after`.
+    pub(crate) fn append_bytes(&self, after: u64, count: usize) -> u32 {
+        let sizes = self.entries_after(after).take(count).map(|entry| entry.bytes);
+        sizes.fold(64, |sum, bytes| sum.saturating_add(16).saturating_add(bytes))
+    }
+
+    fn last_index(&self) -> u64 {
+        self.entries.back().map_or(self.base, |entry| entry.position.index)
+    }
+
+    /// Returns the number of entries up to and including `index`.
+    fn count_up_to(&self, index: u64) -> usize {
+        self.entries.partition_point(|entry| entry.position.index <= index)
+    }
+
+    fn entries_after(&self, index: u64) -> impl Iterator<Item = &LogEntry> {
+        self.entries.range(self.count_up_to(index)..)
+    }
+
+    fn discard_up_to(&mut self, index: u64) {
+        self.entries.drain(..self.count_up_to(index));
+        self.base = index;
+    }
+
+    fn fingerprint(&self, index: u64) -> Option<EntryFingerprint> {
+        let entry = self.entries_after(index.checked_sub(1)?).next()?;
+        let fingerprint = EntryFingerprint { term: entry.position.term, digest: entry.digest };
+        (entry.position.index == index).then_some(fingerprint)
+    }
+
+    fn status(&self) -> NodeStatus {
+        let ClusterConfig { voters, outgoing, learners } = self.config.members;
+        NodeStatus {
+            role: Some(self.role()),
+            term: Some(self.ballot.term),
+            vote: Some(self.ballot.reported_vote()),
+            leader: Some(self.leader()),
+            commit: Some(self.commit),
+            applied: Some(self.applied()),
+            first_index: Some(self.base + 1),
+            last_index: Some(self.last_index()),
+            digest: self.machine.digest,
+            voters,
+            outgoing,
+            learners,
+        }
+    }
+}
+
+/// A shared handle that updates a node's [`State`] and reports each change as Raft events.
+#[derive(Clone)]
+pub(crate) struct Tracker {
+    pub(crate) node: Node,
+    pub(crate) workarounds: Workarounds,
+    state: Arc<watch::Sender<State>>,
+}
+
+impl Tracker {
+    /// Reports the recovered state, and starts to publish the node's status.
+    pub(crate) fn new(node: Node, workarounds: Workarounds, recovered: Recovered) -> Self {
+        let Recovered { ballot, commit, mut purged, mut entries, machine } = recovered;
+        let applied = machine.applied.index;
+        // The node crashed after it installed a snapshot. openraft now purges the whole log.
+        if applied > entries.last().map_or(purged.index, |entry| entry.position.index) {
+            (purged, entries) = (machine.applied, Vec::new());
+        }
+        let mut state = State {
+            id: node.id(),
+            ballot,
+            saved_ballot: ballot,
+            base: purged.index,
+            entries: entries.into(),
+            commit: commit.max(applied),
+            machine,
+            applying: applied,
+            ..State::default()
+        };
+        // openraft acknowledges recovered entries without flushing them again.
+        state.durable = state.last_index();
+        state.recovered = (ballot, state.last_index());
+        node.emit(RaftEvent::Recovered {
+            term: Some(ballot.term),
+            vote: ballot.reported_vote(),
+            commit: state.commit,
+            first_index: purged.index + 1,
+            base_term: purged.term,
+            snapshot_index: applied,
+            snapshot_digest: machine.digest.filter(|_| applied > 0),
+        });
+        let tracker = Tracker { node, workarounds, state: Arc::new(watch::Sender::new(state)) };
+        tracker.state.send_modify(|state| {
+            state.entries.iter().for_each(|entry| tracker.report_entry(entry));
+            tracker.report_configs(state);
+        });
+        let (for_status, for_entries) = (tracker.state.clone(), tracker.state.clone());
+        tracker.node.set_status_fn(move || for_status.borrow().status());
+        tracker.node.set_entry_lookup(move |index| for_entries.borrow().fingerprint(index));
+        tracker
+    }
+
+    /// Returns a value that is computed from the current state.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.state.borrow())
+    }
+
+    /// Waits until the state satisfies `condition`.
+    pub(crate) async fn wait_until(&self, condition: impl FnMut(&State) -> bool) {
+        // The channel cannot close, because `self` holds the sender.
+        let _ = self.state.subscribe().wait_for(condition).await;
+    }
+
+    /// Records a vote that is about to be saved.
+    pub(crate) fn vote(&self, ballot: Ballot) {
+        self.state.send_if_modified(|state| {
+            if ballot == state.ballot {
+                return false;
+            }
+            (state.ballot, state.has_stepped_down) = (ballot, false);
+            if ballot.is_unique && !ballot.is_committed {
+                self.node.emit(RaftEvent::Vote { term: ballot.term, candidate: ballot.candidate });
+            }
+            self.report_role(state);
+            true
+        });
+    }
+
+    /// Records that the latest vote has been saved.
+    pub(crate) fn vote_saved(&self) {
+        self.state.send_modify(|state| {
+            state.saved_ballot = state.ballot;
+            self.report_persisted(state);
+        });
+    }
+
+    /// Records that this node is no longer the leader, although its vote is still `ballot`.
+    pub(crate) fn step_down(&self, ballot: Ballot) {
+        self.state.send_modify(|state| {
+            if state.ballot == ballot && state.role() != Role::Follower {
+                state.has_stepped_down = true;
+                self.report_role(state);
+            }
+        });
+    }
+
+    /// Records entries that are about to be appended. Returns the argument for
+    /// [`Tracker::flushed`].
+    pub(crate) fn append(&self, entries: impl Iterator<Item = LogEntry>) -> u64 {
+        let mut number = 0;
+        self.state.send_modify(|state| {
+            for entry in entries {
+                self.report_entry(&entry);
+                if let Some(members) = entry.members {
+                    self.report_config(
+                        state,
+                        IndexedConfig { index: entry.position.index, members },
+                    );
+                }
+                state.entries.push_back(entry);
+            }
+            state.appends += 1;
+            number = state.appends;
+            state.flushes.insert(number, state.last_index());
+        });
+        number
+    }
+
+    /// Records that the storage has reported an append as durable.
+    pub(crate) fn flushed(&self, number: u64) {
+        self.state.send_modify(|state| {
+            state.durable = state.durable.max(state.flushes.remove(&number).unwrap_or(0));
+            self.report_persisted(state);
+        });
+    }
+
+    /// Records that the entries after index `last` are about to be removed.
+    pub(crate) fn truncate_after(&self, last: u64) {
+        self.state.send_modify(|state| {
+            if last >= state.last_index() {
+                return;
+            }
+            self.node.emit(RaftEvent::Truncate { from: last + 1 });
+            state.entries.truncate(state.count_up_to(last));
+            for index in state.flushes.values_mut().chain([&mut state.durable]) {
+                *index = last.min(*index);
+            }
+            self.report_configs(state);
+        });
+    }
+
+    /// Records that the entries up to and including index `last` are about to be removed.
+    pub(crate) async fn purge(&self, last: u64) {
+        if self.workarounds.delay_purge {
+            self.wait_until(|state| state.applied() >= last).await;
+        }
+        self.state.send_modify(|state| {
+            if last > state.base {
+                state.discard_up_to(last);
+                self.node.emit(RaftEvent::Compact { first_index: last + 1 });
+            }
+        });
+    }
+
+    /// Records a commit index that has been passed to the storage.
+    pub(crate) fn commit(&self, index: u64) {
+        self.state.send_modify(|state| {
+            if index > state.commit {
+                state.commit = index;
+                self.node.emit(RaftEvent::Commit { index });
+            }
+        });
+    }
+
+    /// Records that the state machine is about to advance to `index`.
+    pub(crate) fn begin_apply(&self, index: u64) {
+        self.state.send_modify(|state| state.applying = index);
+    }
+
+    /// Records that the state machine has applied a batch of entries. `digest` describes the state
+    /// after the last one.
+    pub(crate) fn applied(&self, batch: &[Position], digest: Option<u64>) {
+        let Some(&last) = batch.last() else { return };
+        self.state.send_modify(|state| {
+            for &Position { index, term } in batch {
+                let digest = digest.filter(|_| index == last.index);
+                self.node.emit(RaftEvent::Apply { index, term: Some(term), digest });
+            }
+            let applied = unapplied_configs(state).take_while(|config| config.index <= last.index);
+            let config = applied.last().unwrap_or(state.machine.config);
+            state.machine = MachineState { applied: last, config, digest };
+        });
+    }
+
+    /// Records that the state machine has built a snapshot.
+    pub(crate) async fn snapshot_taken(&self, Position { index, term }: Position) {
+        // The builder may have seen part of a batch that has not been reported yet.
+        self.wait_until(|state| state.applied() >= index.min(state.applying)).await;
+        if index > 0 {
+            self.node.emit(RaftEvent::SnapshotTaken { index, term: Some(term), digest: None });
+        }
+    }
+
+    /// Records that the state machine has installed a snapshot from the leader.
+    pub(crate) fn snapshot_installed(&self, machine: MachineState) {
+        let MachineState { applied: Position { index, term }, digest, .. } = machine;
+        self.state.send_modify(|state| {
+            self.node.emit(RaftEvent::SnapshotInstalled { index, term: Some(term), digest });
+            state.discard_up_to(index);
+            state.machine = machine;
+            state.commit = state.commit.max(index);
+            state.durable = state.durable.max(index);
+            // Unlike the checkers' model, openraft keeps the entries after the snapshot.
+            state.entries.iter().for_each(|entry| self.report_entry(entry));
+            self.report_configs(state);
+            self.report_persisted(state);
+        });
+    }
+
+    fn report_role(&self, state: &State) {
+        let (role, term, leader) = (state.role(), state.ballot.term, state.leader());
+        self.node.emit(RaftEvent::Role { role, term, leader });
+    }
+
+    fn report_entry(&self, entry: &LogEntry) {
+        let LogEntry { position: Position { index, term }, kind, digest, .. } = *entry;
+        self.node.emit(RaftEvent::Append { index, term, kind, digest });
+    }
+
+    fn report_persisted(&self, state: &State) {
+        let (term, vote) = (state.saved_ballot.term, state.saved_ballot.reported_vote());
+        // `save_committed` is not required to be durable.
+        self.node.emit(RaftEvent::Persisted { term, vote, commit: 0, last_index: state.durable });
+    }
+
+    /// Reports the applied configuration and all later ones.
+    fn report_configs(&self, state: &mut State) {
+        let configs: Vec<_> =
+            [state.machine.config].into_iter().chain(unapplied_configs(state)).collect();
+        configs.into_iter().for_each(|config| self.report_config(state, config));
+    }
+
+    fn report_config(&self, state: &mut State, config: IndexedConfig) {
+        let IndexedConfig { index, members: ClusterConfig { voters, outgoing, learners } } = config;
+        if index > 0 {
+            self.node.emit(RaftEvent::Conf { index, voters, outgoing, learners });
+        }
+        state.config = config;
+    }
+}
+
+fn unapplied_configs(state: &State) -> impl Iterator<Item = IndexedConfig> {
+    let config = |entry: &LogEntry| {
+        Some(IndexedConfig { index: entry.position.index, members: entry.members? })
+    };
+    state.entries_after(state.applied()).filter_map(config)
+}

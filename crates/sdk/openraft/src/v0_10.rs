@@ -1,0 +1,120 @@
+//! Support for openraft 0.10.0-alpha.37. Start at [`Application`].
+
+#[path = "shared/application.rs"]
+mod application;
+#[path = "shared/convert.rs"]
+mod convert;
+mod network;
+#[path = "shared/node.rs"]
+mod node;
+#[path = "shared/server.rs"]
+mod server;
+mod storage;
+#[path = "shared/summary.rs"]
+mod summary;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::type_config::alias::{
+    CommittedLeaderIdOf, DefaultEntryOf, EntryPayloadOf, LogIdOf, StoredMembershipOf, VoteOf,
+};
+use openraft::vote::{RaftLeaderId, RaftVote};
+use openraft::{Config, RaftTypeConfig, TokioRuntime};
+use openraft_0_10 as openraft;
+use squall_system::{Halt, HaltReason, NodeId, PortableSettings};
+
+use crate::Workarounds;
+use crate::tracker::{Ballot, Tracker};
+use convert::{has_unique_terms, position};
+
+pub use application::Application;
+pub use node::Openraft;
+pub use storage::ObservedMachine;
+
+/// The workarounds that this version of openraft needs.
+pub const WORKAROUNDS: Workarounds =
+    Workarounds { time_out_requests: true, allow_reads_behind_commit: true, ..Workarounds::NONE };
+
+/// The openraft handle of the application `A`.
+///
+/// Its state machine type is a wrapper, so application code that takes this handle must be generic
+/// over the state machine.
+pub type Raft<A> = openraft::Raft<<A as Application>::Types, ObservedMachine<A>>;
+
+/// The ID of a log entry for the types `C`.
+pub type LogId<C> = LogIdOf<C>;
+
+type Vote<C> = VoteOf<C>;
+type StoredMembership<C> = StoredMembershipOf<C>;
+type NodeOf<C> = <C as RaftTypeConfig>::Node;
+
+/// The type configurations that can be simulated. Implemented automatically.
+///
+/// Node IDs and terms must be `u64`. The entry and payload types and the runtime must
+/// be openraft's defaults, and its `single-threaded` feature must be off.
+pub trait SupportedTypes:
+    RaftTypeConfig<
+        NodeId = NodeId,
+        Term = u64,
+        Node: Default,
+        Payload = EntryPayloadOf<Self>,
+        Entry = DefaultEntryOf<Self>,
+        AsyncRuntime = TokioRuntime,
+    >
+{
+}
+
+impl<C> SupportedTypes for C where
+    C: RaftTypeConfig<
+            NodeId = NodeId,
+            Term = u64,
+            Node: Default,
+            Payload = EntryPayloadOf<C>,
+            Entry = DefaultEntryOf<C>,
+            AsyncRuntime = TokioRuntime,
+        >
+{
+}
+
+const SUPPORTS_TRANSFER: bool = true;
+
+async fn start_transfer<A: Application>(raft: &Raft<A>, to: NodeId) {
+    // If the library has shut down, the transfer times out.
+    let _ = raft.trigger().transfer_leader(to).await;
+}
+
+fn base_config(settings: &PortableSettings) -> Config {
+    Config { enable_pre_vote: Some(settings.pre_vote), ..Config::default() }
+}
+
+/// Returns whether pre-vote is enabled, or `None` if the application has left it unset.
+fn pre_vote(config: &Config) -> Option<bool> {
+    config.enable_pre_vote
+}
+
+fn committed_leader<C: SupportedTypes>(term: u64, node: NodeId) -> CommittedLeaderIdOf<C> {
+    C::LeaderId::new(term, node).to_committed()
+}
+
+fn ballot<C: SupportedTypes>(vote: &Vote<C>) -> Ballot {
+    let leader = vote.leader_id();
+    Ballot::new(leader.term(), *leader.node_id(), vote.is_committed(), has_unique_terms::<C>())
+}
+
+/// Watches for the two changes that the storage doesn't see: a removed leader stepping down, and a
+/// fatal error. Returns after the latter.
+async fn watch<A: Application>(raft: &Raft<A>, tracker: &Tracker) -> Halt {
+    let mut metrics = raft.server_metrics();
+    while metrics.changed().await.is_ok() {
+        let metrics = metrics.borrow_watched();
+        if metrics.state.is_learner() {
+            tracker.step_down(ballot::<A::Types>(&metrics.vote));
+        }
+    }
+    match raft.metrics().borrow_watched().running_state.clone().err().unwrap_or(Fatal::Stopped) {
+        Fatal::StorageError(error) => {
+            Halt { reason: HaltReason::Inconsistent, detail: error.to_string() }
+        }
+        fatal => Halt::library(&fatal),
+    }
+}

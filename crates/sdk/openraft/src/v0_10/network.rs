@@ -1,0 +1,176 @@
+//! Implements openraft's network traits on the simulated network.
+
+use std::any::Any;
+use std::fmt::{self, Debug};
+use std::io::Cursor;
+use std::marker::PhantomData;
+
+use squall_system::{MessageKind, MessageSummary, NodeId, RaftEvent};
+use tokio::time::timeout;
+
+use super::openraft::errors::{
+    NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable,
+};
+use super::openraft::network::RPCOption;
+use super::openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use super::openraft::type_config::alias::SnapshotOf;
+use super::openraft::{AnyError, RaftNetworkFactory, RaftNetworkV2};
+use super::storage::Data;
+use super::{Application, NodeOf, Raft, SupportedTypes, Vote, position, summary};
+use crate::envelope::{self, Body};
+use crate::tracker::Tracker;
+
+type RpcResult<A, T> = Result<T, RPCError<<A as Application>::Types>>;
+
+/// The client for one peer, and the factory for more clients.
+pub(super) struct Network<A> {
+    tracker: Tracker,
+    peer: NodeId,
+    application: PhantomData<fn(A)>,
+}
+
+/// A pre-vote request. Requests are routed by type, so it must differ from a vote request.
+#[derive(Debug)]
+struct PreVote<C: SupportedTypes>(VoteRequest<C>);
+
+/// A snapshot from the leader. Its data is moved to the other node without being serialized.
+struct FullSnapshot<A: Application>(Vote<A::Types>, SnapshotOf<A::Types, Data<A>>);
+
+impl<A: Application> Debug for FullSnapshot<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("FullSnapshot").field(&self.0).field(&self.1.meta).finish_non_exhaustive()
+    }
+}
+
+impl<A: Application> Network<A> {
+    pub(super) fn new(tracker: &Tracker, peer: NodeId) -> Self {
+        Network { tracker: tracker.clone(), peer, application: PhantomData }
+    }
+
+    async fn call<T: Body, R: Body>(
+        &self,
+        summary: MessageSummary,
+        request: T,
+        option: &RPCOption,
+    ) -> RpcResult<A, R> {
+        let call = envelope::call(&self.tracker.node, self.peer, summary, request);
+        let response = timeout(option.hard_ttl(), call).await;
+        Ok(response
+            .map_err(|error| NetworkError::new(&error))?
+            .map_err(|error| Unreachable::new(&error))?)
+    }
+}
+
+impl<A: Application> RaftNetworkFactory<A::Types> for Network<A> {
+    type Network = Self;
+
+    async fn new_client(&mut self, peer: NodeId, _: &NodeOf<A::Types>) -> Self {
+        Network::new(&self.tracker, peer)
+    }
+}
+
+impl<A: Application> RaftNetworkV2<A::Types> for Network<A> {
+    type SnapshotData = Data<A>;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<A::Types>,
+        option: RPCOption,
+    ) -> RpcResult<A, AppendEntriesResponse<A::Types>> {
+        let stale = || Unreachable::new(&AnyError::error("this node is no longer the leader"));
+        let summary = summary::append(&request, &self.tracker).ok_or_else(stale)?;
+        self.call(summary, request, &option).await
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<A::Types>,
+        option: RPCOption,
+    ) -> RpcResult<A, VoteResponse<A::Types>> {
+        let (kind, last) = (MessageKind::Vote, request.last_log_id.as_ref());
+        let summary = summary::request::<A::Types>(kind, "VoteRequest", &request.vote, last);
+        self.call(summary, request, &option).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<A::Types>,
+        option: RPCOption,
+    ) -> RpcResult<A, VoteResponse<A::Types>> {
+        let (kind, last) = (MessageKind::PreVote, request.last_log_id.as_ref());
+        let summary = summary::request::<A::Types>(kind, "PreVoteRequest", &request.vote, last);
+        self.call(summary, PreVote(request), &option).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote<A::Types>,
+        snapshot: SnapshotOf<A::Types, Data<A>>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<A::Types>, StreamingError<A::Types>> {
+        let (kind, last) = (MessageKind::Snapshot, snapshot.meta.last_log_id.as_ref());
+        let index = position::<A::Types>(last).index;
+        self.tracker.node.emit(RaftEvent::SnapshotSent { to: self.peer, index });
+        let summary = summary::request::<A::Types>(kind, "FullSnapshot", &vote, last)
+            .with_bytes(u32::try_from(128 + size(&snapshot.snapshot)).unwrap_or(u32::MAX));
+        tokio::select! {
+            biased;
+            closed = cancel => Err(closed.into()),
+            response = self.call(summary, FullSnapshot::<A>(vote, snapshot), &option) => Ok(response?),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<A::Types>,
+        option: RPCOption,
+    ) -> RpcResult<A, TransferLeaderResponse<A::Types>> {
+        let (kind, name) = (MessageKind::TimeoutNow, "TransferLeaderRequest");
+        let summary = summary::message::<A::Types>(kind, name, request.from_leader());
+        self.call(summary, request, &option).await
+    }
+}
+
+/// Returns the size of a snapshot's data in bytes, or 0 if its type is not a common one.
+fn size(data: &dyn Any) -> usize {
+    let cursor = data.downcast_ref::<Cursor<Vec<u8>>>().map(Cursor::get_ref);
+    cursor.or(data.downcast_ref()).map_or(0, Vec::len)
+}
+
+/// Passes the requests of other nodes to `raft`.
+pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
+    let (node, message) = (&tracker.node, summary::message::<A::Types>);
+    let [appends, votes, pre_votes, snapshots, transfers] = [(); 5].map(|()| raft.clone());
+    envelope::serve(node, async move |request: AppendEntriesRequest<A::Types>| {
+        let leader = request.vote.clone();
+        let response = appends.append_entries(request).await.ok()?;
+        let vote =
+            if let AppendEntriesResponse::HigherVote(vote) = &response { vote } else { &leader };
+        let summary = message(MessageKind::AppendResponse, "AppendEntriesResponse", vote);
+        Some((summary.with_reject(!response.is_success()), response))
+    });
+    envelope::serve(node, async move |request: VoteRequest<A::Types>| {
+        let response = votes.vote(request).await.ok()?;
+        let summary = message(MessageKind::VoteResponse, "VoteResponse", &response.vote);
+        Some((summary.with_reject(!response.vote_granted), response))
+    });
+    envelope::serve(node, async move |PreVote::<A::Types>(request)| {
+        let response = pre_votes.pre_vote(request).await.ok()?;
+        let summary = message(MessageKind::PreVoteResponse, "PreVoteResponse", &response.vote);
+        Some((summary.with_reject(!response.vote_granted), response))
+    });
+    envelope::serve(node, async move |FullSnapshot::<A>(leader, snapshot)| {
+        let response = snapshots.install_full_snapshot(leader.clone(), snapshot).await.ok()?;
+        let summary = message(MessageKind::Other, "SnapshotResponse", &response.vote);
+        Some((summary.with_reject(response.vote != leader), response))
+    });
+    envelope::serve(node, async move |request: TransferLeaderRequest<A::Types>| {
+        let response = transfers.handle_transfer_leader(request).await.ok()?;
+        let summary = MessageSummary::new(MessageKind::Other).with_name("TransferLeaderResponse");
+        Some((summary.with_reject(response.is_err()), response))
+    });
+}

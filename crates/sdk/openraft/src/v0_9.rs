@@ -1,0 +1,116 @@
+//! Support for openraft 0.9. Start at [`Application`].
+
+#[path = "shared/application.rs"]
+mod application;
+#[path = "shared/convert.rs"]
+mod convert;
+mod network;
+#[path = "shared/node.rs"]
+mod node;
+#[path = "shared/server.rs"]
+mod server;
+mod storage;
+#[path = "shared/summary.rs"]
+mod summary;
+
+use std::fmt::Debug;
+
+use ::openraft;
+use openraft::error::Fatal;
+use openraft::impls::OneshotResponder;
+use openraft::{CommittedLeaderId, Config, Entry, RaftTypeConfig, TokioRuntime};
+use squall_system::{Halt, HaltReason, NodeId, PortableSettings};
+use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
+
+use crate::Workarounds;
+use crate::tracker::{Ballot, Tracker};
+use convert::{has_unique_terms, position};
+
+pub use application::Application;
+pub use node::Openraft;
+
+/// The workarounds that this version of openraft needs.
+pub const WORKAROUNDS: Workarounds = Workarounds::ALL;
+
+/// The openraft handle of the application `A`.
+pub type Raft<A> = openraft::Raft<<A as Application>::Types>;
+
+/// The ID of a log entry for the types `C`.
+pub type LogId<C> = openraft::LogId<<C as RaftTypeConfig>::NodeId>;
+
+type Vote<C> = openraft::Vote<<C as RaftTypeConfig>::NodeId>;
+type StoredMembership<C> = openraft::StoredMembership<NodeId, <C as RaftTypeConfig>::Node>;
+
+/// The type configurations that can be simulated. Implemented automatically.
+///
+/// Node IDs must be `u64`, and commands must implement `Clone` and `Debug`. The entry type, the
+/// responder and the runtime must be openraft's defaults.
+pub trait SupportedTypes:
+    RaftTypeConfig<
+        NodeId = NodeId,
+        Node: Send,
+        D: Clone + Debug + Send,
+        Entry = Entry<Self>,
+        SnapshotData: AsyncRead + AsyncWrite + AsyncSeek + Unpin,
+        Responder = OneshotResponder<Self>,
+        AsyncRuntime = TokioRuntime,
+    >
+{
+}
+
+impl<C> SupportedTypes for C where
+    C: RaftTypeConfig<
+            NodeId = NodeId,
+            Node: Send,
+            D: Clone + Debug + Send,
+            Entry = Entry<C>,
+            SnapshotData: AsyncRead + AsyncWrite + AsyncSeek + Unpin,
+            Responder = OneshotResponder<C>,
+            AsyncRuntime = TokioRuntime,
+        >
+{
+}
+
+const SUPPORTS_TRANSFER: bool = false;
+
+async fn start_transfer<A: Application>(_: &Raft<A>, _: NodeId) {}
+
+fn base_config(_: &PortableSettings) -> Config {
+    Config::default()
+}
+
+/// Returns whether pre-vote is enabled, or `None` if the library doesn't have it.
+fn pre_vote(_: &Config) -> Option<bool> {
+    None
+}
+
+fn committed_leader<C: SupportedTypes>(term: u64, node: NodeId) -> CommittedLeaderId<C::NodeId> {
+    CommittedLeaderId::new(term, node)
+}
+
+fn ballot<C: SupportedTypes>(vote: &Vote<C>) -> Ballot {
+    let (term, candidate) = (vote.leader_id.get_term(), vote.leader_id.voted_for().unwrap_or(0));
+    Ballot::new(term, candidate, vote.committed, has_unique_terms::<C>())
+}
+
+/// Watches for the two changes that the storage doesn't see: a removed leader stepping down, and a
+/// fatal error. Returns after the latter.
+async fn watch<A: Application>(raft: &Raft<A>, tracker: &Tracker) -> Halt {
+    let mut metrics = raft.server_metrics();
+    while metrics.changed().await.is_ok() {
+        let metrics = metrics.borrow();
+        if metrics.state.is_learner() {
+            tracker.step_down(ballot::<A::Types>(&metrics.vote));
+        }
+    }
+    let fatal = raft.metrics().borrow().running_state.clone().err().unwrap_or(Fatal::Stopped);
+    let detail = fatal.to_string();
+    match fatal {
+        // openraft reports this race between two of its tasks as a storage error.
+        _ if detail.contains("replication channel closed") => {
+            Halt::library(&format!("{detail} (a known bug in openraft 0.9, not in the storage)"))
+        }
+        Fatal::StorageError(_) => Halt { reason: HaltReason::Inconsistent, detail },
+        Fatal::Panicked | Fatal::Stopped => Halt::library(&detail),
+    }
+}

@@ -1,0 +1,403 @@
+//! Wraps the application's storage, and reports each of openraft's calls to the tracker.
+//!
+//! Without openraft's `storage-v2` feature, `RaftLogStorage` and `RaftStateMachine` are sealed. The
+//! wrappers therefore have inherent methods, and a module for each case implements the traits that
+//! are available.
+
+use std::sync::Arc;
+
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
+use openraft::{
+    Config, Entry, LogId, LogIdOptionExt, RaftLogReader, RaftSnapshotBuilder, RaftTypeConfig,
+    Snapshot, SnapshotMeta, Vote,
+};
+use squall_system::NodeId;
+use squall_tokio::{BoxError, Node};
+
+use super::convert::{log_entry, machine_state};
+use super::network::Network;
+use super::{Application, Raft, SupportedTypes, ballot, position};
+use crate::tracker::{EMPTY_STORAGE, Recovered, Tracker};
+
+type StorageResult<T> = Result<T, openraft::StorageError<NodeId>>;
+type Meta<A> = SnapshotMeta<NodeId, <<A as Application>::Types as RaftTypeConfig>::Node>;
+type Data<A> = Box<<<A as Application>::Types as RaftTypeConfig>::SnapshotData>;
+type Responses<A> = Vec<<<A as Application>::Types as RaftTypeConfig>::R>;
+type Reader<A> =
+    <<A as Application>::LogStore as RaftLogStorage<<A as Application>::Types>>::LogReader;
+type Builder<A> = ObservedBuilder<
+    <<A as Application>::StateMachine as RaftStateMachine<<A as Application>::Types>>::SnapshotBuilder,
+>;
+
+/// Reads the state that the application has recovered.
+pub(super) async fn recover<A: Application>(
+    node: &Node,
+    application: &A,
+    log: &mut A::LogStore,
+    machine: &mut A::StateMachine,
+) -> Result<Recovered, BoxError> {
+    let vote = match log.read_vote().await? {
+        Some(vote) => vote,
+        None if node.has_prior_state() => return Err(EMPTY_STORAGE.into()),
+        None => {
+            // Save the placeholder, so that the storage is empty only if it has been lost.
+            log.save_vote(&Vote::default()).await?;
+            Vote::default()
+        }
+    };
+    let state = log.get_log_state().await?;
+    let range = state.last_purged_log_id.next_index()..state.last_log_id.next_index();
+    let entries =
+        if range.is_empty() { Vec::new() } else { log.try_get_log_entries(range).await? };
+    let (applied, membership) = machine.applied_state().await?;
+    Ok(Recovered {
+        ballot: ballot::<A::Types>(&vote),
+        commit: log.read_committed().await?.next_index(),
+        purged: position::<A::Types>(state.last_purged_log_id.as_ref()),
+        entries: entries.iter().map(log_entry::<A>).collect(),
+        machine: machine_state::<A::Types>(
+            applied.as_ref(),
+            &membership,
+            application.digest().await,
+        ),
+    })
+}
+
+/// Starts openraft on the application's storage.
+pub(super) async fn start<A: Application>(
+    config: Arc<Config>,
+    tracker: &Tracker,
+    application: &Arc<A>,
+    log: A::LogStore,
+    machine: A::StateMachine,
+) -> Result<Raft<A>, BoxError> {
+    let log = ObservedLog::<A> { inner: log, tracker: tracker.clone() };
+    let application = Arc::clone(application);
+    let machine = ObservedMachine { inner: machine, tracker: tracker.clone(), application };
+    #[cfg(not(feature = "storage-v2"))]
+    let (log, machine) = v1::adapt(log, machine);
+    Ok(openraft::Raft::new(tracker.node.id(), config, Network(tracker.clone()), log, machine)
+        .await?)
+}
+
+struct ObservedLog<A: Application> {
+    inner: A::LogStore,
+    tracker: Tracker,
+}
+
+impl<A: Application> ObservedLog<A> {
+    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> StorageResult<()> {
+        self.tracker.vote(ballot::<A::Types>(vote));
+        self.inner.save_vote(vote).await?;
+        self.tracker.vote_saved();
+        Ok(())
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> StorageResult<()> {
+        // Let the replication tasks announce the commit first, as they can on a multi-threaded
+        // runtime even if the storage blocks.
+        tokio::task::yield_now().await;
+        self.inner.save_committed(committed).await?;
+        // No client can observe the commit on this node any earlier.
+        self.tracker.commit(committed.next_index());
+        Ok(())
+    }
+
+    /// Appends entries and waits until they are durable. openraft 0.9 waits for that too.
+    async fn append(&mut self, entries: Vec<Entry<A::Types>>) -> StorageResult<()> {
+        let append = self.tracker.append(entries.iter().map(log_entry::<A>));
+        self.inner.blocking_append(entries).await?;
+        self.tracker.flushed(append);
+        Ok(())
+    }
+
+    async fn truncate(&mut self, first: LogId<NodeId>) -> StorageResult<()> {
+        // openraft's index of the first removed entry is Squall's index of the last remaining one.
+        self.tracker.truncate_after(first.index);
+        self.inner.truncate(first).await
+    }
+
+    async fn purge(&mut self, last: LogId<NodeId>) -> StorageResult<()> {
+        self.tracker.purge(last.index + 1).await;
+        self.inner.purge(last).await
+    }
+}
+
+struct ObservedMachine<A: Application> {
+    inner: A::StateMachine,
+    tracker: Tracker,
+    application: Arc<A>,
+}
+
+impl<A: Application> ObservedMachine<A> {
+    async fn apply(&mut self, entries: Vec<Entry<A::Types>>) -> StorageResult<Responses<A>> {
+        let batch: Vec<_> =
+            entries.iter().map(|entry| position::<A::Types>(Some(&entry.log_id))).collect();
+        batch.last().inspect(|last| self.tracker.begin_apply(last.index));
+        let responses = self.inner.apply(entries).await?;
+        self.tracker.applied(&batch, self.application.digest().await);
+        Ok(responses)
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder<A> {
+        let inner = self.inner.get_snapshot_builder().await;
+        ObservedBuilder { inner, tracker: self.tracker.clone() }
+    }
+
+    async fn install_snapshot(&mut self, meta: &Meta<A>, data: Data<A>) -> StorageResult<()> {
+        self.tracker.begin_apply(meta.last_log_id.next_index());
+        self.inner.install_snapshot(meta, data).await?;
+        let (last, digest) = (meta.last_log_id.as_ref(), self.application.digest().await);
+        self.tracker.snapshot_installed(machine_state::<A::Types>(
+            last,
+            &meta.last_membership,
+            digest,
+        ));
+        Ok(())
+    }
+}
+
+struct ObservedBuilder<B> {
+    inner: B,
+    tracker: Tracker,
+}
+
+impl<C: SupportedTypes, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C> for ObservedBuilder<B> {
+    async fn build_snapshot(&mut self) -> StorageResult<Snapshot<C>> {
+        let snapshot = self.inner.build_snapshot().await?;
+        let last = position::<C>(snapshot.meta.last_log_id.as_ref());
+        self.tracker.snapshot_taken(last).await;
+        Ok(snapshot)
+    }
+}
+
+#[cfg(feature = "storage-v2")]
+mod v2 {
+    use std::fmt::Debug;
+    use std::ops::RangeBounds;
+
+    use openraft::storage::LogFlushed;
+    use openraft::{LogState, OptionalSend};
+
+    use super::*;
+    use crate::v0_9::StoredMembership;
+
+    impl<A: Application> RaftLogReader<A::Types> for ObservedLog<A> {
+        async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+            &mut self,
+            range: R,
+        ) -> StorageResult<Vec<Entry<A::Types>>> {
+            self.inner.try_get_log_entries(range).await
+        }
+    }
+
+    impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
+        type LogReader = Reader<A>;
+
+        async fn get_log_state(&mut self) -> StorageResult<LogState<A::Types>> {
+            self.inner.get_log_state().await
+        }
+
+        async fn get_log_reader(&mut self) -> Reader<A> {
+            self.inner.get_log_reader().await
+        }
+
+        async fn save_vote(&mut self, vote: &Vote<NodeId>) -> StorageResult<()> {
+            self.save_vote(vote).await
+        }
+
+        async fn read_vote(&mut self) -> StorageResult<Option<Vote<NodeId>>> {
+            self.inner.read_vote().await
+        }
+
+        async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> StorageResult<()> {
+            self.save_committed(committed).await
+        }
+
+        async fn read_committed(&mut self) -> StorageResult<Option<LogId<NodeId>>> {
+            self.inner.read_committed().await
+        }
+
+        async fn append<I>(
+            &mut self,
+            entries: I,
+            flushed: LogFlushed<A::Types>,
+        ) -> StorageResult<()>
+        where
+            I: IntoIterator<Item = Entry<A::Types>> + OptionalSend,
+        {
+            let entries = entries.into_iter().collect();
+            self.append(entries).await?;
+            flushed.log_io_completed(Ok(()));
+            Ok(())
+        }
+
+        async fn truncate(&mut self, first: LogId<NodeId>) -> StorageResult<()> {
+            self.truncate(first).await
+        }
+
+        async fn purge(&mut self, last: LogId<NodeId>) -> StorageResult<()> {
+            self.purge(last).await
+        }
+    }
+
+    impl<A: Application> RaftStateMachine<A::Types> for ObservedMachine<A> {
+        type SnapshotBuilder = Builder<A>;
+
+        async fn applied_state(
+            &mut self,
+        ) -> StorageResult<(Option<LogId<NodeId>>, StoredMembership<A::Types>)> {
+            self.inner.applied_state().await
+        }
+
+        async fn apply<I>(&mut self, entries: I) -> StorageResult<Responses<A>>
+        where
+            I: IntoIterator<Item = Entry<A::Types>> + OptionalSend,
+        {
+            let entries = entries.into_iter().collect();
+            self.apply(entries).await
+        }
+
+        async fn get_snapshot_builder(&mut self) -> Builder<A> {
+            self.get_snapshot_builder().await
+        }
+
+        async fn begin_receiving_snapshot(&mut self) -> StorageResult<Data<A>> {
+            self.inner.begin_receiving_snapshot().await
+        }
+
+        async fn install_snapshot(&mut self, meta: &Meta<A>, data: Data<A>) -> StorageResult<()> {
+            self.install_snapshot(meta, data).await
+        }
+
+        async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<A::Types>>> {
+            self.inner.get_current_snapshot().await
+        }
+    }
+}
+
+#[cfg(not(feature = "storage-v2"))]
+mod v1 {
+    use std::fmt::Debug;
+    use std::ops::RangeBounds;
+
+    use openraft::storage::Adaptor;
+    use openraft::{LogState, OptionalSend, RaftStorage};
+
+    use super::*;
+    use crate::v0_9::StoredMembership;
+
+    type Adapted<A> = Adaptor<<A as Application>::Types, Half<A>>;
+
+    /// Gives each wrapper its own adaptor. With a shared one, a delayed purge would hold the lock
+    /// that the state machine needs to install the snapshot.
+    pub(super) fn adapt<A: Application>(
+        log: ObservedLog<A>,
+        machine: ObservedMachine<A>,
+    ) -> (Adapted<A>, Adapted<A>) {
+        (Adaptor::new(Half::Log(log)).0, Adaptor::new(Half::Machine(machine)).1)
+    }
+
+    /// A `RaftStorage` of which openraft uses only the log methods or the state machine methods.
+    pub(super) enum Half<A: Application> {
+        Log(ObservedLog<A>),
+        Machine(ObservedMachine<A>),
+    }
+
+    impl<A: Application> Half<A> {
+        fn log(&mut self) -> &mut ObservedLog<A> {
+            let Half::Log(log) = self else { unreachable!("the state machine was used as a log") };
+            log
+        }
+
+        fn machine(&mut self) -> &mut ObservedMachine<A> {
+            let Half::Machine(machine) = self else {
+                unreachable!("the log was used as a state machine")
+            };
+            machine
+        }
+    }
+
+    impl<A: Application> RaftLogReader<A::Types> for Half<A> {
+        async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+            &mut self,
+            range: R,
+        ) -> StorageResult<Vec<Entry<A::Types>>> {
+            self.log().inner.try_get_log_entries(range).await
+        }
+    }
+
+    impl<A: Application> RaftStorage<A::Types> for Half<A> {
+        type LogReader = Reader<A>;
+        type SnapshotBuilder = Builder<A>;
+
+        async fn save_vote(&mut self, vote: &Vote<NodeId>) -> StorageResult<()> {
+            self.log().save_vote(vote).await
+        }
+
+        async fn read_vote(&mut self) -> StorageResult<Option<Vote<NodeId>>> {
+            self.log().inner.read_vote().await
+        }
+
+        async fn save_committed(&mut self, committed: Option<LogId<NodeId>>) -> StorageResult<()> {
+            self.log().save_committed(committed).await
+        }
+
+        async fn read_committed(&mut self) -> StorageResult<Option<LogId<NodeId>>> {
+            self.log().inner.read_committed().await
+        }
+
+        async fn get_log_state(&mut self) -> StorageResult<LogState<A::Types>> {
+            self.log().inner.get_log_state().await
+        }
+
+        async fn get_log_reader(&mut self) -> Reader<A> {
+            self.log().inner.get_log_reader().await
+        }
+
+        async fn append_to_log<I>(&mut self, entries: I) -> StorageResult<()>
+        where
+            I: IntoIterator<Item = Entry<A::Types>> + OptionalSend,
+        {
+            let entries = entries.into_iter().collect();
+            self.log().append(entries).await
+        }
+
+        async fn delete_conflict_logs_since(&mut self, first: LogId<NodeId>) -> StorageResult<()> {
+            self.log().truncate(first).await
+        }
+
+        async fn purge_logs_upto(&mut self, last: LogId<NodeId>) -> StorageResult<()> {
+            self.log().purge(last).await
+        }
+
+        async fn last_applied_state(
+            &mut self,
+        ) -> StorageResult<(Option<LogId<NodeId>>, StoredMembership<A::Types>)> {
+            self.machine().inner.applied_state().await
+        }
+
+        async fn apply_to_state_machine(
+            &mut self,
+            entries: &[Entry<A::Types>],
+        ) -> StorageResult<Responses<A>> {
+            self.machine().apply(entries.to_vec()).await
+        }
+
+        async fn get_snapshot_builder(&mut self) -> Builder<A> {
+            self.machine().get_snapshot_builder().await
+        }
+
+        async fn begin_receiving_snapshot(&mut self) -> StorageResult<Data<A>> {
+            self.machine().inner.begin_receiving_snapshot().await
+        }
+
+        async fn install_snapshot(&mut self, meta: &Meta<A>, data: Data<A>) -> StorageResult<()> {
+            self.machine().install_snapshot(meta, data).await
+        }
+
+        async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<A::Types>>> {
+            self.machine().inner.get_current_snapshot().await
+        }
+    }
+}

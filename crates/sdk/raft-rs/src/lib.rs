@@ -1,0 +1,36 @@
+//! Derives Squall's Raft events and message summaries from a [raft-rs] node.
+//!
+//! An application keeps its own `Ready` loop, and calls an [`Observer`] at a few points in it.
+//! [`summarize`] describes a message for traces and for faults that target one kind of message.
+//!
+//! This crate works with either of the library's codecs. Most users depend on the `squall` crate
+//! instead, and enable its `raft-rs` feature. `squall init --raft-rs` generates a complete example.
+//!
+//! [raft-rs]: https://docs.rs/raft
+
+mod observer;
+mod summary;
+
+pub use observer::{Observer, RAFT_EVENTS, StatusHandle};
+pub use raft::eraftpb::Message;
+pub use raft::{RawNode, Storage};
+pub use summary::summarize;
+
+use squall_system::{NodeId, PortableSettings};
+
+/// Returns the raft-rs configuration of the node `id` for a scenario's settings.
+///
+/// The application must also tick the node every [`PortableSettings::tick`], and apply the settings
+/// for snapshots.
+#[must_use]
+pub fn config(id: NodeId, settings: &PortableSettings) -> raft::Config {
+    raft::Config {
+        election_tick: settings.election_ticks as usize,
+        heartbeat_tick: settings.heartbeat_ticks as usize,
+        pre_vote: settings.pre_vote,
+        check_quorum: settings.check_quorum,
+        // The default allows only one entry per message.
+        max_size_per_msg: 1 << 20,
+        ..raft::Config::new(id)
+    }
+}

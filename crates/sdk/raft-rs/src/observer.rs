@@ -1,0 +1,465 @@
+//! Derives Raft events from the steps of a `Ready` loop.
+
+#![allow(clippy::disallowed_types, reason = "the status is read from another thread")]
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use raft::eraftpb::{ConfState, Entry, EntryType, MessageType};
+use raft::{Raft, RawNode, Ready, StateRole, Storage};
+use squall_system::RaftEventKind::{
+    Append, Apply, Commit, Compact, Conf, Persisted, Recovered, SnapshotInstalled, SnapshotTaken,
+    Truncate, Vote,
+};
+use squall_system::{
+    Digest, EntryFingerprint, EntryKind, NodeId, NodeSet, NodeStatus, RaftEvent, RaftEventKind,
+    RaftEventKinds, RaftStatus, Role,
+};
+
+/// The kinds of Raft event that an [`Observer`] reports, for use in a contract.
+pub const RAFT_EVENTS: RaftEventKinds = RaftEventKinds::of(&[
+    Recovered,
+    RaftEventKind::Role,
+    Vote,
+    Append,
+    Truncate,
+    Persisted,
+    Commit,
+    Apply,
+    Conf,
+    SnapshotTaken,
+    SnapshotInstalled,
+    Compact,
+]);
+
+/// Reports the Raft events of one incarnation of a raft-rs node.
+///
+/// Call each method at the matching point of the application's `Ready` loop:
+///
+/// ```
+/// use raft::storage::MemStorage;
+/// use raft::{Config, RawNode};
+/// use squall_raft_rs::Observer;
+///
+/// let storage = MemStorage::new_with_conf_state((vec![1], vec![]));
+/// let logger = slog::Logger::root(slog::Discard, slog::o!());
+/// let mut node = RawNode::new(&Config::new(1), storage.clone(), &logger)?;
+/// let mut observer = Observer::new(&node, None, |event| println!("{event:?}"))?;
+///
+/// node.campaign()?;
+/// while node.has_ready() {
+///     let mut ready = node.ready();
+///     observer.ready(&node, &ready);
+///     let mut committed = ready.take_committed_entries();
+///
+///     storage.wl().append(ready.entries())?;
+///     observer.persisted(ready.number());
+///
+///     let mut light = node.advance_append(ready);
+///     observer.advanced(&node);
+///
+///     committed.extend(light.take_committed_entries());
+///     for entry in &committed {
+///         observer.applied(&node, entry, None);
+///     }
+///     node.advance_apply();
+/// }
+/// assert_eq!(observer.status_handle().status().applied, Some(1));
+/// # Ok::<(), raft::Error>(())
+/// ```
+///
+/// Node IDs must be those that the simulator assigns. The methods panic on an ID above 63.
+pub struct Observer {
+    emit: Box<dyn FnMut(RaftEvent) + Send>,
+    state: StatusHandle,
+    /// The term of the last vote that was reported.
+    voted_in: u64,
+    /// The state that each unpersisted `Ready` will make durable, with its number.
+    unpersisted: VecDeque<(u64, Durable)>,
+    persisted: Option<Durable>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Durable {
+    term: u64,
+    vote: NodeId,
+    last_index: u64,
+}
+
+/// Gives access to the state that an [`Observer`] has reported, from any thread.
+#[derive(Clone, Debug, Default)]
+pub struct StatusHandle(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    status: RaftStatus,
+    digest: Option<u64>,
+    /// The entries from `status.first_index` to `status.last_index`.
+    log: VecDeque<EntryFingerprint>,
+}
+
+impl StatusHandle {
+    /// Returns the node's status.
+    #[must_use]
+    pub fn status(&self) -> NodeStatus {
+        let state = self.lock();
+        NodeStatus { digest: state.digest, ..state.status.into() }
+    }
+
+    /// Returns the term and digest of the entry at `index`, or `None` if it is not in the log.
+    #[must_use]
+    pub fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        let state = self.lock();
+        let offset = index.checked_sub(state.status.first_index)?;
+        state.log.get(usize::try_from(offset).ok()?).copied()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Updates the status and the log with an event.
+    fn apply(&mut self, event: RaftEvent) {
+        let status = &mut self.status;
+        match event {
+            RaftEvent::Role { role, term, leader } => {
+                (status.role, status.term, status.leader) = (role, term, leader);
+            }
+            RaftEvent::Append { index, term, digest, .. } => {
+                status.last_index = index;
+                self.log.push_back(EntryFingerprint { term, digest });
+            }
+            RaftEvent::Truncate { from } => {
+                status.last_index = from - 1;
+                self.log.truncate(from.saturating_sub(status.first_index) as usize);
+            }
+            RaftEvent::Commit { index } => status.commit = index,
+            RaftEvent::Apply { index, digest, .. } => {
+                (status.applied, self.digest) = (index, digest)
+            }
+            RaftEvent::Conf { voters, outgoing, learners, .. } => {
+                (status.voters, status.outgoing, status.learners) = (voters, outgoing, learners);
+            }
+            RaftEvent::SnapshotInstalled { index, digest, .. } => {
+                (status.first_index, status.last_index) = (index + 1, index);
+                (status.commit, status.applied, self.digest) = (index, index, digest);
+                self.log.clear();
+            }
+            RaftEvent::Compact { first_index } => {
+                let count = (first_index - status.first_index) as usize;
+                self.log.drain(..count.min(self.log.len()));
+                status.first_index = first_index;
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Observer {
+    /// Reports the state of a node that has just been created, and returns its observer.
+    ///
+    /// The node's `Config::applied` must be the index up to which the state machine has been
+    /// restored. `digest` is a hash of that state; see [`Observer::applied`]. All events are passed
+    /// to `emit`.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the node's storage cannot return its entries.
+    pub fn new<S: Storage>(
+        node: &RawNode<S>,
+        digest: Option<u64>,
+        emit: impl FnMut(RaftEvent) + Send + 'static,
+    ) -> raft::Result<Self> {
+        let (raft, log) = (&node.raft, &node.raft.raft_log);
+        let (first_index, applied) = (log.first_index(), log.applied);
+        let entries = log.entries(first_index, None, raft::GetEntriesContext::empty(false))?;
+        let status = RaftStatus {
+            term: raft.term,
+            vote: raft.vote,
+            commit: log.committed,
+            applied,
+            first_index,
+            last_index: first_index - 1,
+            ..RaftStatus::default()
+        };
+        let mut observer = Observer {
+            emit: Box::new(emit),
+            state: StatusHandle(Arc::new(Mutex::new(State {
+                status,
+                digest,
+                log: VecDeque::new(),
+            }))),
+            voted_in: if raft.vote == 0 { 0 } else { raft.term },
+            unpersisted: VecDeque::new(),
+            persisted: None,
+        };
+        observer.report(RaftEvent::Recovered {
+            term: Some(raft.term),
+            vote: raft.vote,
+            commit: log.committed,
+            first_index,
+            base_term: log.term(first_index - 1).unwrap_or(0),
+            snapshot_index: applied,
+            snapshot_digest: digest.filter(|_| applied > 0),
+        });
+        observer.report_entries(&entries);
+        observer.report_config(applied, &raft.prs().conf().to_conf_state());
+        Ok(observer)
+    }
+
+    /// Returns a handle to the node's reported status and log.
+    #[must_use]
+    pub fn status_handle(&self) -> StatusHandle {
+        self.state.clone()
+    }
+
+    /// Reports the votes, role, snapshot, entries and commit index in a `Ready`. Call this directly
+    /// after `RawNode::ready`, before taking anything out of it.
+    pub fn ready<S: Storage>(&mut self, node: &RawNode<S>, ready: &Ready) {
+        let raft = &node.raft;
+        self.report_votes(raft, ready);
+        let (role, before) = (role(raft.state), self.status());
+        let is_elected =
+            role == Role::Leader && (before.role, before.term) != (Role::Leader, raft.term);
+        if !is_elected {
+            self.report_role(role, raft.term, raft.leader_id);
+        } else if before.role == Role::Leader {
+            self.report_role(Role::Follower, raft.term, 0);
+        }
+        let metadata = ready.snapshot().get_metadata();
+        if metadata.index > 0 {
+            let (index, term) = (metadata.index, Some(metadata.term));
+            self.report(RaftEvent::SnapshotInstalled { index, term, digest: None });
+            self.report_config(index, metadata.get_conf_state());
+            self.limit_unpersisted(index);
+        }
+        let entries = &ready.entries()[..];
+        if let Some(first) = entries.first().filter(|first| first.index <= self.status().last_index)
+        {
+            self.report(RaftEvent::Truncate { from: first.index });
+            self.limit_unpersisted(first.index - 1);
+        }
+        // A new leader received and committed the entries of earlier terms as a follower.
+        let inherited = entries.partition_point(|entry| !is_elected || entry.term < raft.term);
+        self.report_entries(&entries[..inherited]);
+        if is_elected {
+            self.report_commit(raft);
+            self.report_role(role, raft.term, raft.leader_id);
+            self.report_entries(&entries[inherited..]);
+        }
+        self.report_commit(raft);
+        let last_index = self.status().last_index;
+        let durable = Durable { term: raft.term, vote: raft.vote, last_index };
+        self.unpersisted.push_back((ready.number(), durable));
+    }
+
+    /// Reports that the `Ready` with this number, and all earlier ones, are durable. Call this
+    /// directly after the sync, before sending the `Ready`'s persisted messages.
+    pub fn persisted(&mut self, number: u64) {
+        let count = self.unpersisted.partition_point(|(pending, _)| *pending <= number);
+        let latest = self.unpersisted.drain(..count).next_back().map(|(_, durable)| durable);
+        if let Some(Durable { term, vote, last_index }) = latest
+            && std::mem::replace(&mut self.persisted, latest) != latest
+        {
+            // raft-rs doesn't require the commit index to be durable.
+            self.report(RaftEvent::Persisted { term, vote, commit: 0, last_index });
+        }
+    }
+
+    /// Reports the commit index and the start of the log. Call this after `RawNode::advance` or
+    /// `advance_append`, before applying the entries that it returns.
+    pub fn advanced<S: Storage>(&mut self, node: &RawNode<S>) {
+        self.report_commit(&node.raft);
+        if let Ok(first_index) = node.store().first_index()
+            && first_index > self.status().first_index
+        {
+            self.report(RaftEvent::Compact { first_index });
+        }
+    }
+
+    /// Reports that the state machine has applied an entry. Call this for every committed entry,
+    /// including empty ones, and for a membership change after `RawNode::apply_conf_change`.
+    ///
+    /// `digest` is a hash of the whole state machine, for example from [`Digest::of`]. With it, a
+    /// node fails the run as soon as its state differs from that of another node.
+    pub fn applied<S: Storage>(&mut self, node: &RawNode<S>, entry: &Entry, digest: Option<u64>) {
+        self.report(RaftEvent::Apply { index: entry.index, term: Some(entry.term), digest });
+        if kind(entry) == EntryKind::Conf {
+            let config = node.raft.prs().conf().to_conf_state();
+            let RaftStatus { voters, outgoing, learners, .. } = self.status();
+            // The application may have rejected the change.
+            if members(&config) != [voters, outgoing, learners] {
+                self.report_config(entry.index, &config);
+            }
+        }
+    }
+
+    /// Reports that the state machine is durable up to `index`, as a snapshot or in its own
+    /// database. Call this before the log is compacted up to that index.
+    pub fn snapshot_taken(&mut self, index: u64) {
+        let term = self.state.entry(index).map(|entry| entry.term);
+        self.report(RaftEvent::SnapshotTaken { index, term, digest: None });
+    }
+
+    fn status(&self) -> RaftStatus {
+        self.state.lock().status
+    }
+
+    fn report(&mut self, event: RaftEvent) {
+        self.state.lock().apply(event);
+        (self.emit)(event);
+    }
+
+    /// Reports each new vote. A node can vote in several terms between two `Ready`s, and only its
+    /// messages show the earlier votes.
+    fn report_votes<S: Storage>(&mut self, raft: &Raft<S>, ready: &Ready) {
+        let messages = ready.messages().iter().chain(ready.persisted_messages());
+        let votes = messages.filter_map(|message| match message.get_msg_type() {
+            MessageType::MsgRequestVote => Some((message.term, raft.id)),
+            MessageType::MsgRequestVoteResponse if !message.reject => {
+                Some((message.term, message.to))
+            }
+            _ => None,
+        });
+        for (term, candidate) in votes.chain([(raft.term, raft.vote)]) {
+            if term > self.voted_in && candidate != 0 {
+                self.voted_in = term;
+                self.report(RaftEvent::Vote { term, candidate });
+            }
+        }
+        self.state.lock().status.vote = raft.vote;
+    }
+
+    fn report_role(&mut self, role: Role, term: u64, leader: NodeId) {
+        let before = self.status();
+        if (before.role, before.term, before.leader) != (role, term, leader) {
+            self.report(RaftEvent::Role { role, term, leader });
+        }
+    }
+
+    fn report_entries(&mut self, entries: &[Entry]) {
+        for entry in entries {
+            let digest = Digest::new().u64(entry.get_entry_type() as u64);
+            let digest = digest.bytes(&entry.data).bytes(&entry.context).finish();
+            let (index, term, kind) = (entry.index, entry.term, kind(entry));
+            self.report(RaftEvent::Append { index, term, kind, digest });
+        }
+    }
+
+    /// Reports the commit index, unless the committed entry has not been in a `Ready` yet.
+    fn report_commit<S: Storage>(&mut self, raft: &Raft<S>) {
+        let index = raft.raft_log.committed;
+        let is_reported = |entry: EntryFingerprint| raft.raft_log.match_term(index, entry.term);
+        if index > self.status().commit && self.state.entry(index).is_some_and(is_reported) {
+            self.report(RaftEvent::Commit { index });
+        }
+    }
+
+    /// Reports a configuration, unless the node is waiting to join and has none.
+    fn report_config(&mut self, index: u64, config: &ConfState) {
+        let [voters, outgoing, learners] = members(config);
+        if !voters.is_empty() {
+            self.report(RaftEvent::Conf { index, voters, outgoing, learners });
+        }
+    }
+
+    /// Excludes the entries after `index`, which have been replaced, from pending writes.
+    fn limit_unpersisted(&mut self, index: u64) {
+        self.persisted = None;
+        for (_, durable) in &mut self.unpersisted {
+            durable.last_index = durable.last_index.min(index);
+        }
+    }
+}
+
+fn role(state: StateRole) -> Role {
+    match state {
+        StateRole::Follower => Role::Follower,
+        StateRole::PreCandidate => Role::PreCandidate,
+        StateRole::Candidate => Role::Candidate,
+        StateRole::Leader => Role::Leader,
+    }
+}
+
+fn kind(entry: &Entry) -> EntryKind {
+    match entry.get_entry_type() {
+        EntryType::EntryNormal if entry.data.is_empty() => EntryKind::Empty,
+        EntryType::EntryNormal => EntryKind::Command,
+        EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => EntryKind::Conf,
+    }
+}
+
+/// Returns the voters, the outgoing voters and the learners.
+fn members(config: &ConfState) -> [NodeSet; 3] {
+    [&config.voters, &config.voters_outgoing, &config.learners]
+        .map(|ids| ids.iter().copied().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{Receiver, channel};
+
+    use raft::eraftpb::Message;
+    use raft::storage::MemStorage;
+
+    use super::*;
+
+    /// Returns node 1 of three, its observer, and the events after recovery.
+    fn follower() -> (RawNode<MemStorage>, Observer, Receiver<RaftEvent>) {
+        let storage = MemStorage::new_with_conf_state((vec![1, 2, 3], vec![]));
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let node = RawNode::new(&raft::Config::new(1), storage, &logger).unwrap();
+        let (sender, events) = channel();
+        let observer =
+            Observer::new(&node, None, move |event| sender.send(event).unwrap()).unwrap();
+        assert_eq!(events.try_iter().count(), 2);
+        (node, observer, events)
+    }
+
+    fn message(kind: MessageType, from: NodeId, term: u64) -> Message {
+        let mut message = Message { from, to: 1, term, ..Message::default() };
+        message.set_msg_type(kind);
+        message
+    }
+
+    #[test]
+    fn every_vote_between_two_readies_is_reported() {
+        let (mut node, mut observer, events) = follower();
+        node.step(message(MessageType::MsgRequestVote, 2, 1)).unwrap();
+        node.step(message(MessageType::MsgRequestVote, 3, 2)).unwrap();
+        let ready = node.ready();
+        observer.ready(&node, &ready);
+        let expected = [
+            RaftEvent::Vote { term: 1, candidate: 2 },
+            RaftEvent::Vote { term: 2, candidate: 3 },
+            RaftEvent::Role { role: Role::Follower, term: 2, leader: 0 },
+        ];
+        assert_eq!(events.try_iter().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn replaced_entries_are_not_reported_as_persisted() {
+        let (mut node, mut observer, events) = follower();
+        let mut numbers = Vec::new();
+        for (leader, term, after, count) in [(2, 1, 0, 3), (3, 2, 1, 1)] {
+            let mut append = message(MessageType::MsgAppend, leader, term);
+            (append.index, append.log_term) = (after, after);
+            let entry = |index| Entry { index, term, ..Entry::default() };
+            append.entries = (after + 1..=after + count).map(entry).collect();
+            node.step(append).unwrap();
+            let ready = node.ready();
+            observer.ready(&node, &ready);
+            node.store().wl().append(ready.entries()).unwrap();
+            numbers.push(ready.number());
+            node.advance_append_async(ready);
+        }
+        assert!(events.try_iter().any(|event| event == RaftEvent::Truncate { from: 2 }));
+        events.try_iter().for_each(drop);
+        numbers.into_iter().for_each(|number| observer.persisted(number));
+        let persisted =
+            |term, last_index| RaftEvent::Persisted { term, vote: 0, commit: 0, last_index };
+        assert_eq!(events.try_iter().collect::<Vec<_>>(), [persisted(1, 1), persisted(2, 2)]);
+    }
+}

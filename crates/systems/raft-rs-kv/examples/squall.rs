@@ -1,0 +1,9 @@
+//! The `squall` command line for this application, with parallel sweeps and shrinking. Try
+//! `cargo run --release --features cli --example squall -- sweep chaos`.
+
+#[path = "../tests/simulation/sut.rs"]
+mod sut;
+
+fn main() -> std::process::ExitCode {
+    squall::main(sut::sut::<raft_rs_kv::FileBackend>())
+}

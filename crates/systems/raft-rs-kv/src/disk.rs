@@ -1,0 +1,1 @@
+../../openraft-kv/src/disk.rs

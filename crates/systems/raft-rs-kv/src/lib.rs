@@ -1,0 +1,38 @@
+//! A replicated key-value store on raft-rs and tokio, with its own storage and `Ready` loop.
+//!
+//! This is ordinary application code. The simulation tests are in `tests/simulation`.
+
+pub mod disk;
+mod server;
+mod storage;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub use server::{Call, Config, Environment, Error, Event, Outcome, Server};
+pub use storage::{Backend, FileBackend, Log};
+
+/// Any error.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The state machine.
+pub type Data = BTreeMap<String, String>;
+
+/// A change to the store.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Command {
+    Put { key: String, value: String },
+    Append { key: String, value: String },
+    Delete { key: String },
+}
+
+impl Command {
+    fn execute(self, data: &mut Data) {
+        match self {
+            Command::Put { key, value } => drop(data.insert(key, value)),
+            Command::Append { key, value } => data.entry(key).or_default().push_str(&value),
+            Command::Delete { key } => drop(data.remove(&key)),
+        }
+    }
+}

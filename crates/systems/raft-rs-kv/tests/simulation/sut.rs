@@ -1,0 +1,143 @@
+//! Connects the application to Squall.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use raft::eraftpb::{self, ConfChangeType, Entry, Message};
+use raft::{RawNode, Ready};
+use raft_rs_kv::*;
+use squall::raft_rs::{self, Observer, RaftMessage};
+use squall::system::*;
+use squall::tokio::{Application, Node, TokioNode};
+use tokio::sync::{mpsc, oneshot};
+
+pub fn sut<B: Backend + 'static>() -> squall::Sut {
+    squall::Sut::new::<TokioNode<Kv<B>>>("raft-rs-kv", env!("CARGO_PKG_VERSION"), |run| run.node)
+        .with_command("cargo run --release --features cli --example squall --")
+}
+
+struct Kv<B>(PhantomData<B>);
+
+impl<B: Backend + 'static> Application for Kv<B> {
+    type Config = PortableSettings;
+
+    fn contract(_: &PortableSettings) -> Contract {
+        let mut contract = raft_rs::CONTRACT;
+        let supports = &mut contract.capabilities;
+        (supports.append, supports.delete) = (true, true);
+        (supports.membership, supports.learners, supports.transfer) = (true, true, true);
+        contract
+    }
+
+    fn apply_overrides(settings: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
+        let mut settings = *settings;
+        overrides.apply(&mut settings);
+        settings
+    }
+
+    async fn run(settings: PortableSettings, node: Node) -> Result<(), BoxError> {
+        let server = open::<B>(&settings, &node).inspect_err(|error| {
+            node.halt(Halt { reason: HaltReason::Corrupt, detail: error.to_string() });
+        })?;
+        let observer = raft_rs::observe(&node, &server.node, Some(Digest::of(&server.data)))?;
+        let hooks = Hooks(node.clone(), observer);
+        let (inputs, receiver) = mpsc::unbounded_channel();
+        let (mut messages, mut requests) = (node.messages::<RaftMessage>(), node.client_requests());
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    (_, message) = messages.recv() => drop(inputs.send(Event::Message(message.0))),
+                    (id, request) = requests.recv() => drop(tokio::spawn(serve(inputs.clone(), id, request))),
+                }
+            }
+        });
+        server.run(receiver, hooks).await
+    }
+}
+
+fn open<B: Backend>(settings: &PortableSettings, node: &Node) -> Result<Server<B>, BoxError> {
+    let (backend, saved) = B::open(node.data_dir())?;
+    let log = match (saved, node.start_mode()) {
+        (Some(log), _) => log,
+        (None, _) if node.has_prior_state() => return Err("the log has been lost".into()),
+        (None, StartMode::Join) => Log::default(),
+        (None, StartMode::Bootstrap { voters, learners }) => {
+            Log::bootstrap((voters.iter(), learners.iter()).into())
+        }
+    };
+    let PortableSettings { tick, snapshot_every, catch_up_entries, .. } = *settings;
+    let (raft, tick) = (raft_rs::config(node.id(), settings), Duration::from_nanos(tick));
+    Server::new(Config { raft, tick, snapshot_every, catch_up_entries }, backend, log)
+}
+
+async fn serve(inputs: mpsc::UnboundedSender<Event>, id: RequestId, request: Request) {
+    let (node, (responder, result)) = (Node::current(), oneshot::channel());
+    let _ = inputs.send(Event::Call(call(&request), responder));
+    let reply = match tokio::time::timeout(Duration::from_secs(2), result).await {
+        Ok(Ok(Ok(Outcome { index, value }))) => {
+            let (response, path) = match request {
+                Request::Op { op: Op::Get { .. }, .. } => {
+                    node.emit(RaftEvent::Read { request: id, path: ReadPath::ReadIndex, index });
+                    (Response::Output(Output::Value(value.map(Value::from))), ReadPath::ReadIndex)
+                }
+                Request::Op { .. } => (Response::Output(Output::Done), ReadPath::Log),
+                _ => (Response::Changed, ReadPath::Log),
+            };
+            Reply::Ok { response, index, path }
+        }
+        Ok(Ok(Err(Error::NotLeader(hint)))) => Reply::Failed(Refusal::NotLeader { hint }),
+        Ok(Ok(Err(Error::Rejected))) => Reply::Failed(Refusal::Dropped),
+        Ok(Err(_)) | Err(_) => Reply::Unknown("the node did not respond"),
+    };
+    node.reply(id, reply);
+}
+
+fn call(request: &Request) -> Call {
+    let text = |bytes: &Value| String::from_utf8_lossy(bytes).into_owned();
+    match request {
+        Request::Op { op, .. } => match (op, text(op.key()), op.value().map(text)) {
+            (Op::Get { .. }, key, _) => Call::Get(key),
+            (Op::Append { .. }, key, Some(value)) => Call::Write(Command::Append { key, value }),
+            (_, key, Some(value)) => Call::Write(Command::Put { key, value }),
+            (_, key, None) => Call::Write(Command::Delete { key }),
+        },
+        Request::Admin(AdminRequest::Transfer { to }) => Call::TransferLeadership(*to),
+        Request::Admin(AdminRequest::Reconfigure { changes, .. }) => {
+            let (change_type, node_id) = match changes[0] {
+                ConfChange::AddVoter(id) => (ConfChangeType::AddNode, id),
+                ConfChange::AddLearner(id) => (ConfChangeType::AddLearnerNode, id),
+                ConfChange::Remove(id) => (ConfChangeType::RemoveNode, id),
+            };
+            Call::ChangeMembers(eraftpb::ConfChange { change_type, node_id, ..Default::default() })
+        }
+        Request::OpenSession => unreachable!("the contract doesn't declare sessions"),
+    }
+}
+
+struct Hooks(Node, Observer);
+
+impl Environment for Hooks {
+    fn send(&mut self, message: Message) {
+        raft_rs::send(&self.0, message);
+    }
+
+    fn on_ready(&mut self, node: &RawNode<Log>, ready: &Ready) {
+        self.1.ready(node, ready);
+    }
+
+    fn on_persisted(&mut self, number: u64) {
+        self.1.persisted(number);
+    }
+
+    fn on_advanced(&mut self, node: &RawNode<Log>) {
+        self.1.advanced(node);
+    }
+
+    fn on_applied(&mut self, node: &RawNode<Log>, entry: &Entry, data: &Data) {
+        self.1.applied(node, entry, Some(Digest::of(data)));
+    }
+
+    fn on_snapshot(&mut self, index: u64) {
+        self.1.snapshot_taken(index);
+    }
+}

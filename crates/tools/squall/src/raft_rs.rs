@@ -1,0 +1,70 @@
+//! Connects a [raft-rs] application on [`tokio`](crate::tokio) to the simulator.
+//!
+//! The application keeps its own storage and `Ready` loop. It exchanges messages with [`send`] and
+//! [`RaftMessage`], and calls the [`Observer`] from [`observe`] at a few points in the loop.
+//! `squall init --raft-rs` generates a complete example.
+//!
+//! This module works with either of the library's codecs, and doesn't enable one.
+//!
+//! [raft-rs]: https://docs.rs/raft
+
+use squall_raft_rs::{Message, RAFT_EVENTS, RawNode, Storage};
+use squall_system::{
+    Contract, MessageKind, MessageSummary, RaftEvent, RaftEventKind, RaftEventKinds, ReadMode,
+    SettingsSupport, Support,
+};
+use squall_tokio::{BoxError, Node};
+
+pub use squall_raft_rs::{Observer, StatusHandle, config, summarize};
+
+/// The contract of an application that uses this module, honors all node settings and serves reads
+/// with ReadIndex. It supports only put and get; add other features to its `capabilities`.
+pub const CONTRACT: Contract = Contract {
+    stops_on_disk_error: true,
+    settings: SettingsSupport {
+        read_mode: Support::Fixed(ReadMode::ReadIndex),
+        ..SettingsSupport::ALL
+    },
+    raft_events: RAFT_EVENTS.union(RaftEventKinds::of(&[RaftEventKind::SnapshotSent])),
+    ..squall_tokio::CONTRACT
+};
+
+/// A raft-rs message on the simulated network. Receive these with [`Node::messages`].
+#[derive(Clone, Debug)]
+pub struct RaftMessage(pub Message);
+
+impl squall_tokio::Message for RaftMessage {
+    fn summary(&self) -> MessageSummary {
+        summarize(&self.0)
+    }
+}
+
+/// Sends a message from `node` to the recipient that the message names.
+pub fn send(node: &Node, message: Message) {
+    let to = message.to;
+    if let MessageSummary { kind: MessageKind::Snapshot, index: Some(index), .. } =
+        summarize(&message)
+    {
+        node.emit(RaftEvent::SnapshotSent { to, index });
+    }
+    node.send(to, RaftMessage(message));
+}
+
+/// Creates the observer for a `RawNode` that has just been created, and makes it the source of the
+/// simulated node's Raft events, status and log. See [`Observer::new`] for `digest`.
+///
+/// # Errors
+///
+/// Returns an error if the storage cannot return its entries.
+pub fn observe<S: Storage>(
+    node: &Node,
+    raft: &RawNode<S>,
+    digest: Option<u64>,
+) -> Result<Observer, BoxError> {
+    let emitter = node.clone();
+    let observer = Observer::new(raft, digest, move |event| emitter.emit(event))?;
+    let (for_status, for_entries) = (observer.status_handle(), observer.status_handle());
+    node.set_status_fn(move || for_status.status());
+    node.set_entry_lookup(move |index| for_entries.entry(index));
+    Ok(observer)
+}
