@@ -37,17 +37,25 @@ pub fn parse_duration(text: &str) -> Option<Nanos> {
     scaled(digits, u128::from(*nanos)).filter(|nanos| *nanos <= DURATION_MAX)
 }
 
-/// Formats a duration in the largest unit that represents it exactly, such as `1500ms`.
+/// Formats a duration exactly, as a whole number of at most four digits if possible (`1500ms`), and
+/// otherwise as a decimal (`1.090240998s`).
 #[must_use]
 pub fn format_duration(nanos: Nanos) -> String {
     if nanos == 0 {
         return "0s".to_owned();
     }
-    let (unit, size) = UNITS
+    let (exact_unit, exact_size) = UNITS
         .iter()
         .find(|(_, size)| nanos.is_multiple_of(*size))
         .expect("every duration is a multiple of 1ns");
-    format!("{}{unit}", nanos / size)
+    let smaller_than_minute = UNITS.iter().skip(1).find(|(_, size)| nanos >= *size);
+    match smaller_than_minute {
+        Some((unit, size)) if nanos / exact_size > 9_999 && !nanos.is_multiple_of(*size) => {
+            let fraction = format!("{:01$}", nanos % size, size.ilog10() as usize);
+            format!("{}.{}{unit}", nanos / size, fraction.trim_end_matches('0'))
+        }
+        _ => format!("{}{exact_unit}", nanos / exact_size),
+    }
 }
 
 /// Parses a probability written as `0.02`, `2e-2`, `2%` or `20000ppm`.
@@ -188,6 +196,9 @@ mod tests {
     fn durations_are_written_with_the_largest_whole_unit() {
         for text in ["1500ms", "2m", "0s", "1ns", "61s"] {
             assert_eq!(format_duration(parse_duration(text).unwrap()), text);
+        }
+        for (nanos, text) in [(1_090_240_998, "1.090240998s"), (12_005_000, "12.005ms")] {
+            assert_eq!((format_duration(nanos), parse_duration(text)), (text.into(), Some(nanos)));
         }
     }
 
