@@ -8,7 +8,7 @@ use crate::hash::format_hash;
 
 /// The trace format version that this build writes, as `major.minor`. It reads any trace with the
 /// same major version.
-pub const TRACE_VERSION: &str = "3.0";
+pub const TRACE_VERSION: &str = "4.0";
 
 /// Identifies the binary that wrote a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

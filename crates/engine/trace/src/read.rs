@@ -530,7 +530,7 @@ mod tests {
         assert_eq!(recording.footer, Some(footer(&events)));
         let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
-        assert!(text.starts_with(r#"{"squall":"trace","v":"3.0","run":""#));
+        assert!(text.starts_with(r#"{"squall":"trace","v":"4.0","run":""#));
     }
 
     #[test]
@@ -611,10 +611,10 @@ mod tests {
     #[test]
     fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
-        let other = change(&bytes, r#""v":"3.0""#, r#""v":"2.0""#);
+        let other = change(&bytes, r#""v":"4.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 2.0; this build reads version 3.x. To record it \
+            "line 1: unsupported trace version 2.0; this build reads version 4.x. To record it \
              again, use `squall run` with the scenario and seed from its first line"
         );
         let cases: [(&[u8], &str); 7] = [
@@ -636,7 +636,7 @@ mod tests {
 
     #[test]
     fn newer_minor_version_may_add_fields_and_kinds() {
-        let newer = change(&written(&ticks(3)), r#""v":"3.0""#, r#""v":"3.9""#);
+        let newer = change(&written(&ticks(3)), r#""v":"4.0""#, r#""v":"4.9""#);
         let newer = change(&newer, r#""timer":"tick""#, r#""timer":"tick","after":7"#);
         assert_eq!(problems(&newer), (vec![], 3), "an unknown field");
         let newer = change(&newer, "timer.fire", "timer.stop");
