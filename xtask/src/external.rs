@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
-use xshell::{Cmd, Shell, cmd};
+use xshell::{Shell, cmd};
 
 use crate::repo::{self, Unavailable, VIOLATION};
 
@@ -96,8 +96,15 @@ pub(crate) fn lints(sh: &Shell) -> Result<()> {
     Ok(())
 }
 
-/// Tests etcd's Raft library through the subprocess protocol, and its example server as real
-/// processes. Both are built from Debian's source package.
+/// Runs all tests of the Go SDK, including the long ones that find the injected bugs.
+pub(crate) fn go(sh: &Shell) -> Result<()> {
+    repo::require(sh, "go")?;
+    sh.set_var("SQUALL", repo::squall(sh)?);
+    sh.change_dir("crates/sdk/go");
+    Ok(cmd!(sh, "go test -count=1 -timeout=1h ./...").run()?)
+}
+
+/// Tests etcd's example server as real processes. It is built from Debian's source package.
 pub(crate) fn etcd(sh: &Shell) -> Result<()> {
     const GOPATH: &str = "/usr/share/gocode";
     repo::require(sh, "go")?;
@@ -107,25 +114,8 @@ pub(crate) fn etcd(sh: &Shell) -> Result<()> {
     sh.set_var("GO111MODULE", "off");
     sh.set_var("GOPATH", GOPATH);
     sh.set_var("GOFLAGS", "-ldflags=-w");
-    sh.change_dir("crates/tools/subprocess/go");
-    cmd!(sh, "go test -vet=off .").run()?;
-    cmd!(sh, "go build -o {target}/etcdraft .").run()?;
     cmd!(sh, "go build -o {target}/raftexample go.etcd.io/etcd/contrib/raftexample").run()?;
-
-    // The saved case refers to the adapter by a path relative to this directory.
     sh.change_dir(&target);
-    cmd!(sh, "{squall} corpus verify --dir {root}/traces/known-bugs/etcd").run()?;
-    let sweep = |sut: &str| -> Result<Cmd<'_>> {
-        let out = repo::scratch(sh, "etcd")?;
-        Ok(cmd!(sh, "{squall} sweep --seeds 0..2 --sut {sut} --no-require-coverage --out {out}"))
-    };
-    sweep("exec:./etcdraft")?.args(["membership", "chaos", "crashes"]).run()?;
-    let (code, output) = repo::verdict(sweep("exec:./etcdraft -no-sync")?.arg("crashes"))?;
-    ensure!(
-        code == VIOLATION,
-        "expected a violation with fsync disabled, but none was found:\n{output}"
-    );
-
     let lost_writes = root.join("crates/systems/adapters/libraries/raftexample/lost-writes.toml");
     torture_raftexample(sh, &squall, Path::new("processes"))?;
     torture_raftexample(sh, &squall, &lost_writes)

@@ -140,7 +140,6 @@ pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()>
 /// Strips the version and variant from a system's name.
 fn library(sut: &str) -> &str {
     match sut.split_once(|c: char| c.is_ascii_digit()) {
-        _ if sut.starts_with("exec:") => "etcd",
         Some((name, _)) => name.trim_end_matches('-'),
         None => sut,
     }
@@ -171,7 +170,7 @@ mod tests {
 
     #[test]
     fn every_adapter_has_a_page_in_the_book() {
-        for sut in ADAPTERS.into_iter().chain(["exec:target/etcdraft"]) {
+        for sut in ADAPTERS {
             let page = format!("crates/book/src/libraries/{}.md", library(sut));
             assert!(repo::root().join(&page).is_file(), "{page} is missing");
         }

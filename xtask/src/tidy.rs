@@ -52,6 +52,9 @@ fn dependencies_point_downward() {
     let mut crates = Vec::new();
     for (layer, name) in LAYERS.iter().enumerate() {
         for dir in sh.read_dir(repo::root().join(Path::new("crates").join(name))).unwrap() {
+            if dir.join("go.mod").exists() {
+                continue;
+            }
             let manifest: Table = sh.read_file(dir.join("Cargo.toml")).unwrap().parse().unwrap();
             // `ecosystem` is a workspace of its own.
             if manifest.contains_key("package") {

@@ -67,6 +67,10 @@ pub use shared::SharedDisk;
 /// The maximum size of a file, in bytes. A write beyond it fails with [`DiskError::Full`].
 pub const FILE_BYTES_MAX: u64 = 1 << 30;
 
+/// The maximum total size of a disk's files, in bytes, which bounds the simulator's memory use. A
+/// write beyond it fails with [`DiskError::Full`].
+const DISK_BYTES_MAX: u64 = 2 * FILE_BYTES_MAX;
+
 /// The position in a disk's random stream where the numbers used for latencies start. The numbers
 /// used for operation outcomes start at 0.
 const LATENCY_STREAM_START: u64 = 1 << 40;
@@ -432,7 +436,8 @@ impl Disk {
         let known = self.find(path);
         let end = known.map_or(0, |id| self.inode(id).content().len() as u64);
         let offset = offset.unwrap_or(end);
-        if offset.saturating_add(data.len() as u64) > FILE_BYTES_MAX {
+        let new_end = offset.saturating_add(data.len() as u64);
+        if new_end > FILE_BYTES_MAX || self.used + new_end.saturating_sub(end) > DISK_BYTES_MAX {
             return Err(DiskError::Full);
         }
         // Only the bytes that extend the file need free space.

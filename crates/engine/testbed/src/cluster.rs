@@ -3,6 +3,7 @@
 
 mod clock;
 mod node;
+mod protocol;
 mod timers;
 
 use std::cell::RefCell;
@@ -12,10 +13,10 @@ use std::rc::Rc;
 use squall_scenario::RandomSource;
 use squall_sim::{Disk, RngStream, StreamKey};
 use squall_system::options::OptionValue;
-use squall_system::panics::Panic;
+use squall_system::panics::{Panic, guard};
 use squall_system::{
-    Boot, ConfigOverrides, Effect, Effects, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, Random,
-    StartMode, System,
+    Boot, ConfigOverrides, Effect, Effects, Halt, HaltReason, NodeId, NodeSet, NodeStatus,
+    RaftEvent, Random, StartMode, System,
 };
 use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId};
 
@@ -23,6 +24,7 @@ use crate::world::{Arrival, RunRng, ScheduledEvent, World, initial_learners, ini
 use node::RECALL_INTERVAL;
 
 pub(crate) use node::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
+pub(crate) use protocol::Bounds;
 
 /// All nodes of a run, indexed by node id.
 pub(crate) struct Cluster<S: System> {
@@ -36,7 +38,9 @@ impl<S: System> Cluster<S> {
         let disk = |id| Disk::new(world.scenario().disk, id, &world.rng.original);
         Cluster {
             config,
-            nodes: (1..=world.nodes()).map(|id| SimNode::new(id, disk(id))).collect(),
+            nodes: (1..=world.nodes())
+                .map(|id| SimNode::new(id, disk(id), world.bounds()))
+                .collect(),
         }
     }
 
@@ -76,7 +80,12 @@ impl<S: System> Cluster<S> {
 
     /// Returns a node's view of its Raft state, or the default view if it is not running.
     pub(crate) fn status(&self, id: NodeId) -> NodeStatus {
-        self[id].system.as_ref().map(System::status).unwrap_or_default()
+        self[id].status().unwrap_or_default()
+    }
+
+    /// Records any failures of the nodes' read-only methods since the last call.
+    pub(crate) fn report_query_failures(&mut self, world: &mut World<'_, S::Message>) {
+        self.iter_mut().for_each(|node| node.report_query_failure(world));
     }
 
     /// Returns `true` if any node has ever reported its role.
@@ -98,6 +107,10 @@ impl<S: System> Cluster<S> {
     /// Starts a node from the current contents of its disk.
     pub(crate) fn start(&mut self, world: &mut World<'_, S::Message>, id: NodeId, cause: u64) {
         assert!(!self[id].is_up(), "n{id} is already running");
+        if world.has_protocol_error {
+            // The run is over, and starting a broken program can take as long as its timeout.
+            return;
+        }
         if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
             self.abandon_non_members(world, NodeSet::from_bits(bits));
         }
@@ -202,6 +215,7 @@ impl<S: System> Cluster<S> {
         let random =
             Rc::new(RefCell::new(world.rng.for_source(RandomSource::Timers).stream(stream)));
         self[id].random = Some(Rc::clone(&random));
+        self[id].bounds = world.bounds();
         let node = &self[id];
         let (voters, learners) = (initial_voters(world.plan), initial_learners(world.plan));
         let is_initial_member = voters.union(learners).contains(id);
@@ -217,9 +231,10 @@ impl<S: System> Cluster<S> {
             has_prior_state: node.has_prior_state,
             random: Box::new(NodeStream(random)),
         };
-        let config = S::apply_overrides(&self.config, &node.setup);
         let effects = node.new_effects();
-        let booted = world.call_node(id, || S::boot(&config, boot, &effects));
+        let booted = world.call_node(id, || {
+            S::boot(&S::apply_overrides(&self.config, &node.setup), boot, &effects)
+        });
         // A forced membership applies to one start only.
         self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS_KEY);
         (effects, booted)
@@ -242,15 +257,15 @@ impl<S: System> Cluster<S> {
     /// Returns `true` if the system exposes the extent and the entries of its log, so that the final
     /// durability check can inspect the recovered logs directly.
     pub(crate) fn exposes_logs(&self) -> bool {
-        let systems = || self.iter().filter_map(|node| node.system.as_ref());
-        let last = |system: &S| {
-            let status = system.status();
+        let last = |node: &SimNode<S>| {
+            let status = node.status()?;
             status.last_index.filter(|last| *last >= status.first_index.unwrap_or(1).max(1))
         };
-        let mut logs = systems().filter_map(|system| Some((system, last(system)?))).peekable();
+        let mut logs = self.iter().filter_map(|node| Some((node, last(node)?))).peekable();
         let is_hidden =
-            logs.peek().is_some() && !logs.any(|(system, index)| system.entry(index).is_some());
-        !is_hidden && systems().all(|system| system.status().last_index.is_some())
+            logs.peek().is_some() && !logs.any(|(node, index)| node.entry(index).is_some());
+        !is_hidden
+            && self.iter().filter_map(SimNode::status).all(|status| status.last_index.is_some())
     }
 
     /// Cuts the power of every node that has ever started, runs its recovery, and records the
@@ -266,16 +281,26 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    fn read_disk(&mut self, world: &World<'_, S::Message>, id: NodeId) -> DiskContents {
+    fn read_disk(&mut self, world: &mut World<'_, S::Message>, id: NodeId) -> DiskContents {
         let refused = |reason| DiskContents { refused: Some(reason), ..DiskContents::default() };
         let (effects, booted) = self.boot(world, id);
         let system = match booted {
             Ok(Ok(system)) => system,
+            Ok(Err(halt)) if halt.reason == HaltReason::ProtocolError => {
+                self[id].halt(world, halt.clone());
+                return refused(halt.detail);
+            }
             Ok(Err(halt)) => return refused(halt.detail),
             Err(panic) => return refused(panic.message),
         };
-        let mut found = DiskContents::default();
+        let (node, mut found) = (&mut self[id], DiskContents::default());
+        node.system = Some(system);
         while let Some(effect) = effects.pop() {
+            if let Effect::RaftEvent(event) = &effect
+                && node.enforce(world, world.bounds().raft_event(event)).is_break()
+            {
+                return refused("recovery reported an invalid Raft event".to_owned());
+            }
             match effect {
                 Effect::RaftEvent(RaftEvent::Recovered {
                     term,
@@ -300,13 +325,15 @@ impl<S: System> Cluster<S> {
                 _ => {}
             }
         }
-        let last = system.status().last_index.unwrap_or(0);
+        let last = node.status().and_then(|status| status.last_index).unwrap_or(0);
         let mut kept = found.first_index..=last;
-        found.first_index = kept.find(|&index| system.entry(index).is_some()).unwrap_or(last + 1);
+        found.first_index = kept.find(|&index| node.entry(index).is_some()).unwrap_or(last + 1);
         found.entries = (found.first_index..=last)
-            .map_while(|index| system.entry(index))
+            .map_while(|index| node.entry(index))
             .map(|mark| (mark.term, mark.digest))
             .collect();
+        node.report_query_failure(world);
+        node.clear();
         found
     }
 
@@ -348,7 +375,10 @@ impl<S: System> Cluster<S> {
         self[from].notify_link_state(world, to, true, cause);
         let receiver = &mut self[to];
         if world.scenario().cluster.cpu_bandwidth.is_some() {
-            receiver.charge_cpu(world, S::summary(&arrival.body).bytes.into());
+            match guard(|| S::summary(&arrival.body)) {
+                Ok(summary) => receiver.charge_cpu(world, summary.bytes.into()),
+                Err(panic) => return receiver.panicked(world, panic),
+            }
         }
         receiver.handle_message(world, from, arrival.body, cause);
     }

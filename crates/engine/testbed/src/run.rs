@@ -113,6 +113,7 @@ fn simulate<S: System>(
             }
         }
     });
+    run.cluster.report_query_failures(&mut run.world);
     run.world.finish()
 }
 
@@ -305,7 +306,7 @@ impl<'a, S: System> Simulator<'a, S> {
         }
         for id in status.voters.union(status.learners).intersection(healed).iter() {
             let node = &self.cluster[id];
-            if node.system().is_none() {
+            if !node.is_up() {
                 if node.may_have_lost_data || node.is_destroyed {
                     // A node that lost durable data is right to stay down.
                     continue;
@@ -406,9 +407,8 @@ impl<'a, S: System> Simulator<'a, S> {
         let healed = self.cluster.iter().filter(|node| self.world.phases.healed.contains(node.id));
         let pending =
             healed.flat_map(|node| node.unanswered.iter().map(|request| (node.id, *request)));
-        let (node, (request, accepted_at)) =
-            pending.min_by_key(|(_, (_, accepted_at))| *accepted_at)?;
-        let id = OpId::from_request_id(request);
+        let (node, request) = pending.min_by_key(|(_, request)| request.accepted_at)?;
+        let (id, accepted_at) = (OpId::from_request_id(request.id), request.accepted_at);
         let at = squall_trace::text::time(accepted_at);
         let message = format!(
             "n{node} accepted request {id} at {at} and is still running, but never responded"
@@ -613,7 +613,7 @@ impl<'a, S: System> Simulator<'a, S> {
             let stall = self.world.monitor().find_stall(now, bound);
             if let Some(failure) = stall.or_else(|| self.injector().overdue_change(quorum, bound)) {
                 let running =
-                    self.cluster.iter().filter_map(|node| Some((node.id, node.system()?.status())));
+                    self.cluster.iter().filter_map(|node| Some((node.id, node.status()?)));
                 let failure =
                     self.world.monitor().add_cluster_state(failure, quorum, bound, running);
                 return self.world.fail_liveness(failure);
@@ -671,10 +671,11 @@ impl<'a, S: System> Simulator<'a, S> {
         let (now, events) = (self.world.now(), self.world.events());
         self.world.monitor_mut().note_response_stall(now, events);
         for node in self.cluster.iter() {
-            if let Some(system) = node.system() {
-                self.world.monitor_mut().check_node(now, events, node.id, &system.status());
+            if let Some(status) = node.status() {
+                self.world.monitor_mut().check_node(now, events, node.id, &status);
             }
         }
+        self.cluster.report_query_failures(&mut self.world);
     }
 
     /// Reports the effects of the active faults to the liveness monitor and the availability meter.
@@ -710,7 +711,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// indicates a leak or missing backpressure.
     fn memory_limit_failure(&self) -> Option<LivenessFailure> {
         self.cluster.iter().find_map(|node| {
-            let tables = node.system()?.memory_usage();
+            let tables = node.query(S::memory_usage)?;
             let max = |table: &MemoryUsage| match table.limit {
                 MemoryLimit::Fixed(max) => max,
                 MemoryLimit::PendingRequests => node.unanswered.len() as u64,

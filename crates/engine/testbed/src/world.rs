@@ -31,6 +31,7 @@ use squall_system::{
 use squall_trace::{DropReason, Event, EventKind, FaultId, MessageId, PanicInfo, Verdict};
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
+use crate::cluster::Bounds;
 use crate::contract::{EffectivePlan, Unsupported};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
@@ -52,6 +53,10 @@ const CONTENTS_BYTES_MAX: usize = 512;
 /// The run is reported as a livelock if it takes more than this many steps without virtual time
 /// advancing.
 const INSTANT_STEPS_MAX: u64 = 1_000_000;
+
+/// The maximum number of scheduled events, which bounds the memory that a flood of timers or
+/// messages can use.
+const SCHEDULED_EVENTS_MAX: usize = 1 << 22;
 
 /// The virtual time after which a run starts discarding already checked history to save memory.
 const PRUNE_AFTER: Nanos = 60_000_000_000;
@@ -87,6 +92,8 @@ pub(crate) struct World<'a, M> {
     slow_recovery: Option<Violation>,
     /// If the run was stopped by an event or step limit, the message that says so.
     cut_off: Option<String>,
+    /// Whether a node has violated the protocol, which ends the run after the current step.
+    pub(crate) has_protocol_error: bool,
     /// The earliest time at which the history is next pruned.
     prune_at: Nanos,
     /// The debugging output that the caller wants.
@@ -147,6 +154,7 @@ impl<'a, M> World<'a, M> {
             liveness: None,
             slow_recovery: None,
             cut_off: None,
+            has_protocol_error: false,
             // A forced membership needs the whole history.
             prune_at: if effective_plan.forces_membership() { Nanos::MAX } else { PRUNE_AFTER },
             session: Session::current(),
@@ -261,6 +269,19 @@ impl<'a, M> World<'a, M> {
     /// Returns the number of events recorded so far.
     pub(crate) fn events(&self) -> u64 {
         self.recorder.events.count()
+    }
+
+    /// Returns the range of node IDs and log indexes that a node may currently use.
+    #[inline]
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds { nodes: self.nodes(), events: self.events() }
+    }
+
+    /// Returns `true` if the run is going to end after the current step, so that there is no point
+    /// in running any more node code.
+    #[inline]
+    pub(crate) fn is_aborting(&self) -> bool {
+        self.has_protocol_error || self.events() > self.plan.scenario.limits.events_max
     }
 
     /// Advances to `phase` and records the transition.
@@ -534,14 +555,20 @@ impl<'a, M> World<'a, M> {
     }
 
     /// Returns `true` if the run may continue. Otherwise, ends the run and returns `false`. A run
-    /// ends early if it exceeds an event or step limit (inconclusive), livelocks (a failure), or
-    /// has a violation while `stop-on-violation` is set.
+    /// ends early if it exceeds an event or step limit (inconclusive), livelocks (a failure), has a
+    /// protocol error, or has any violation while `stop-on-violation` is set.
     pub(crate) fn is_within_limits(&mut self) -> bool {
         let limits = &self.plan.scenario.limits;
-        if limits.stop_on_violation
-            && (self.slow_recovery.is_some() || self.recorder.has_violation(limits.check_max))
+        if self.has_protocol_error
+            || limits.stop_on_violation
+                && (self.slow_recovery.is_some() || self.recorder.has_violation(limits.check_max))
         {
             return self.cut_off(None);
+        }
+        if self.queue.len() > SCHEDULED_EVENTS_MAX {
+            return self.cut_off(Some(format!(
+                "the nodes scheduled more than {SCHEDULED_EVENTS_MAX} timers and messages at once"
+            )));
         }
         let now = || squall_trace::text::time(self.queue.now());
         if self.steps.within_instant > INSTANT_STEPS_MAX {

@@ -93,7 +93,8 @@ pub enum Effect<M> {
         /// [`crate::Input::Delivery`] with this token, saying whether the message was delivered.
         report: Option<u64>,
     },
-    /// Replies to a client request. Replying twice to the same request is a bug in the system.
+    /// Replies to a client request. The request must have been delivered to this incarnation of
+    /// the node, and must not have been answered yet.
     Reply {
         /// The ID from [`crate::Input::Request`].
         request: RequestId,
@@ -107,7 +108,7 @@ pub enum Effect<M> {
         timer: Timer,
         /// The delay until the timer fires, in nanoseconds.
         after: Nanos,
-        /// If true, the timer fires repeatedly at this interval.
+        /// If true, the timer fires repeatedly at this interval, which must be at least 1 µs.
         periodic: bool,
     },
     /// Cancels a timer. Does nothing if the timer is not running.

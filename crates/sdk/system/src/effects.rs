@@ -42,6 +42,8 @@ struct Shared<M> {
     has_resolved: Cell<bool>,
     /// Whether the host is executing an [`Effect::Submit`].
     is_submitting: Cell<bool>,
+    /// The maximum length of `pending`.
+    limit: Cell<usize>,
 }
 
 impl<M> Clone for Effects<M> {
@@ -61,14 +63,21 @@ impl<M> Effects<M> {
                 files,
                 has_resolved: Cell::new(false),
                 is_submitting: Cell::new(false),
+                limit: Cell::new(usize::MAX),
             }),
         }
     }
 
     /// Appends an effect to the queue.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the queue has reached the [limit](Self::set_limit) that the host has set.
     #[inline(always)]
     pub fn push(&self, effect: Effect<M>) {
-        self.shared.pending.borrow_mut().push_back(effect);
+        let mut pending = self.shared.pending.borrow_mut();
+        assert!(pending.len() < self.shared.limit.get(), "the effect queue is full");
+        pending.push_back(effect);
     }
 
     /// Reports a Raft event to the checkers.
@@ -214,6 +223,12 @@ impl<M> Effects<M> {
 
 /// Methods for hosts and wrappers: consuming and editing the queue.
 impl<M> Effects<M> {
+    /// Limits the number of queued effects, so that a node that pushes effects in an endless loop
+    /// panics before it exhausts the memory. There is no limit by default.
+    pub fn set_limit(&self, effects: usize) {
+        self.shared.limit.set(effects);
+    }
+
     /// Removes and returns the next effect to execute.
     #[must_use]
     #[inline]
@@ -321,6 +336,7 @@ impl<M> Effects<M> {
     #[must_use]
     pub fn new_nested<N>(&self) -> Effects<N> {
         let inner = Effects::new(Rc::clone(&self.shared.files));
+        inner.set_limit(self.shared.limit.get());
         self.prepare_nested(&inner);
         inner
     }

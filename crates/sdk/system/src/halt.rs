@@ -40,5 +40,7 @@ crate::named! {
         Inconsistent = "inconsistent",
         /// The Raft library returned a fatal error.
         Library = "library",
+        /// The host stopped the node because its output was invalid or exceeded a limit.
+        ProtocolError = "protocol-error",
     }
 }

@@ -134,6 +134,8 @@ use std::rc::Rc;
 ///   from the `now` arguments, and use [`Effect::SetTimer`] for timeouts.
 /// * A panic in any method is reported as a bug in the system, with its message and source
 ///   location. The host then treats the node as crashed.
+/// * Effects and statuses must be valid. The simulator reports a reply to an unknown request, an
+///   unknown node ID or a flood of effects, for example, as `sut/protocol-error`.
 pub trait System: Sized {
     /// The configuration of one node. Cloned on every restart.
     type Config: Clone;

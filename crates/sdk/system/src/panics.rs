@@ -5,6 +5,7 @@ use std::any::Any;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 
 thread_local! {
@@ -14,6 +15,7 @@ thread_local! {
     static HAS_PANICKED: Cell<bool> = const { Cell::new(false) };
     /// The first panic since the current guard was entered.
     static FIRST: RefCell<Option<Panic>> = const { RefCell::new(None) };
+    static CALL_COUNTER: Cell<Option<&'static AtomicU64>> = const { Cell::new(None) };
 }
 
 /// A panic in the system under test.
@@ -54,11 +56,23 @@ pub fn guard<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
     static HOOK: Once = Once::new();
     HOOK.call_once(install_hook);
     let was_guarded = GUARDED.replace(true);
+    let counter = CALL_COUNTER.get().filter(|_| !was_guarded);
+    let count = || counter.inspect(|n| n.store(n.load(Ordering::Relaxed) + 1, Ordering::Relaxed));
+    count();
     let result = catch_unwind(AssertUnwindSafe(call));
+    count();
     GUARDED.set(was_guarded);
     // A panic that the system caught must not be blamed for a failure in a later call.
     let first = take_first();
     result.map_err(|payload| first.unwrap_or_else(|| Panic::from_payload(payload)))
+}
+
+/// Makes this thread increment `counter` whenever it enters or leaves an outermost [`guard`].
+///
+/// This lets a watchdog on another thread detect an infinite loop: a call is stuck if the counter
+/// keeps the same odd value.
+pub fn count_calls(counter: &'static AtomicU64) {
+    CALL_COUNTER.set(Some(counter));
 }
 
 /// Takes the first panic that has occurred on this thread inside the current [`guard`], even if it

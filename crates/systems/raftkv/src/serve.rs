@@ -218,7 +218,8 @@ fn exit_code(shared: &Shared, end: DriverResult) -> Result<ExitCode, String> {
         HaltReason::DiskFailed
         | HaltReason::Corrupt
         | HaltReason::Inconsistent
-        | HaltReason::Library => {
+        | HaltReason::Library
+        | HaltReason::ProtocolError => {
             slog::crit!(shared.log, "the node halted ({}): {detail}", reason.name());
             ExitCode::from(HALTED)
         }

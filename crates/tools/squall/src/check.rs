@@ -129,7 +129,7 @@ impl Simulation {
         fs::create_dir_all(&directory)?;
         let path = directory.join(format!("{TRACE_FILE}.zst"));
         let mut encoder = squall_trace::zstd_encoder(File::create(&path)?)?;
-        report.write_trace(&mut encoder)?;
+        report.write_trace(&mut encoder).inspect_err(|_| drop(fs::remove_file(&path)))?;
         encoder.finish()?;
 
         let trace = shell_quote(&path.to_string_lossy());
@@ -213,7 +213,8 @@ fn describe_nondeterminism(report: &SimulationReport) -> String {
         events
     });
     let mut text = "  The system is nondeterministic: a second run of this seed had different \
-                    events.\n  Check for real clocks, unseeded randomness and hash map iteration.\n"
+                    events.\n  Check for real clocks, unseeded randomness, hash map iteration and \
+                    global state.\n"
         .to_owned();
     if let Some((first, second)) = first.iter().zip(&second).find(|(a, b)| a != b) {
         let (first, second) = (format_event_line(first), format_event_line(second));

@@ -18,6 +18,7 @@ mod breakpoint;
 mod case;
 mod check;
 mod completions;
+mod conformance;
 mod corpus;
 mod crash_test;
 mod destination;
@@ -45,6 +46,7 @@ mod run;
 mod runs;
 mod settings;
 mod shrink;
+mod supervisor;
 mod sweep;
 mod torture;
 

@@ -172,7 +172,7 @@ impl SimulationReport {
         self.events.get_or_init(|| {
             let mut events = Vec::new();
             let is_same = self.replay(|event| events.push(event.clone()));
-            assert!(is_same, "{} is nondeterministic with seed {}", self.sut.name(), self.seed());
+            assert!(is_same, "{}", self.nondeterminism_message());
             events
         })
     }
@@ -204,9 +204,14 @@ impl SimulationReport {
     #[must_use]
     pub fn explain(&self) -> Option<String> {
         self.violations().first()?;
-        let (_, lines) =
+        let (rerun, lines) =
             explanation::run_and_explain(|observer| self.sut.run(&self.plan, observer));
-        Some(lines.join("\n"))
+        let is_same = rerun.hash == self.report.hash;
+        Some(if is_same { lines.join("\n") } else { self.nondeterminism_message() })
+    }
+
+    fn nondeterminism_message(&self) -> String {
+        format!("{} is nondeterministic with seed {}", self.sut.name(), self.seed())
     }
 
     /// Runs the seed again and writes its trace as JSON lines, for `squall inspect` and
@@ -214,14 +219,18 @@ impl SimulationReport {
     ///
     /// # Errors
     ///
-    /// Returns any error from writing to `out`.
+    /// Returns any error from writing to `out`. Also fails if the system is nondeterministic, in
+    /// which case the trace that was written is of a different run and should be discarded.
     pub fn write_trace(&self, out: impl Write) -> io::Result<()> {
         let header = recording::header(&self.sut, &self.plan, &self.overrides);
         let logs = logging::filter_from_env().ok().flatten();
-        recording::write_trace(&header, logs.as_ref(), out, |observer| {
+        let (rerun, _) = recording::write_trace(&header, logs.as_ref(), out, |observer| {
             self.sut.run(&self.plan, observer)
         })?;
-        Ok(())
+        match rerun.hash == self.report.hash {
+            true => Ok(()),
+            false => Err(io::Error::other(self.nondeterminism_message())),
+        }
     }
 
     /// Runs the seed again and writes a self-contained HTML report.

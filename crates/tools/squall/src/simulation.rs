@@ -12,6 +12,10 @@ use crate::{Error, Scenario, SimulationReport, Sut};
 /// Use [`run`](Self::run) or [`run_seeds`](Self::run_seeds) to examine the results yourself, or
 /// [`check`](Self::check) to panic on the first failure.
 ///
+/// The nodes run in the calling process. Their panics and invalid output become violations, but an
+/// infinite loop hangs the caller, and an abort or a stack overflow kills it. The command line
+/// contains these too, because it runs simulations in a supervised child process.
+///
 /// # Examples
 ///
 /// ```

@@ -1,137 +1,260 @@
-//! Starting, communicating with and killing a node's process.
+//! Starts a process, exchanges lines with it within time and size limits, and kills it.
 
-use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
-use std::process::{ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::thread;
+use std::path::PathBuf;
+use std::process::{ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use squall_system::NodeId;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::poll::{PollFd, PollFlags, poll};
+use squall_system::diagnostics::{self, Level};
 
-use crate::SubprocessConfig;
+use crate::crash::Crash;
+use crate::request::HostRequest;
 
-/// The time after which a process that hasn't responded is considered hung.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// The log target under which every line to and from a node is logged, at the trace level.
+pub const PROTOCOL_LOG_TARGET: &str = "protocol";
 
-/// The number of trailing stderr lines to keep.
-const MAX_STDERR_LINES: usize = 200;
+/// The maximum length of a response, in bytes.
+const LINE_BYTES_MAX: usize = 64 << 20;
+
+/// The number of trailing bytes of stderr that are kept for each exchange.
+const STDERR_BYTES_MAX: usize = 256 << 10;
+
+/// The interval, in milliseconds, between checks of whether a silent process has exited. Its stdout
+/// may stay open, because its own children inherit it.
+const EXIT_CHECK_MILLIS: u8 = 50;
+
+/// The command line of a system under test.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Program {
+    /// The path of the executable.
+    pub path: PathBuf,
+    /// The command-line arguments.
+    pub arguments: Vec<String>,
+    /// The wall-clock time that the process has for each response.
+    pub timeout: Duration,
+}
+
+impl Program {
+    /// Creates a program with a timeout of 10 seconds.
+    pub fn new(path: impl Into<PathBuf>, arguments: Vec<String>) -> Self {
+        Program { path: path.into(), arguments, timeout: Duration::from_secs(10) }
+    }
+}
+
+/// The reason that a process did not respond with a line.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error("cannot start the process: {0}")]
+    Start(io::Error),
+    #[error("cannot communicate with the process: {0}")]
+    Io(#[from] io::Error),
+    #[error("the process did not respond with a complete line within {0:?}")]
+    Timeout(Duration),
+    #[error("the process closed its stdout")]
+    Closed,
+    #[error("the process exited without responding")]
+    Exited,
+    #[error("the process wrote a line of more than {} MiB", LINE_BYTES_MAX >> 20)]
+    LongLine,
+    #[error("the process wrote more than one line in response to one request")]
+    SurplusLine,
+    #[error("{}", .0.message)]
+    Crashed(Crash),
+}
 
 /// A child process and its pipes. The process is killed on drop, which simulates a crash.
 pub(crate) struct Child {
     process: std::process::Child,
     stdin: ChildStdin,
-    stdout: BufReader<TimedPipe>,
-    /// Receives the last lines of stderr once the process has closed it.
-    stderr_tail: Receiver<VecDeque<String>>,
-}
-
-/// A pipe whose reads time out at a deadline. Polling avoids the context switch per line that a
-/// reader thread would cost.
-struct TimedPipe {
-    pipe: ChildStdout,
-    deadline: Instant,
-}
-
-impl Read for TimedPipe {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let remaining =
-            self.deadline.checked_duration_since(Instant::now()).ok_or(ErrorKind::TimedOut)?;
-        let remaining = PollTimeout::try_from(remaining).unwrap_or(PollTimeout::MAX);
-        match poll(&mut [PollFd::new(self.pipe.as_fd(), PollFlags::POLLIN)], remaining)? {
-            0 => Err(ErrorKind::TimedOut.into()),
-            _ => self.pipe.read(buffer),
-        }
-    }
+    /// The output pipes, each of which is `None` once the process has closed it.
+    stdout: Option<ChildStdout>,
+    stderr: Option<ChildStderr>,
+    timeout: Duration,
+    request: Vec<u8>,
+    /// The bytes that were read from stdout. The first `consumed` are the previous response.
+    output: Vec<u8>,
+    consumed: usize,
+    /// The end of what the process wrote to stderr during the current exchange.
+    log: Vec<u8>,
+    buffer: Box<[u8]>,
+    /// Whether the process keeps running between exchanges, so that waiting for it is pointless.
+    never_idles: bool,
 }
 
 impl Child {
-    /// Starts the process for node `id`.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the program cannot be started.
-    pub(crate) fn start(config: &SubprocessConfig, id: NodeId) -> Child {
-        let SubprocessConfig { program, arguments, .. } = config;
-        Child::spawn(Command::new(program).args(arguments))
-            .unwrap_or_else(|error| panic!("the process of n{id} cannot start: {error}"))
+    /// Starts a process. Its environment only has `PATH`, which scripts need to find their
+    /// interpreter. Other variables, such as `GODEBUG`, could change the run.
+    pub(crate) fn start(program: &Program) -> Result<Child, Failure> {
+        let mut command = Command::new(&program.path);
+        command.args(&program.arguments).env_clear();
+        command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut process = command.spawn().map_err(Failure::Start)?;
+        let child = Child {
+            stdin: process.stdin.take().expect("stdin is piped"),
+            stdout: process.stdout.take(),
+            stderr: process.stderr.take(),
+            process,
+            timeout: program.timeout,
+            request: Vec::new(),
+            output: Vec::new(),
+            consumed: 0,
+            log: Vec::new(),
+            buffer: vec![0; 64 << 10].into(),
+            never_idles: false,
+        };
+        fcntl(&child.stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(io::Error::from)?;
+        Ok(child)
     }
 
-    /// Spawns `command` with piped standard streams, and a thread that collects its stderr.
-    pub(crate) fn spawn(command: &mut Command) -> std::io::Result<Child> {
-        let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut process = pipes.spawn()?;
-        let stdin = process.stdin.take().expect("stdin is piped");
-        let stdout = process.stdout.take().expect("stdout is piped");
-        let stderr = process.stderr.take().expect("stderr is piped");
-        let stdout = BufReader::new(TimedPipe { pipe: stdout, deadline: Instant::now() });
-        let (sender, stderr_tail) = channel();
-        thread::spawn(move || {
-            let mut last = VecDeque::new();
-            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                last.push_back(line);
-                if last.len() > MAX_STDERR_LINES {
-                    last.pop_front();
-                }
-            }
-            sender.send(last)
-        });
-        Ok(Child { process, stdin, stdout, stderr_tail })
+    /// Writes one line to the process, and returns its response without the newline. Logs whatever
+    /// it writes to stderr in the meantime.
+    pub(crate) fn exchange(&mut self, request: &HostRequest<'_>) -> Result<&[u8], Failure> {
+        self.request.clear();
+        self.log.clear();
+        self.output.drain(..std::mem::take(&mut self.consumed));
+        serde_json::to_writer(&mut self.request, request).expect("all map keys are strings");
+        log_line(Level::Trace, PROTOCOL_LOG_TARGET, "> ", &self.request);
+        self.request.push(b'\n');
+        let end = self.transfer();
+        if !self.log.is_empty() && diagnostics::enabled(Level::Info, "stderr") {
+            let lines = self.log.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+            lines.for_each(|line| log_line(Level::Info, "stderr", "", line));
+        }
+        let line = &self.output[..end?];
+        log_line(Level::Trace, PROTOCOL_LOG_TARGET, "< ", line);
+        self.consumed = line.len() + 1;
+        Ok(line)
     }
 
-    /// Writes a newline-terminated line to the process and waits for one line in response. An error
-    /// is a phrase such as "did not respond within 10s", to be appended to the name of the process.
-    pub(crate) fn round_trip(&mut self, line: &[u8]) -> Result<String, String> {
-        // If the process has exited, the read below reports it.
-        let _ = self.stdin.write_all(line);
-        self.stdout.get_mut().deadline = Instant::now() + TIMEOUT;
-        match (&mut self.stdout).lines().next() {
-            Some(Ok(response)) => Ok(response),
-            Some(Err(error)) if error.kind() == ErrorKind::TimedOut => {
-                Err(format!("did not respond within {}s", TIMEOUT.as_secs()))
+    /// Writes the request and reads until a line is complete. Returns the line's length.
+    fn transfer(&mut self) -> Result<usize, Failure> {
+        let started = Instant::now();
+        let (mut written, mut searched) = (0, 0);
+        loop {
+            if written < self.request.len() {
+                written += match self.stdin.write(&self.request[written..]) {
+                    Ok(count) => count,
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
+                    // The process has closed its stdin. What it does next shows why.
+                    Err(_) => self.request.len() - written,
+                };
             }
-            Some(Err(error)) => {
-                Err(format!("wrote output that is not a line of UTF-8 text: {error}"))
+            let is_writing = written < self.request.len();
+            match self.output[searched..].iter().position(|byte| *byte == b'\n') {
+                Some(offset) if !is_writing => return Ok(searched + offset),
+                Some(offset) => searched += offset,
+                None => searched = self.output.len(),
             }
-            None => Err(match self.process.wait() {
-                Ok(status) => format!("exited without responding: {status}"),
-                Err(error) => format!("closed stdout, and waiting for it failed: {error}"),
-            }),
+            if self.output.len() > LINE_BYTES_MAX {
+                return Err(Failure::LongLine);
+            } else if started.elapsed() > self.timeout {
+                return Err(Failure::Timeout(self.timeout));
+            } else if self.stdout.is_none()
+                || !self.pump(is_writing, EXIT_CHECK_MILLIS)?
+                    && self.process.try_wait()?.is_some()
+                    // The process may have responded just before it exited.
+                    && !self.pump(false, 0)?
+            {
+                return Err(self.wait_for_exit());
+            }
         }
     }
 
-    /// Kills the process. Returns the relevant part of its stderr, formatted as a suffix for an
-    /// error message.
-    pub(crate) fn kill_and_describe(&mut self) -> String {
-        // The process may already have exited.
-        let _ = self.process.kill();
-        // Don't wait forever: a grandchild may keep the pipe open.
-        let lines = self.stderr_tail.recv_timeout(Duration::from_secs(1)).unwrap_or_default();
-        exit_reason(&Vec::from(lines)).map_or(String::new(), |reason| format!("; stderr: {reason}"))
+    /// Waits up to `millis` for a pipe to become ready, and reads from the output pipes that are.
+    /// Returns whether any pipe was ready.
+    ///
+    /// Polling avoids the context switches that reader threads would cost. Stderr is checked after
+    /// stdout, so everything that was logged before a response is read together with it.
+    fn pump(&mut self, is_writing: bool, millis: u8) -> io::Result<bool> {
+        // Stdin is never readable, so it can stand in for a pipe that has been closed.
+        let stdin = self.stdin.as_fd();
+        let mut pipes = [
+            PollFd::new(self.stdout.as_ref().map_or(stdin, AsFd::as_fd), PollFlags::POLLIN),
+            PollFd::new(self.stderr.as_ref().map_or(stdin, AsFd::as_fd), PollFlags::POLLIN),
+            PollFd::new(stdin, PollFlags::POLLOUT),
+        ];
+        match poll(&mut pipes[..2 + usize::from(is_writing)], millis) {
+            Err(nix::Error::EINTR) => return Ok(true),
+            result => result?,
+        };
+        let [stdout, stderr, stdin] = pipes.map(|pipe| pipe.any() == Some(true));
+        let (stdout, stderr) = (stdout && self.stdout.is_some(), stderr && self.stderr.is_some());
+        if stdout {
+            read_once(&mut self.stdout, &mut self.buffer, &mut self.output)?;
+        }
+        if stderr {
+            read_once(&mut self.stderr, &mut self.buffer, &mut self.log)?;
+            self.log.drain(..self.log.len().saturating_sub(STDERR_BYTES_MAX));
+        }
+        Ok(stdout || stderr || stdin)
+    }
+
+    /// Determines why the process can no longer respond. A process that is exiting closes its
+    /// stdout slightly before it can be waited for.
+    fn wait_for_exit(&mut self) -> Failure {
+        let deadline = Instant::now() + self.timeout / 5;
+        self.stdout = None;
+        let mut status: Option<ExitStatus> = None;
+        while Instant::now() < deadline {
+            let had_exited = status.is_some();
+            status = self.process.try_wait().ok().flatten();
+            if !self.pump(false, 0).unwrap_or(false) {
+                if had_exited {
+                    break;
+                }
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        }
+        match status {
+            None => Failure::Closed,
+            Some(status) if status.success() => Failure::Exited,
+            Some(status) => {
+                Failure::Crashed(Crash::new(status, &String::from_utf8_lossy(&self.log)))
+            }
+        }
+    }
+
+    /// Checks that the process wrote nothing after its response.
+    ///
+    /// A surplus line would otherwise be taken for the next response or not, depending on the
+    /// scheduler. This waits until the process sleeps, which only Linux reveals.
+    pub(crate) fn check_for_surplus_output(&mut self) -> Result<(), Failure> {
+        let (started, stat) = (Instant::now(), format!("/proc/{}/stat", self.process.id()));
+        let is_running = || {
+            let stat = std::fs::read_to_string(&stat).unwrap_or_default();
+            stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'D']))
+        };
+        while !self.never_idles && is_running() {
+            self.never_idles = started.elapsed() > self.timeout / 5;
+            std::thread::sleep(Duration::from_micros(20));
+        }
+        self.pump(false, 0)?;
+        if self.output.len() > self.consumed { Err(Failure::SurplusLine) } else { Ok(()) }
     }
 }
 
-/// Extracts the cause of an exit from stderr: the panic message if there is one, or else the last
-/// non-empty line. Strips thread IDs and addresses, which differ between runs.
-fn exit_reason(lines: &[String]) -> Option<String> {
-    let has_text = |line: &&String| !line.trim().is_empty();
-    let panic = lines.iter().position(|line| line.contains("panic"));
-    let found = match panic {
-        // Rust prints the message on the line after the location.
-        Some(index) if lines[index].ends_with(':') => lines[index..].iter().take(2).collect(),
-        Some(index) => vec![&lines[index]],
-        None => lines.iter().rev().find(has_text).into_iter().collect(),
-    };
-    let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
-    let is_volatile = |word: &&str| {
-        let inner = word.strip_prefix('(').and_then(|word| word.strip_suffix(')'));
-        word.starts_with("0x") || inner.is_some_and(is_number)
-    };
-    let words = found.into_iter().flat_map(|line| line.split_whitespace());
-    let words: Vec<&str> = words.filter(|word| !is_volatile(word)).collect();
-    (!words.is_empty()).then(|| words.join(" "))
+/// Reads from a pipe that is ready into `into`, and closes the pipe at its end.
+fn read_once(
+    pipe: &mut Option<impl Read>,
+    buffer: &mut [u8],
+    into: &mut Vec<u8>,
+) -> io::Result<()> {
+    match pipe.as_mut().map_or(Ok(0), |pipe| pipe.read(buffer))? {
+        0 => *pipe = None,
+        count => into.extend_from_slice(&buffer[..count]),
+    }
+    Ok(())
+}
+
+fn log_line(level: Level, target: &str, prefix: &str, line: &[u8]) {
+    if diagnostics::enabled(level, target) {
+        diagnostics::log(level, target, format_args!("{prefix}{}", String::from_utf8_lossy(line)));
+    }
 }
 
 impl Drop for Child {
@@ -146,37 +269,64 @@ impl Drop for Child {
 mod tests {
     use super::*;
 
+    /// Runs one exchange with a shell script. `millis` is the timeout.
+    fn exchange(script: &str, request_bytes: usize, millis: u64) -> Result<Vec<u8>, Failure> {
+        let mut program = Program::new("sh", vec!["-c".to_owned(), script.to_owned()]);
+        program.timeout = Duration::from_millis(millis);
+        let state = &"x".repeat(request_bytes);
+        let request = HostRequest::Step { model: "", state, call: "", argument: "" };
+        let mut child = Child::start(&program)?;
+        let response = child.exchange(&request)?.to_vec();
+        child.check_for_surplus_output().map(|()| response)
+    }
+
+    /// A timeout that only a hung process reaches.
+    const PATIENT: u64 = 60_000;
+
     #[test]
-    fn partial_line_times_out() {
-        let mut child = Child::spawn(Command::new("sh").args(["-c", "printf half; read x"]))
-            .expect("sh can be started");
-        child.stdout.get_mut().deadline = Instant::now() + Duration::from_millis(50);
-        let read = child.stdout.read_line(&mut String::new());
-        assert_eq!(read.map_err(|error| error.kind()), Err(ErrorKind::TimedOut));
+    fn silence_times_out() {
+        for (script, request_bytes) in [
+            ("printf half; read a; read b", 0),
+            ("exec yes 3>&1 >&2", 0),
+            // The process doesn't read a request that is larger than the pipe.
+            ("echo early; exec tail -f /dev/null", 1 << 20),
+        ] {
+            let result = exchange(script, request_bytes, 50);
+            assert!(matches!(result, Err(Failure::Timeout(_))), "{script}: {result:?}");
+        }
     }
 
     #[test]
-    fn non_utf8_output_is_reported() {
-        let mut child = Child::spawn(&mut Command::new("cat")).expect("cat can be started");
-        assert_eq!(child.round_trip(b"text\n").as_deref(), Ok("text"));
-        assert!(
-            child.round_trip(b"\xff\n").is_err_and(|why| why.contains("not a line of UTF-8 text"))
-        );
+    fn closed_stdout_is_distinguished_from_exit() {
+        let closed = exchange("exec >&-; read a; read b", 0, 1000);
+        assert!(matches!(closed, Err(Failure::Closed)), "{closed:?}");
+        assert!(matches!(exchange("exit 0", 0, PATIENT), Err(Failure::Exited)));
+        // The background process keeps stdout open until stdin is closed.
+        let forked =
+            exchange("exec 3<&0; (read a; read b) <&3 & echo oops >&2; exit 3", 0, PATIENT);
+        let message = forked.unwrap_err().to_string();
+        assert_eq!(message, "the process ended with exit status: 3: oops");
     }
 
     #[test]
-    fn exit_reason_omits_thread_ids_and_addresses() {
-        let reason = |text: &str| exit_reason(&text.lines().map(str::to_owned).collect::<Vec<_>>());
-        let rust = "hello\nthread 'main' (4711) panicked at src/main.rs:1:2:\nno key\nstack backtrace:\n 0: x";
-        assert_eq!(
-            reason(rust).as_deref(),
-            Some("thread 'main' panicked at src/main.rs:1:2: no key")
-        );
-        let go =
-            "panic: tocommit(7) is out of range\n\ngoroutine 1 [running]:\nmain.main(0xc000012)";
-        assert_eq!(reason(go).as_deref(), Some("panic: tocommit(7) is out of range"));
-        let python = "Traceback:\n  File \"x.py\"\nKeyError: 'k'\n";
-        assert_eq!(reason(python).as_deref(), Some("KeyError: 'k'"));
-        assert_eq!(reason(""), None);
+    fn endless_line_is_cut_off() {
+        assert!(matches!(exchange("exec cat /dev/zero", 0, PATIENT), Err(Failure::LongLine)));
+    }
+
+    #[test]
+    fn second_line_is_detected() {
+        let result = exchange("read a; printf '1\\n2\\n'; read b", 0, PATIENT);
+        assert!(matches!(result, Err(Failure::SurplusLine)), "{result:?}");
+    }
+
+    #[test]
+    fn large_request_does_not_deadlock_with_the_response() {
+        assert!(exchange("exec cat", 1 << 20, PATIENT).unwrap().len() > 1 << 20);
+    }
+
+    #[test]
+    fn environment_is_cleared() {
+        let script = "read a; echo \"${CARGO_MANIFEST_DIR-unset} ${PATH+set}\"; read b";
+        assert_eq!(exchange(script, 0, PATIENT).unwrap(), b"unset set");
     }
 }

@@ -1,165 +1,332 @@
-//! The JSON schema of a process's responses.
-//!
-//! Optional fields may also be `null`. Unknown fields are ignored.
+//! The lines that a node's process writes. The doc comments appear in the schema.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use serde::de::Error as _;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-use squall_system::{HaltReason, MessageKind, Named, Nanos, NodeId, ReadPath, RequestId, Role};
+use squall_system::{
+    EntryKind, HaltReason, MessageKind, MessageName, MessageSummary, Nanos, NodeId, NodeSet,
+    NodeStatus, Output, RaftEvent, RaftEventKind, ReadPath, Refusal, Reply, RequestId, Response,
+    Role,
+};
 
-/// Parses a response line. On failure, returns a message that identifies the invalid effect, if
-/// possible.
-pub(crate) fn parse(line: &str) -> Result<TurnResponse, String> {
-    serde_json::from_str(line).map_err(|error| {
-        let Ok(response) = serde_json::from_str::<Value>(line) else {
-            return format!("wrote invalid JSON: {error}: {line}");
-        };
-        let mut effects = (1..).zip(response["effects"].as_array().into_iter().flatten());
-        let invalid = effects.find_map(|(number, effect)| {
-            let error = JsonEffect::deserialize(effect).err()?;
-            Some(format!(
-                "returned an invalid effect at position {number}: {error}, in {:.200}",
-                effect.to_string()
-            ))
-        });
-        invalid.unwrap_or_else(|| format!("returned an invalid response: {error}"))
-    })
-}
+use crate::wire::{Base64, Data, Name, Nodes};
 
-#[derive(Deserialize)]
-#[serde(expecting = "an object with `effects` and `view`")]
+/// The response to `boot` or to a batch of inputs.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "an object with `turn` and `effects`")]
 pub(crate) struct TurnResponse {
+    /// The number of the turn that this line responds to, which is 0 for `boot`. Without it, Squall
+    /// has to wait for surplus lines after every turn, which is slower.
+    pub(crate) turn: Option<u64>,
+    /// The effects to execute, in order.
     pub(crate) effects: Option<Vec<JsonEffect>>,
-    pub(crate) view: Option<StatusUpdate>,
+    #[serde(alias = "view")]
+    pub(crate) status: Option<StatusUpdate>,
 }
 
 /// A partial update of a node's status. Omitted fields keep their previous values.
-#[derive(Deserialize)]
-#[serde(expecting = "the fields of `view`")]
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "the fields of `status`")]
 pub(crate) struct StatusUpdate {
-    pub(crate) role: Option<Name<Role>>,
-    pub(crate) term: Option<u64>,
-    pub(crate) vote: Option<NodeId>,
-    pub(crate) leader: Option<NodeId>,
-    pub(crate) commit: Option<u64>,
-    pub(crate) applied: Option<u64>,
-    pub(crate) last: Option<u64>,
-    pub(crate) digest: Option<u64>,
+    role: Option<Name<Role>>,
+    term: Option<u64>,
+    vote: Option<NodeId>,
+    leader: Option<NodeId>,
+    commit: Option<u64>,
+    applied: Option<u64>,
+    first_index: Option<u64>,
+    #[serde(alias = "last")]
+    last_index: Option<u64>,
+    digest: Option<u64>,
+    voters: Option<Nodes>,
+    outgoing: Option<Nodes>,
+    learners: Option<Nodes>,
 }
 
-/// An effect in its JSON form.
-#[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
+impl StatusUpdate {
+    pub(crate) fn apply_to(self, old: NodeStatus) -> NodeStatus {
+        let nodes = |new: Option<Nodes>, old| new.map_or(old, |nodes| nodes.0);
+        NodeStatus {
+            role: self.role.map(|role| role.0).or(old.role),
+            term: self.term.or(old.term),
+            vote: self.vote.or(old.vote),
+            leader: self.leader.or(old.leader),
+            commit: self.commit.or(old.commit),
+            applied: self.applied.or(old.applied),
+            first_index: self.first_index.or(old.first_index),
+            last_index: self.last_index.or(old.last_index),
+            digest: self.digest.or(old.digest),
+            voters: nodes(self.voters, old.voters),
+            outgoing: nodes(self.outgoing, old.outgoing),
+            learners: nodes(self.learners, old.learners),
+        }
+    }
+}
+
+/// An action that a node asks Squall to perform.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[schemars(rename = "Effect")]
 pub(crate) enum JsonEffect {
+    /// Appends to a file, creating it if necessary.
     Append { path: String, data: Base64 },
+    /// Writes to a file at an offset, creating it if necessary.
     Write { path: String, offset: u64, data: Base64 },
+    /// Shortens a file to `len` bytes.
     Truncate { path: String, len: u64 },
+    /// Makes a file's contents durable.
     Sync { path: String },
+    /// Renames a file within its directory.
     Rename { from: String, to: String },
+    /// Removes a file, if it exists.
     Remove { path: String },
-    SyncDir(Value),
+    /// Makes the creations, renames and removals in a directory durable. The default is the top
+    /// level.
+    SyncDir { dir: Option<String> },
+    /// Executes file effects in the background, and then delivers `completed` with the token.
     Submit { token: u64, effects: Option<Vec<JsonEffect>> },
+    /// Sends a message.
     Send(SendArgs),
+    /// Replies to a request.
     Reply(ReplyArgs),
+    /// Starts or replaces a timer that fires in `after` nanoseconds.
     SetTimer { name: String, after: Nanos, periodic: Option<bool> },
+    /// Cancels a timer, if it is running.
     CancelTimer { name: String },
-    Members { index: u64, voters: Ids, outgoing: Ids, learners: Ids },
+    /// Reports a Raft event to the checks.
+    Raft(JsonRaftEvent),
+    /// Shuts the node down.
     Halt { reason: Name<HaltReason>, detail: Option<String> },
 }
 
-pub(crate) type Ids = Option<Vec<NodeId>>;
-
-/// The arguments of `send`: the message body and its summary for the trace.
-#[derive(Deserialize)]
-#[serde(expecting = "the fields of `send`")]
+/// A message. The fields from `kind` on summarize the body, and are unknown if omitted.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "the fields of `send`")]
 pub(crate) struct SendArgs {
-    pub(crate) to: Option<NodeId>,
+    pub(crate) to: NodeId,
+    /// Any JSON value.
     #[serde(default)]
     pub(crate) body: Value,
+    /// Requests a `delivery` input with this token.
     pub(crate) token: Option<u64>,
-    pub(crate) kind: Option<Name<MessageKind>>,
-    pub(crate) reject: Option<bool>,
-    pub(crate) entries: Option<u32>,
-    pub(crate) bytes: Option<u32>,
-    pub(crate) term: Option<u64>,
-    pub(crate) index: Option<u64>,
-    pub(crate) log_term: Option<u64>,
-    pub(crate) commit: Option<u64>,
+    kind: Option<Name<MessageKind>>,
+    /// The library's own name for the message type.
+    name: Option<String>,
+    reject: Option<bool>,
+    entries: Option<u32>,
+    /// The message's size. The default is the length of the body's JSON.
+    bytes: Option<u32>,
+    term: Option<u64>,
+    index: Option<u64>,
+    log_term: Option<u64>,
+    commit: Option<u64>,
 }
 
-#[derive(Deserialize)]
-#[serde(expecting = "the fields of `reply`")]
+impl SendArgs {
+    pub(crate) fn summary(&self) -> MessageSummary {
+        let &SendArgs { reject, entries, term, index, log_term, commit, .. } = self;
+        let kind = self.kind.map_or(MessageKind::Other, |kind| kind.0);
+        let name = self.name.as_deref().and_then(MessageName::new);
+        let bytes = self.bytes.unwrap_or_else(|| self.body.to_string().len() as u32);
+        MessageSummary { kind, name, reject, entries, bytes, term, index, log_term, commit }
+    }
+}
+
+/// A reply. It has exactly one of the fields from `value` to `unknown`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "the fields of `reply`")]
 pub(crate) struct ReplyArgs {
     pub(crate) id: RequestId,
-    pub(crate) index: Option<u64>,
-    pub(crate) path: Option<Name<ReadPath>>,
-    /// The value that was read. The outer `None` means that the field is missing, and `Some(None)`
-    /// that it is `null` because the key doesn't exist.
+    /// The result of a read or call, which is `null` for an absent key.
     #[serde(default, deserialize_with = "present")]
-    pub(crate) value: Option<Option<String>>,
-    pub(crate) done: Option<bool>,
-    pub(crate) swapped: Option<bool>,
-    pub(crate) changed: Option<bool>,
-    pub(crate) refused: Option<String>,
-    pub(crate) leader: Option<NodeId>,
-    pub(crate) unknown: Option<bool>,
+    #[schemars(with = "Option<Data>", skip_serializing_if = "Option::is_none")]
+    value: Option<Option<Data>>,
+    /// True if a put, delete, append or call without a result succeeded.
+    done: Option<bool>,
+    /// The result of a compare-and-swap.
+    swapped: Option<bool>,
+    /// True if a membership change or leadership transfer is in effect.
+    changed: Option<bool>,
+    /// The ID of a new session.
+    session: Option<u64>,
+    /// The reason that the request did not take effect and never will.
+    refused: Option<JsonRefusal>,
+    /// True if the request may have taken effect, or may do so later.
+    unknown: Option<bool>,
+    /// The known leader, for `not-leader`.
+    leader: Option<NodeId>,
+    /// The log index at which the request took effect or was read.
+    index: Option<u64>,
+    /// How the request was served. The default is `log`.
+    path: Option<Name<ReadPath>>,
 }
 
-fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<String>>, D::Error> {
+/// Distinguishes a `null` field from a missing one.
+fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<Data>>, D::Error> {
     Option::deserialize(from).map(Some)
 }
 
-/// An enum variant, deserialized from its name in traces.
-pub(crate) struct Name<T>(pub(crate) T);
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(rename = "Refusal")]
+enum JsonRefusal {
+    NotLeader,
+    Dropped,
+    Overloaded,
+    SessionExpired,
+    Superseded,
+    ChangePending,
+    InvalidChange,
+    ReadTimeout,
+    TransferFailed,
+    Stopping,
+    Unsupported,
+    TooLarge,
+}
 
-impl<'de, T: Named> Deserialize<'de> for Name<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let name = String::deserialize(from)?;
-        let found = T::VALUES.iter().find(|value| value.value_name() == name);
-        found.copied().map(Name).ok_or_else(|| {
-            let names: Vec<&str> = T::VALUES.iter().map(|value| value.value_name()).collect();
-            D::Error::custom(format!("found \"{name}\", expected one of {}", names.join(", ")))
-        })
+impl ReplyArgs {
+    /// Returns the reply, or `None` unless exactly one outcome is present.
+    pub(crate) fn into_reply(self) -> Option<Reply> {
+        let (index, path) = (self.index.unwrap_or(0), self.path.map_or(ReadPath::Log, |p| p.0));
+        let ok = |response| Reply::Ok { response, index, path };
+        let output = |output| ok(Response::Output(output));
+        let refusal = self.refused.map(|refusal| match refusal {
+            JsonRefusal::NotLeader => Refusal::NotLeader { hint: self.leader.unwrap_or(0) },
+            JsonRefusal::Dropped => Refusal::Dropped,
+            JsonRefusal::Overloaded => Refusal::Overloaded,
+            JsonRefusal::SessionExpired => Refusal::SessionExpired,
+            JsonRefusal::Superseded => Refusal::Superseded,
+            JsonRefusal::ChangePending => Refusal::ChangePending,
+            JsonRefusal::InvalidChange => Refusal::InvalidChange,
+            JsonRefusal::ReadTimeout => Refusal::ReadTimeout,
+            JsonRefusal::TransferFailed => Refusal::TransferFailed,
+            JsonRefusal::Stopping => Refusal::Stopping,
+            JsonRefusal::Unsupported => Refusal::Unsupported,
+            JsonRefusal::TooLarge => Refusal::TooLarge,
+        });
+        let outcomes = [
+            self.value.map(|value| output(Output::Value(value.map(Data::into_value)))),
+            (self.done == Some(true)).then(|| output(Output::Done)),
+            self.swapped.map(|swapped| output(Output::Swapped(swapped))),
+            (self.changed == Some(true)).then(|| ok(Response::Changed)),
+            self.session.map(|session| ok(Response::Session(session))),
+            refusal.map(Reply::Failed),
+            (self.unknown == Some(true)).then_some(Reply::Unknown("reported by the process")),
+        ];
+        let mut outcomes = outcomes.into_iter().flatten();
+        outcomes.next().filter(|_| outcomes.next().is_none())
     }
 }
 
-/// Base64-encoded file contents.
-pub(crate) struct Base64(pub(crate) Vec<u8>);
+/// The type of a field of a Raft event.
+pub(crate) trait EventField {
+    type Json;
 
-impl<'de> Deserialize<'de> for Base64 {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let data = STANDARD.decode(String::deserialize(from)?);
-        data.map(Base64)
-            .map_err(|error| D::Error::custom(format!("`data` is not valid base64: {error}")))
-    }
+    fn from_json(json: Self::Json) -> Self;
 }
+
+macro_rules! event_fields {
+    ($($Type:ty: $Json:ty = $convert:expr,)*) => {$(
+        impl EventField for $Type {
+            type Json = $Json;
+
+            fn from_json(json: $Json) -> Self {
+                let convert: fn($Json) -> Self = $convert;
+                convert(json)
+            }
+        }
+    )*};
+}
+
+event_fields! {
+    u64: u64 = |number| number,
+    Option<u64>: Option<u64> = |number| number,
+    bool: bool = |flag| flag,
+    NodeSet: Option<Nodes> = |nodes| nodes.map_or(NodeSet::EMPTY, |nodes| nodes.0),
+    Role: Name<Role> = |name| name.0,
+    EntryKind: Name<EntryKind> = |name| name.0,
+    ReadPath: Name<ReadPath> = |name| name.0,
+}
+
+/// Derives the JSON form of Raft events and their kinds from the table in `squall-system`.
+macro_rules! json_events {
+    ($(#[$about:meta])* $Type:ident { $(
+        $(#[$doc:meta])* $Kind:ident $name:tt {
+            $($(#[$part:meta])* $field:ident: $Value:ty = $Form:ident $(($key:literal))?,)*
+        },
+    )* }) => {
+        /// A change in a node's Raft state.
+        #[derive(Deserialize, JsonSchema)]
+        #[serde(rename_all = "snake_case", deny_unknown_fields)]
+        #[schemars(rename = "RaftEvent")]
+        pub(crate) enum JsonRaftEvent {
+            $($(#[$doc])* $Kind { $($(#[$part])* $field: <$Value as EventField>::Json,)* },)*
+        }
+
+        impl From<JsonRaftEvent> for RaftEvent {
+            fn from(event: JsonRaftEvent) -> Self {
+                match event {$(
+                    JsonRaftEvent::$Kind { $($field,)* } => {
+                        RaftEvent::$Kind { $($field: <$Value>::from_json($field),)* }
+                    }
+                )*}
+            }
+        }
+
+        #[derive(Deserialize, JsonSchema)]
+        #[serde(rename_all = "snake_case")]
+        #[schemars(rename = "RaftEventKind")]
+        pub(crate) enum JsonEventKind { $($Kind,)* }
+
+        impl From<JsonEventKind> for RaftEventKind {
+            fn from(kind: JsonEventKind) -> Self {
+                match kind { $(JsonEventKind::$Kind => RaftEventKind::$Kind,)* }
+            }
+        }
+    };
+}
+
+squall_system::raft_events!(json_events);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::parse;
 
     #[test]
     fn invalid_response_error_names_the_problem() {
         for (line, expected) in [
-            ("hello", "invalid JSON"),
-            ("7", "expected an object with `effects` and `view`"),
-            (r#"{"effects":[{"sync_dir":{}},{"sync":{}}]}"#, "position 2: missing field `path`"),
+            ("hello", "not JSON: `hello`"),
+            ("7", "expected an object with `turn` and `effects`"),
+            (r#"{"effects":[{"sync_dir":{}},{"sync":{}}]}"#, "missing field `path`"),
             (r#"{"effects":[{"shout":{}}]}"#, "`shout`, expected one of `append`"),
-            (r#"{"effects":[{"append":{"path":"a","data":"?"}}]}"#, "`data` is not valid base64"),
-            (r#"{"effects":[{"reply":{"id":1,"value":5}}]}"#, "`5`, expected a string"),
-            (r#"{"view":{"role":"king"}}"#, r#""king", expected one of follower"#),
+            (r#"{"effects":[{"append":{"path":"a","data":"?"}}]}"#, "invalid base64"),
+            (r#"{"effects":[{"reply":{"id":1,"value":5}}]}"#, "expected a string"),
+            (r#"{"effects":[{"raft":{"conf":{"index":1,"voters":[64]}}}]}"#, "found 64"),
+            (r#"{"effects":[{"raft":{"commit":{"idx":1}}}]}"#, "unknown field `idx`"),
+            (r#"{"status":{"role":"king"}}"#, r#""king", expected one of follower"#),
         ] {
-            let problem = parse(line).err().unwrap_or_default();
+            let problem = parse::<TurnResponse>(line.as_bytes()).err().unwrap_or_default();
             assert!(problem.contains(expected), "{line}: {problem}");
         }
     }
 
     #[test]
-    fn optional_fields_may_be_null() {
-        for line in ["{}", r#"{"effects":null,"view":{"vote":null,"mood":1}}"#] {
-            assert_eq!(parse(line).err(), None);
-        }
+    fn optional_event_fields_may_be_omitted() {
+        let event = parse::<JsonRaftEvent>(br#"{"apply":{"index":7,"term":null}}"#).unwrap();
+        assert_eq!(RaftEvent::from(event), RaftEvent::Apply { index: 7, term: None, digest: None });
+    }
+
+    #[test]
+    fn reply_needs_exactly_one_outcome() {
+        let reply = |text: &str| parse::<ReplyArgs>(text.as_bytes()).unwrap().into_reply();
+        assert_eq!(reply(r#"{"id":1}"#), None);
+        assert_eq!(reply(r#"{"id":1,"done":true,"unknown":true}"#), None);
+        let value = |value: Option<&'static [u8]>| {
+            let response = Response::Output(Output::Value(value.map(Into::into)));
+            Some(Reply::Ok { response, index: 0, path: ReadPath::Log })
+        };
+        assert_eq!(reply(r#"{"id":1,"value":null}"#), value(None));
+        assert_eq!(reply(r#"{"id":1,"value":{"base64":"/w=="}}"#), value(Some(b"\xff")));
     }
 }

@@ -15,6 +15,8 @@ invariant! {
         Halt = "halt" from [],
         /// an `always!` condition was false; the signature ends in `#` and its name
         Assertion = "assertion" from [],
+        /// a node's output was invalid or exceeded a limit, or its process stopped responding
+        ProtocolError = "protocol-error" from [],
     }
 }
 
@@ -64,6 +66,10 @@ impl HaltCheck {
         let is_finding = match reason {
             HaltReason::Corrupt | HaltReason::Inconsistent => !self.damaged.contains(node),
             HaltReason::Library => true,
+            HaltReason::ProtocolError => {
+                let message = format!("n{node} violated the protocol: {detail}");
+                return findings.report(Kind::ProtocolError, &[(node, seq)], message);
+            }
             HaltReason::Stopped | HaltReason::Removed | HaltReason::DiskFailed => false,
         };
         if is_finding {

@@ -74,6 +74,12 @@ impl Disk {
         DiskOutcome { ticket: number, result }
     }
 
+    /// Returns whether `call` has returned and has yet to be performed.
+    #[must_use]
+    pub fn is_pending_call(&self, call: &ResolvedEffect) -> bool {
+        self.calls.pending.iter().any(|pending| pending.number == call.ticket)
+    }
+
     /// Abandons the calls that have returned but haven't been performed, for example because the
     /// node crashed.
     pub fn discard_pending_calls(&mut self) {

@@ -8,6 +8,9 @@ use squall_system::Nanos;
 
 const MILLION: i64 = 1_000_000;
 
+/// A duration that outlasts every run, but can be added to any time without overflowing.
+const FOREVER: Nanos = 1 << 62;
+
 /// The local clock of one node. It equals virtual time until a fault changes it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
@@ -29,15 +32,15 @@ impl Clock {
         if self.rate == 0 { self.local_time + passed } else { self.local_time + self.scale(passed) }
     }
 
-    /// Converts a local duration to virtual time, rounding up.
+    /// Converts a local duration to virtual time, rounding up and saturating at [`FOREVER`].
     #[inline]
     pub(crate) fn to_virtual(self, span: Nanos) -> Nanos {
         if self.rate == 0 {
-            return span;
+            return span.min(FOREVER);
         }
         let rate = u128::from(self.speed());
         let wait = (u128::from(span) * u128::from(MILLION.unsigned_abs())).div_ceil(rate);
-        Nanos::try_from(wait).expect("the scaled duration fits in 64 bits")
+        wait.min(FOREVER.into()) as Nanos
     }
 
     /// Sets the drift to `rate` parts per million, starting at virtual time `at`. A negative rate

@@ -21,12 +21,12 @@
 //!   power failure also loses unsynced data.
 //! * A **graceful stop** is an ordinary input, like a signal handled by the event loop. A node that
 //!   hasn't exited within [`STOP_TIMEOUT`] is killed.
-//! * A node can also **halt** by itself, or **panic**.
+//! * A node can also **halt** by itself, **panic**, or be halted for a **protocol error**.
 //!
 //! The disk and the clock survive a restart. Scheduled events carry the node's incarnation number,
 //! so events for an earlier incarnation are ignored.
 
-use std::cell::{Ref, RefCell, RefMut};
+use std::cell::{OnceCell, Ref, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -34,16 +34,18 @@ use std::rc::Rc;
 use squall_history::OpId;
 use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage, RandomSource};
 use squall_sim::{Disk, RngStream, SharedDisk, StreamKey};
+use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
 use squall_system::panics::{Panic, guard};
 use squall_system::{
-    ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, Effects, FileEffect,
-    Halt, HaltReason, Input, Nanos, NodeId, RaftEvent, Refusal, Reply, Request, RequestId, Role,
-    System, Timer,
+    ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, Effects,
+    EntryFingerprint, FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent,
+    Refusal, Reply, Request, RequestId, Role, System, Timer,
 };
 use squall_trace::{CrashKind, Event, EventKind, FaultId};
 
 use crate::cluster::clock::Clock;
+use crate::cluster::protocol::{self, Bounds, ProtocolError, ResponseKind};
 use crate::cluster::timers::Timers;
 use crate::plan;
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
@@ -71,6 +73,23 @@ const WORDS_PER_ITERATION: u64 = 8;
 
 /// The number of crash loop iterations on one node after which the random choices repeat.
 const MAX_ITERATIONS: u64 = 1 << 20;
+
+/// The length in bytes beyond which a node's reason for halting is truncated.
+const DETAIL_BYTES_MAX: usize = 4096;
+
+/// A request that a node has accepted but not answered.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OpenRequest {
+    pub(crate) id: RequestId,
+    pub(crate) accepted_at: Nanos,
+    needs: ResponseKind,
+}
+
+/// A failure of one of the system's read-only methods.
+enum QueryFailure {
+    Panic(Panic),
+    Protocol(ProtocolError),
+}
 
 /// The lifecycle state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,8 +177,12 @@ pub(crate) struct SimNode<S: System> {
     /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
     mailbox: VecDeque<QueuedInput<S::Message>>,
-    /// The requests that the node has accepted but not answered, with their delivery times.
-    pub(crate) unanswered: Vec<(RequestId, Nanos)>,
+    /// The requests that the node has accepted but not answered.
+    pub(crate) unanswered: Vec<OpenRequest>,
+    /// The first failure of a [query](Self::query) that has yet to be recorded.
+    query_failure: OnceCell<QueryFailure>,
+    /// The bounds for the node's status, as of its latest turn.
+    pub(super) bounds: Bounds,
     /// Whether the node is blocked on an effect and cannot take inputs.
     busy: bool,
     /// The blocking disk operation in flight.
@@ -203,7 +226,7 @@ pub(super) struct ReportedInfo {
 }
 
 impl<S: System> SimNode<S> {
-    pub(super) fn new(id: NodeId, disk: Disk) -> Self {
+    pub(super) fn new(id: NodeId, disk: Disk, bounds: Bounds) -> Self {
         let disk = Rc::new(RefCell::new(disk));
         SimNode {
             id,
@@ -219,6 +242,8 @@ impl<S: System> SimNode<S> {
             allows_silent_loss: false,
             mailbox: VecDeque::new(),
             unanswered: Vec::new(),
+            query_failure: OnceCell::new(),
+            bounds,
             busy: false,
             current: None,
             submissions: Submissions::default(),
@@ -239,9 +264,50 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// Returns the instance of the system under test, if the node is running.
-    pub(crate) fn system(&self) -> Option<&S> {
-        self.system.as_ref()
+    /// Calls a read-only method of the system. Returns `None` if the node is not running or the
+    /// method panics. The panic is kept for [`Self::report_query_failure`].
+    #[inline]
+    pub(crate) fn query<T>(&self, method: impl FnOnce(&S) -> T) -> Option<T> {
+        let system = self.system.as_ref()?;
+        let result = guard(|| method(system));
+        result.map_err(|panic| drop(self.query_failure.set(QueryFailure::Panic(panic)))).ok()
+    }
+
+    /// Returns the node's status, or `None` if it is not running or its status is invalid.
+    #[inline]
+    pub(crate) fn status(&self) -> Option<NodeStatus> {
+        let status = self.query(S::status)?;
+        if let Err(error) = self.bounds.status(&status) {
+            let _ = self.query_failure.set(QueryFailure::Protocol(error));
+            return None;
+        }
+        Some(status)
+    }
+
+    /// Returns the log entry at `index`, if the node is running and exposes it.
+    pub(super) fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        self.query(|system| system.entry(index))?
+    }
+
+    /// Records the failure of an earlier query, if there was one, and stops the node.
+    pub(crate) fn report_query_failure(&mut self, world: &mut World<'_, S::Message>) {
+        match self.query_failure.take() {
+            None => {}
+            Some(QueryFailure::Panic(panic)) => self.panicked(world, panic),
+            Some(QueryFailure::Protocol(error)) => self.halt(world, error.into()),
+        }
+    }
+
+    /// Halts the node if `checked` is a protocol error, and returns `Break` in that case.
+    #[inline]
+    pub(super) fn enforce(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        checked: Result<(), ProtocolError>,
+    ) -> ControlFlow<()> {
+        let Err(error) = checked else { return ControlFlow::Continue(()) };
+        self.halt(world, error.into());
+        ControlFlow::Break(())
     }
 
     /// Schedules an event for the current incarnation, `after` nanoseconds from now.
@@ -258,7 +324,9 @@ impl<S: System> SimNode<S> {
 
     /// Creates an empty effect queue that is connected to the node's disk.
     pub(super) fn new_effects(&self) -> Effects<S::Message> {
-        Effects::new(Rc::new(SharedDisk(Rc::clone(&self.disk))))
+        let effects = Effects::new(Rc::new(SharedDisk(Rc::clone(&self.disk))));
+        effects.set_limit(protocol::QUEUED_EFFECTS_MAX);
+        effects
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -277,11 +345,11 @@ impl<S: System> SimNode<S> {
 
     /// Updates the cached role and term from the node's status. Does nothing if the node has
     /// emitted a role event since its last start.
-    fn refresh_role(&mut self) {
+    fn refresh_role(&mut self, world: &World<'_, S::Message>) {
+        self.bounds = world.bounds();
         if !self.reported.role_events
-            && let Some(system) = &self.system
+            && let Some(status) = self.status()
         {
-            let status = system.status();
             (self.role, self.term) = (status.role.unwrap_or_default(), status.term.unwrap_or(0));
             self.reported.role |= status.role.is_some();
         }
@@ -386,7 +454,7 @@ impl<S: System> SimNode<S> {
             system.flush(now, effects);
         });
         world.end_turn(cause);
-        self.refresh_role();
+        self.refresh_role(world);
         let has_effects = !self.effects.is_empty();
         if let Some(timer) = timer
             && has_effects
@@ -405,7 +473,14 @@ impl<S: System> SimNode<S> {
     /// Alternates between performing effects and delivering queued inputs until the node is blocked
     /// or idle.
     pub(crate) fn run_until_blocked(&mut self, world: &mut World<'_, S::Message>) {
+        let mut turns = 0;
         while self.is_runnable() && self.perform_effects(world) && !self.mailbox.is_empty() {
+            turns += 1;
+            if turns > protocol::TURNS_WITHOUT_WAITING_MAX {
+                return self.halt(world, ProtocolError::TooManyTurns.into());
+            } else if turns > 1 && world.is_aborting() {
+                return;
+            }
             self.drain_mailbox(world);
         }
         if self.paused_by != 0 {
@@ -422,13 +497,13 @@ impl<S: System> SimNode<S> {
             only_timers &= matches!(input, Input::Timer(_));
             match input {
                 Input::Timer(timer) => last_timer = Some((*timer, *cause)),
-                Input::Request { id: request, .. } => {
+                Input::Request { id, request } => {
                     world.record(
                         *cause,
-                        EventKind::Request { node: self.id, id: OpId::from_request_id(*request) },
+                        EventKind::Request { node: self.id, id: OpId::from_request_id(*id) },
                     );
-                    let taken = (*request, world.now());
-                    self.unanswered.push(taken);
+                    let needs = ResponseKind::needed_by(request);
+                    self.unanswered.push(OpenRequest { id: *id, accepted_at: world.now(), needs });
                 }
                 Input::Completed { .. } => self.submissions.failure = None,
                 _ => {}
@@ -446,7 +521,7 @@ impl<S: System> SimNode<S> {
             system.flush(now, effects);
         });
         world.end_turn(self.cause);
-        self.refresh_role();
+        self.refresh_role(world);
         let is_idle = self.effects.is_empty();
         // Don't record ticks that have no effects. They outnumber the others by hundreds to one.
         if let Some((timer, cause)) = last_timer
@@ -476,12 +551,53 @@ impl<S: System> SimNode<S> {
                 self.await_submissions();
                 return false;
             }
+            let checked = self.check_effect(world, &effect);
+            if self.enforce(world, checked).is_break() {
+                return false;
+            }
             if self.crash.is_some() && self.crashes_at_queued_effect(world, &effect) {
                 return false;
             }
             if self.perform_one(world, effect).is_break() {
                 return false;
             }
+        }
+    }
+
+    /// Checks an effect before it is performed. Raft events and messages have a fast path, so they
+    /// are checked where they are recorded instead.
+    fn check_effect(
+        &self,
+        world: &World<'_, S::Message>,
+        effect: &Effect<S::Message>,
+    ) -> Result<(), ProtocolError> {
+        match effect {
+            Effect::RaftEvent(_)
+            | Effect::Send { .. }
+            | Effect::CancelTimer { .. }
+            | Effect::Halt(_) => Ok(()),
+            Effect::Reply { request, reply } => {
+                let open = self.unanswered.iter().find(|open| open.id == *request);
+                world.bounds().reply(*request, reply, open.map(|open| open.needs))
+            }
+            Effect::SetTimer { .. } if self.timers.len() > protocol::TIMERS_MAX => {
+                Err(ProtocolError::TooManyTimers)
+            }
+            Effect::SetTimer { timer, after, periodic } => {
+                protocol::check_timer(timer.0, *after, *periodic)
+            }
+            Effect::Submit { .. } if self.submissions.waiting.len() > protocol::SUBMISSIONS_MAX => {
+                Err(ProtocolError::TooManySubmissions)
+            }
+            // A synchronous call has already taken effect, so it cannot move to the background.
+            Effect::Submit { effects, .. } => effects.iter().try_for_each(|effect| match effect {
+                Effect::Resolved(_) => Err(ProtocolError::UnknownDiskCall),
+                effect => protocol::check_file_effect(effect),
+            }),
+            Effect::Resolved(call) if !self.disk().is_pending_call(call) => {
+                Err(ProtocolError::UnknownDiskCall)
+            }
+            effect => protocol::check_file_effect(effect),
         }
     }
 
@@ -519,7 +635,7 @@ impl<S: System> SimNode<S> {
             Effect::Send { to, message, report } => self.send(world, to, message, report),
             Effect::Reply { request, reply } => {
                 self.has_prior_state = true;
-                self.unanswered.retain(|(id, _)| *id != request);
+                self.unanswered.retain(|open| open.id != request);
                 world.reply(self.id, request, reply, self.cause);
             }
             Effect::SetTimer { timer, after, periodic } => {
@@ -563,6 +679,9 @@ impl<S: System> SimNode<S> {
     }
 
     fn record_raft_event(&mut self, world: &mut World<'_, S::Message>, note: RaftEvent) {
+        if self.enforce(world, world.bounds().raft_event(&note)).is_break() {
+            return;
+        }
         if let RaftEvent::Role { role, term, .. } = note {
             (self.role, self.term) = (role, term);
             (self.reported.role_events, self.reported.role) = (true, true);
@@ -776,7 +895,7 @@ impl<S: System> SimNode<S> {
         after: Nanos,
         is_periodic: bool,
     ) {
-        let generation = self.timers.set(timer, is_periodic.then_some(after.max(1)));
+        let generation = self.timers.set(timer, is_periodic.then_some(after));
         self.schedule(
             world,
             self.clock.to_virtual(after),
@@ -851,6 +970,9 @@ impl<S: System> SimNode<S> {
         let is_late = self.pending_latency > 0;
         if armed.stage == EffectStage::After {
             self.send(world, *to, message.clone(), None);
+            if !self.is_up() {
+                return true;
+            }
         }
         self.fire_crash(world, armed, effect, armed.stage == EffectStage::After && !is_late);
         true
@@ -913,12 +1035,17 @@ impl<S: System> SimNode<S> {
         report: Option<u64>,
     ) {
         self.has_prior_state = true;
-        if to == 0 || to > world.nodes() {
-            // Drop messages to unknown addresses, which a node can produce after accepting a
-            // corrupted message.
+        if let Err(error) = world.bounds().node("its message", to) {
+            // Without checksums, the address may come from a corrupted message.
+            if world.scenario().net.checksum {
+                self.halt(world, error.into());
+            }
             return;
         }
-        let summary = S::summary(&message);
+        let summary = match guard(|| S::summary(&message)) {
+            Ok(summary) => summary,
+            Err(panic) => return self.panicked(world, panic),
+        };
         self.charge_cpu(world, summary.bytes.into());
         let description = (summary, world.message_contents::<S>(&message));
         if let Some(loss) = world.send((self.id, to), message, description, report, self.cause) {
@@ -975,7 +1102,10 @@ impl<S: System> SimNode<S> {
         random: u64,
     ) -> Option<S::Message> {
         let mut frame = Vec::new();
-        S::encode(message, &mut frame);
+        if let Err(panic) = guard(|| S::encode(message, &mut frame)) {
+            self.panicked(world, panic);
+            return None;
+        }
         let sum = crc32fast::hash(&frame).to_le_bytes();
         frame.extend_from_slice(&sum);
         squall_sim::corrupt_bytes(&mut frame, random);
@@ -1095,14 +1225,16 @@ impl<S: System> SimNode<S> {
     /// Handles a node that exited by itself, and schedules a restart if the reason calls for one.
     pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, mut halt: Halt) {
         let is_planned = matches!(halt.reason, HaltReason::Stopped | HaltReason::Removed);
-        if !is_planned && self.may_stop_on_disk_error(world) {
+        let is_violation = halt.reason == HaltReason::ProtocolError;
+        if !is_planned && !is_violation && self.may_stop_on_disk_error(world) {
             halt.reason = HaltReason::DiskFailed;
         }
         let stopping = self.stopping;
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
         let (cause, incarnation) = (self.cause, self.incarnation);
-        let detail = halt.detail.into_boxed_str();
+        let detail = format_truncated(&halt.detail, DETAIL_BYTES_MAX).into_boxed_str();
+        world.has_protocol_error |= is_violation;
         let cause =
             world.record(cause, EventKind::Halt { node: self.id, reason: halt.reason, detail });
         match (halt.reason, stopping) {
@@ -1154,6 +1286,9 @@ impl<S: System> SimNode<S> {
 
     /// Records a panic in the node's code, which fails the run. The node is not restarted.
     pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: Panic) {
+        if self.effects.len() >= protocol::QUEUED_EFFECTS_MAX {
+            return self.halt(world, ProtocolError::TooManyEffects.into());
+        }
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
         world.record_panic(self.cause, self.id, panic);
@@ -1325,6 +1460,13 @@ pub(super) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
     let panic = squall_trace::PanicInfo { place, message };
     let detail = format!("panicked{}: {}", panic.location_suffix(), panic.message);
     Halt { reason: HaltReason::DiskFailed, detail }
+}
+
+impl<S: System> Drop for SimNode<S> {
+    fn drop(&mut self) {
+        // A panic in the system's destructor must not take the simulator with it.
+        let _ = guard(|| self.system = None);
+    }
 }
 
 /// Returns `true` if the effect is a synchronous call whose result the node has already received.

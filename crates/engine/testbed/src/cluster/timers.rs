@@ -35,6 +35,11 @@ impl Timers {
         self.armed.retain(|armed| armed.timer != timer);
     }
 
+    /// Returns the number of active timers.
+    pub(crate) fn len(&self) -> usize {
+        self.armed.len()
+    }
+
     /// Cancels all timers.
     pub(crate) fn clear(&mut self) {
         self.armed.clear();

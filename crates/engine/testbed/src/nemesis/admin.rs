@@ -194,7 +194,7 @@ impl<S: System> Injector<'_, '_, S> {
     /// node.
     pub(crate) fn members(&self) -> ClusterMembers {
         let views = self.cluster.iter().filter_map(|node| {
-            let view = node.system()?.status();
+            let view = node.status()?;
             Some((node.is_leader(), view.term, view.applied, view))
         });
         let best = views.max_by_key(|&(leads, term, applied, _)| (leads, term, applied));

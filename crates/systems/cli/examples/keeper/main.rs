@@ -10,6 +10,8 @@
 //! * `my-raft`: the unmodified template from `squall init --system`.
 //! * `counters`: the reference node with a custom state machine.
 //! * `raft-rs`: the reference node.
+//! * `unruly`: a node that panics. With `KEEPER` set to `hang`, `abort`, `overflow`, `exit`, `print`
+//!   or `global`, it misbehaves in that way first.
 //!
 //! To see how bugs are reported, list some in the `KEEPER` environment variable, separated by
 //! commas: `leak` (unseeded randomness), `forget` (acknowledged writes are lost), `once` (reads
@@ -26,6 +28,7 @@ mod keeper;
 #[allow(unreachable_pub, reason = "these items are public in the generated crate")]
 mod my_raft;
 mod quorum;
+mod unruly;
 
 use keeper::{Keeper, Options};
 use squall::Sut;
@@ -53,5 +56,6 @@ fn main() -> std::process::ExitCode {
         Sut::new::<Replicated<counters::Counters>>("counters", "1", |scenario| {
             Config::from_settings(&scenario.node_settings())
         }),
+        Sut::new::<unruly::Unruly>("unruly", "1", move |_| bugs.clone()),
     ])
 }

@@ -45,9 +45,18 @@ impl Running {
     /// Returns whether the process has printed `text` to stderr and used at least 200 ms of CPU
     /// time.
     fn is_busy_after(&self, text: &str) -> bool {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id())).expect("Linux");
-        let ticks = stat.rsplit(')').next().and_then(|rest| rest.split(' ').nth(12)?.parse().ok());
-        self.read("stderr").contains(text) && ticks.is_some_and(|ticks: u64| ticks >= 20)
+        let is_busy = |stat: String| {
+            let fields: Vec<&str> =
+                stat.rsplit(')').next().unwrap_or_default().split(' ').collect();
+            // The work may be done by a supervised child.
+            let id = self.child.id().to_string();
+            (stat.starts_with(&format!("{id} ")) || fields.get(2) == Some(&&*id))
+                && fields[12].parse().is_ok_and(|ticks: u64| ticks >= 20)
+        };
+        let processes = fs::read_dir("/proc").expect("Linux").flatten();
+        let mut stats =
+            processes.filter_map(|dir| fs::read_to_string(dir.path().join("stat")).ok());
+        self.read("stderr").contains(text) && stats.any(is_busy)
     }
 
     /// Waits until `ready` returns true, sends `signal`, and waits for the process to exit.

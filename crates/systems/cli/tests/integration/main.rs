@@ -27,6 +27,7 @@ mod schedulers;
 mod settings;
 mod shrink;
 mod subprocess;
+mod supervisor;
 mod sweep;
 mod sweep_resume;
 mod test_dir;

@@ -14,21 +14,29 @@ pace = { closed = { think = '20ms' } }
 duration = '1s'
 ";
 
-/// Returns the `--sut` value for the `primary` example adapter, with an optional bug enabled.
-fn primary(bug: &str) -> String {
-    let path = crate::test_dir::example("primary-fixture");
-    format!("exec:{} {bug}", path.display())
+/// Returns the `--sut` value for the `primary` example adapter.
+fn primary() -> String {
+    format!("exec:{}", crate::test_dir::example("primary-fixture").display())
+}
+
+/// Writes a node that runs `command` in its first turn after `boot`.
+fn write_script(tmp: &TestDir, command: &str) {
+    let script = r#"read line
+        case $line in *describe*) echo '{"name":"sh","version":"1"}'; exit;; esac
+        echo '{}'; read line"#;
+    tmp.write("node.sh", format!("{script}\n{command}\nread line"));
 }
 
 #[test]
 fn subprocess_adapter_is_run_and_checked() {
     let tmp = TestDir::empty("exec");
     tmp.write("s.toml", SCENARIO);
-    let run = |bug: &str| tmp.run(&["run", "s.toml", "--seed", "1", "--sut", &primary(bug)]);
-    let result = run("");
+    let sut = primary();
+    let run = ["run", "s.toml", "--seed", "1", "--sut", &sut];
+    let result = tmp.run(&run);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stderr.contains("  primary 1  "), "{result:?}");
-    let result = run("stale");
+    let result = tmp.run(&[&run[..], &["--inject-bug", "stale"]].concat());
     assert_eq!(result.code, 100, "{result:?}");
     assert!(
         result.stdout.contains("  linearizable/") && result.stdout.contains("same hash"),
@@ -39,15 +47,54 @@ fn subprocess_adapter_is_run_and_checked() {
 }
 
 #[test]
-fn adapter_crash_or_protocol_error_is_a_failure() {
+fn crash_and_protocol_error_have_different_signatures() {
     let tmp = TestDir::empty("exec-dies");
     tmp.write("s.toml", SCENARIO);
-    for (bug, expected) in [("die", "it dies of"), ("babble", "`shout`, expected one of")] {
-        let result = tmp.run(&["run", "s.toml", "--seed", "1", "--sut", &primary(bug)]);
-        assert_eq!(result.code, 100, "{result:?}");
-        let unwrapped = result.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(unwrapped.contains("sut/panic ") && unwrapped.contains(expected), "{result:?}");
+    for (command, signature, expected) in [
+        ("echo out of cheese >&2; exit 3", "sut/panic", "exit status: 3: out of cheese"),
+        ("echo debugging", "sut/protocol-error", "not JSON: `debugging`"),
+        (r#"echo '{"turn":0}'"#, "sut/protocol-error", "to turn 0 during turn 1"),
+        ("echo {}; echo {}", "sut/protocol-error", "more than one line"),
+        (
+            r#"echo '{"effects":[{"reply":{"id":9,"done":true}}]}'"#,
+            "sut/protocol-error",
+            "request 9",
+        ),
+    ] {
+        write_script(&tmp, command);
+        let run = ["run", "s.toml", "--seed", "1", "--format", "json", "--sut", "exec:sh node.sh"];
+        let result = tmp.run(&run);
+        let violation = &result.json()["violations"][0];
+        assert_eq!((result.code, &violation["sig"]), (100, &signature.into()), "{result:?}");
+        assert!(
+            violation["msg"].as_str().is_some_and(|text| text.contains(expected)),
+            "{result:?}"
+        );
     }
+}
+
+#[test]
+fn conformance_shows_the_offending_exchange() {
+    let tmp = TestDir::empty("exec-conformance");
+    let result = tmp.run(&["conformance", &primary()]);
+    assert!(result.code == 0 && result.stdout.contains("ok  chaos: "), "{result:?}");
+    write_script(&tmp, r#"echo '{"effects":[{"send":{"to":99}}]}'"#);
+    let result = tmp.run(&["conformance", "sh", "node.sh"]);
+    assert_eq!(result.code, 100, "{result:?}");
+    for expected in ["node 99", r#"> {"turn":1,"now":"#, r#"< {"effects":[{"send""#] {
+        assert!(result.stdout.contains(expected), "{result:?}");
+    }
+}
+
+#[test]
+fn checked_in_protocol_schema_is_current() {
+    let path = crate::test_dir::scenarios().join("../crates/tools/subprocess/protocol.schema.json");
+    let schema = TestDir::empty("exec-schema").run(&["schema", "protocol"]).stdout;
+    if std::env::var_os("SQUALL_RECORD").is_some() {
+        std::fs::write(&path, &schema).expect("the schema is writable");
+    }
+    let is_current = std::fs::read_to_string(path).is_ok_and(|saved| saved == schema);
+    assert!(is_current, "run with SQUALL_RECORD=1, and decide whether the version must change");
 }
 
 #[test]
@@ -56,9 +103,9 @@ fn invalid_adapter_command_is_rejected() {
     tmp.write("s.toml", SCENARIO);
     for (sut, reason) in [
         ("exec:", "missing path after `exec:`"),
-        ("exec:./nowhere", "cannot start `./nowhere`"),
-        ("exec:/bin/true", "`/bin/true` exited without responding"),
-        ("exec:/bin/echo hello", "`/bin/echo` wrote invalid JSON"),
+        ("exec:./nowhere", "`./nowhere`: cannot start the process"),
+        ("exec:/bin/true", "`/bin/true`: the process exited without responding"),
+        ("exec:/bin/echo hello", "not JSON: `hello`"),
     ] {
         let result = tmp.run(&["run", "s.toml", "--sut", sut]);
         assert_eq!(result.code, 2, "{result:?}");

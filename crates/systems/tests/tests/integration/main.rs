@@ -17,6 +17,7 @@ mod fault_coverage;
 mod faults;
 mod final_keys;
 mod forward;
+mod hostile;
 #[path = "../../../../systems/cli/examples/keeper/keeper.rs"]
 mod keeper;
 mod links;

@@ -2,12 +2,15 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
+use crate::cli::args::parse_duration;
 use crate::cli::benchmark::{self, BenchmarkArgs};
 use crate::cli::check::{self, CheckArgs, ExportArgs};
+use crate::cli::conformance::{self, ConformanceArgs};
 use crate::cli::corpus::{self, CorpusArgs};
 use crate::cli::crash_test::{self, CrashTestArgs};
 use crate::cli::diff::{self, DiffArgs};
@@ -16,14 +19,14 @@ use crate::cli::fresh::{self, HashArgs};
 use crate::cli::init::{self, InitArgs};
 use crate::cli::inspect::{self, InspectArgs};
 use crate::cli::list::{self, ListTopic, SchemaFormat};
-use crate::cli::output::{self, Color, CommandError};
+use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::replay::{self, ReplayArgs};
 use crate::cli::report::{self, ReportArgs};
 use crate::cli::run::{self, RunArgs};
 use crate::cli::shrink::{self, ShrinkArgs};
 use crate::cli::sweep::{self, MergeArgs, PlanArgs, StatusArgs, SweepArgs};
 use crate::cli::torture::{self, TortureArgs};
-use crate::cli::{completions, exit, explain, interrupt, progress, settings};
+use crate::cli::{completions, exit, explain, interrupt, progress, settings, supervisor};
 
 /// Deterministic simulation testing for Raft. The same scenario and seed always produce the same
 /// run.
@@ -47,6 +50,10 @@ pub(crate) struct Args {
     /// Apply the flags in the [profile.NAME] table of squall.toml.
     #[arg(long, global = true, display_order = 901, value_name = "NAME")]
     profile: Option<String>,
+    /// Report sut/hung if one call into a node takes longer than this in wall-clock time.
+    #[arg(long, global = true, hide = true, value_name = "DURATION", default_value = "30s")]
+    #[arg(value_parser = parse_duration)]
+    hang_limit: Duration,
 }
 
 #[derive(Debug, Subcommand)]
@@ -84,6 +91,8 @@ enum Command {
     Torture(Box<TortureArgs>),
     /// Set up a project with a scenario, a CI workflow or an adapter
     Init(InitArgs),
+    /// Check that a program follows the subprocess protocol
+    Conformance(ConformanceArgs),
     /// Check a recorded history for linearizability
     Check(CheckArgs),
     /// Convert a trace or history to another tool's format
@@ -123,6 +132,29 @@ enum Command {
     Worker,
 }
 
+impl Command {
+    /// Returns the output format of `squall run`.
+    fn run_format(&self) -> Option<Format> {
+        if let Command::Run(args) = self { Some(args.output.result.format) } else { None }
+    }
+
+    /// Returns whether the command may run node code in its own process. Sweeps use workers.
+    fn simulates(&self) -> bool {
+        use Command::{Corpus, CrashTest, Diff, Explore, Replay, Report, Run, Shrink};
+        matches!(
+            self,
+            Run(_)
+                | Replay(_)
+                | Shrink(_)
+                | Diff(_)
+                | Explore(_)
+                | Report(_)
+                | Corpus(_)
+                | CrashTest(_)
+        )
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum SweepCommand {
     /// Write a sweep plan that several machines can share
@@ -139,7 +171,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Debug a failure", &["replay", "inspect", "report", "shrink", "diff", "explore"]),
     ("Check and keep results", &["check", "export", "corpus"]),
     ("Look things up", &["list", "explain", "schema"]),
-    ("Set up", &["init", "completions", "man"]),
+    ("Set up", &["init", "conformance", "completions", "man"]),
 ];
 
 /// Builds the top-level help by hand, because clap can't group subcommands under headings.
@@ -182,6 +214,11 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
 /// Runs the selected subcommand, prints any error, and returns the exit code.
 pub(crate) fn dispatch(args: Args) -> ExitCode {
     let color = args.color;
+    if args.command.simulates()
+        && let Some(code) = supervisor::supervise(args.hang_limit, args.command.run_format(), color)
+    {
+        return code.into();
+    }
     if let Err(stop) = prepare(&args.command) {
         output::eprint_line(&stop.message);
         return stop.code.into();
@@ -197,6 +234,7 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Report(args) => report::report(&args, color),
         Command::Corpus(args) => corpus::corpus(&args, color),
         Command::Init(args) => init::init(args, color),
+        Command::Conformance(args) => conformance::conformance(&args, color),
         Command::Check(args) => check::check(&args, color),
         Command::Export(args) => check::export(&args, color),
         Command::List { what } => list::list(what, color),

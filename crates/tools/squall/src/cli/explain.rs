@@ -9,10 +9,13 @@ use super::{exit, format, output, program};
 use crate::InjectedBug;
 use crate::cli::output::CommandError;
 
-/// The signatures that a sweep reports when a seed crashes or hangs its worker process.
+/// The signatures of a run that crashes or hangs the process that it runs in.
 const WORKER_SIGNATURES: &[(&str, &str)] = &[
-    ("sut/aborted", "the seed crashed its worker process in two separate attempts"),
-    ("sut/hung", "the seed ran for longer than --wall-limit in wall-clock time"),
+    ("sut/aborted", "a node aborted the process, overflowed the stack or called `exit`"),
+    (
+        "sut/hung",
+        "a call into a node exceeded --hang-limit, or a sweep's seed exceeded --wall-limit",
+    ),
 ];
 
 /// The maximum number of enum values to list in a key's documentation. For a larger enum, only the

@@ -48,6 +48,8 @@ pub(crate) enum SchemaFormat {
     Trace,
     /// The JSON summary of a sweep.
     Summary,
+    /// One line of the subprocess protocol.
+    Protocol,
 }
 
 /// Runs `squall list`.
@@ -192,6 +194,7 @@ pub(crate) fn schema(what: SchemaFormat) -> Result<u8, CommandError> {
         SchemaFormat::Case => squall_scenario::case_schema(program::declared_options()),
         SchemaFormat::Trace => squall_trace::trace_schema(),
         SchemaFormat::Summary => squall_sweep::summary_schema(),
+        SchemaFormat::Protocol => squall_subprocess::protocol_schema(),
     };
     let text = serde_json::to_string_pretty(&schema).expect("a JSON value is serializable");
     output::print_result(&format!("{text}\n"))?;

@@ -10,13 +10,13 @@ use std::sync::{LazyLock, OnceLock};
 use squall_scenario::{Plan, Scenario};
 use squall_system::{Contract, Model, OptionSpec};
 use squall_testbed::RunReport;
-use squall_trace::Event;
+use squall_trace::{Event, Verdict};
 
 use crate::cli::output::CommandError;
-use crate::cli::{format, progress};
+use crate::cli::{format, progress, supervisor};
 use crate::{InjectedBug, Sut, demo};
 
-mod subprocess;
+pub(crate) mod subprocess;
 
 /// The command name to print if the name of the executable is unknown.
 const COMMAND: &str = "squall";
@@ -171,8 +171,13 @@ pub(crate) fn new_process() -> io::Result<Command> {
 
 /// Runs a plan on the system that it selects, and passes each event to `observer`.
 pub(crate) fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
-    sut_for(&plan.scenario).run(plan, &mut |event| {
+    let _running = supervisor::begin_run(plan);
+    let mut report = sut_for(&plan.scenario).run(plan, &mut |event| {
         progress::observe(event);
         observer(event);
-    })
+    });
+    if let Some(error) = subprocess::take_model_error() {
+        report.verdict = Verdict::Unknown(error);
+    }
+    report
 }

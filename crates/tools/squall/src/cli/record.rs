@@ -10,7 +10,7 @@ use squall_testbed::RunReport;
 use squall_trace::{BuildInfo, Event, RunHash, TraceHeader};
 
 use crate::cli::output::{self, CommandError, Style};
-use crate::cli::{format, program, runs};
+use crate::cli::{exit, format, program, runs};
 use crate::recording;
 
 /// Builds the trace header for a plan.
@@ -68,13 +68,31 @@ pub(crate) fn run_traced_to_file(
 
 /// Reruns a failing plan to save its trace in `.squall/runs`, and returns the path. `hash` is the
 /// run's trace hash, which determines the directory name.
+///
+/// # Errors
+///
+/// Fails if the trace can't be written. If the rerun has a different hash, fails with the exit code
+/// for nondeterminism and saves nothing.
 pub(crate) fn save_trace(
     plan: &Plan,
     header: &TraceHeader,
     hash: u64,
 ) -> Result<PathBuf, CommandError> {
-    let path = runs::directory(hash).join(format!("{}.zst", runs::TRACE));
-    run_traced_to_file(&path, plan, header)?;
+    let directory = runs::directory(hash);
+    let path = directory.join(format!("{}.zst", runs::TRACE));
+    let mut is_same = true;
+    let written = runs::write_atomically(&path, |out| {
+        let (report, encoder) = run_traced(plan, header, squall_trace::zstd_encoder(out)?)?;
+        is_same = report.hash == hash;
+        if is_same { encoder.finish().map(drop) } else { Err(io::ErrorKind::InvalidData.into()) }
+    });
+    if !is_same {
+        // This only succeeds if the directory holds no trace from an earlier run.
+        let _ = std::fs::remove_dir(directory);
+        let message = "the run had different events when it was repeated to record its trace";
+        return Err(CommandError::new(exit::NONDETERMINISM, message));
+    }
+    written?;
     runs::remove_old();
     Ok(path)
 }

@@ -1,7 +1,8 @@
 //! The `squall run` command, which runs one seed of one scenario.
 //!
-//! A passing seed is run once and writes no files. A failing seed is run two more times: in a fresh
-//! process to confirm that it is deterministic, and again to record its trace.
+//! A passing seed is run once and writes no files. A failing seed is run again to explain it, in a
+//! fresh process to verify it, and once more to record its trace. If any of these runs differs from
+//! the first, the result is nondeterminism and no trace is saved.
 
 mod result;
 
@@ -20,7 +21,7 @@ use crate::cli::logs::{self, LogArgs};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::record::{self, TraceDifference};
 use crate::cli::seed::Seed;
-use crate::cli::{destination, dry_run, find, format, fresh, program, report, runs, shrink};
+use crate::cli::{destination, dry_run, exit, find, format, fresh, program, report, runs, shrink};
 use crate::explanation::run_and_explain;
 use crate::lookup;
 pub(crate) use result::failure_time;
@@ -56,7 +57,7 @@ pub(crate) struct RunArgs {
     #[arg(long)]
     no_verify: bool,
     #[command(flatten)]
-    output: OutputArgs,
+    pub(crate) output: OutputArgs,
     #[command(flatten)]
     log: LogArgs,
     #[command(flatten)]
@@ -101,14 +102,22 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     logs::print_backtrace(&report);
     let (mut verified, mut page, mut explanation) = (Verification::Skipped, None, Vec::new());
     if matches!(report.verdict, Verdict::Fail(_)) {
-        (_, explanation) = run_and_explain(|observer| program::run(&plan, observer));
-        if !args.no_verify {
+        let (rerun, lines) = run_and_explain(|observer| program::run(&plan, observer));
+        explanation = lines;
+        // State that survives from one run to the next only shows in a second run in this process.
+        if rerun.hash != report.hash {
+            verified = divergence(&plan, &header)?;
+        } else if !args.no_verify {
             verified = verify(&plan, &header, &report)?;
         }
-        if args.trace.is_none() {
-            trace = record::save_trace(&plan, &header, report.hash)
-                .inspect_err(CommandError::warn)
-                .ok();
+        if args.trace.is_none() && !matches!(verified, Verification::Diverged(_)) {
+            match record::save_trace(&plan, &header, report.hash) {
+                Ok(path) => trace = Some(path),
+                Err(error) if error.code == exit::NONDETERMINISM => {
+                    verified = divergence(&plan, &header)?;
+                }
+                Err(error) => error.warn(),
+            }
             page = trace.as_deref().and_then(|trace| {
                 report::save_for_trace(trace, &trace.with_file_name(report::PAGE), report.events)
             });
@@ -166,6 +175,11 @@ fn verify(
     if fresh::hash_in_child(header)? == report.hash {
         return Ok(Verification::FreshProcess);
     }
+    divergence(plan, header)
+}
+
+/// Finds the first event at which a run in this process differs from one in a fresh process.
+fn divergence(plan: &Plan, header: &TraceHeader) -> Result<Verification, CommandError> {
     let unrepeated = || TraceDifference { seq: 0, at: 0, recorded: None, now: None };
     Ok(Verification::Diverged(
         fresh::first_difference_from_child(plan, header)?.unwrap_or_else(unrepeated),

@@ -2,39 +2,59 @@
 //! language.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use squall_scenario::Scenario;
-use squall_subprocess::{SubprocessConfig, SubprocessNode, SystemDescription};
+use squall_subprocess::{
+    Program, SubprocessConfig, SubprocessModel, SubprocessNode, SystemDescription,
+};
+use squall_system::Model;
 
-use crate::Sut;
+use crate::{InjectedBug, Sut};
 
 /// The prefix that marks a system name as a command line.
-pub(super) const PREFIX: &str = "exec:";
+pub(crate) const PREFIX: &str = "exec:";
+
+/// The systems that have been described, and their models, by command line.
+type Known = BTreeMap<String, (&'static Sut, &'static [SubprocessModel])>;
+
+fn known() -> MutexGuard<'static, Known> {
+    static KNOWN: Mutex<Known> = Mutex::new(BTreeMap::new());
+    KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Returns the system under test for a command line. The first call starts the command to query its
 /// name and contract, and later calls use the cached result.
-pub(super) fn sut_for_command(command: &str) -> Result<&'static Sut, String> {
-    static KNOWN: Mutex<BTreeMap<String, &'static Sut>> = Mutex::new(BTreeMap::new());
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(program) = known.get(command) {
-        return Ok(program);
+pub(crate) fn sut_for_command(command: &str) -> Result<&'static Sut, String> {
+    let mut known = known();
+    if let Some((sut, _)) = known.get(command) {
+        return Ok(sut);
     }
     let mut words = command.split_whitespace().map(str::to_owned);
     let path = words.next().ok_or("missing path after `exec:`; expected exec:PATH [ARGUMENTS]")?;
-    let arguments: Vec<String> = words.collect();
-    let SystemDescription { name, version, contract } =
-        SystemDescription::query(&path, &arguments)?;
-    let config = move |scenario: &Scenario| SubprocessConfig {
-        program: PathBuf::from(&path),
-        arguments: arguments.clone(),
-        contract,
+    let description = SystemDescription::query(Program::new(path, words.collect()));
+    let description = Arc::new(description.map_err(|error| error.to_string())?);
+    let SystemDescription { name, version, bugs, models, .. } = (*description).clone();
+    let config = move |bug, scenario: &Scenario| SubprocessConfig {
+        description: Arc::clone(&description),
         settings: scenario.node_settings(),
+        bug,
     };
+    let with_bug = config.clone();
+    let bugs = bugs.iter().map(|bug| InjectedBug::new(&bug.id, &bug.about, bug.id.as_str()));
+    let sut = Sut::new::<SubprocessNode>(&name, &version, move |scenario| config(None, scenario))
+        .with_models(&models.iter().map(|model| model as &dyn Model).collect::<Vec<_>>())
+        .with_injected_bugs::<SubprocessNode, _>(bugs, move |id, scenario| {
+            with_bug(Some(*id), scenario)
+        });
     // The leak is bounded by the number of distinct commands in one invocation.
-    let program: &'static Sut =
-        Box::leak(Box::new(Sut::new::<SubprocessNode>(&name, &version, config)));
-    known.insert(command.to_owned(), program);
-    Ok(program)
+    let sut = &*Box::leak(Box::new(sut));
+    known.insert(command.to_owned(), (sut, models));
+    Ok(sut)
+}
+
+/// Returns the first failure of a model's process since the last call. The verdict of the run that
+/// used the model is then meaningless.
+pub(super) fn take_model_error() -> Option<String> {
+    known().values().flat_map(|(_, models)| *models).find_map(SubprocessModel::take_error)
 }

@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
+use crate::cli::supervisor;
+
 /// The signal for exceeding the file size limit. By default it kills the process; with a handler
 /// installed, the write fails with an error that can be reported.
 #[cfg(any(target_os = "linux", target_os = "macos"))]
@@ -29,11 +31,12 @@ impl Signals {
     pub(crate) fn listen() -> io::Result<Self> {
         let signals = Signals::default();
         for signal in [SIGINT, SIGTERM] {
-            flag::register_conditional_shutdown(
-                signal,
-                SIGNAL_EXIT_BASE + signal,
-                signals.received.clone(),
-            )?;
+            // A supervised process can get one signal twice, directly and from its supervisor, so
+            // the supervisor handles the second signal instead.
+            if !supervisor::is_supervised() {
+                let received = signals.received.clone();
+                flag::register_conditional_shutdown(signal, SIGNAL_EXIT_BASE + signal, received)?;
+            }
             flag::register_usize(signal, signals.number.clone(), signal as usize)?;
             flag::register(signal, signals.received.clone())?;
         }

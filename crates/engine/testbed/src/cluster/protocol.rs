@@ -1,0 +1,288 @@
+//! Validates the output of the system under test.
+//!
+//! The simulator and the checkers index tables by node ID and log index, and look requests up by
+//! their ID. Every effect and status therefore passes through this module first. Invalid or
+//! unbounded output is a [`ProtocolError`], which fails the run as `sut/protocol-error`.
+
+use squall_system::files::parent_dir;
+use squall_system::{
+    Effect, Halt, HaltReason, Nanos, NodeId, NodeSet, NodeStatus, Output, OutputKind, RaftEvent,
+    Reply, Request, RequestId, Response,
+};
+
+/// The maximum number of effects that a node may queue.
+pub(super) const QUEUED_EFFECTS_MAX: usize = 1 << 20;
+
+/// The maximum number of turns that a node may take without waiting for anything.
+pub(super) const TURNS_WITHOUT_WAITING_MAX: u32 = 10_000;
+
+/// The maximum number of timers that a node may have running.
+pub(super) const TIMERS_MAX: usize = 4096;
+
+/// The maximum number of unfinished submissions on one node.
+pub(super) const SUBMISSIONS_MAX: usize = 1 << 16;
+
+/// The shortest period of a timer.
+const PERIOD_MIN: Nanos = 1_000;
+
+/// The maximum length of a path or timer name, in bytes.
+const NAME_BYTES_MAX: usize = 1024;
+
+/// The amount by which a log index may exceed the number of events so far. Every entry stems from
+/// some event, so this only has to cover a log that doesn't start at 1.
+const INDEX_MARGIN: u64 = 1 << 20;
+
+/// The highest term, which leaves room for arithmetic.
+const TERM_MAX: u64 = i64::MAX as u64;
+
+/// Output that violates the interface between a system and its host. Each message completes a
+/// sentence that starts with the node's name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ProtocolError {
+    #[error(
+        "it replied to request {0}, which it has already answered or did not receive since it \
+         last started"
+    )]
+    UnexpectedReply(RequestId),
+    #[error("it replied to request {request} with {found}, but that request needs {expected}")]
+    WrongResponse { request: RequestId, found: &'static str, expected: &'static str },
+    #[error("{place} refers to node {node}, but the node IDs are 1 to {nodes}")]
+    UnknownNode { place: &'static str, node: NodeId, nodes: NodeId },
+    #[error("{place} has the log index {index}, which is more than the run can have produced")]
+    HugeIndex { place: &'static str, index: u64 },
+    #[error("{place} has the term {term}, but the maximum is {TERM_MAX}")]
+    HugeTerm { place: &'static str, term: u64 },
+    #[error("it set the periodic timer `{0}` to {1}ns, but the minimum period is {PERIOD_MIN}ns")]
+    ShortPeriod(&'static str, Nanos),
+    #[error("it used a path or timer name of {0} bytes, but the maximum is {NAME_BYTES_MAX}")]
+    LongName(usize),
+    #[error("it used the path {0:?}, which is not a relative path inside its data directory")]
+    InvalidPath(String),
+    #[error("it renamed {0:?} to {1:?}, which is in a different directory")]
+    RenameAcrossDirectories(String, String),
+    #[error("it submitted `{0}`, but only file effects can run in the background")]
+    NotAFileEffect(&'static str),
+    #[error("it pushed a resolved effect that did not come from a pending `DiskHandle` call")]
+    UnknownDiskCall,
+    #[error("it queued more than {QUEUED_EFFECTS_MAX} effects")]
+    TooManyEffects,
+    #[error("it has more than {TIMERS_MAX} timers running")]
+    TooManyTimers,
+    #[error("it has more than {SUBMISSIONS_MAX} unfinished submissions")]
+    TooManySubmissions,
+    #[error(
+        "it took {TURNS_WITHOUT_WAITING_MAX} turns without time advancing, by repeating a file \
+         operation or submission that ends immediately"
+    )]
+    TooManyTurns,
+}
+
+impl From<ProtocolError> for Halt {
+    fn from(error: ProtocolError) -> Halt {
+        Halt { reason: HaltReason::ProtocolError, detail: error.to_string() }
+    }
+}
+
+/// The kind of [`Response`] that a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ResponseKind {
+    Output(OutputKind),
+    Session,
+    Changed,
+}
+
+impl ResponseKind {
+    pub(super) fn needed_by(request: &Request) -> Self {
+        match request {
+            Request::Op { op, .. } => ResponseKind::Output(op.output_kind()),
+            Request::OpenSession => ResponseKind::Session,
+            Request::Admin(_) => ResponseKind::Changed,
+        }
+    }
+
+    fn of(response: &Response) -> Self {
+        match response {
+            Response::Output(Output::Value(_)) => ResponseKind::Output(OutputKind::Value),
+            Response::Output(Output::Swapped(_)) => ResponseKind::Output(OutputKind::Swapped),
+            Response::Output(Output::Done) => ResponseKind::Output(OutputKind::Done),
+            Response::Session(_) => ResponseKind::Session,
+            Response::Changed => ResponseKind::Changed,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            ResponseKind::Output(OutputKind::Value) => "`value`",
+            ResponseKind::Output(OutputKind::Swapped) => "`swapped`",
+            ResponseKind::Output(OutputKind::Done) => "`done`",
+            ResponseKind::Session => "`session`",
+            ResponseKind::Changed => "`changed`",
+        }
+    }
+}
+
+/// The range of node IDs and log indexes that are valid at some point in a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bounds {
+    pub(crate) nodes: NodeId,
+    /// The number of events so far.
+    pub(crate) events: u64,
+}
+
+type Checked = Result<(), ProtocolError>;
+
+impl Bounds {
+    #[inline]
+    pub(super) fn node(self, place: &'static str, node: NodeId) -> Checked {
+        match (1..=self.nodes).contains(&node) {
+            true => Ok(()),
+            false => Err(ProtocolError::UnknownNode { place, node, nodes: self.nodes }),
+        }
+    }
+
+    #[inline]
+    fn node_or_none(self, place: &'static str, node: NodeId) -> Checked {
+        if node == 0 { Ok(()) } else { self.node(place, node) }
+    }
+
+    #[inline]
+    fn members(self, place: &'static str, [voters, outgoing, learners]: [NodeSet; 3]) -> Checked {
+        let highest = voters.union(outgoing).union(learners).bits().checked_ilog2();
+        self.node_or_none(place, highest.unwrap_or(0).into())
+    }
+
+    #[inline]
+    fn index(self, place: &'static str, index: u64) -> Checked {
+        match index <= self.events + INDEX_MARGIN {
+            true => Ok(()),
+            false => Err(ProtocolError::HugeIndex { place, index }),
+        }
+    }
+
+    /// Checks a Raft event.
+    #[inline]
+    pub(super) fn raft_event(self, event: &RaftEvent) -> Checked {
+        let place = event.kind().name();
+        let (index, term, peer) = match *event {
+            RaftEvent::Recovered {
+                term,
+                vote,
+                commit,
+                first_index,
+                base_term,
+                snapshot_index,
+                ..
+            } => {
+                let term = term.unwrap_or(0).max(base_term);
+                (commit.max(first_index).max(snapshot_index), term, vote)
+            }
+            RaftEvent::Role { term, leader, .. } => (0, term, leader),
+            RaftEvent::Vote { term, candidate } => {
+                self.node(place, candidate)?;
+                (0, term, 0)
+            }
+            RaftEvent::Append { index, term, .. } => (index, term, 0),
+            RaftEvent::Persisted { term, vote, commit, last_index } => {
+                (commit.max(last_index), term, vote)
+            }
+            RaftEvent::Apply { index, term, .. }
+            | RaftEvent::SnapshotTaken { index, term, .. }
+            | RaftEvent::SnapshotInstalled { index, term, .. } => (index, term.unwrap_or(0), 0),
+            RaftEvent::Truncate { from: index }
+            | RaftEvent::Commit { index }
+            | RaftEvent::Compact { first_index: index }
+            | RaftEvent::Read { index, .. } => (index, 0, 0),
+            RaftEvent::Conf { index, voters, outgoing, learners } => {
+                self.members(place, [voters, outgoing, learners])?;
+                (index, 0, 0)
+            }
+            RaftEvent::SnapshotSent { to, index } => {
+                self.node(place, to)?;
+                (index, 0, 0)
+            }
+            RaftEvent::Transfer { to } | RaftEvent::TransferEnded { to, .. } => {
+                return self.node(place, to);
+            }
+            RaftEvent::TornTail { .. }
+            | RaftEvent::Proposed { .. }
+            | RaftEvent::LeaseRefused { .. } => return Ok(()),
+        };
+        if term > TERM_MAX {
+            return Err(ProtocolError::HugeTerm { place, term });
+        }
+        self.index(place, index)?;
+        self.node_or_none(place, peer)
+    }
+
+    /// Checks a node's status.
+    #[inline]
+    pub(super) fn status(self, status: &NodeStatus) -> Checked {
+        let place = "its status";
+        let index =
+            status.commit.max(status.applied).max(status.first_index).max(status.last_index);
+        self.index(place, index.unwrap_or(0))?;
+        self.node_or_none(place, status.leader.max(status.vote).unwrap_or(0))?;
+        self.members(place, [status.voters, status.outgoing, status.learners])
+    }
+
+    /// Checks a reply. `needed` is `None` if the node is not waiting to answer that request.
+    pub(super) fn reply(
+        self,
+        request: RequestId,
+        reply: &Reply,
+        needed: Option<ResponseKind>,
+    ) -> Checked {
+        let needed = needed.ok_or(ProtocolError::UnexpectedReply(request))?;
+        let Reply::Ok { response, index, .. } = reply else { return Ok(()) };
+        let found = ResponseKind::of(response);
+        if found != needed {
+            let (found, expected) = (found.name(), needed.name());
+            return Err(ProtocolError::WrongResponse { request, found, expected });
+        }
+        self.index("its reply", *index)
+    }
+}
+
+/// Checks a timer that is about to be set.
+pub(super) fn check_timer(name: &'static str, after: Nanos, periodic: bool) -> Checked {
+    check_length(name)?;
+    match periodic && after < PERIOD_MIN {
+        true => Err(ProtocolError::ShortPeriod(name, after)),
+        false => Ok(()),
+    }
+}
+
+/// Checks that `effect` is a file effect with valid paths.
+pub(super) fn check_file_effect<M>(effect: &Effect<M>) -> Checked {
+    match effect {
+        Effect::Resolved(resolved) if matches!(resolved.effect, Effect::Resolved(_)) => {
+            Err(ProtocolError::UnknownDiskCall)
+        }
+        Effect::Resolved(resolved) => check_file_effect(&resolved.effect),
+        Effect::SyncDir { dir } if dir.is_empty() => Ok(()),
+        Effect::Rename { from, to } => {
+            check_path(from).and(check_path(to))?;
+            match parent_dir(from) == parent_dir(to) {
+                true => Ok(()),
+                false => {
+                    Err(ProtocolError::RenameAcrossDirectories(from.to_string(), to.to_string()))
+                }
+            }
+        }
+        _ if effect.is_disk_effect() => check_path(effect.path()),
+        _ => Err(ProtocolError::NotAFileEffect(effect.name())),
+    }
+}
+
+fn check_path(path: &str) -> Checked {
+    check_length(path)?;
+    let mut parts = path.as_bytes().split(|byte| *byte == b'/');
+    match parts.all(|part| !matches!(part, b"" | b"..")) {
+        true => Ok(()),
+        false => Err(ProtocolError::InvalidPath(path.to_owned())),
+    }
+}
+
+fn check_length(name: &str) -> Checked {
+    if name.len() > NAME_BYTES_MAX { Err(ProtocolError::LongName(name.len())) } else { Ok(()) }
+}

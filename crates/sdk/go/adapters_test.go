@@ -1,0 +1,71 @@
+package squall_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"squall/squalltest"
+)
+
+// slowClients keeps the runs short.
+const slowClients = "--set=workload.pace={closed={think='80ms'}}"
+
+func build(t *testing.T, pkg string) *squalltest.Program {
+	t.Helper()
+	if os.Getenv("SQUALL") == "" {
+		t.Skip("set SQUALL to the path of the squall executable")
+	}
+	return squalltest.Build(t, pkg)
+}
+
+// find runs seeds until one fails with the injected bug and passes without it.
+func find(t *testing.T, program *squalltest.Program, scenario, bug string, flags ...string) {
+	t.Helper()
+	flags = append(flags, slowClients, "--trace=none", "--no-verify", "--stop-on-violation", "--quiet")
+	for seed := range uint64(20) {
+		result := program.Run(t, scenario, seed, append(flags, "--inject-bug="+bug)...)
+		if result.Failed && program.Run(t, scenario, seed, flags...).Passed {
+			verdict, _, _ := strings.Cut(result.Output, "\n")
+			t.Logf("%s: seed %d: %s", bug, seed, verdict)
+			return
+		}
+	}
+	t.Errorf("no seed of %s finds %s", scenario, bug)
+}
+
+func TestHashicorp(t *testing.T) {
+	program := build(t, "./examples/kv")
+	program.Check(t, "chaos", 1, slowClients)
+}
+
+func TestEtcd(t *testing.T) {
+	program := build(t, "./cmd/etcdraft")
+	program.Check(t, "chaos", 1, slowClients)
+	program.Check(t, "membership", 1, slowClients, "--set=node.async-storage-writes=true")
+}
+
+func TestCustomModel(t *testing.T) {
+	program := build(t, "./examples/max")
+	program.Check(t, "steady", 1, slowClients, "--set=limits.duration=1s")
+	find(t, program, "steady", "keep-latest", "--set=limits.duration=1s")
+}
+
+func TestInjectedBugsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test runs many seeds")
+	}
+	program := build(t, "./examples/kv")
+	for _, bug := range []struct{ id, scenario string }{
+		{"no-fsync", "power-cuts"},
+		{"forget-vote", "crashes"},
+		{"lose-last-entry", "crashes"},
+		{"no-dir-sync", "crashes"},
+		{"shared-snapshot", "chaos"},
+		{"merge-on-restore", "chaos"},
+	} {
+		t.Run(bug.id, func(t *testing.T) {
+			find(t, program, bug.scenario, bug.id, "--set=limits.duration=6s", "--set=node.snapshot-every=20", "--set=node.catch-up-entries=5")
+		})
+	}
+}

@@ -1,0 +1,180 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"squall"
+)
+
+// A proposal is the payload of a normal log entry.
+type proposal struct {
+	ID string
+	Op squall.Op
+}
+
+// requests holds the requests that a node has yet to answer.
+type requests struct {
+	// proposals and unconfirmed are keyed by IDs that are unique across nodes and restarts.
+	proposals   map[string]*squall.Request
+	unconfirmed map[string]read
+	// confirmed holds the reads that are waiting for the state machine to reach their index.
+	confirmed []read
+	// changeInProgress is the ID of the membership change that was applied last. If it began a joint
+	// configuration, it is only complete once the library has left that configuration.
+	changeInProgress string
+	transfer         *squall.Request
+}
+
+type read struct {
+	request *squall.Request
+	path    squall.ReadPath
+	index   uint64
+}
+
+func newRequests() requests {
+	return requests{proposals: map[string]*squall.Request{}, unconfirmed: map[string]read{}}
+}
+
+func (s *server) Serve(request *squall.Request) {
+	id := fmt.Sprintf("%d.%d.%x", s.node.ID, s.node.Incarnation, request.ID)
+	status := s.raft.BasicStatus()
+	isLeader := status.RaftState == raft.StateLeader
+	switch {
+	case request.Read == squall.Local:
+		request.ReplyRead(s.machine.execute(request.Op), s.machine.applied, squall.Local)
+	case (request.Read == squall.ReadIndex || request.Read == squall.Lease) && status.Lead != raft.None && s.isMember():
+		path := squall.FollowerReadIndex
+		if isLeader && s.leases {
+			path = squall.Lease
+		} else if isLeader {
+			path = squall.ReadIndex
+		}
+		s.unconfirmed[id] = read{request: request, path: path}
+		s.raft.ReadIndex([]byte(id))
+	case !isLeader:
+		request.Redirect(status.Lead)
+	case request.Kind == squall.Transfer:
+		s.startTransfer(request)
+	case request.Kind == squall.Reconfigure:
+		s.reconfigure(id, request)
+	case s.raft.Propose(must(json.Marshal(proposal{id, request.Op}))) != nil:
+		request.Refuse(squall.Dropped)
+	default:
+		s.node.Emit(squall.Proposed{Request: request.ID})
+		s.proposals[id] = request
+	}
+}
+
+func (s *server) isMember() bool {
+	members := s.machine.members
+	return slices.Contains(slices.Concat(members.GetVoters(), members.GetVotersOutgoing(), members.GetLearners()), s.node.ID)
+}
+
+// completeProposal replies to the request behind the entry that was just applied, if this node received it.
+func (s *server) completeProposal(id string, result squall.Result) {
+	request := s.proposals[id]
+	delete(s.proposals, id)
+	switch {
+	case request == nil:
+	case request.Read != "":
+		request.ReplyRead(result, s.machine.applied, squall.Log)
+	default:
+		request.Reply(result, s.machine.applied)
+	}
+}
+
+// abandonProposals gives up on the proposals of a leader that has stepped down.
+func (s *server) abandonProposals() {
+	for _, id := range slices.Sorted(maps.Keys(s.proposals)) {
+		s.proposals[id].Unknown()
+	}
+	clear(s.proposals)
+}
+
+func (s *server) confirmReads(states []raft.ReadState) {
+	for _, state := range states {
+		if read, ok := s.unconfirmed[string(state.RequestCtx)]; ok {
+			delete(s.unconfirmed, string(state.RequestCtx))
+			read.index = state.Index
+			s.confirmed = append(s.confirmed, read)
+		}
+	}
+}
+
+func (s *server) serveReads() {
+	s.confirmed = slices.DeleteFunc(s.confirmed, func(read read) bool {
+		if read.index > s.machine.applied {
+			return false
+		}
+		read.request.ReplyRead(s.machine.execute(read.request.Op), s.machine.applied, read.path)
+		return true
+	})
+}
+
+// reconfigure proposes a membership change. If an earlier one has not been applied yet, the library silently
+// drops it, and the operator retries after a timeout.
+func (s *server) reconfigure(id string, request *squall.Request) {
+	change := &pb.ConfChangeV2{Context: []byte(id)}
+	if request.Joint {
+		change.Transition = pb.ConfChangeTransitionJointImplicit.Enum()
+	}
+	add := func(kind pb.ConfChangeType, nodes []squall.NodeID) {
+		for _, node := range nodes {
+			change.Changes = append(change.Changes, &pb.ConfChangeSingle{Type: &kind, NodeId: &node})
+		}
+	}
+	add(pb.ConfChangeAddNode, request.Voters)
+	add(pb.ConfChangeAddLearnerNode, request.Learners)
+	add(pb.ConfChangeRemoveNode, request.Remove)
+	stays := func(node squall.NodeID) bool {
+		return !slices.Contains(request.Learners, node) && !slices.Contains(request.Remove, node)
+	}
+	switch members := s.machine.members; {
+	case !slices.ContainsFunc(slices.Concat(members.GetVoters(), request.Voters), stays):
+		request.Refuse(squall.InvalidChange)
+	case len(members.GetVotersOutgoing()) > 0 || s.raft.ProposeConfChange(change) != nil:
+		request.Refuse(squall.ChangePending)
+	default:
+		s.proposals[id] = request
+	}
+}
+
+func (s *server) startTransfer(request *squall.Request) {
+	switch {
+	case request.To == s.node.ID:
+		request.Reply(squall.Changed(), 0)
+	case s.transfer != nil:
+		request.Refuse(squall.ChangePending)
+	case !slices.Contains(s.machine.members.GetVoters(), request.To):
+		request.Refuse(squall.InvalidChange)
+	default:
+		s.transfer = request
+		s.node.Emit(squall.TransferStarted{To: request.To})
+		s.raft.TransferLeader(request.To)
+	}
+}
+
+// checkTransfer replies to a leadership transfer once it has been aborted or another node leads.
+func (s *server) checkTransfer() {
+	request := s.transfer
+	if request == nil {
+		return
+	}
+	status := s.raft.BasicStatus()
+	if status.Lead == raft.None || status.LeadTransferee != raft.None {
+		return
+	}
+	s.transfer = nil
+	s.node.Emit(squall.TransferEnded{To: request.To, Moved: status.Lead == request.To})
+	if status.Lead == request.To {
+		request.Reply(squall.Changed(), 0)
+	} else {
+		request.Refuse(squall.TransferFailed)
+	}
+}

@@ -1,0 +1,298 @@
+package hashiraft
+
+import (
+	"io"
+	"reflect"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"squall"
+)
+
+// bootstrapIndex is the index of the entry that holds the initial configuration.
+const bootstrapIndex = 1
+
+// A reporter turns the library's calls to its stores and its state machine into Raft events.
+//
+// The library has no hooks for its term and commit index, so the reporter polls them before every other
+// event, message and reply. No locks are needed, because goroutines only switch when they block.
+type reporter struct {
+	node      *squall.Node
+	logs      *logStore
+	snapshots *snapshotStore
+	digest    func() uint64
+	// raft is nil during recovery, when nothing is reported.
+	raft *raft.Raft
+
+	// The remaining fields are the state that has been reported so far.
+	role            squall.RoleChanged
+	vote            squall.Voted
+	members         squall.Configured
+	commit, applied uint64
+	// The reported log is (base, last]. The store may have more entries up to base, because the library
+	// keeps its old log when it installs a snapshot.
+	base, last uint64
+}
+
+// attach reports the recovered state, and starts observing the library.
+func (r *reporter) attach(library *raft.Raft) {
+	snapshot := r.snapshots.latestMeta()
+	r.commit, r.applied, r.base = snapshot.Index, snapshot.Index, snapshot.Index
+	recovered := squall.Recovered{Term: r.logs.term(), Vote: r.logs.currentVote(), Commit: snapshot.Index, SnapshotIndex: snapshot.Index}
+	if snapshot.Index > 0 {
+		recovered.SnapshotDigest = r.digest()
+	}
+	if entry := r.logs.entries[snapshot.Index]; entry == nil {
+		recovered.BaseTerm = snapshot.Term
+	}
+	recovered.FirstIndex = r.base + 1
+	r.node.Emit(recovered)
+	r.reportLogAfterSnapshot()
+	r.persisted()
+	r.reportMembers(snapshot)
+	r.raft = library
+	library.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
+		r.poll()
+		return false
+	}))
+}
+
+// poll reports changes of the role, term, leader and commit index.
+func (r *reporter) poll() {
+	role := squall.RoleChanged{Role: squall.Follower, Term: r.raft.CurrentTerm(), Leader: r.leader()}
+	switch state := r.raft.State(); {
+	case state == raft.Leader:
+		// The library clears the leader just before it steps down, which is not a new election.
+		role.Role, role.Leader = squall.Leader, r.node.ID
+	case state == raft.Candidate:
+		role.Role = squall.Candidate
+	case slices.Contains(r.members.Learners, r.node.ID):
+		role.Role = squall.Learner
+	}
+	// The commit index comes first if the node has stepped down since, because it was reached as leader.
+	r.committed(r.raft.CommitIndex())
+	if role != r.role {
+		r.role = role
+		r.node.Emit(role)
+	}
+	// The library doesn't pass no-ops, barriers and configurations to the state machine.
+	for r.applied < r.commit {
+		entry := r.logs.entries[r.applied+1]
+		if entry == nil || entry.Type == raft.LogCommand {
+			break
+		}
+		r.apply(entry, r.digest())
+	}
+}
+
+func (r *reporter) leader() squall.NodeID {
+	_, id := r.raft.LeaderWithID()
+	return nodeID(id)
+}
+
+func (r *reporter) committed(index uint64) {
+	if index > r.commit {
+		r.commit = index
+		r.node.Emit(squall.Committed{Index: index})
+	}
+}
+
+func (r *reporter) apply(entry *raft.Log, digest uint64) {
+	r.applied = entry.Index
+	r.node.Emit(squall.Applied{Index: entry.Index, Term: entry.Term, Digest: digest})
+}
+
+func (r *reporter) voted(vote squall.Voted) {
+	if vote != r.vote {
+		r.vote = vote
+		r.node.Emit(vote)
+	}
+}
+
+func (r *reporter) appended(entry *raft.Log) {
+	if entry.Index <= r.base {
+		return
+	}
+	kind := squall.EmptyEntry
+	if entry.Type == raft.LogCommand {
+		kind = squall.CommandEntry
+	} else if entry.Type == raft.LogConfiguration && entry.Index != bootstrapIndex {
+		kind = squall.ConfEntry
+	}
+	r.last = entry.Index
+	digest := squall.Digest([]byte{byte(entry.Type)}, entry.Data)
+	r.node.Emit(squall.Appended{Index: entry.Index, Term: entry.Term, Kind: kind, Digest: digest})
+}
+
+// reportLogAfterSnapshot reports the stored entries after base.
+func (r *reporter) reportLogAfterSnapshot() {
+	r.last = r.base
+	for index := r.base + 1; index <= r.logs.last; index++ {
+		if entry := r.logs.entries[index]; entry != nil {
+			r.appended(entry)
+		}
+	}
+}
+
+func (r *reporter) truncated(from uint64) {
+	if from = max(from, r.base+1); from <= r.last {
+		r.last = from - 1
+		r.node.Emit(squall.Truncated{From: from})
+	}
+}
+
+func (r *reporter) compacted(through uint64) {
+	if through > r.base {
+		r.base, r.last = through, max(r.last, through)
+		r.node.Emit(squall.Compacted{FirstIndex: through + 1})
+	}
+}
+
+// persisted reports that the store's state is durable.
+func (r *reporter) persisted() {
+	last := max(min(r.logs.last, r.last), r.base)
+	r.node.Emit(squall.Persisted{Term: r.logs.term(), Vote: r.logs.currentVote(), LastIndex: last})
+}
+
+// reportMembers reports the latest configuration in the log, or else the one in the snapshot.
+func (r *reporter) reportMembers(snapshot *raft.SnapshotMeta) {
+	for index := r.last; index > snapshot.Index; index-- {
+		if entry := r.logs.entries[index]; entry != nil && entry.Type == raft.LogConfiguration {
+			r.configured(index, raft.DecodeConfiguration(entry.Data))
+			return
+		}
+	}
+	if snapshot.Index > 0 {
+		r.configured(snapshot.ConfigurationIndex, snapshot.Configuration)
+	}
+}
+
+func (r *reporter) configured(index uint64, configuration raft.Configuration) {
+	r.members = squall.Configured{Index: index}
+	if index == bootstrapIndex {
+		r.members.Index = 0
+	}
+	for _, server := range configuration.Servers {
+		if server.Suffrage == raft.Voter {
+			r.members.Voters = append(r.members.Voters, nodeID(server.ID))
+		} else {
+			r.members.Learners = append(r.members.Learners, nodeID(server.ID))
+		}
+	}
+	r.node.Emit(r.members)
+}
+
+// adopted reports a configuration entry that the library is about to use.
+func (r *reporter) adopted(entry *raft.Log) {
+	// While a leader stores the entry, its replication goroutines keep committing with the old quorum.
+	// CommitIndex only shows this later, when Squall would check it against the new quorum.
+	if commitment := field(reflect.ValueOf(r.raft), "leaderState", "commitment", "commitIndex"); commitment.CanUint() {
+		r.committed(commitment.Uint())
+	}
+	r.configured(entry.Index, raft.DecodeConfiguration(entry.Data))
+}
+
+// field follows a path of struct fields, and returns the zero Value if one is missing or nil.
+func field(value reflect.Value, path ...string) reflect.Value {
+	for _, name := range path {
+		if value = reflect.Indirect(value); value.Kind() != reflect.Struct {
+			return reflect.Value{}
+		}
+		value = value.FieldByName(name)
+	}
+	return value
+}
+
+// observeFSM wraps a state machine in one that reports events and has the same optional interfaces.
+func observeFSM(r *reporter, fsm raft.FSM) raft.FSM {
+	observed := observedFSM{r, fsm}
+	switch fsm := fsm.(type) {
+	case raft.BatchingFSM:
+		return batchingFSM{observed, fsm}
+	case raft.ConfigurationStore:
+		return configurationFSM{observed, fsm}
+	}
+	return observed
+}
+
+type observedFSM struct {
+	reporter *reporter
+	inner    raft.FSM
+}
+
+func (f observedFSM) Apply(entry *raft.Log) any {
+	f.reporter.poll()
+	response := f.inner.Apply(entry)
+	f.reporter.apply(entry, f.reporter.digest())
+	return response
+}
+
+func (f observedFSM) Snapshot() (raft.FSMSnapshot, error) {
+	f.reporter.poll()
+	f.reporter.snapshots.pendingDigest = f.reporter.digest()
+	snapshot, err := f.inner.Snapshot()
+	return localSnapshot{snapshot}, err
+}
+
+func (f observedFSM) Restore(source io.ReadCloser) error {
+	r := f.reporter
+	if r.raft == nil {
+		return f.inner.Restore(source)
+	}
+	r.poll()
+	if err := f.inner.Restore(source); err != nil {
+		return err
+	}
+	meta := r.snapshots.received.Meta
+	r.node.Emit(squall.SnapshotInstalled{Index: meta.Index, Term: meta.Term, Digest: r.digest()})
+	r.commit, r.applied, r.base = max(r.commit, meta.Index), meta.Index, meta.Index
+	if r.logs.IsMonotonic() {
+		// The library is about to delete the whole log.
+		r.last = r.base
+	} else {
+		r.reportLogAfterSnapshot()
+	}
+	r.persisted()
+	r.configured(meta.ConfigurationIndex, meta.Configuration)
+	return nil
+}
+
+// A localSnapshot tells its sink that it comes from the node's own state machine.
+type localSnapshot struct{ raft.FSMSnapshot }
+
+func (s localSnapshot) Persist(sink raft.SnapshotSink) error {
+	sink.(*snapshotSink).isLocal = true
+	return s.FSMSnapshot.Persist(sink)
+}
+
+type batchingFSM struct {
+	observedFSM
+	batching raft.BatchingFSM
+}
+
+func (f batchingFSM) ApplyBatch(entries []*raft.Log) []any {
+	r := f.reporter
+	r.poll()
+	responses := f.batching.ApplyBatch(entries)
+	// The state is only known at the end of the batch.
+	last := entries[len(entries)-1]
+	for index := r.applied + 1; index < last.Index; index++ {
+		if entry := r.logs.entries[index]; entry != nil {
+			r.apply(entry, 0)
+		}
+	}
+	if last.Index > r.applied || last.Type == raft.LogCommand {
+		r.apply(last, r.digest())
+	}
+	return responses
+}
+
+type configurationFSM struct {
+	observedFSM
+	store raft.ConfigurationStore
+}
+
+func (f configurationFSM) StoreConfiguration(index uint64, configuration raft.Configuration) {
+	f.store.StoreConfiguration(index, configuration)
+}

@@ -1,0 +1,382 @@
+package hashiraft
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"squall"
+)
+
+// maxInFlight is the number of requests that a pipeline sends before it waits for a response.
+const maxInFlight = 128
+
+// snapshotBytesPerTimeout extends the timeout of large snapshots, like NetworkTransport's TimeoutScale.
+const snapshotBytesPerTimeout = 256 << 10
+
+var errTimeout = errors.New("i/o timeout")
+
+// A transport is a [raft.Transport] that behaves like NetworkTransport on top of Squall's datagrams.
+//
+// Each RPC or pipeline has its own connection. The requests on a connection are handled once and in order,
+// as with TCP, but different connections can overtake each other. A lost message stalls its connection
+// until the caller times out.
+type transport struct {
+	reporter           *reporter
+	consumer           chan raft.RPC
+	heartbeat          func(raft.RPC)
+	timeout            time.Duration
+	pipeline, fastPath bool
+
+	lastConnection uint64
+	// pending holds the calls that are waiting for a response.
+	pending map[callID]*call
+	inbound map[inboundID]*inbound
+}
+
+// A callID identifies a request by its connection, which is unique across restarts, and its position.
+type callID struct{ Connection, Seq uint64 }
+
+type inboundID struct {
+	peer       squall.NodeID
+	connection uint64
+}
+
+// An inbound is the receiving end of a connection.
+type inbound struct {
+	next uint64
+	// queued holds the requests that have arrived but have not been handled, by position.
+	queued map[uint64]*packet
+	busy   bool
+}
+
+// A packet is a request or a response. At most one of its pointers is set.
+type packet struct {
+	ID         callID
+	IsResponse bool
+	Error      string
+	Data       []byte
+
+	Append           *raft.AppendEntriesRequest
+	AppendResponse   *raft.AppendEntriesResponse
+	Vote             *raft.RequestVoteRequest
+	VoteResponse     *raft.RequestVoteResponse
+	PreVote          *raft.RequestPreVoteRequest
+	PreVoteResponse  *raft.RequestPreVoteResponse
+	Snapshot         *raft.InstallSnapshotRequest
+	SnapshotResponse *raft.InstallSnapshotResponse
+	TimeoutNow       *raft.TimeoutNowRequest
+}
+
+// A call is a request that is waiting for its response.
+type call struct {
+	id       callID
+	start    time.Time
+	timeout  time.Duration
+	response chan *packet
+}
+
+func newTransport(r *reporter) *transport {
+	return &transport{
+		reporter:       r,
+		consumer:       make(chan raft.RPC),
+		timeout:        2 * r.node.ElectionTimeout(),
+		pipeline:       r.node.Bool("pipeline"),
+		fastPath:       r.node.Bool("heartbeat-fast-path"),
+		lastConnection: r.node.Incarnation << 32,
+		pending:        map[callID]*call{},
+		inbound:        map[inboundID]*inbound{},
+	}
+}
+
+func (t *transport) Consumer() <-chan raft.RPC              { return t.consumer }
+func (t *transport) LocalAddr() raft.ServerAddress          { return address(t.reporter.node.ID) }
+func (t *transport) SetHeartbeatHandler(run func(raft.RPC)) { t.heartbeat = run }
+
+func (t *transport) EncodePeer(_ raft.ServerID, peer raft.ServerAddress) []byte { return []byte(peer) }
+func (t *transport) DecodePeer(peer []byte) raft.ServerAddress                  { return raft.ServerAddress(peer) }
+
+func (t *transport) AppendEntries(to raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+	response, err := t.roundTrip(to, &packet{Append: args})
+	return store(out, response.AppendResponse, err)
+}
+
+func (t *transport) RequestVote(to raft.ServerID, _ raft.ServerAddress, args *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
+	response, err := t.roundTrip(to, &packet{Vote: args})
+	return store(out, response.VoteResponse, err)
+}
+
+func (t *transport) RequestPreVote(to raft.ServerID, _ raft.ServerAddress, args *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse) error {
+	response, err := t.roundTrip(to, &packet{PreVote: args})
+	return store(out, response.PreVoteResponse, err)
+}
+
+func (t *transport) TimeoutNow(to raft.ServerID, _ raft.ServerAddress, args *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
+	_, err := t.roundTrip(to, &packet{TimeoutNow: args})
+	return err
+}
+
+func (t *transport) InstallSnapshot(to raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, source io.Reader) error {
+	data, err := io.ReadAll(source)
+	if err != nil {
+		return err
+	}
+	t.reporter.node.Emit(squall.SnapshotSent{To: nodeID(to), Index: args.LastLogIndex})
+	response, err := t.roundTrip(to, &packet{Snapshot: args, Data: data})
+	return store(out, response.SnapshotResponse, err)
+}
+
+// store copies a response to the caller's struct, unless the call failed.
+func store[T any](out, response *T, err error) error {
+	if err != nil {
+		return err
+	}
+	if response == nil {
+		return errors.New("the response has the wrong type")
+	}
+	*out = *response
+	return nil
+}
+
+func (t *transport) roundTrip(to raft.ServerID, request *packet) (*packet, error) {
+	t.lastConnection++
+	request.ID = callID{Connection: t.lastConnection}
+	return t.wait(t.begin(to, request), nil)
+}
+
+func (t *transport) begin(to raft.ServerID, request *packet) *call {
+	timeout := t.timeout * time.Duration(1+len(request.Data)/snapshotBytesPerTimeout)
+	c := &call{id: request.ID, start: time.Now(), timeout: timeout, response: make(chan *packet, 1)}
+	t.pending[c.id] = c
+	t.send(nodeID(to), request, summarizeRequest(request))
+	return c
+}
+
+// wait returns the response to a call. The packet is empty if the call times out or cancel is closed.
+func (t *transport) wait(c *call, cancel <-chan struct{}) (*packet, error) {
+	defer delete(t.pending, c.id)
+	select {
+	case response := <-c.response:
+		if response.Error != "" {
+			return response, errors.New(response.Error)
+		}
+		return response, nil
+	case <-time.After(c.timeout - time.Since(c.start)):
+		return &packet{}, errTimeout
+	case <-cancel:
+		return &packet{}, raft.ErrPipelineShutdown
+	}
+}
+
+func (t *transport) send(to squall.NodeID, p *packet, message squall.Message) {
+	t.reporter.poll()
+	message.To, message.Body = to, encode(p)
+	t.reporter.node.Send(message)
+}
+
+func (t *transport) receive(from squall.NodeID, body []byte) {
+	p := &packet{}
+	if decode(body, p) != nil {
+		return
+	}
+	if p.IsResponse {
+		if c := t.pending[p.ID]; c != nil && len(c.response) == 0 {
+			c.response <- p
+		}
+		return
+	}
+	id := inboundID{from, p.ID.Connection}
+	connection := t.inbound[id]
+	if connection == nil {
+		connection = &inbound{queued: map[uint64]*packet{}}
+		t.inbound[id] = connection
+	}
+	if p.ID.Seq < connection.next {
+		return
+	}
+	connection.queued[p.ID.Seq] = p
+	if !connection.busy {
+		connection.busy = true
+		go t.drain(from, connection)
+	}
+}
+
+// drain handles a connection's requests in order, until the next one is missing.
+func (t *transport) drain(from squall.NodeID, connection *inbound) {
+	for request := connection.queued[connection.next]; request != nil; request = connection.queued[connection.next] {
+		delete(connection.queued, connection.next)
+		connection.next++
+		t.handle(from, request)
+	}
+	connection.busy = false
+}
+
+func (t *transport) handle(from squall.NodeID, request *packet) {
+	results := make(chan raft.RPCResponse, 1)
+	rpc := raft.RPC{RespChan: results}
+	switch {
+	case request.Append != nil:
+		rpc.Command = request.Append
+	case request.Vote != nil:
+		rpc.Command = request.Vote
+	case request.PreVote != nil:
+		rpc.Command = request.PreVote
+	case request.Snapshot != nil:
+		rpc.Command, rpc.Reader = request.Snapshot, bytes.NewReader(request.Data)
+	case request.TimeoutNow != nil:
+		rpc.Command = request.TimeoutNow
+	default:
+		return
+	}
+	if t.fastPath && isHeartbeat(request.Append) {
+		t.heartbeat(rpc)
+	} else {
+		t.consumer <- rpc
+	}
+	result := <-results
+	response := &packet{ID: request.ID, IsResponse: true}
+	if result.Error != nil {
+		response.Error = result.Error.Error()
+	}
+	message := squall.Message{Name: "TimeoutNowResponse"}
+	switch r := result.Response.(type) {
+	case *raft.AppendEntriesResponse:
+		response.AppendResponse = r
+		message = summarizeResponse(squall.MsgAppendResponse, "AppendEntriesResponse", r.Term, r.Success)
+		message.Index = &r.LastLog
+		if isHeartbeat(request.Append) {
+			message.Kind = squall.MsgHeartbeatResponse
+		}
+	case *raft.RequestVoteResponse:
+		response.VoteResponse = r
+		message = summarizeResponse(squall.MsgVoteResponse, "RequestVoteResponse", r.Term, r.Granted)
+		// The library can repeat a recovered vote without storing it again.
+		if t.reporter.poll(); r.Granted && r.Term == t.reporter.role.Term {
+			t.reporter.voted(squall.Voted{Term: r.Term, Candidate: from})
+		}
+	case *raft.RequestPreVoteResponse:
+		response.PreVoteResponse = r
+		message = summarizeResponse(squall.MsgPreVoteResponse, "RequestPreVoteResponse", r.Term, r.Granted)
+	case *raft.InstallSnapshotResponse:
+		response.SnapshotResponse = r
+		message = summarizeResponse(squall.MsgAppendResponse, "InstallSnapshotResponse", r.Term, r.Success)
+	}
+	t.send(from, response, message)
+}
+
+// isHeartbeat reports whether NetworkTransport would treat a request as a heartbeat.
+func isHeartbeat(r *raft.AppendEntriesRequest) bool {
+	return r != nil && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
+}
+
+func summarizeRequest(p *packet) squall.Message {
+	switch {
+	case isHeartbeat(p.Append):
+		return squall.Message{Kind: squall.MsgHeartbeat, Name: "AppendEntries", Term: &p.Append.Term}
+	case p.Append != nil:
+		r := p.Append
+		return squall.Message{
+			Kind: squall.MsgAppend, Name: "AppendEntries", Term: &r.Term,
+			Index: &r.PrevLogEntry, LogTerm: &r.PrevLogTerm, Commit: &r.LeaderCommitIndex, Entries: new(len(r.Entries)),
+		}
+	case p.Vote != nil:
+		r := p.Vote
+		return squall.Message{Kind: squall.MsgVote, Name: "RequestVote", Term: &r.Term, Index: &r.LastLogIndex, LogTerm: &r.LastLogTerm}
+	case p.PreVote != nil:
+		r := p.PreVote
+		return squall.Message{Kind: squall.MsgPreVote, Name: "RequestPreVote", Term: &r.Term, Index: &r.LastLogIndex, LogTerm: &r.LastLogTerm}
+	case p.Snapshot != nil:
+		r := p.Snapshot
+		return squall.Message{Kind: squall.MsgSnapshot, Name: "InstallSnapshot", Term: &r.Term, Index: &r.LastLogIndex, LogTerm: &r.LastLogTerm}
+	}
+	return squall.Message{Kind: squall.MsgTimeoutNow, Name: "TimeoutNow"}
+}
+
+func summarizeResponse(kind squall.MessageKind, name string, term uint64, success bool) squall.Message {
+	return squall.Message{Kind: kind, Name: name, Term: &term, Reject: new(!success)}
+}
+
+func (t *transport) AppendEntriesPipeline(to raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
+	if !t.pipeline {
+		return nil, raft.ErrPipelineReplicationNotSupported
+	}
+	t.lastConnection++
+	p := &pipeline{
+		transport: t, to: to, next: callID{Connection: t.lastConnection},
+		inFlight: make(chan *appendFuture, maxInFlight), done: make(chan raft.AppendFuture, maxInFlight), closed: make(chan struct{}),
+	}
+	go p.collect()
+	return p, nil
+}
+
+// A pipeline sends AppendEntries requests on one connection without waiting for the responses.
+type pipeline struct {
+	transport *transport
+	to        raft.ServerID
+	next      callID
+	inFlight  chan *appendFuture
+	done      chan raft.AppendFuture
+	closed    chan struct{}
+}
+
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.done }
+
+func (p *pipeline) Close() error {
+	close(p.closed)
+	for len(p.inFlight) > 0 {
+		delete(p.transport.pending, (<-p.inFlight).call.id)
+	}
+	return nil
+}
+
+func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	future := &appendFuture{call: p.transport.begin(p.to, &packet{ID: p.next, Append: args}), request: args, response: out, ready: make(chan struct{})}
+	p.next.Seq++
+	select {
+	case p.inFlight <- future:
+		return future, nil
+	case <-time.After(p.transport.timeout):
+		// A TCP write would time out in the same way once the peer stops reading.
+		return nil, errTimeout
+	}
+}
+
+// collect passes the responses to the library in order. As with NetworkTransport, a failed call is passed on
+// too, and its empty response makes the library close the pipeline.
+func (p *pipeline) collect() {
+	for {
+		select {
+		case future := <-p.inFlight:
+			response, err := p.transport.wait(future.call, p.closed)
+			future.err = store(future.response, response.AppendResponse, err)
+			close(future.ready)
+			select {
+			case p.done <- future:
+			case <-p.closed:
+				return
+			}
+		case <-p.closed:
+			return
+		}
+	}
+}
+
+type appendFuture struct {
+	call     *call
+	request  *raft.AppendEntriesRequest
+	response *raft.AppendEntriesResponse
+	ready    chan struct{}
+	err      error
+}
+
+func (f *appendFuture) Start() time.Time                      { return f.call.start }
+func (f *appendFuture) Request() *raft.AppendEntriesRequest   { return f.request }
+func (f *appendFuture) Response() *raft.AppendEntriesResponse { return f.response }
+
+func (f *appendFuture) Error() error {
+	<-f.ready
+	return f.err
+}

@@ -1,0 +1,75 @@
+package squall
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestEventsMatchTheSchema(t *testing.T) {
+	text, err := os.ReadFile("../../tools/subprocess/protocol.schema.json")
+	if err != nil {
+		t.Skip("the schema is only available in Squall's repository")
+	}
+	type object struct {
+		Properties map[string]json.RawMessage
+	}
+	var schema struct {
+		Defs struct{ RaftEvent struct{ OneOf []object } } `json:"$defs"`
+	}
+	if err := json.Unmarshal(text, &schema); err != nil {
+		t.Fatal(err)
+	}
+	want, got := map[string][]string{}, map[string][]string{}
+	for _, variant := range schema.Defs.RaftEvent.OneOf {
+		for kind, text := range variant.Properties {
+			var event object
+			if err := json.Unmarshal(text, &event); err != nil {
+				t.Fatal(err)
+			}
+			want[kind] = slices.Sorted(maps.Keys(event.Properties))
+		}
+	}
+	for _, event := range AllEvents() {
+		for field := range reflect.TypeOf(event).Fields() {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			got[event.kind()] = append(got[event.kind()], name)
+		}
+		slices.Sort(got[event.kind()])
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got  %v\nwant %v", got, want)
+	}
+}
+
+func TestOpSurvivesJSON(t *testing.T) {
+	for _, value := range []Bytes{nil, {}, Bytes("text"), {0xff, 0}} {
+		op := Op{Kind: CAS, Key: Bytes("k"), Value: Bytes("v"), Expect: value}
+		text, _ := json.Marshal(op)
+		var decoded Op
+		if err := json.Unmarshal(text, &decoded); err != nil || !reflect.DeepEqual(decoded, op) {
+			t.Errorf("%s decodes to %#v, %v", text, decoded, err)
+		}
+	}
+}
+
+func TestCASDistinguishesAbsentFromEmpty(t *testing.T) {
+	op := Op{Kind: CAS, Value: Bytes("new")}
+	if value, _ := op.Apply(nil); string(value) != "new" {
+		t.Error("an absent key doesn't match")
+	}
+	if value, _ := op.Apply(Bytes{}); len(value) != 0 {
+		t.Error("an empty value matches")
+	}
+}
+
+func TestOrdinaryBuildExplainsHowToBuild(t *testing.T) {
+	err := (&server{runtime: newRuntime()}).serve(strings.NewReader("{\"describe\":{}}\n"), os.Stdout)
+	if err == nil || !strings.Contains(err.Error(), "squall-go build") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,0 +1,6 @@
+//go:build !squall
+
+package squall
+
+// newRuntime returns nil, because the ordinary Go runtime cannot be controlled.
+func newRuntime() scheduler { return nil }

@@ -1,0 +1,55 @@
+package squall_test
+
+import (
+	"bufio"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"squall/overlay"
+)
+
+func TestRuntimeDependsOnlyOnTheSeed(t *testing.T) {
+	probe := filepath.Join(t.TempDir(), "probe")
+	if err := overlay.Build("-o", probe, "./testdata/probe"); err != nil {
+		t.Fatal(err)
+	}
+	run := func(seed int, env ...string) (responses string) {
+		process := exec.Command(probe)
+		process.Env = env
+		stdin, _ := process.StdinPipe()
+		stdout, _ := process.StdoutPipe()
+		if err := process.Start(); err != nil {
+			t.Fatal(err)
+		}
+		defer process.Wait()
+		defer stdin.Close()
+		lines := bufio.NewReader(stdout)
+		for _, request := range []string{
+			fmt.Sprintf(`{"boot":{"seed":"%d"}}`, seed),
+			// The clock was set back, which must not affect the sleep.
+			`{"turn":1,"now":600000000000,"clock_jump":-3000000000000,"inputs":[{"timer":"runtime"}]}`,
+		} {
+			fmt.Fprintln(stdin, request)
+			line, _ := lines.ReadString('\n')
+			responses += line
+		}
+		return responses
+	}
+	first := run(1)
+	for _, want := range []string{`"after":3600000000000`, "slept 1h0m0s, env []"} {
+		if !strings.Contains(first, want) {
+			t.Fatalf("the responses lack %s:\n%s", want, first)
+		}
+	}
+	for i := range 10 {
+		if again := run(1, "GOMAXPROCS=8", "GOGC=1", "PADDING="+strings.Repeat("x", 100*i)); again != first {
+			t.Fatalf("two runs differ:\n%s\n%s", first, again)
+		}
+	}
+	if run(2) == first {
+		t.Error("the seed has no effect")
+	}
+}

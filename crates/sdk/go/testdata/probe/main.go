@@ -1,0 +1,46 @@
+// Command probe reports everything that varies between runs of an ordinary Go program, as the reason for
+// halting.
+package main
+
+import (
+	crypto "crypto/rand"
+	"fmt"
+	"math/rand"
+	"os"
+	"sync"
+	"time"
+
+	"squall"
+)
+
+var garbage []byte
+
+func main() {
+	squall.Main(squall.System{Name: "probe", Version: "1", Start: func(node *squall.Node) (squall.Handler, error) {
+		start := time.Now()
+		// Allocate enough for a collection between the two turns.
+		for range 20 {
+			garbage = make([]byte, 1<<20)
+		}
+		time.Sleep(time.Hour)
+		var order []int
+		var workers sync.WaitGroup
+		pointers, ready := map[*int]bool{}, make(chan int)
+		close(ready)
+		for i := range 30 {
+			pointers[&i] = true
+			workers.Go(func() {
+				select {
+				case <-ready:
+					order = append(order, i)
+				case <-ready:
+				}
+			})
+		}
+		workers.Wait()
+		for pointer := range pointers {
+			order = append(order, *pointer)
+		}
+		return nil, fmt.Errorf("slept %v, env %v: %v %v %v %v", time.Since(start), os.Environ(), start.UnixNano(), order, rand.Int(), crypto.Text())
+	}})
+}

@@ -1,0 +1,47 @@
+//! A node with the kinds of bug that a panic handler cannot contain.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use squall_system::{Boot, Contract, Effects, Halt, Input, Nanos, System, Timer};
+
+/// The number of nodes that this process has started.
+static STARTS: AtomicU64 = AtomicU64::new(0);
+
+/// A node that never replies. When its timer fires, it does what its configuration says.
+pub(crate) struct Unruly(String);
+
+impl System for Unruly {
+    type Config = String;
+    type Message = ();
+
+    fn contract(_: &String) -> Contract {
+        Contract::MINIMAL
+    }
+
+    fn boot(bug: &String, _: Boot, effects: &Effects<()>) -> Result<Self, Halt> {
+        // With `global`, the timer fires at a different time in each run of one process.
+        let leaked = if bug == "global" { STARTS.fetch_add(1, Ordering::Relaxed) } else { 0 };
+        effects.set_timer(Timer("misbehave"), 1 + leaked, false);
+        Ok(Unruly(bug.clone()))
+    }
+
+    fn handle(&mut self, _: Nanos, _: Input<()>, _: &Effects<()>) {
+        match self.0.as_str() {
+            "hang" => loop {
+                std::thread::park();
+            },
+            "abort" => std::process::abort(),
+            "exit" => std::process::exit(0),
+            "overflow" => drop(recurse(0)),
+            "print" => print!("a line\nand a half"),
+            _ => {}
+        }
+        panic!("the node gives up");
+    }
+}
+
+fn recurse(depth: u64) -> Option<Box<u64>> {
+    let frame = std::hint::black_box([depth; 512]);
+    let deeper = recurse(depth.checked_add(1)?)?;
+    Some(Box::new(*deeper + frame[7]))
+}

@@ -1,0 +1,52 @@
+//! Tests that the command line survives in-process nodes that hang, abort or keep global state.
+
+use crate::test_dir::{CompletedProcess, TestDir, example};
+
+fn run(tmp: &TestDir, bug: &str, line: &str) -> CompletedProcess {
+    let mut command = tmp.command(&example("keeper").to_string_lossy());
+    command.env("KEEPER", bug).args(line.split(' '));
+    command.args(["--sut", "unruly", "--set", "limits.stop-on-violation=true"]);
+    CompletedProcess::from_output(command.output().expect("cannot start the example"))
+}
+
+#[test]
+fn fatal_bugs_fail_the_run() {
+    let tmp = TestDir::empty("supervisor-run");
+    for (bug, limit, signature, cause) in [
+        ("hang", "100ms", "sut/hung", "--hang-limit"),
+        ("abort", "10m", "sut/aborted", "SIGABRT"),
+        ("overflow", "10m", "sut/aborted", "SIGABRT"),
+        ("exit", "10m", "sut/aborted", "exited with code 0"),
+    ] {
+        let result =
+            run(&tmp, bug, &format!("run steady --seed 7 --format json --hang-limit {limit}"));
+        let json = result.json();
+        assert_eq!((result.code, &json["sig"], &json["seed"]), (100, &signature.into(), &7.into()));
+        assert!(json["reason"].as_str().is_some_and(|text| text.contains(cause)), "{result:?}");
+    }
+}
+
+#[test]
+fn fatal_bugs_fail_a_sweep() {
+    let tmp = TestDir::empty("supervisor-sweep");
+    for bug in ["overflow", "exit"] {
+        let result = run(&tmp, bug, &format!("sweep steady --seeds 0..1 --out {bug}"));
+        assert!(result.code == 100 && result.stdout.contains("sut/aborted"), "{result:?}");
+    }
+}
+
+#[test]
+fn state_that_leaks_between_runs_is_nondeterminism() {
+    let tmp = TestDir::empty("supervisor-leak");
+    for flags in ["", " --no-verify"] {
+        let result = run(&tmp, "global", &format!("run steady --seed 1{flags}"));
+        assert!(result.code == 8 && result.stdout.contains("diverged at event"), "{result:?}");
+        assert_eq!(tmp.entries(), [""; 0], "no trace is saved");
+    }
+}
+
+#[test]
+fn printing_node_is_still_verified() {
+    let result = run(&TestDir::empty("supervisor-print"), "print", "run steady --seed 1");
+    assert!(result.code == 100 && result.stdout.contains("same hash"), "{result:?}");
+}

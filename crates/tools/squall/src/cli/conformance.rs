@@ -1,0 +1,146 @@
+//! The `squall conformance` command, which checks that a program follows the subprocess protocol.
+//!
+//! It runs a few short simulations that together send every kind of input that the program's
+//! description allows. Only problems of the adapter count. Other violations, such as a stale read,
+//! may be real bugs in the system, and are left to `squall run`.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use clap::Args as ClapArgs;
+use squall_history::Violation;
+use squall_scenario::Plan;
+use squall_subprocess::{PROTOCOL_LOG_TARGET, PROTOCOL_VERSION};
+use squall_system::diagnostics::Session;
+use squall_system::{NodeId, RaftEventKinds, RestartContract};
+use squall_testbed::RunReport;
+use squall_trace::Verdict;
+
+use crate::cli::output::{self, Color, CommandError, Style};
+use crate::cli::program::subprocess::{self, PREFIX};
+use crate::cli::{exit, find, format, program, record};
+
+/// The number of characters of a protocol line to show.
+const LINE_CHARS_MAX: usize = 600;
+
+/// Arguments of `squall conformance`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct ConformanceArgs {
+    /// The program and its arguments, as for --sut 'exec:PATH ARGUMENTS'.
+    #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
+    command: Vec<String>,
+}
+
+/// Runs `squall conformance` and returns its exit code.
+pub(crate) fn conformance(args: &ConformanceArgs, color: Color) -> Result<u8, CommandError> {
+    let command = args.command.join(" ");
+    let command = command.strip_prefix(PREFIX).unwrap_or(&command);
+    let print = |is_ok: bool, step: &str, text: &str| {
+        let (word, style) = if is_ok { ("ok", Style::Success) } else { ("FAIL", Style::Failure) };
+        let label = output::label(word, style, color.on_stdout());
+        output::print_result(&format!("{label}  {step}: {text}\n"))
+    };
+    let sut = match subprocess::sut_for_command(command) {
+        Ok(sut) => sut,
+        Err(error) => return print(false, "describe", &error).map(|()| exit::FAIL),
+    };
+    let about = format!("{} {}, protocol {PROTOCOL_VERSION}", sut.name(), sut.version());
+    print(true, "describe", &about)?;
+    let contract = sut.contract(&squall_scenario::Scenario::default());
+    let mut undeclared = RaftEventKinds::NONE;
+    for (name, duration, is_applicable) in [
+        ("steady", "1s", true),
+        ("crashes", "3s", contract.restart == RestartContract::Durable),
+        ("membership", "10s", contract.capabilities.membership),
+        ("chaos", "3s", true),
+    ] {
+        if !is_applicable {
+            continue;
+        }
+        let overrides = [
+            ("sut", &*format!("{PREFIX}{command}")),
+            ("limits.duration", duration),
+            ("workload.pace", "{ closed = { think = '50ms' } }"),
+        ];
+        let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let plan = squall_testbed::plan(&find::built_in(name, &overrides, color)?, 1);
+        match check(&plan) {
+            Ok(report) => {
+                undeclared = undeclared.union(report.raft_events.without(contract.raft_events));
+                let operations = format::count(report.counters.ok, "operation", "operations");
+                print(
+                    true,
+                    name,
+                    &format!("{operations} succeeded, and a second run was identical"),
+                )?;
+            }
+            Err(problem) => {
+                print(false, name, &problem)?;
+                let reproduce = program::reproduce_command(name, plan.seed, &overrides);
+                output::print_result(&output::detail("reproduce", &reproduce))?;
+                return Ok(exit::FAIL);
+            }
+        }
+    }
+    if !undeclared.is_empty() {
+        let kinds: Vec<&str> = undeclared.iter().map(|kind| kind.name()).collect();
+        output::eprint_line(&format!(
+            "warning: the program reports {}, but doesn't declare this in `raft_events`",
+            kinds.join(", ")
+        ));
+    }
+    Ok(exit::PASS)
+}
+
+/// Runs a plan twice. Returns an explanation if the program breaks the protocol, crashes, is
+/// nondeterministic or serves no requests.
+fn check(plan: &Plan) -> Result<RunReport, String> {
+    // The latest request to each node, and its response if there was one.
+    let exchanges = Arc::new(Mutex::new(BTreeMap::<NodeId, Vec<String>>::new()));
+    let sink = Arc::clone(&exchanges);
+    let filter = PROTOCOL_LOG_TARGET.parse().expect("a target is a valid filter");
+    let session = Session::current().with_log_sink(filter, move |record| {
+        let mut exchanges = sink.lock().unwrap_or_else(PoisonError::into_inner);
+        let lines = exchanges.entry(record.turn.node).or_default();
+        if record.message.starts_with('>') {
+            lines.clear();
+        }
+        lines.push(format::truncate(&record.message, LINE_CHARS_MAX));
+    });
+    let mut events = Vec::new();
+    let report = session.scope(|| {
+        program::run(plan, &mut |event| {
+            let mut line = String::new();
+            squall_trace::write_line(event, &mut line);
+            events.push(line);
+        })
+    });
+    if let Verdict::Fail(violations) = &report.verdict
+        && let Some(violation) = violations.iter().find(|found| is_adapter_bug(found))
+    {
+        let message = format::wrap(&violation.message, 2, 2);
+        let mut text = format!("{}\n\n  {message}\n", violation.signature());
+        let exchanges = exchanges.lock().unwrap_or_else(PoisonError::into_inner);
+        // A node keeps running after misordered events, so its last exchange says nothing then.
+        let stopped = violation.nodes.first().filter(|_| violation.check == "sut");
+        if let Some((node, lines)) = stopped.and_then(|node| exchanges.get_key_value(node)) {
+            text += &format!("\n  The last exchange with n{node}:\n  {}\n", lines.join("\n  "));
+        }
+        return Err(text);
+    }
+    if let (_, Some(difference)) = record::run_compared(plan, &mut events.into_iter()) {
+        return Err(format!(
+            "the program is nondeterministic; it must take time only from `now`, and randomness \
+             only from `seed`\n{}",
+            difference.to_text(false)
+        ));
+    }
+    if report.counters.ok == 0 {
+        return Err("no request succeeded; reply to each `request` input with its `id`".to_owned());
+    }
+    Ok(report)
+}
+
+fn is_adapter_bug(violation: &Violation) -> bool {
+    matches!(&*violation.check, "sut" | "adapter")
+}

@@ -1,0 +1,216 @@
+//! Contains the failures of in-process nodes that a panic handler cannot: infinite loops, aborts,
+//! stack overflows and calls to `exit`.
+//!
+//! A command that runs simulations starts itself again as a child process, with the same arguments
+//! and standard streams. The child notes in a temporary file which run is in progress. If the child
+//! dies during a run, the parent reports `sut/aborted`. A watchdog thread in the child ends it if
+//! one call into a node takes too long, and the parent reports `sut/hung`. Sweeps supervise their
+//! workers separately.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt, parent_id};
+use std::path::Path;
+use std::process::ExitStatus;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::{Duration, SystemTime};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
+use squall_scenario::Plan;
+
+use crate::cli::output::{self, Color, Format, Style};
+use crate::cli::{exit, format, program};
+
+/// The environment variable that holds the path of the status file in the child.
+const STATUS_VARIABLE: &str = "_SQUALL_STATUS_FILE";
+
+/// The values of the status file's first byte. The rest of the file is a [`RunName`].
+const IDLE: u8 = b'-';
+const RUNNING: u8 = b'R';
+const HUNG: u8 = b'H';
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Shells report a process that was killed by a signal as this value plus the signal number.
+const SIGNAL_EXIT_BASE: i32 = 128;
+
+/// The status file, in a supervised process.
+static STATUS: OnceLock<File> = OnceLock::new();
+
+#[derive(Deserialize, Serialize)]
+struct RunName {
+    scenario: String,
+    seed: u64,
+}
+
+/// Returns whether this process is the child of a supervisor.
+pub(crate) fn is_supervised() -> bool {
+    STATUS.get().is_some()
+}
+
+/// Runs the command line in a child process, and returns its exit code. Returns `None` if the
+/// caller should run the command itself, because this process is that child or is being debugged.
+///
+/// `format` is the format of a failure on stdout. Without one, the failure is written to stderr.
+pub(crate) fn supervise(hang_limit: Duration, format: Option<Format>, color: Color) -> Option<u8> {
+    if let Some(path) = std::env::var_os(STATUS_VARIABLE) {
+        if let Ok(file) = File::options().write(true).open(&path) {
+            // Both processes have the file open, so no way of ending them can leave it behind.
+            let _ = fs::remove_file(path);
+            start_watchdog(STATUS.get_or_init(|| file), hang_limit);
+        }
+        return None;
+    }
+    if is_being_debugged() {
+        return None;
+    }
+    let nanos = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.subsec_nanos());
+    let path = std::env::temp_dir().join(format!("squall-{}-{nanos}", std::process::id()));
+    // Without a temporary directory or a second process, an unsupervised run is still useful.
+    let file = File::options().read(true).write(true).create_new(true).open(&path).ok()?;
+    let status = run_child(&path);
+    let _ = fs::remove_file(path);
+    let status = status.ok()?;
+    let code = status.code().or(status.signal().map(|signal| SIGNAL_EXIT_BASE + signal));
+    let Some((signature, cause, run)) = diagnose(status, &file, hang_limit) else {
+        return Some(code.map_or(exit::ENVIRONMENT, |code| code as u8));
+    };
+    let text = describe_failure(signature, &cause, &run, format, color);
+    match format {
+        Some(_) => drop(output::print_result(&text)),
+        None => output::eprint_line(text.trim_end()),
+    }
+    Some(exit::FAIL)
+}
+
+/// Starts the child and waits for it. Passes on the first SIGINT or SIGTERM, and kills the child on
+/// the second.
+fn run_child(status_file: &Path) -> io::Result<ExitStatus> {
+    let mut arguments = std::env::args_os();
+    let mut command = program::new_process()?;
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+    let mut child = command.env(STATUS_VARIABLE, status_file).spawn()?;
+    let received = Arc::new(AtomicUsize::new(0));
+    for signal in [Signal::SIGINT, Signal::SIGTERM] {
+        let _ = signal_hook::flag::register_usize(signal as i32, received.clone(), signal as usize);
+    }
+    let pid = Pid::from_raw(child.id().cast_signed());
+    thread::spawn(move || {
+        let mut signals = std::iter::repeat_with(|| {
+            thread::sleep(POLL_INTERVAL);
+            Signal::try_from(received.swap(0, Ordering::Relaxed) as i32).ok()
+        })
+        .flatten();
+        let _ = kill(pid, signals.next());
+        let second = signals.next().map_or(0, |signal| signal as i32);
+        let _ = kill(pid, Signal::SIGKILL);
+        std::process::exit(SIGNAL_EXIT_BASE + second);
+    });
+    child.wait()
+}
+
+/// Returns the signature, cause and run of a failure, if a node ended the child.
+fn diagnose(
+    status: ExitStatus,
+    file: &File,
+    hang_limit: Duration,
+) -> Option<(&'static str, String, RunName)> {
+    use Signal::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGINT, SIGSEGV, SIGSYS, SIGTERM};
+    let contents = io::read_to_string(file).ok()?;
+    let (state, run) = contents.as_bytes().split_first()?;
+    // An earlier, longer name may follow the current one.
+    let run = serde_json::Deserializer::from_slice(run).into_iter().next()?.ok()?;
+    let signal = status.signal().and_then(|signal| Signal::try_from(signal).ok());
+    let was_interrupted =
+        |code| [SIGINT, SIGTERM].iter().any(|s| code == SIGNAL_EXIT_BASE + *s as i32);
+    let (signature, cause) = match (*state, signal, status.code()) {
+        (HUNG, ..) => (
+            "sut/hung",
+            format!(
+                "a call into a node did not return within {hang_limit:?}; if the node is only \
+                 slow, raise --hang-limit"
+            ),
+        ),
+        (RUNNING, Some(signal @ (SIGABRT | SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGSYS)), _) => {
+            ("sut/aborted", format!("the process crashed with {signal} during the run"))
+        }
+        (RUNNING, _, Some(code)) if !was_interrupted(code) => {
+            ("sut/aborted", format!("the process exited with code {code} during the run"))
+        }
+        _ => return None,
+    };
+    Some((signature, cause, run))
+}
+
+fn describe_failure(
+    signature: &str,
+    cause: &str,
+    RunName { scenario, seed }: &RunName,
+    format: Option<Format>,
+    color: Color,
+) -> String {
+    if format == Some(Format::Json) {
+        let result = serde_json::json!({
+            "type": "run", "v": "2.0", "squall": crate::VERSION, "scenario": scenario, "seed": seed,
+            "verdict": "fail", "exit": exit::FAIL, "sig": signature, "reason": cause,
+        });
+        return format!("{result}\n");
+    }
+    let is_colored = if format.is_some() { color.on_stdout() } else { color.on_stderr() };
+    let label = output::label("FAIL", Style::Failure, is_colored);
+    let advice = "No trace was saved. To find the cause, run the same command in a debugger.";
+    let cause = format::wrap(cause, 2, 2);
+    format!("{label}  {signature}  {scenario}  seed {seed}\n\n  {cause}\n\n  {advice}\n")
+}
+
+/// Starts the thread that ends the child if a node hangs or the supervisor is gone.
+fn start_watchdog(status: &'static File, hang_limit: Duration) {
+    static CALLS: AtomicU64 = AtomicU64::new(0);
+    squall_system::panics::count_calls(&CALLS);
+    let supervisor = parent_id();
+    thread::spawn(move || {
+        // Counting intervals instead of reading the clock ignores time spent suspended.
+        let (mut previous, mut stuck_for) = (0, Duration::ZERO);
+        while parent_id() == supervisor {
+            thread::sleep(POLL_INTERVAL);
+            let calls = CALLS.load(Ordering::Relaxed);
+            let is_stuck = calls == std::mem::replace(&mut previous, calls) && calls % 2 == 1;
+            stuck_for = if is_stuck { stuck_for + POLL_INTERVAL } else { Duration::ZERO };
+            if stuck_for > hang_limit && !is_being_debugged() {
+                let _ = status.write_at(&[HUNG], 0);
+                break;
+            }
+        }
+        signal_hook::low_level::exit(exit::ENVIRONMENT.into());
+    });
+}
+
+fn is_being_debugged() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    status.lines().filter_map(|line| line.strip_prefix("TracerPid:")).any(|pid| pid.trim() != "0")
+}
+
+/// A run in progress. If the process dies before this is dropped, the supervisor blames a node.
+pub(crate) struct Running(Option<&'static File>);
+
+/// Tells the supervisor, if there is one, that a run is starting.
+pub(crate) fn begin_run(plan: &Plan) -> Running {
+    Running(STATUS.get().inspect(|file| {
+        let name = RunName { scenario: plan.scenario.name.clone(), seed: plan.seed };
+        let _ =
+            file.write_at(format!("{}{}", RUNNING as char, serde_json::json!(name)).as_bytes(), 0);
+    }))
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(file) = self.0 {
+            let _ = file.write_at(&[IDLE], 0);
+        }
+    }
+}

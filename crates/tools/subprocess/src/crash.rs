@@ -1,0 +1,100 @@
+//! Extracts the cause of a crash from a process's stderr.
+
+use std::process::ExitStatus;
+
+use squall_system::diagnostics::format_truncated;
+
+const MESSAGE_BYTES_MAX: usize = 1024;
+
+/// The cause of a process's abnormal exit.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Crash {
+    /// The source file and line, or an empty string if they are unknown.
+    pub(crate) place: String,
+    pub(crate) message: String,
+}
+
+impl Crash {
+    /// Recognizes panics in Go and Rust, and exceptions in Python. For other programs, the message
+    /// is the last line of stderr.
+    pub(crate) fn new(status: ExitStatus, stderr: &str) -> Crash {
+        let lines: Vec<&str> = stderr.lines().filter(|line| !line.trim().is_empty()).collect();
+        let found = go_panic(&lines).or_else(|| rust_panic(&lines));
+        let (place, message) =
+            found.unwrap_or_else(|| (python_frame(&lines), lines.last().copied()));
+        let message = match message {
+            Some(message) => format!("the process ended with {status}: {}", stable(message)),
+            None => format!("the process ended with {status}"),
+        };
+        let place = format_truncated(short_path(&place), MESSAGE_BYTES_MAX);
+        Crash { place, message: format_truncated(message, MESSAGE_BYTES_MAX) }
+    }
+}
+
+/// Returns the first frame of a Go traceback that is not part of the runtime or of a logger.
+fn go_panic<'a>(lines: &[&'a str]) -> Option<(String, Option<&'a str>)> {
+    let is_start = |line: &&str| line.starts_with("panic: ") || line.starts_with("fatal error: ");
+    let start = lines.iter().position(is_start)?;
+    let frames =
+        lines[start..].iter().filter_map(|line| line.strip_prefix('\t')?.split(' ').next());
+    let mut frames = frames.filter(|frame| frame.contains(".go:"));
+    let is_helper = |frame: &&str| {
+        ["runtime/", "log/log.go", "/logger.go"].iter().any(|part| frame.contains(part))
+    };
+    let place = frames.find(|frame| !is_helper(frame)).unwrap_or_default();
+    Some((place.to_owned(), Some(lines[start])))
+}
+
+fn rust_panic<'a>(lines: &[&'a str]) -> Option<(String, Option<&'a str>)> {
+    lines.iter().enumerate().find_map(|(index, line)| {
+        let (_, location) = line.strip_suffix(':')?.split_once(" panicked at ")?;
+        let (place, _column) = location.rsplit_once(':')?;
+        Some((place.to_owned(), lines.get(index + 1).copied()))
+    })
+}
+
+/// Returns the innermost frame of a Python traceback.
+fn python_frame(lines: &[&str]) -> String {
+    let frame = lines.iter().rev().find_map(|line| {
+        let (file, rest) = line.strip_prefix("  File \"")?.split_once("\", line ")?;
+        Some(format!("{}:{}", file.rsplit('/').next()?, rest.split(',').next()?))
+    });
+    frame.unwrap_or_default()
+}
+
+/// Returns the last two components of a path, which don't depend on the build directory.
+fn short_path(path: &str) -> &str {
+    path.rmatch_indices('/').nth(1).map_or(path, |(slash, _)| &path[slash + 1..])
+}
+
+/// Removes addresses, which differ between runs.
+fn stable(message: &str) -> String {
+    let words = message.split_whitespace().filter(|word| !word.contains("0x"));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    #[test]
+    fn location_and_message_are_extracted() {
+        let go = "log line\npanic: tocommit(7) is out of range 0xc000012\n\ngoroutine 1 [running]:\n\
+                  log.Panicf()\n\t/go/src/log/log.go:3 +0x1\n\
+                  raft.commitTo(0xc0)\n\t/mod/raft/v3@v3.7.0/log.go:324 +0x2\n";
+        let rust = "hello\nthread 'main' (4711) panicked at src/main.rs:1:2:\nno key\nnote: more";
+        let python = "Traceback:\n  File \"/a/x.py\", line 9, in f\n    d[k]\nKeyError: 'k'\n";
+        for (stderr, place, suffix) in [
+            (go, "v3@v3.7.0/log.go:324", ": panic: tocommit(7) is out of range"),
+            (rust, "src/main.rs:1", ": no key"),
+            (python, "x.py:9", ": KeyError: 'k'"),
+            ("", "", ""),
+        ] {
+            let message = format!("the process ended with exit status: 2{suffix}");
+            let crash = Crash::new(ExitStatus::from_raw(2 << 8), stderr);
+            assert_eq!(crash, Crash { place: place.to_owned(), message });
+        }
+    }
+}

@@ -1,0 +1,401 @@
+//! The `describe` handshake, in which a program declares its name, version and contract. The doc
+//! comments of the JSON types appear in the schema.
+//!
+//! Declarations are leaked so that the contract can be `Copy`. This is harmless, because each
+//! program is described only once.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+use squall_system::model::find_built_in_model;
+use squall_system::options::{INT_OPTION_MAX, OptionKind, OptionValue, Options as _};
+use squall_system::{
+    Capabilities, Contract, FilePrefixes, LinkContract, Model, ModelSupport, OptionSpec,
+    PortableSettings, RaftEventKind, ReadMode, RestartContract, SettingsSupport, Support,
+};
+
+use crate::child::Child;
+use crate::model::DeclaredModel;
+use crate::request::HostRequest;
+use crate::response::JsonEventKind;
+use crate::{PROTOCOL_VERSION, Program, SubprocessModel, wire};
+
+/// The largest value of `min_voters`, which leaves room for a scenario's learners and spares.
+const MIN_VOTERS_MAX: u64 = 9;
+
+/// Everything that a program declares in response to the `describe` request.
+#[derive(Clone, Debug)]
+pub struct SystemDescription {
+    /// The program that was asked.
+    pub program: Program,
+    /// The system's name.
+    pub name: String,
+    /// The system's version.
+    pub version: String,
+    /// The faults that the system tolerates and the operations it supports.
+    pub contract: Contract,
+    /// The bugs that scenarios can inject.
+    pub bugs: &'static [DeclaredBug],
+    /// The program's custom models.
+    pub models: &'static [SubprocessModel],
+    pub(crate) links: Links,
+    pub(crate) directories: Vec<String>,
+}
+
+/// The reason that a program could not be described.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("cannot describe `{program}`: {problem}")]
+pub struct DescribeError {
+    program: String,
+    problem: String,
+}
+
+impl SystemDescription {
+    /// Starts the program, asks it for its description, and then kills it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the program cannot be started or doesn't respond with a valid description.
+    pub fn query(program: Program) -> Result<SystemDescription, DescribeError> {
+        let name = program.path.display().to_string();
+        let line = Child::start(&program).and_then(|mut child| {
+            child
+                .exchange(&HostRequest::Describe { protocol: PROTOCOL_VERSION })
+                .map(<[u8]>::to_vec)
+        });
+        line.map_err(|failure| failure.to_string())
+            .and_then(|line| parse(program, &line))
+            .map_err(|problem| DescribeError { program: name, problem })
+    }
+}
+
+/// The response to `describe`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "an object with `name` and `version`")]
+pub(crate) struct Description {
+    /// The version of the protocol that the program speaks. The default is 1.
+    #[serde(rename = "protocol")]
+    _protocol: Option<u64>,
+    name: String,
+    version: String,
+    links: Option<Links>,
+    restart: Option<Restart>,
+    /// The supported features, in addition to get and put.
+    #[serde(alias = "offers")]
+    capabilities: Option<Vec<Capability>>,
+    /// The kinds of Raft event that nodes report whenever they happen.
+    raft_events: Option<Vec<JsonEventKind>>,
+    /// The minimum number of initial voters.
+    min_voters: Option<u64>,
+    /// The size of the largest message that the transport accepts.
+    max_message_bytes: Option<u32>,
+    /// The subdirectories whose files `boot` includes, in addition to the top level.
+    directories: Option<Vec<String>>,
+    /// The path prefix of log files. The default is `wal`.
+    log_prefix: Option<String>,
+    /// The path prefix of snapshot files. The default is `snap`.
+    snapshot_prefix: Option<String>,
+    /// The portable settings that the system takes from `boot`.
+    honors: Option<Vec<Setting>>,
+    /// The values that the system uses for other portable settings.
+    fixed: Option<BTreeMap<Setting, Value>>,
+    /// The system's own keys in a scenario's `[node]` table.
+    options: Option<Vec<DeclaredOption>>,
+    bugs: Option<Vec<DeclaredBug>>,
+    models: Option<Vec<DeclaredModel>>,
+    /// The model that clients must use, if the system has no key-value store.
+    only_model: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Links {
+    /// Every message arrives once, in order. This is the default.
+    Streams,
+    /// Messages arrive in order, but are lost when a connection resets.
+    Connections,
+    /// Messages may be lost, duplicated and reordered.
+    Datagrams,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Restart {
+    /// Nodes never restart. This is the default.
+    Volatile,
+    /// Nodes recover from the files that they synced.
+    Durable,
+}
+
+#[derive(PartialEq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Capability {
+    Delete,
+    Cas,
+    Append,
+    Call,
+    Sessions,
+    Membership,
+    Joint,
+    Learners,
+    Transfer,
+    LeaseReads,
+    #[serde(alias = "answers")]
+    AlwaysReplies,
+    #[serde(alias = "undisturbed")]
+    ToleratesPartialPartitions,
+}
+
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, serde::Serialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+enum Setting {
+    ElectionTimeout,
+    HeartbeatInterval,
+    PreVote,
+    CheckQuorum,
+    SnapshotEvery,
+    CatchUpEntries,
+    ReadMode,
+}
+
+/// A system-specific option. Durations are in nanoseconds.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct DeclaredOption {
+    key: String,
+    about: String,
+    #[serde(rename = "type")]
+    kind: OptionType,
+    default: Value,
+    min: Option<u64>,
+    max: Option<u64>,
+    /// Whether a `restart` fault can change the option on one node.
+    per_node: Option<bool>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum OptionType {
+    Boolean,
+    Integer,
+    Duration,
+}
+
+/// A bug that a scenario can inject into a program.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeclaredBug {
+    /// The name for `--inject-bug`.
+    pub id: String,
+    /// A one-sentence description.
+    pub about: String,
+}
+
+fn parse(program: Program, line: &[u8]) -> Result<SystemDescription, String> {
+    // Check the version first, because another version may have other fields.
+    let version = &wire::parse::<Value>(line)?["protocol"];
+    if !version.is_null() && *version != PROTOCOL_VERSION {
+        return Err(format!(
+            "it speaks protocol version {version}, but this Squall speaks {PROTOCOL_VERSION}"
+        ));
+    }
+    let mut description: Description = wire::parse(line)?;
+    if description.name.is_empty() || description.version.is_empty() {
+        return Err("`name` and `version` must not be empty".to_owned());
+    }
+    let bugs = description.bugs.take().unwrap_or_default().leak();
+    check_unique("bug", bugs.iter().map(|bug| &*bug.id))?;
+    let models = description.models.take().into_iter().flatten();
+    let models = models.map(|model| SubprocessModel::new(program.clone(), model));
+    let models = &*models.collect::<Vec<_>>().leak();
+    let built_in = squall_system::model::built_in_models().map(Model::name);
+    check_unique("model", built_in.chain(["kv"]).chain(models.iter().map(Model::name)))?;
+    if let Some(name) = &description.only_model
+        && find_built_in_model(name).is_none()
+        && models.iter().all(|model| model.name() != name)
+    {
+        return Err(format!("`only_model` names the unknown model `{name}`"));
+    }
+    Ok(SystemDescription {
+        program,
+        contract: description.take_contract()?,
+        name: description.name,
+        version: description.version,
+        bugs,
+        models,
+        links: description.links.unwrap_or(Links::Streams),
+        directories: description.directories.unwrap_or_default(),
+    })
+}
+
+fn check_unique<'a>(what: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    let repeated = names.find(|name| !seen.insert(*name));
+    repeated.map_or(Ok(()), |name| Err(format!("the {what} name `{name}` is already in use")))
+}
+
+impl Description {
+    fn take_contract(&mut self) -> Result<Contract, String> {
+        let link = match self.links {
+            None | Some(Links::Streams) => LinkContract::STREAMS,
+            Some(Links::Connections) => LinkContract { loss: true, ..LinkContract::STREAMS },
+            Some(Links::Datagrams) => LinkContract::DATAGRAMS,
+        };
+        let min_voters = self.min_voters.unwrap_or(1);
+        if !(1..=MIN_VOTERS_MAX).contains(&min_voters) {
+            return Err(format!("`min_voters` is {min_voters}, expected 1 to {MIN_VOTERS_MAX}"));
+        }
+        let prefix = |text: Option<String>, default| text.map_or(default, |text| &*text.leak());
+        let events = self.raft_events.take().into_iter().flatten();
+        Ok(Contract {
+            link: LinkContract {
+                max_message_bytes: self.max_message_bytes.unwrap_or(u32::MAX),
+                ..link
+            },
+            restart: match self.restart {
+                None | Some(Restart::Volatile) => RestartContract::Volatile,
+                Some(Restart::Durable) => RestartContract::Durable,
+            },
+            capabilities: self.capabilities(),
+            raft_events: events.map(RaftEventKind::from).collect(),
+            min_voters,
+            files: FilePrefixes {
+                log: prefix(self.log_prefix.take(), FilePrefixes::DEFAULT.log),
+                snapshot: prefix(self.snapshot_prefix.take(), FilePrefixes::DEFAULT.snapshot),
+            },
+            settings: self.take_settings()?,
+            ..Contract::MINIMAL
+        })
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        let has = |wanted| self.capabilities.iter().flatten().any(|listed| *listed == wanted);
+        Capabilities {
+            delete: has(Capability::Delete),
+            cas: has(Capability::Cas),
+            append: has(Capability::Append),
+            calls: match self.only_model.clone() {
+                Some(name) => ModelSupport::Only(name.leak()),
+                None if has(Capability::Call) => ModelSupport::All,
+                None => ModelSupport::None,
+            },
+            sessions: has(Capability::Sessions),
+            membership: has(Capability::Membership),
+            joint: has(Capability::Joint),
+            learners: has(Capability::Learners),
+            transfer: has(Capability::Transfer),
+            lease_reads: has(Capability::LeaseReads),
+            always_replies: has(Capability::AlwaysReplies),
+            tolerates_partial_partitions: has(Capability::ToleratesPartialPartitions),
+        }
+    }
+
+    fn take_settings(&mut self) -> Result<SettingsSupport, String> {
+        let options = self.options.take().into_iter().flatten().map(DeclaredOption::into_spec);
+        let options = options.collect::<Result<Vec<_>, _>>()?;
+        let portable = PortableSettings::FIELDS.iter().map(|field| field.key);
+        check_unique("setting", portable.chain(options.iter().map(|option| option.key)))?;
+        let duration = |value: &Value| value.as_u64().filter(|n| (1..=INT_OPTION_MAX).contains(n));
+        let count = |value: &Value| value.as_u64().filter(|count| *count <= INT_OPTION_MAX);
+        Ok(SettingsSupport {
+            election_timeout: self.support(Setting::ElectionTimeout, duration)?,
+            heartbeat_interval: self.support(Setting::HeartbeatInterval, duration)?,
+            pre_vote: self.support(Setting::PreVote, Value::as_bool)?,
+            check_quorum: self.support(Setting::CheckQuorum, Value::as_bool)?,
+            snapshot_every: self.support(Setting::SnapshotEvery, count)?,
+            catch_up_entries: self.support(Setting::CatchUpEntries, count)?,
+            read_mode: self.support(Setting::ReadMode, |mode| ReadMode::named(mode.as_str()?))?,
+            options: options.leak(),
+            profiles: &[],
+        })
+    }
+
+    fn support<T>(
+        &self,
+        setting: Setting,
+        parse: fn(&Value) -> Option<T>,
+    ) -> Result<Support<T>, String> {
+        let name = serde_json::json!(setting);
+        let is_honored = self.honors.iter().flatten().any(|honored| *honored == setting);
+        match (is_honored, self.fixed.as_ref().and_then(|fixed| fixed.get(&setting))) {
+            (true, Some(_)) => Err(format!("{name} is in both `honors` and `fixed`")),
+            (true, None) => Ok(Support::Honored),
+            (false, Some(value)) => parse(value)
+                .map(Support::Fixed)
+                .ok_or_else(|| format!("`fixed` has the invalid value {value} for {name}")),
+            (false, None) => Ok(Support::Unknown),
+        }
+    }
+}
+
+impl DeclaredOption {
+    fn into_spec(self) -> Result<OptionSpec, String> {
+        let DeclaredOption { key, about, kind, default, min, max, per_node } = self;
+        let (min, max) = (min.unwrap_or(0), max.unwrap_or(INT_OPTION_MAX));
+        let (kind, value) = match kind {
+            OptionType::Boolean => (OptionKind::Flag, default.as_bool().map(OptionValue::Flag)),
+            OptionType::Integer => {
+                (OptionKind::Int(min, max), default.as_u64().map(OptionValue::Int))
+            }
+            OptionType::Duration => {
+                (OptionKind::Duration(min), default.as_u64().map(OptionValue::Duration))
+            }
+        };
+        let Some(default) = value.filter(|value| kind.is_valid_value(*value)) else {
+            return Err(format!("the option `{key}` has the invalid default {default}"));
+        };
+        let per_node = per_node == Some(true);
+        Ok(OptionSpec { key: key.leak(), about: about.leak(), kind, default, per_node })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn describe(mut fields: Value) -> Result<SystemDescription, String> {
+        (fields["name"], fields["version"]) = ("x".into(), "1".into());
+        parse(Program::new("x", Vec::new()), fields.to_string().as_bytes())
+    }
+
+    #[test]
+    fn omitted_fields_default_to_minimal_contract() {
+        assert_eq!(describe(json!({})).unwrap().contract, Contract::MINIMAL);
+        let fields = json!({
+            "links": "connections", "capabilities": ["cas"], "raft_events": ["snapshot_taken"],
+        });
+        let Contract { link, capabilities, raft_events, .. } = describe(fields).unwrap().contract;
+        assert!(capabilities.cas && !capabilities.delete && link.loss && !link.reordering);
+        assert!(raft_events.iter().eq([RaftEventKind::SnapshotTaken]));
+    }
+
+    #[test]
+    fn invalid_declarations_are_rejected() {
+        let option = |key: &str, default: u64| json!({ "key": key, "about": "", "type": "integer", "default": default, "max": 9 });
+        let bug = json!({ "id": "b", "about": "" });
+        for (fields, expected) in [
+            (json!({ "protocol": 2, "new": 1 }), "speaks protocol version 2"),
+            (json!({ "links": "tcp" }), "expected one of `streams`"),
+            (json!({ "capability": [] }), "unknown field `capability`"),
+            (json!({ "min_voters": 64 }), "expected 1 to 9"),
+            (json!({ "honors": ["prevote"] }), "unknown variant `prevote`"),
+            (json!({ "fixed": { "pre_vote": 1 } }), "invalid value 1"),
+            (json!({ "fixed": { "election_timeout": 0 } }), "invalid value 0"),
+            (json!({ "honors": ["pre_vote"], "fixed": { "pre_vote": true } }), "in both"),
+            (json!({ "options": [option("window", 10)] }), "invalid default 10"),
+            (json!({ "options": [option("tick", 1)] }), "`tick` is already in use"),
+            (json!({ "bugs": [bug, bug] }), "`b` is already in use"),
+            (json!({ "models": [{ "name": "set", "about": "", "calls": [] }] }), "already in use"),
+            (json!({ "only_model": "bank" }), "unknown model `bank`"),
+        ] {
+            let error = describe(fields).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Custom models whose step function and generator run in the program.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use squall_system::model::{CallKind, READ};
+use squall_system::{Model, Random};
+
+use crate::child::Child;
+use crate::request::HostRequest;
+use crate::{Program, wire};
+
+/// The total size of the cached steps, in bytes, beyond which the cache is cleared.
+const CACHE_BYTES_MAX: usize = 32 << 20;
+
+/// A replicated object other than a key-value store.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeclaredModel {
+    name: String,
+    about: String,
+    /// The object's operations, except for `read`, which returns the state.
+    calls: Vec<DeclaredCall>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct DeclaredCall {
+    name: String,
+    returns_value: bool,
+}
+
+/// The response to `step`.
+#[derive(Clone, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StepResponse {
+    /// The new state. Equal states must be equal strings.
+    state: String,
+    result: String,
+}
+
+/// The response to `generate`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct GenerateResponse {
+    /// An operation with its argument, such as `enqueue 7`.
+    call: String,
+}
+
+/// A [`Model`] that a program implements. It runs in its own process, which is not a node.
+///
+/// The methods of a model cannot fail. If the process does, they return placeholders, and the
+/// caller must discard the run's verdict after checking [`take_error`](Self::take_error).
+pub struct SubprocessModel {
+    name: &'static str,
+    about: &'static str,
+    calls: &'static [CallKind],
+    program: Program,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    child: Option<Child>,
+    /// The results of earlier steps, by state, call and argument. The linearizability search
+    /// repeats most of its steps.
+    steps: BTreeMap<[String; 3], StepResponse>,
+    cached_bytes: usize,
+    error: Option<String>,
+}
+
+impl SubprocessModel {
+    pub(crate) fn new(program: Program, model: DeclaredModel) -> Self {
+        let calls = model.calls.into_iter();
+        let calls = calls
+            .map(|call| CallKind { name: call.name.leak(), returns_value: call.returns_value });
+        let calls = calls.collect::<Vec<_>>().leak();
+        let (name, about) = (model.name.leak(), model.about.leak());
+        SubprocessModel { name, about, calls, program, state: Mutex::default() }
+    }
+
+    /// Returns the first failure of the model's process since the last call.
+    pub fn take_error(&self) -> Option<String> {
+        let error = self.lock().error.take()?;
+        Some(format!("the model `{}` failed: {error}", self.name))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn ask<T: DeserializeOwned>(&self, state: &mut State, request: &HostRequest<'_>) -> Option<T> {
+        if state.error.is_some() {
+            return None;
+        }
+        let child = state.child.take().map_or_else(|| Child::start(&self.program), Ok);
+        let response = child.map_err(|failure| failure.to_string()).and_then(|mut child| {
+            let response = wire::parse(child.exchange(request).map_err(|e| e.to_string())?)?;
+            state.child = Some(child);
+            Ok(response)
+        });
+        response.map_err(|error| state.error = Some(error)).ok()
+    }
+}
+
+impl fmt::Debug for SubprocessModel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SubprocessModel").field(&self.name).finish()
+    }
+}
+
+impl Model for SubprocessModel {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn description(&self) -> &'static str {
+        self.about
+    }
+
+    fn calls(&self) -> &'static [CallKind] {
+        self.calls
+    }
+
+    fn step(&self, state: &str, call: &str, argument: &str) -> (String, String) {
+        let (mut model, key) = (self.lock(), [state, call, argument].map(str::to_owned));
+        let step = model.steps.get(&key).cloned().or_else(|| {
+            let request = HostRequest::Step { model: self.name, state, call, argument };
+            let step: StepResponse = self.ask(&mut model, &request)?;
+            let texts = key.iter().chain([&step.state, &step.result]);
+            model.cached_bytes += texts.map(|text| size_of::<String>() + text.len()).sum::<usize>();
+            if model.cached_bytes > CACHE_BYTES_MAX {
+                (model.steps, model.cached_bytes) = Default::default();
+            }
+            model.steps.insert(key, step.clone());
+            Some(step)
+        });
+        let StepResponse { state, result } = step.unwrap_or_default();
+        (state, result)
+    }
+
+    fn generate(&self, random: &mut dyn Random, client: u64, number: u64) -> String {
+        let (mut model, seed) = (self.lock(), random.next_u64().to_string());
+        let request = HostRequest::Generate { model: self.name, seed, client, number };
+        if let Some(GenerateResponse { call }) = self.ask(&mut model, &request) {
+            let name = call.split(' ').next();
+            if self.calls.iter().chain([&READ]).any(|known| Some(known.name) == name) {
+                return call;
+            }
+            model.error = Some(format!("it generated `{call:.100}`, which is not a declared call"));
+        }
+        READ.name.to_owned()
+    }
+}

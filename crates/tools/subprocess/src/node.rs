@@ -1,0 +1,455 @@
+//! The [`System`] whose nodes are child processes.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde_json::Value;
+use squall_system::options::OptionValue;
+use squall_system::panics::Panic;
+use squall_system::{
+    Boot, ConfigOverrides, Contract, DiskError, Effect, Effects, EntryFingerprint, Halt,
+    HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, NodeSettings,
+    NodeStatus, RaftEvent, RaftEventKind, RaftEventKinds, StartMode, Support, System, Timer,
+};
+
+use crate::SystemDescription;
+use crate::child::{Child, Failure};
+use crate::description::Links;
+use crate::request::{BootRequest, HostRequest, JsonInput};
+use crate::response::{JsonEffect, TurnResponse};
+use crate::wire::{self, Base64, Name, Nodes};
+
+/// The maximum number and length of the timer names that one process may use, which are leaked.
+const TIMER_NAMES_MAX: usize = 1 << 16;
+const TIMER_NAME_BYTES_MAX: usize = 256;
+
+/// A program, and the settings that its nodes start with.
+#[derive(Clone, Debug)]
+pub struct SubprocessConfig {
+    /// The program's response to `describe`.
+    pub description: Arc<SystemDescription>,
+    /// The scenario's node settings.
+    pub settings: NodeSettings,
+    /// The ID of the declared bug to inject.
+    pub bug: Option<&'static str>,
+}
+
+/// A message between processes. Its body is opaque JSON.
+#[derive(Clone, Debug)]
+pub struct SubprocessMessage {
+    pub(crate) body: Value,
+    summary: MessageSummary,
+    /// The sender's incarnation, and the number of messages that it had sent to this peer before.
+    position: (u64, u64),
+}
+
+/// A node that runs as a child process.
+pub struct SubprocessNode {
+    child: Child,
+    incarnation: u64,
+    turn: u64,
+    /// The sum of the clock's jumps since the last turn.
+    clock_jump: Option<i64>,
+    /// The inputs for the next turn, which `flush` sends as one batch.
+    inputs: Vec<JsonInput>,
+    state: ReportedState,
+    timer_names: BTreeSet<&'static str>,
+    /// The number of messages sent to each peer.
+    sent: BTreeMap<NodeId, u64>,
+    /// The position of the next message from each peer, if the links are connections.
+    expected: Option<BTreeMap<NodeId, (u64, u64)>>,
+}
+
+impl System for SubprocessNode {
+    type Config = SubprocessConfig;
+    type Message = SubprocessMessage;
+
+    fn contract(config: &SubprocessConfig) -> Contract {
+        // Tolerating partial partitions requires pre-vote and check-quorum, which a scenario may
+        // turn off.
+        let (mut contract, requested) = (config.description.contract, config.settings.portable);
+        let is_off = |support: Support<bool>, is_on: bool| support == Support::Honored && !is_on;
+        contract.capabilities.tolerates_partial_partitions &=
+            !is_off(contract.settings.pre_vote, requested.pre_vote)
+                && !is_off(contract.settings.check_quorum, requested.check_quorum);
+        contract
+    }
+
+    fn apply_overrides(config: &SubprocessConfig, overrides: &ConfigOverrides) -> SubprocessConfig {
+        let mut config = config.clone();
+        overrides.apply(&mut config.settings.portable);
+        for option in config.description.contract.settings.options {
+            if let Some(value) = overrides.get(option.key) {
+                config.settings.options.set(option.key, value);
+            }
+        }
+        config
+    }
+
+    fn boot(
+        config: &SubprocessConfig,
+        boot: Boot,
+        effects: &Effects<SubprocessMessage>,
+    ) -> Result<Self, Halt> {
+        let description = &*config.description;
+        let request = boot_request(config, boot, read_files(description, effects)?);
+        let members = [request.voters.0, request.learners.0];
+        let mut node = SubprocessNode {
+            child: Child::start(&description.program).map_err(halt_or_unwind)?,
+            incarnation: request.incarnation,
+            turn: 0,
+            clock_jump: None,
+            inputs: Vec::new(),
+            state: ReportedState::new(description.contract.raft_events, members),
+            timer_names: BTreeSet::new(),
+            sent: BTreeMap::new(),
+            expected: (description.links == Links::Connections).then(BTreeMap::new),
+        };
+        node.take_turn(&HostRequest::Boot(Box::new(request)), effects)?;
+        // A process refuses to start by halting before it does anything else.
+        match effects.pop_if(|effect| matches!(effect, Effect::Halt(_))) {
+            Some(Effect::Halt(halt)) => Err(halt),
+            _ => Ok(node),
+        }
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<Self::Message>, _: &Effects<Self::Message>) {
+        if let (Some(expected), Input::Message { from, message }) = (&mut self.expected, &input) {
+            let (incarnation, number) = message.position;
+            let previous = expected.insert(*from, (incarnation, number.wrapping_add(1)));
+            if previous.unwrap_or((incarnation, 0)) != message.position {
+                self.inputs.push(JsonInput::Reset { peer: *from });
+            }
+        }
+        self.inputs.push(input.into());
+    }
+
+    fn flush(&mut self, now: Nanos, effects: &Effects<SubprocessMessage>) {
+        self.turn += 1;
+        let inputs = &std::mem::take(&mut self.inputs);
+        let clock_jump = self.clock_jump.take();
+        let request = HostRequest::Turn { turn: self.turn, now, clock_jump, inputs };
+        if let Err(halt) = self.take_turn(&request, effects) {
+            effects.clear();
+            effects.halt(halt);
+        }
+    }
+
+    fn clock_jumped(&mut self, by: i64) {
+        self.clock_jump = Some(self.clock_jump.unwrap_or(0).saturating_add(by));
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.state.status
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        let offset = index.checked_sub(self.state.first_index)?;
+        self.state.entries.get(usize::try_from(offset).ok()?).copied()
+    }
+
+    fn summary(message: &SubprocessMessage) -> MessageSummary {
+        message.summary
+    }
+
+    fn describe(message: &SubprocessMessage, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A string is usually an encoded message, which nobody can read.
+        if message.body.is_string() { Ok(()) } else { write!(f, "{}", message.body) }
+    }
+
+    fn encode(message: &SubprocessMessage, out: &mut Vec<u8>) {
+        serde_json::to_writer(out, &(message.position, &message.body)).expect("JSON is writable");
+    }
+
+    fn decode(bytes: &[u8]) -> Result<SubprocessMessage, String> {
+        let (position, body) = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+        let summary = MessageSummary::new(MessageKind::Other).with_bytes(bytes.len() as u32);
+        Ok(SubprocessMessage { body, summary, position })
+    }
+}
+
+impl SubprocessNode {
+    /// Sends one line to the process and pushes the effects in its response. The simulator checks
+    /// them like those of any other system.
+    fn take_turn(
+        &mut self,
+        request: &HostRequest<'_>,
+        effects: &Effects<SubprocessMessage>,
+    ) -> Result<(), Halt> {
+        let line = self.child.exchange(request).map_err(halt_or_unwind)?;
+        let response: TurnResponse = wire::parse(line).map_err(protocol_error)?;
+        match response.turn {
+            None => self.child.check_for_surplus_output().map_err(halt_or_unwind)?,
+            Some(turn) if turn == self.turn => {}
+            Some(turn) => {
+                return Err(protocol_error(format!(
+                    "the process responded to turn {turn} during turn {}; it must write exactly \
+                     one line for each line that it reads",
+                    self.turn
+                )));
+            }
+        }
+        for effect in response.effects.unwrap_or_default() {
+            effects.push(self.convert(effect).map_err(protocol_error)?);
+        }
+        if let Some(update) = response.status {
+            self.state.status = update.apply_to(self.state.status);
+        }
+        Ok(())
+    }
+
+    fn convert(&mut self, effect: JsonEffect) -> Result<Effect<SubprocessMessage>, String> {
+        Ok(match effect {
+            JsonEffect::Append { path, data } => Effect::Append { path: path.into(), data: data.0 },
+            JsonEffect::Write { path, offset, data } => {
+                Effect::Write { path: path.into(), offset, data: data.0 }
+            }
+            JsonEffect::Truncate { path, len } => Effect::Truncate { path: path.into(), len },
+            JsonEffect::Sync { path } => Effect::Sync { path: path.into() },
+            JsonEffect::Rename { from, to } => Effect::Rename { from: from.into(), to: to.into() },
+            JsonEffect::Remove { path } => Effect::Remove { path: path.into() },
+            JsonEffect::SyncDir { dir } => Effect::SyncDir { dir: dir.unwrap_or_default().into() },
+            JsonEffect::Submit { token, effects } => {
+                let effects =
+                    effects.into_iter().flatten().map(|effect| match self.convert(effect)? {
+                        effect if effect.is_disk_effect() => Ok(effect.into_file_effect()),
+                        other => Err(format!(
+                            "`submit` only accepts file effects, not `{}`",
+                            other.name()
+                        )),
+                    });
+                Effect::Submit { token, effects: effects.collect::<Result<_, String>>()? }
+            }
+            JsonEffect::Send(send) => {
+                let sent = self.sent.entry(send.to).or_default();
+                let (summary, position) = (send.summary(), (self.incarnation, *sent));
+                *sent += 1;
+                let message = SubprocessMessage { body: send.body, summary, position };
+                Effect::Send { to: send.to, message, report: send.token }
+            }
+            JsonEffect::Reply(reply) => Effect::Reply {
+                request: reply.id,
+                reply: reply.into_reply().ok_or(
+                    "`reply` needs exactly one of `value`, `done`, `swapped`, `changed`, \
+                     `session`, `refused` and `unknown`",
+                )?,
+            },
+            JsonEffect::SetTimer { name, after, periodic } => {
+                let periodic = periodic == Some(true);
+                Effect::SetTimer { timer: self.timer(&name)?, after, periodic }
+            }
+            JsonEffect::CancelTimer { name } => Effect::CancelTimer { timer: self.timer(&name)? },
+            JsonEffect::Raft(event) => {
+                let event = event.into();
+                self.state.observe(event);
+                Effect::RaftEvent(event)
+            }
+            JsonEffect::Halt { reason, detail } => {
+                Effect::Halt(Halt { reason: reason.0, detail: detail.unwrap_or_default() })
+            }
+        })
+    }
+
+    /// Interns a timer name. Each distinct name is leaked once.
+    fn timer(&mut self, name: &str) -> Result<Timer, String> {
+        static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+        if let Some(known) = self.timer_names.get(name) {
+            return Ok(Timer(known));
+        }
+        if name.len() > TIMER_NAME_BYTES_MAX || self.timer_names.len() >= TIMER_NAMES_MAX {
+            return Err(format!(
+                "a process may use at most {TIMER_NAMES_MAX} timer names of up to \
+                 {TIMER_NAME_BYTES_MAX} bytes"
+            ));
+        }
+        let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+        let name = names.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
+        names.insert(name);
+        self.timer_names.insert(name);
+        Ok(Timer(name))
+    }
+}
+
+fn protocol_error(detail: String) -> Halt {
+    Halt { reason: HaltReason::ProtocolError, detail }
+}
+
+/// Passes a crash on to the simulator as a panic, and returns any other failure as a protocol error.
+fn halt_or_unwind(failure: Failure) -> Halt {
+    match failure {
+        Failure::Crashed(crash) => {
+            Panic { place: crash.place, message: crash.message, backtrace: None }.resume()
+        }
+        failure => protocol_error(failure.to_string()),
+    }
+}
+
+/// Reads all files at the top level and in the declared directories.
+fn read_files(
+    description: &SystemDescription,
+    effects: &Effects<SubprocessMessage>,
+) -> Result<BTreeMap<String, Base64>, Halt> {
+    let halt = |path: &str, error: DiskError| Halt {
+        reason: HaltReason::DiskFailed,
+        detail: format!("cannot read {path:?}: {}", error.name()),
+    };
+    let mut files = BTreeMap::new();
+    for dir in description.directories.iter().map(String::as_str).chain([""]) {
+        for path in effects.list(dir).map_err(|error| halt(dir, error))? {
+            let content = effects.read(&path).map_err(|error| halt(&path, error))?;
+            files.insert(path.to_string(), Base64(content.unwrap_or_default()));
+        }
+    }
+    Ok(files)
+}
+
+fn boot_request(
+    config: &SubprocessConfig,
+    mut boot: Boot,
+    files: BTreeMap<String, Base64>,
+) -> BootRequest {
+    let (voters, learners) = match boot.start {
+        StartMode::Bootstrap { voters, learners } => (voters, learners),
+        StartMode::Join => (NodeSet::EMPTY, NodeSet::EMPTY),
+    };
+    let options = config.description.contract.settings.options.iter().map(|option| {
+        let value = config.settings.options.get(option.key);
+        let value = value.filter(|value| option.kind.is_valid_value(*value));
+        let value = match value.unwrap_or(option.default) {
+            OptionValue::Flag(flag) => flag.into(),
+            OptionValue::Int(number) | OptionValue::Duration(number) => number.into(),
+            OptionValue::Limit(_) | OptionValue::Delay(_) => unreachable!("not an option's type"),
+        };
+        (option.key, value)
+    });
+    let portable = config.settings.portable;
+    BootRequest {
+        id: boot.id,
+        incarnation: boot.incarnation,
+        now: boot.now,
+        voters: Nodes(voters),
+        learners: Nodes(learners),
+        join: boot.start == StartMode::Join,
+        has_prior_state: boot.has_prior_state,
+        seed: boot.random.next_u64().to_string(),
+        files,
+        tick: portable.tick,
+        election_ticks: portable.election_ticks,
+        heartbeat_ticks: portable.heartbeat_ticks,
+        pre_vote: portable.pre_vote,
+        check_quorum: portable.check_quorum,
+        snapshot_every: portable.snapshot_every,
+        catch_up_entries: portable.catch_up_entries,
+        read_mode: Name(config.settings.read_mode),
+        options: options.collect(),
+        bug: config.bug,
+    }
+}
+
+/// A node's status and log, as far as they follow from its Raft events. This spares the process
+/// from reporting everything twice, and Squall from asking it between turns.
+struct ReportedState {
+    status: NodeStatus,
+    /// Whether the system declares every kind of event that changes a log index.
+    tracks_log: bool,
+    first_index: u64,
+    entries: VecDeque<EntryFingerprint>,
+}
+
+impl ReportedState {
+    fn new(declared: RaftEventKinds, [voters, learners]: [NodeSet; 2]) -> Self {
+        use RaftEventKind::{
+            Append, Apply, Commit, Compact, Recovered, SnapshotInstalled, Truncate,
+        };
+        let needed = [Recovered, Append, Truncate, Commit, Apply, SnapshotInstalled, Compact];
+        ReportedState {
+            status: NodeStatus { voters, learners, ..NodeStatus::default() },
+            tracks_log: declared.contains_all(RaftEventKinds::of(&needed)),
+            first_index: 1,
+            entries: VecDeque::new(),
+        }
+    }
+
+    fn observe(&mut self, event: RaftEvent) {
+        let status = &mut self.status;
+        match event {
+            RaftEvent::Role { role, term, leader } => {
+                (status.role, status.term) = (Some(role), Some(term));
+                // A system that never names a leader may simply not report it.
+                status.leader = status.leader.or((leader != 0).then_some(0)).and(Some(leader));
+            }
+            RaftEvent::Conf { voters, outgoing, learners, .. } => {
+                *status = NodeStatus { voters, outgoing, learners, ..*status };
+            }
+            _ if self.tracks_log => self.observe_log(event),
+            _ => {}
+        }
+    }
+
+    /// Updates the log and its indexes. The event has not been validated yet.
+    fn observe_log(&mut self, event: RaftEvent) {
+        let ReportedState { status, first_index: first, entries, .. } = self;
+        let (old_first, len) = (*first, entries.len());
+        let offset = |index: u64| index.saturating_sub(old_first).min(len as u64) as usize;
+        match event {
+            RaftEvent::Recovered {
+                commit, first_index, snapshot_index, snapshot_digest, ..
+            } => {
+                entries.clear();
+                *first = first_index.max(1);
+                status.commit = Some(commit);
+                (status.applied, status.digest) = (Some(snapshot_index), snapshot_digest);
+            }
+            RaftEvent::Append { index, term, digest, .. } if index >= old_first => {
+                // After a gap, only the entries from here on are known.
+                let is_adjacent = index - old_first <= len as u64;
+                entries.truncate(if is_adjacent { offset(index) } else { 0 });
+                *first = if is_adjacent { old_first } else { index };
+                entries.push_back(EntryFingerprint { term, digest });
+            }
+            RaftEvent::Truncate { from } => entries.truncate(offset(from)),
+            RaftEvent::Compact { first_index } => {
+                entries.drain(..offset(first_index));
+                *first = first_index.max(old_first);
+            }
+            RaftEvent::Commit { index } => status.commit = Some(index),
+            RaftEvent::Apply { index, digest, .. } => {
+                (status.applied, status.digest) = (Some(index), digest);
+            }
+            RaftEvent::SnapshotInstalled { index, digest, .. } => {
+                entries.clear();
+                *first = index.saturating_add(1);
+                status.commit = status.commit.max(Some(index));
+                (status.applied, status.digest) = (Some(index), digest);
+            }
+            _ => return,
+        }
+        status.first_index = Some(*first);
+        status.last_index = Some((*first - 1).saturating_add(entries.len() as u64));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use squall_system::EntryKind;
+
+    use super::*;
+
+    #[test]
+    fn log_indexes_follow_events_only_if_all_are_declared() {
+        let append =
+            |index, term| RaftEvent::Append { index, term, kind: EntryKind::Empty, digest: 0 };
+        let indexes = |declared| {
+            let mut state = ReportedState::new(declared, [NodeSet::EMPTY; 2]);
+            (1..=5).for_each(|index| state.observe(append(index, 1)));
+            state.observe(RaftEvent::Truncate { from: 4 });
+            state.observe(append(4, 2));
+            state.observe(RaftEvent::Compact { first_index: 3 });
+            let terms: Vec<u64> = state.entries.iter().map(|entry| entry.term).collect();
+            (state.status.first_index, state.status.last_index, terms)
+        };
+        assert_eq!(indexes(RaftEventKinds::ALL), (Some(3), Some(4), vec![1, 2]));
+        assert_eq!(indexes(RaftEventKinds::of(&[RaftEventKind::Append])), (None, None, vec![]));
+    }
+}

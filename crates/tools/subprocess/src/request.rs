@@ -1,0 +1,235 @@
+//! The lines that Squall writes to a process. The doc comments appear in the schema.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+use squall_system::{
+    AdminRequest, ConfChange, ConfTransition, DiskError, DiskFailure, Input, Nanos, NodeId, OpKind,
+    ReadMode, Request, RequestId,
+};
+
+use crate::SubprocessMessage;
+use crate::wire::{Base64, Data, Name, Nodes};
+
+/// A line that Squall writes to a process. The process responds with exactly one line.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HostRequest<'a> {
+    /// Asks for a `Description`.
+    Describe {
+        /// The version of the protocol that Squall speaks.
+        protocol: u64,
+    },
+    /// Starts a node, as turn 0. The response is a `TurnResponse`.
+    Boot(Box<BootRequest>),
+    /// Applies an operation of a custom model. The response is a `StepResponse`.
+    Step { model: &'a str, state: &'a str, call: &'a str, argument: &'a str },
+    /// Generates an operation of a custom model. The response is a `GenerateResponse`.
+    Generate {
+        model: &'a str,
+        /// A 64-bit random seed, in decimal.
+        seed: String,
+        client: u64,
+        /// The operation's number, which is unique for each client.
+        number: u64,
+    },
+    /// Delivers a batch of inputs. The response is a `TurnResponse`.
+    #[serde(untagged)]
+    Turn {
+        /// The number of this turn, starting at 1.
+        turn: u64,
+        /// The node's clock, in nanoseconds.
+        now: Nanos,
+        /// The part of the change of `now` since the last turn that is due to the clock being set.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        clock_jump: Option<i64>,
+        inputs: &'a [JsonInput],
+    },
+}
+
+/// The identity, settings and files of a starting node.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct BootRequest {
+    pub(crate) id: NodeId,
+    /// The number of earlier starts of this node.
+    pub(crate) incarnation: u64,
+    /// The node's clock, in nanoseconds.
+    pub(crate) now: Nanos,
+    /// The initial voters. Empty if `join` is set.
+    pub(crate) voters: Nodes,
+    /// The initial learners.
+    pub(crate) learners: Nodes,
+    /// Whether a node without files must wait to be added to an existing cluster.
+    pub(crate) join: bool,
+    /// Whether the node has sent messages or replies before. If so, it must not start without
+    /// files.
+    pub(crate) has_prior_state: bool,
+    /// A 64-bit random seed, in decimal, because not every JSON parser supports such integers.
+    pub(crate) seed: String,
+    /// The contents of each file, by path.
+    pub(crate) files: BTreeMap<String, Base64>,
+    /// The unit of `election_ticks` and `heartbeat_ticks`, in nanoseconds.
+    pub(crate) tick: Nanos,
+    pub(crate) election_ticks: u32,
+    pub(crate) heartbeat_ticks: u32,
+    pub(crate) pre_vote: bool,
+    pub(crate) check_quorum: bool,
+    pub(crate) snapshot_every: u64,
+    pub(crate) catch_up_entries: u64,
+    pub(crate) read_mode: Name<ReadMode>,
+    /// The value of every declared option.
+    pub(crate) options: BTreeMap<&'static str, Value>,
+    /// The ID of the declared bug that the scenario injects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) bug: Option<&'static str>,
+}
+
+/// An event that is delivered to a node.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "Input")]
+pub(crate) enum JsonInput {
+    /// The timer with this name fired.
+    Timer(&'static str),
+    /// A message arrived.
+    Message { from: NodeId, body: Value },
+    /// A client request arrived.
+    Request {
+        id: RequestId,
+        #[serde(flatten)]
+        request: JsonRequest,
+    },
+    /// A message that was sent with a token was delivered or lost.
+    Delivery { to: NodeId, token: u64, delivered: bool },
+    /// A peer became reachable or unreachable.
+    Link { peer: NodeId, up: bool },
+    /// The connection from a peer was reset, so messages before the next one may have been lost.
+    Reset { peer: NodeId },
+    /// A file effect failed, and the effects after it were discarded.
+    DiskFailed(JsonFailure),
+    /// A submission finished.
+    Completed { token: u64, failure: Option<JsonFailure> },
+    /// The node should reply to its pending requests and halt.
+    Stop {},
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(tag = "op", rename_all = "kebab-case")]
+pub(crate) enum JsonRequest {
+    /// Returns the key's value.
+    Get(Operands),
+    /// Sets the key to `value`.
+    Put(Operands),
+    /// Removes the key.
+    Delete(Operands),
+    /// Sets the key to `value` if its value is `expect`, which is `null` for an absent key.
+    Cas(Operands),
+    /// Appends `value` to the key's value.
+    Append(Operands),
+    /// Calls a model's operation. `value` is like `queue.enqueue 7`.
+    Call(Operands),
+    /// Opens a client session.
+    OpenSession,
+    /// Adds, promotes, demotes and removes nodes. `joint` forces joint consensus.
+    Reconfigure { voters: Nodes, learners: Nodes, remove: Nodes, joint: bool },
+    /// Transfers leadership.
+    Transfer { to: NodeId },
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Operands {
+    key: Data,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<Data>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expect: Option<Option<Data>>,
+    /// How to serve the operation. Only present for reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    read: Option<Name<ReadMode>>,
+    /// Present if retries of the operation must take effect only once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<Session>,
+}
+
+/// A session's ID, and the sequence number of a request in it.
+#[derive(Serialize, JsonSchema)]
+struct Session {
+    id: u64,
+    seq: u64,
+}
+
+/// A failed file effect.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "DiskFailure")]
+pub(crate) struct JsonFailure {
+    effect: &'static str,
+    path: String,
+    error: Name<DiskError>,
+    /// The number of later effects that were discarded.
+    dropped: usize,
+}
+
+impl From<DiskFailure> for JsonFailure {
+    fn from(DiskFailure { effect, path, error, dropped }: DiskFailure) -> Self {
+        JsonFailure { effect, path: path.to_string(), error: Name(error), dropped }
+    }
+}
+
+impl From<Input<SubprocessMessage>> for JsonInput {
+    fn from(input: Input<SubprocessMessage>) -> Self {
+        match input {
+            Input::Timer(timer) => JsonInput::Timer(timer.0),
+            Input::Message { from, message } => JsonInput::Message { from, body: message.body },
+            Input::Request { id, request } => JsonInput::Request { id, request: request.into() },
+            Input::Delivery { to, token, delivered } => {
+                JsonInput::Delivery { to, token, delivered }
+            }
+            Input::Link { peer, up } => JsonInput::Link { peer, up },
+            Input::DiskFailed(failure) => JsonInput::DiskFailed(failure.into()),
+            Input::Completed { token, failure } => {
+                JsonInput::Completed { token, failure: failure.map(Into::into) }
+            }
+            Input::Stop => JsonInput::Stop {},
+        }
+    }
+}
+
+impl From<Request> for JsonRequest {
+    fn from(request: Request) -> Self {
+        match request {
+            Request::Op { op, read, session } => {
+                let variant = match op.kind() {
+                    OpKind::Get => JsonRequest::Get,
+                    OpKind::Put => JsonRequest::Put,
+                    OpKind::Delete => JsonRequest::Delete,
+                    OpKind::Cas => JsonRequest::Cas,
+                    OpKind::Append => JsonRequest::Append,
+                    OpKind::Call => JsonRequest::Call,
+                };
+                variant(Operands {
+                    key: Data::new(op.key()),
+                    value: op.value().map(Data::new),
+                    expect: op.expected().map(|expect| expect.map(Data::new)),
+                    read: op.is_read().then_some(Name(read)),
+                    session: session.map(|at| Session { id: at.session, seq: at.seq }),
+                })
+            }
+            Request::OpenSession => JsonRequest::OpenSession,
+            Request::Admin(AdminRequest::Transfer { to }) => JsonRequest::Transfer { to },
+            Request::Admin(AdminRequest::Reconfigure { changes, transition }) => {
+                let nodes = |kind: fn(NodeId) -> ConfChange| {
+                    let nodes = changes.iter().map(|change| change.node());
+                    Nodes(nodes.filter(|node| changes.contains(&kind(*node))).collect())
+                };
+                JsonRequest::Reconfigure {
+                    voters: nodes(ConfChange::AddVoter),
+                    learners: nodes(ConfChange::AddLearner),
+                    remove: nodes(ConfChange::Remove),
+                    joint: transition == ConfTransition::Joint,
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! JSON representations of the values that both requests and responses contain.
+
+use std::borrow::Cow;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use squall_system::diagnostics::format_truncated;
+use squall_system::{Named, NodeId, NodeSet};
+
+/// The number of bytes of a process's output that an error message quotes.
+const QUOTED_BYTES_MAX: usize = 200;
+
+/// Parses one line of a process's output.
+pub(crate) fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(line).map_err(|error| {
+        // Quote the text up to the error, which is more useful than its column in a long line.
+        let end = if error.is_data() { error.column().min(line.len()) } else { line.len() };
+        let start = if error.is_data() { end.saturating_sub(QUOTED_BYTES_MAX / 2) } else { 0 };
+        let text = String::from_utf8_lossy(&line[start..end.min(start + 2 * QUOTED_BYTES_MAX)]);
+        let text = format_truncated(text.replace(char::is_control, "\u{fffd}"), QUOTED_BYTES_MAX);
+        if !error.is_data() {
+            return format!(
+                "the process wrote a line that is not JSON: `{text}`; logs belong on stderr"
+            );
+        }
+        let message = format_truncated(&error, 5 * QUOTED_BYTES_MAX);
+        let message = message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message);
+        format!("the process wrote an invalid response: {message}, at the end of `{text}`")
+    })
+}
+
+/// An enum variant, represented by its name in traces.
+#[derive(Clone, Copy)]
+pub(crate) struct Name<T>(pub(crate) T);
+
+fn names<T: Named>() -> Vec<&'static str> {
+    T::VALUES.iter().map(|value| value.value_name()).collect()
+}
+
+impl<T: Named> Serialize for Name<T> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(self.0.value_name())
+    }
+}
+
+impl<'de, T: Named> Deserialize<'de> for Name<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(from)?;
+        let found = T::VALUES.iter().find(|value| value.value_name() == name);
+        found.copied().map(Name).ok_or_else(|| {
+            let names = names::<T>().join(", ");
+            D::Error::custom(format!("found \"{name}\", expected one of {names}"))
+        })
+    }
+}
+
+impl<T: Named> JsonSchema for Name<T> {
+    fn schema_name() -> Cow<'static, str> {
+        std::any::type_name::<T>().rsplit("::").next().unwrap_or_default().into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({ "type": "string", "enum": names::<T>() })
+    }
+}
+
+/// Bytes in standard base64, with padding.
+#[derive(JsonSchema)]
+pub(crate) struct Base64(#[schemars(with = "String")] pub(crate) Vec<u8>);
+
+impl Serialize for Base64 {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&STANDARD.encode(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Base64 {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let data = STANDARD.decode(String::deserialize(from)?);
+        data.map(Base64).map_err(|error| D::Error::custom(format!("invalid base64: {error}")))
+    }
+}
+
+/// A key or value. It is a string unless it is not valid UTF-8.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a string, or an object with `base64`")]
+pub(crate) enum Data {
+    Text(String),
+    Binary { base64: Base64 },
+}
+
+impl Data {
+    pub(crate) fn new(bytes: &squall_system::Value) -> Self {
+        String::from_utf8(bytes.to_vec())
+            .map_or_else(|error| Data::Binary { base64: Base64(error.into_bytes()) }, Data::Text)
+    }
+
+    pub(crate) fn into_value(self) -> squall_system::Value {
+        match self {
+            Data::Text(text) => text.into(),
+            Data::Binary { base64 } => base64.0.into(),
+        }
+    }
+}
+
+/// A list of node IDs.
+#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[serde(try_from = "Vec<NodeId>", into = "Vec<NodeId>")]
+pub(crate) struct Nodes(pub(crate) NodeSet);
+
+impl TryFrom<Vec<NodeId>> for Nodes {
+    type Error = String;
+
+    fn try_from(ids: Vec<NodeId>) -> Result<Self, String> {
+        match ids.iter().find(|id| !(1..=NodeSet::MAX).contains(id)) {
+            Some(id) => Err(format!("found {id}, expected a node ID from 1 to {}", NodeSet::MAX)),
+            None => Ok(Nodes(ids.into_iter().collect())),
+        }
+    }
+}
+
+impl From<Nodes> for Vec<NodeId> {
+    fn from(nodes: Nodes) -> Self {
+        nodes.0.iter().collect()
+    }
+}
