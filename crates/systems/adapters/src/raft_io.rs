@@ -22,6 +22,10 @@ use squall_system::{
 
 use crate::config::{AdapterConfig, BASIC_RAFT_SETTINGS};
 
+/// A peer that doesn't exist. It keeps a joining node from electing itself before it has a
+/// configuration.
+const PLACEHOLDER_PEER: u64 = squall_system::NodeSet::MAX;
+
 const TICK: Timer = Timer("tick");
 
 /// A `raft-io` node and its adapter state.
@@ -71,7 +75,7 @@ impl System for Node {
         let durable = DurableState { snapshot: replica.snapshot().clone(), ..durable };
         let log = log(durable).map_err(|error| Halt::library(&error))?;
         let settings = config.settings;
-        let config = RaftConfig::new(boot.id, [squall_system::NodeSet::MAX])
+        let config = RaftConfig::new(boot.id, [PLACEHOLDER_PEER])
             .with_seed(boot.random.next_u64())
             .with_election_timeout(settings.election_ticks, 2 * settings.election_ticks)
             .with_heartbeat_interval(settings.heartbeat_ticks)
@@ -215,6 +219,7 @@ impl Node {
         let mut wants_snapshot = false;
         for action in actions {
             match action {
+                Action::Send { to: PLACEHOLDER_PEER, .. } => {}
                 Action::Send { to, message } => effects.send(to, message),
                 Action::ReadReady { id, index } => self.replica.confirm_read(index, id, effects),
                 Action::Snapshot { .. } => wants_snapshot = true,
