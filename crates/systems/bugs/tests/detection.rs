@@ -110,14 +110,15 @@ fn failing_run(id: &str) -> Vec<Event> {
 
 #[test]
 fn explanations_name_the_faulty_step_and_stay_true_with_fewer_raft_events() {
-    for (bug, claim) in [
-        ("send-before-persist-appends", "AckNotPersisted"),
-        ("ack-before-apply", "ReadBeforeApply"),
-        ("snapshot-before-apply", "StateOfOtherIndex"),
-    ] {
+    let cases: [(&str, &[&str]); 3] = [
+        ("send-before-persist-appends", &["AckNotPersisted"]),
+        ("ack-before-apply", &["ReadBeforeApply", "ReadBelowReadIndex"]),
+        ("snapshot-before-apply", &["StateDiverged", "StatesTied"]),
+    ];
+    for (bug, claims) in cases {
         let events = failing_run(bug);
         let explanation = explanations::verify_violations(&events).unwrap().remove(0);
-        let found = explanation.findings.iter().find(|fact| fact.claim.name() == claim);
+        let found = explanation.findings.iter().find(|fact| claims.contains(&fact.claim.name()));
         let mut fact = found.unwrap_or_else(|| panic!("{bug}: {}", explanation.render(8))).clone();
 
         // The verifier rejects the same claim about another step.
@@ -126,7 +127,8 @@ fn explanations_name_the_faulty_step_and_stay_true_with_fewer_raft_events() {
             (event.kind.name(), event.kind.subject().node) == (step.name(), fact.node)
         };
         let other = events.iter().filter(same_kind).find(|event| event.seq != fact.step);
-        fact.step = other.expect("the node took a similar step").seq;
+        let start = events.iter().find(|event| event.kind.subject().node == fact.node);
+        fact.step = other.or(start).expect("the node has started").seq;
         fact.evidence = vec![fact.step];
         assert!(!explanations::holds(&events, events.len() as u64, &fact), "{fact:?}");
 

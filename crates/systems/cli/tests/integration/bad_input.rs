@@ -128,11 +128,10 @@ fn corrupt_trace_is_rejected_with_line_number() {
     assert_rejected(&tmp, &result, &["bad.jsonl", "line ", "truncated"], &files);
 
     let mut flipped = whole.clone();
-    let digit = whole.len() / 2
-        + whole[whole.len() / 2..]
-            .iter()
-            .position(u8::is_ascii_digit)
-            .expect("the trace contains a digit");
+    // Change the time of an event, because descriptive fields such as `contents` aren't hashed.
+    let (half, field) = (whole.len() / 2, br#","t":"#);
+    let offset = whole[half..].windows(field.len()).position(|bytes| bytes == field);
+    let digit = half + offset.expect("the trace contains a time") + field.len() + 3;
     flipped[digit] ^= 1;
     tmp.write("bad.jsonl", &flipped);
     let result = tmp.run(&["replay", "bad.jsonl"]);

@@ -134,8 +134,17 @@ impl TraceBuilder {
         message
     }
 
+    /// Appends the delivery or loss of a message, which is caused by the event that sent it.
+    fn add_fate(&mut self, message: MessageId, kind: EventKind) -> u64 {
+        let sent = self.events.iter().find(|event| event.kind.subject().message == Some(message));
+        let previous = std::mem::replace(&mut self.cause, sent.map(|event| event.seq));
+        let seq = self.add(kind);
+        self.cause = previous;
+        seq
+    }
+
     pub(crate) fn receive(&mut self, message: MessageId, kind: MessageKind) -> u64 {
-        self.add(EventKind::Receive { message, kind, name: None })
+        self.add_fate(message, EventKind::Receive { message, kind, name: None })
     }
 
     /// Sends a message and delivers it immediately.
@@ -151,7 +160,10 @@ impl TraceBuilder {
     }
 
     pub(crate) fn lose(&mut self, message: MessageId, kind: MessageKind) -> u64 {
-        self.add(EventKind::Drop { message, kind, name: None, why: DropReason::Loss, fault: 0 })
+        self.add_fate(
+            message,
+            EventKind::Drop { message, kind, name: None, why: DropReason::Loss, fault: 0 },
+        )
     }
 
     /// Invokes an operation and delivers its first attempt to `node`.
