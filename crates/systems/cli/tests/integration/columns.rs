@@ -39,6 +39,7 @@ const LINES: &[&str] = &[
     "squall crash-test steady --seed 1 --operations 1 --disk-states 1",
     "squall bench-detection no-fsync --trials 2",
     "squall torture --program nosuch",
+    "squall conformance --color never",
     "squall init --system Raft",
     "squall init --system raft",
     "squall init --histories --squall nosuch",
