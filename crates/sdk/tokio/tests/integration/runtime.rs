@@ -176,8 +176,9 @@ fn lock_shared_with_a_real_thread_does_not_change_the_schedule() {
         let _guard = LOCK.lock().unwrap();
         locked.send(()).unwrap();
         released.recv().unwrap();
-        // Give the node time to block. The test also passes if it doesn't.
-        (0..1000).for_each(|_| thread::yield_now());
+        // Give the node time to block; the test also passes if it doesn't. On a busy machine each
+        // yield takes milliseconds, and the node waits for only a second.
+        (0..10).for_each(|_| thread::yield_now());
     });
     is_locked.recv().unwrap();
     let contended = script(move |_, log| {
