@@ -134,9 +134,11 @@ pub fn shrink(
         plan.scenario.recovery = RecoveryBounds::default();
     }
     // The shrunk run has to be conclusive once the bug is fixed, even if some of its faults then
-    // have no effect.
-    for fault in plan.faults.iter_mut().chain(&mut plan.scenario.faults) {
-        fault.optional = true;
+    // have no effect. An assertion presupposes its scripted faults, so they remain required.
+    if !signature.starts_with("assertion/") {
+        for fault in plan.faults.iter_mut().chain(&mut plan.scenario.faults) {
+            fault.optional = true;
+        }
     }
     let plan = &plan;
     let mut search = Search::new(plan, signature, run, on_progress)?;

@@ -5,12 +5,14 @@ use squall_scenario::{Plan, RandomSource, Reseed, parse_scenario};
 use squall_testbed::explore::explore;
 
 /// A follower serves a local read before it has applied a write. The failure depends on the delay
-/// of one message.
+/// of one message. The event limit ends the run before the final power failure, after which local
+/// reads are nearly always stale.
 const STALE_READ: &str = r#"
     name = "stale"
     about = "x"
     profile = "raftexample"
     fault = []
+    limits = { events-max = 800 }
     cluster = { nodes = 3, clients = 2 }
     workload = { read = "local", sessions = false, keys = 1 }
     op = [

@@ -70,7 +70,7 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         repeated: plan.verify.should_verify(seed),
         counters: vec![("elections", seed % 5), ("events", seed)],
         coverage: if seed.is_multiple_of(3) {
-            vec![sighting("two-leaders", seed)]
+            vec![sighting("two-leaders", seed + 1)]
         } else {
             Vec::new()
         },
@@ -336,7 +336,10 @@ fn missing_expected_failure_fails_the_sweep() {
         "{message}"
     );
     assert_eq!(missed.conclusion, SweepVerdict::Failure);
-    assert!(squall_sweep::text::render(&missed).contains("! missed  b should fail"), "{missed:?}");
+    assert!(
+        squall_sweep::text::render(&missed).contains("! missed  b is expected to fail"),
+        "{missed:?}"
+    );
     assert!(squall_sweep::junit(&missed, &["sut"]).contains("expected/missed"));
     // With fewer runs than `within`, the failure isn't reported as missed.
     assert!(
@@ -403,7 +406,7 @@ fn mismatched_records_are_rejected() {
     short.push(run(&ours, 0, "a", 0));
     set.read("short", short.to_json_lines().as_bytes()).expect("reading from memory cannot fail");
     assert!(
-        matches!(&set.rejected()[1].reason, RecordError::Corrupt(how) if how.contains("2 seeds of a"))
+        matches!(&set.rejected()[1].reason, RecordError::Corrupt(how) if how.contains("2 seeds of scenario a"))
     );
     assert!(!set.contains(0));
 }
