@@ -112,6 +112,11 @@ impl<A: Application> Server<A> {
     }
 
     async fn read(&self, request: RequestId, key: Key) -> Result<Reply, Reply> {
+        // Decide this first, because the leader may be deposed while it serves the read.
+        let is_exempt = self.tracker.workarounds.allow_reads_behind_commit
+            && self
+                .tracker
+                .read(|state| state.role() == Role::Leader && state.is_catching_up_after_restart());
         let value = self.application.read(&self.raft, key).await.map_err(|error| {
             failed(
                 &error,
@@ -121,10 +126,6 @@ impl<A: Application> Server<A> {
         // The exact index at which the application read its state is unknown. An upper bound can
         // hide a stale read from the index-based checks, but never makes a correct read fail them.
         let (index, path) = (self.tracker.read(|state| state.applying), self.read_path);
-        let is_exempt = self.tracker.workarounds.allow_reads_behind_commit
-            && self
-                .tracker
-                .read(|state| state.role() == Role::Leader && state.is_catching_up_after_restart());
         if !is_exempt {
             self.tracker.node.emit(RaftEvent::Read { request, path, index });
         }
