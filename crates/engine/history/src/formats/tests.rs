@@ -97,7 +97,7 @@ fn empty_input_is_rejected() {
         assert!(rejection(text.as_bytes()).contains("the file is empty"), "{text:?}");
     }
     for text in ["[]", "[ ]\n", "()", "; a comment\n", "#_ {:process 0}"] {
-        assert!(rejection(text.as_bytes()).contains("no operation"), "{text:?}");
+        assert!(rejection(text.as_bytes()).contains("the history contains no "), "{text:?}");
     }
 }
 

@@ -151,5 +151,5 @@ fn exhausted_limits_give_unknown_with_reason() {
     let UnexplainedVerdict::Unknown(why) = check_linearizable(&history, limits) else {
         panic!("expected an unknown result")
     };
-    assert!(why.contains("of memory"), "{why}");
+    assert!(why.contains("memory limit"), "{why}");
 }

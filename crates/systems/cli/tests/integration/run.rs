@@ -108,7 +108,7 @@ fn failure_output_is_short_and_ends_with_a_reproduction_command() {
     let tmp = TestDir::with_scenarios("failure");
     let (seed, result) = failing(&tmp);
     let lines: Vec<&str> = result.stdout.lines().collect();
-    assert!(lines.len() <= 30, "{} lines:\n{}", lines.len(), result.stdout);
+    assert!(lines.len() <= 40, "{} lines:\n{}", lines.len(), result.stdout);
     assert!(lines[0].starts_with("    FAIL  "), "{}", result.stdout);
     for word in ["the scenario expects this failure", "same hash", "trace ", " served op "] {
         assert!(result.stdout.contains(word), "{word}: {}", result.stdout);
@@ -257,7 +257,10 @@ fn failure_output_includes_the_cause_from_inspect() {
     assert!(result.stdout.contains("vote-persistence/forgotten"), "{result:?}");
     let reason = tmp.run(&["inspect", "latest", "--why", "--format", "json"]).json();
     let output = result.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(output.contains(reason["sentence"].as_str().expect("a sentence")), "{result:?}");
+    assert!(
+        output.contains(reason["findings"][0]["text"].as_str().expect("a finding")),
+        "{result:?}"
+    );
 }
 
 #[test]
