@@ -517,7 +517,10 @@ impl Checker {
         if !matches!(event.note, RaftEvent::Conf { .. }) {
             self.config_safety.observe(event, replica, &mut self.violation_log);
         }
-        for (seq, note) in self.pending_configs.observe(event, replica) {
+        let reported = self.violation_log.reported;
+        let knows_commits =
+            reported.contains_all(inputs::COMMIT) || reported.contains_all(inputs::APPLY);
+        for (seq, note) in self.pending_configs.observe(event, replica, knows_commits) {
             let event = NodeEvent { seq, note: &note, ..event };
             if self.membership.observe_committed(&note) {
                 self.config_safety.restart_from(*self.membership.configuration());

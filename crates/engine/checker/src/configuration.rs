@@ -107,15 +107,18 @@ impl PendingConfigs {
     /// Processes a Raft event, and returns the configuration events that have become committed as a
     /// result, with their sequence numbers. `replica` must already have been updated with the
     /// event.
+    ///
+    /// `knows_commits` is false if the system reports neither commits nor applied entries. Every
+    /// configuration then counts as committed, because it would otherwise be held back forever.
     pub(crate) fn observe(
         &mut self,
         event: NodeEvent<'_>,
         replica: &Replica,
+        knows_commits: bool,
     ) -> Vec<(u64, RaftEvent)> {
         let waiting = &mut self.0[event.node];
         match *event.note {
             RaftEvent::Conf { index, .. } => {
-                let knows_commits = replica.commit > 0 || replica.applied > 0;
                 let is_open = knows_commits
                     && index > replica.commit.max(replica.applied)
                     && replica.log.entry(index).is_some();
