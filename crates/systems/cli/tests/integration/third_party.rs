@@ -44,7 +44,7 @@ fn custom_model_is_generated_and_checked() {
     let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/not-linearizable"), "{result:?}");
-    assert!(result.stdout.contains("which no order"), "{result:?}");
+    assert!(result.stdout.contains("in any order of the calls"), "{result:?}");
     let result = run(&tmp, "", &["check", "latest"]);
     assert!(result.code == 100 && result.stdout.contains("transfer"), "{result:?}");
     assert_eq!(run(&tmp, "", &["run", "s.toml", "--dry-run"]).code, 0);
