@@ -20,7 +20,7 @@ fn suggested_inspect_command_explains_the_failure() {
     let reason = dir.run(&words[2..]);
     let message = reason.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
-        reason.code == 0 && message.contains("without confirmation from a quorum"),
+        reason.code == 0 && message.contains("op c1.2 returns ok -> absent (local) from n4"),
         "{reason:?}"
     );
     // Every kind of reference in the explanation is a valid `--why` target.
