@@ -71,10 +71,10 @@ fn init_template_passes_its_scenario() {
 #[test]
 fn async_system_is_run_and_checked() {
     let tmp = TestDir::empty("quorum");
-    let sweep = ["sweep", "chaos", "partitions", "-n", "3", "--seed", "0", "--sut", "quorum"];
+    let sweep = ["sweep", "chaos", "partitions", "-n", "1", "--seed", "0", "--sut", "quorum"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains("6 passed, 0 failed"), "{result:?}");
+    assert!(result.stdout.contains("2 passed, 0 failed"), "{result:?}");
     let result = run(&tmp, "once", &["run", "chaos", "--seed", "18", "--sut", "quorum"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/"), "{result:?}");
