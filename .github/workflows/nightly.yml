@@ -15,11 +15,15 @@ jobs:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with:
+          go-version: "1.26"
+          cache: false
       - name: Install Slurm, etcd's sources and the cross-compilers
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends \
-            slurmctld slurmd slurm-client munge python3-venv golang-etcd-server-dev \
+            slurmctld slurmd slurm-client munge gdb python3-venv golang-etcd-server-dev \
             gcc-i686-linux-gnu libc6-dev-i386-cross \
             gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
           rustup target add i686-unknown-linux-gnu aarch64-unknown-linux-gnu
