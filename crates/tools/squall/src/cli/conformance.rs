@@ -121,7 +121,7 @@ fn check(plan: &Plan) -> Result<RunReport, String> {
         let message = format::wrap(&violation.message, 2, 2);
         let mut text = format!("{}\n\n  {message}\n", violation.signature());
         let exchanges = exchanges.lock().unwrap_or_else(PoisonError::into_inner);
-        // A node keeps running after misordered events, so its last exchange says nothing then.
+        // A node keeps running after misordered events, so its last exchange is not relevant.
         let stopped = violation.nodes.first().filter(|_| violation.check == "sut");
         if let Some((node, lines)) = stopped.and_then(|node| exchanges.get_key_value(node)) {
             text += &format!("\n  The last exchange with n{node}:\n  {}\n", lines.join("\n  "));

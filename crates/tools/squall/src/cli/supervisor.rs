@@ -168,7 +168,7 @@ fn describe_failure(
     format!("{label}  {signature}  {scenario}  seed {seed}\n\n  {cause}\n\n  {advice}\n")
 }
 
-/// Starts the thread that ends the child if a node hangs or the supervisor is gone.
+/// Starts a watchdog thread that exits the child if a node hangs or the supervisor dies.
 fn start_watchdog(status: &'static File, hang_limit: Duration) {
     static CALLS: AtomicU64 = AtomicU64::new(0);
     squall_system::panics::count_calls(&CALLS);
