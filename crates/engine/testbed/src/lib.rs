@@ -39,6 +39,7 @@ mod probes;
 mod recorder;
 mod run;
 pub mod shrink;
+mod timing;
 mod workload;
 mod world;
 

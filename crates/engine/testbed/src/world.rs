@@ -40,6 +40,7 @@ use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperati
 use crate::phase::{Phase, PhaseState};
 use crate::probes::Probes;
 use crate::recorder::{Prefix, Recorder};
+use crate::timing::obstacle_to_progress;
 use transport::Transport;
 
 pub(crate) use transport::Arrival;
@@ -626,7 +627,21 @@ impl<'a, M> World<'a, M> {
     /// The violation cites one event as evidence. In order of preference, this is the event at
     /// which the stall was detected, the invocation of the affected operation, or the start of the
     /// phase.
+    ///
+    /// If the scenario's baseline conditions can stall a correct system too, the run is inconclusive
+    /// instead, unless the scenario sets `limits.require-progress`.
     pub(crate) fn fail_liveness(&mut self, failure: LivenessFailure) {
+        let scenario = self.scenario();
+        let is_stall = !matches!(failure.kind, Liveness::Backlog | Liveness::Livelock);
+        let timeout = self.effective_plan.election_timeout();
+        if is_stall
+            && !scenario.limits.require_progress
+            && let Some(obstacle) = obstacle_to_progress(scenario, timeout, &self.rng.original)
+        {
+            let reason = format!("the cluster stalled, but so could a correct one: {obstacle}");
+            self.cut_off(Some(reason));
+            return;
+        }
         if self.recorder.checker.is_history_pruned() {
             // The invocation to cite may have been pruned, so the run has to be repeated.
             self.recorder.events.abandon();

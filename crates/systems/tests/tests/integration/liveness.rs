@@ -130,6 +130,41 @@ fn detects_missing_election_in_fault_phase() {
 }
 
 #[test]
+fn stall_caused_by_the_baseline_conditions_is_inconclusive() {
+    let slow = "{ dist = 'fixed', value = '200ms' }";
+    let regions = "[[net.link]]\ngroups = [['n1', 'n2'], ['n3', 'n4'], ['n5']]";
+    for (conditions, remedy) in [
+        (
+            "workload = { op-timeout = '15ms', attempt-timeout = '15ms' }",
+            "`workload.attempt-timeout`",
+        ),
+        ("workload = { sessions = false, attempt-timeout = '10ms' }", "`workload.attempt-timeout`"),
+        (&format!("net.delay = {slow}"), "`node.election-ticks`"),
+        (&format!("{regions}\ndelay = {slow}"), "`node.election-ticks`"),
+        ("disk.sync = { dist = 'fixed', value = '500ms' }", "`node.election-ticks`"),
+        ("disk.stall = 0.5", "`node.election-ticks`"),
+        ("net.bandwidth = 1000", "`node.election-ticks`"),
+        ("cluster.cpu-bandwidth = 1000", "`node.election-ticks`"),
+        ("net.corrupt = 0.9", "`loss` or `corrupt`"),
+        (&format!("{regions}\nloss = 1"), "`loss` or `corrupt`"),
+        ("net.message-bytes-max = 1000\nworkload.value-bytes = 2000", "`net.message-bytes-max`"),
+    ] {
+        let verdict = verdict(NOTHING, &scenario(conditions), 1);
+        let is_explained = matches!(&verdict, Verdict::Unknown(reason) if reason.ends_with(remedy));
+        assert!(is_explained, "{conditions}: {verdict:?}");
+    }
+    let required = scenario(&format!("limits.require-progress = true\nnet.delay = {slow}"));
+    assert_eq!(found(verdict(NOTHING, &required, 1)).0, "liveness/no-progress");
+}
+
+#[test]
+fn slow_minority_does_not_excuse_a_stall() {
+    let far = "[[net.link]]\ngroups = [['n1', 'n2', 'n3'], ['n4', 'n5']]\n\
+               delay = { dist = 'fixed', value = '200ms' }";
+    assert_eq!(found(verdict(NO_VOTES, &scenario(far), 1)).0, "liveness/no-progress");
+}
+
+#[test]
 fn detects_missing_commits_in_fault_phase() {
     let quiet = scenario("[limits]\nduration = \"8s\"");
     let (signature, message) = found(verdict(NO_ACKNOWLEDGEMENTS, &quiet, 1));
