@@ -23,6 +23,8 @@ pub(crate) struct Clock {
     local_time: Nanos,
     /// The ID of the fault that set the drift, or 0 if there is none.
     pub(crate) fault: u32,
+    /// The virtual time at which the drift was set.
+    pub(crate) drift_since: Nanos,
 }
 
 impl Clock {
@@ -48,7 +50,7 @@ impl Clock {
     /// slows the clock.
     pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: u32) {
         assert!(rate > -MILLION, "a drift of {rate} ppm would stop the clock");
-        *self = Clock { rate, since: at, local_time: self.read(at), fault };
+        *self = Clock { rate, since: at, local_time: self.read(at), fault, drift_since: at };
     }
 
     /// Moves the clock by `by` nanoseconds at virtual time `at`, saturating at zero.

@@ -4,6 +4,7 @@ use squall_scenario::{ClockSkewDirection, Drift, Jump, TickStall};
 use squall_system::System;
 use squall_trace::{FaultDetail, FaultId};
 
+use super::missed::MissReason;
 use super::{Inject, Injection, Injector, StartResult};
 
 /// Makes each targeted node's clock drift at its own random rate.
@@ -17,7 +18,14 @@ impl<S: System> Inject<S> for Drift {
         for id in injector.require_targets(self.target, stream)?.iter() {
             let amount = stream.uniform_between(self.rate.0.into(), self.rate.1.into());
             let rate = signed(amount, *stream.choose(&self.directions));
+            let old = injector.cluster[id].clock;
             injector.cluster[id].clock.drift(now, rate, injection.number);
+            if old.fault != 0
+                && old.drift_since == now
+                && injector.cluster.iter().all(|node| node.clock.fault != old.fault)
+            {
+                injector.world.misses_mut().record(old.fault, MissReason::Replaced);
+            }
             detail = detail.with_number(format!("n{id}_ppm"), rate);
             detail.nodes.insert(id);
         }

@@ -127,6 +127,8 @@ pub(crate) enum MissReason {
     NoInput,
     /// No timer expired while the node's timers were stalled.
     NoTimer,
+    /// Another fault replaced the clock drift before any time had passed.
+    Replaced,
     /// The client was still waiting for one of its earlier operations.
     ClientBusy,
     /// The fault phase had already ended.
@@ -168,6 +170,7 @@ impl MissReason {
             MissReason::NoClientOperation => "it affected no client operation".to_owned(),
             MissReason::NoInput => "the node had nothing to process during the pause".to_owned(),
             MissReason::NoTimer => "no timer expired during the stall".to_owned(),
+            MissReason::Replaced => "another `drift` fault replaced it immediately".to_owned(),
             MissReason::ClientBusy => {
                 "the client's earlier operations lasted until the end of the fault phase".to_owned()
             }

@@ -57,6 +57,23 @@ fn second_stop_is_missed() {
 }
 
 #[test]
+fn immediately_replaced_drift_is_missed() {
+    let drift = |at: &str, target: &str| {
+        format!("drift = {{ at = \"{at}\", for = \"1s\", target = \"{target}\", rate = 0.1 }}")
+    };
+    let missed = |first: String| {
+        run(&scenario(&[&first, &drift("1s", "n1")], "[limits]\nduration = \"2s\"")).missed
+    };
+    let [fault] = &missed(drift("1s", "n1"))[..] else { panic!("expected one missed fault") };
+    assert_eq!(
+        (&*fault.id, &*fault.reason),
+        ("f1", "another `drift` fault replaced it immediately")
+    );
+    assert_eq!(missed(drift("1s", "all")), []);
+    assert_eq!(missed(drift("900ms", "n1")), []);
+}
+
+#[test]
 fn fault_over_budget_is_missed() {
     let crash = |at: &str, node: &str| {
         format!("crash = {{ at = \"{at}\", for = \"1s\", node = \"{node}\" }}")
