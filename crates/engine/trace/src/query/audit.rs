@@ -8,11 +8,11 @@
 use std::collections::BTreeSet;
 
 use squall_system::{
-    EntryKind, MessageKind, Nanos, NodeSet, RaftEvent, RaftEventKind, ReadPath, Role,
+    EffectKind, EntryKind, MessageKind, Nanos, NodeSet, RaftEvent, RaftEventKinds, ReadPath, Role,
 };
 
 use super::{Number, Predicate, Query};
-use crate::event::{Event, EventKind};
+use crate::event::{CrashKind, Event, EventKind, Phase};
 use crate::text::{describe_event, format_time};
 
 /// The numbers of nodes, clients and planned faults in a run.
@@ -130,19 +130,15 @@ impl FilterAudit {
         }
     }
 
-    /// Checks text that no event contained. Only Raft events have a fixed vocabulary; the others
-    /// can contain names, values and messages that the system or the scenario chooses.
+    /// Checks text that no event contained. Only some kinds of event have a fixed vocabulary;
+    /// the others can contain names, values and messages that the system or the scenario chooses.
     fn text_objection(&self, text: &str) -> Option<String> {
         if !self.has_kind {
             return Some(format!(
                 "no event contains \"{text}\"; check the spelling, and add a `k:` condition"
             ));
         }
-        let is_raft = |kind: &&str| RaftEventKind::named(kind).is_some();
-        if !self.kinds.iter().all(is_raft) {
-            return None;
-        }
-        let vocabulary = vocabulary(&self.kinds);
+        let vocabulary = vocabulary(&self.kinds)?;
         let word = words(text).find(|word| !vocabulary.contains(word))?;
         Some(format!("events of this kind never contain \"{word}\""))
     }
@@ -161,13 +157,39 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphabetic())
 }
 
-/// Returns lowercase text that contains every word that a Raft event of these kinds can contain.
-fn vocabulary(kinds: &[&str]) -> String {
-    let events = examples().into_iter().map(|raft_event| EventKind::Raft { node: 1, raft_event });
-    let lines =
-        events.filter(|kind| kinds.contains(&kind.name())).map(|kind| describe_event(&kind));
+/// Returns lowercase text that contains every word that an event of these kinds can contain, or
+/// `None` if one of them can contain arbitrary text.
+fn vocabulary(kinds: &[&str]) -> Option<String> {
+    let examples = fixed_vocabulary_examples();
     // The time and the node precede each description, as in `1.5s n1`.
-    lines.fold("s n".to_owned(), |all, line| all + " " + &line.to_lowercase())
+    let mut text = "s n".to_owned();
+    for kind in kinds {
+        let mut events = examples.iter().filter(|event| event.name() == *kind).peekable();
+        events.peek()?;
+        events.for_each(|event| text.extend([" ", &describe_event(event).to_lowercase()]));
+    }
+    Some(text)
+}
+
+/// Returns events that together produce every wording of the kinds with a fixed vocabulary.
+fn fixed_vocabulary_examples() -> Vec<EventKind> {
+    let node = 1;
+    let mut all: Vec<_> =
+        examples().into_iter().map(|raft_event| EventKind::Raft { node, raft_event }).collect();
+    all.extend(Phase::ALL.map(|name| EventKind::Phase { name }));
+    let reports = RaftEventKinds::NONE;
+    all.extend([0, 1].map(|incarnation| EventKind::Start { node, incarnation, reports }));
+    for how in CrashKind::ALL {
+        all.extend(EffectKind::ALL.map(Some).map(|during| EventKind::Crash {
+            node,
+            how,
+            fault: 1,
+            during,
+            lost_bytes: 2,
+            torn_writes: 2,
+        }));
+    }
+    all
 }
 
 /// Returns Raft events that together produce every wording.
@@ -212,6 +234,7 @@ fn examples() -> Vec<RaftEvent> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use squall_system::RaftEventKind;
 
     use super::*;
     use crate::line::arbitrary::event;
@@ -225,8 +248,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_of_a_raft_event_is_never_rejected(event in event()) {
-            if matches!(event.kind, EventKind::Raft { .. }) {
+        fn text_of_an_actual_event_is_never_rejected(event in event()) {
+            if vocabulary(&[event.kind.name()]).is_some() {
                 let text = format!("k:{} \"{}\"", event.kind.name(), format_event_line(&event));
                 let audit = FilterAudit::new(&Query::parse(&text).unwrap());
                 prop_assert_eq!(audit.why_unmatchable(RunSize::default()), None);

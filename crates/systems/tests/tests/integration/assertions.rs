@@ -50,6 +50,8 @@ fn filter_that_cannot_match_is_inconclusive() {
     for (filter, reason) in [
         ("k:raft.role \"is leadr\"", "events of this kind never contain \"leadr\""),
         ("k:raft.commit leader", "events of this kind never contain \"leader\""),
+        ("k:node.crash powr", "events of this kind never contain \"powr\""),
+        ("k:node.start rebooted", "events of this kind never contain \"rebooted\""),
         ("leadr", "check the spelling, and add a `k:` condition"),
         ("k:raft.role node:n4", "n4 does not exist"),
         ("client:c3", "c3 does not exist"),
