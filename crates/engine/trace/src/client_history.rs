@@ -8,6 +8,9 @@ use squall_history::formats::{
 use crate::event::{Event, EventKind};
 use crate::read::{TraceError, open_trace};
 
+/// The number of copies of an operation's values that exist while a trace is checked.
+const VALUE_COPIES: u64 = 3;
+
 /// Adds `event` to `history` if it is the invocation or completion of a client operation, and
 /// ignores it otherwise.
 pub fn add_to_history(history: &mut HistoryBuilder, event: &Event) {
@@ -22,35 +25,50 @@ pub fn add_to_history(history: &mut HistoryBuilder, event: &Event) {
 
 /// Parses a client history from a Squall trace or from any format that `squall_history` can import.
 ///
+/// A compressed trace can hold far more operations than its size suggests. Returns `None` as soon as
+/// they would need more than `memory_max` bytes. For other formats, use
+/// [`formats::estimate_memory`] beforehand.
+///
 /// # Errors
 ///
 /// Returns the first error in the input, with its line number. A truncated trace is an error.
 pub fn read_history(
     bytes: &[u8],
     hints: &FormatHints,
-) -> Result<ImportedHistory, HistoryFileError> {
+    memory_max: u64,
+) -> Result<Option<ImportedHistory>, HistoryFileError> {
     let plain = formats::strip_bom(bytes);
     match hints.format.map_or_else(|| formats::detect_format(plain), Ok)? {
-        HistoryFormat::Trace => history_from_trace(plain, hints)?.validate(hints),
-        _ => formats::parse_history(bytes, hints),
+        HistoryFormat::Trace => {
+            let history = history_from_trace(plain, hints, memory_max)?;
+            history.map(|history| history.validate(hints)).transpose()
+        }
+        _ => formats::parse_history(bytes, hints).map(Some),
     }
 }
 
 fn history_from_trace(
     bytes: &[u8],
     hints: &FormatHints,
-) -> Result<ImportedHistory, HistoryFileError> {
+    memory_max: u64,
+) -> Result<Option<ImportedHistory>, HistoryFileError> {
     let wrong = |error: TraceError| {
         let column = error.column.map_or(String::new(), |column| format!("column {column}: "));
         HistoryFileError::new(error.line, format!("{column}{}", error.message))
     };
     let mut reader = open_trace(bytes).map_err(wrong)?;
     let mut builder = HistoryBuilder::new();
-    let mut lines = 1;
+    let (mut lines, mut memory) = (1, 0);
     for line in &mut reader {
         let line = line.map_err(wrong)?;
         lines = line.number;
-        if let Some(event) = line.event {
+        if let Some(event) = line.event
+            && matches!(event.kind, EventKind::Invoke { .. } | EventKind::Return { .. })
+        {
+            memory += formats::OPERATION_BYTES / 2 + VALUE_COPIES * line.text.len() as u64;
+            if memory > memory_max {
+                return Ok(None);
+            }
             add_to_history(&mut builder, &event);
         }
     }
@@ -60,4 +78,5 @@ fn history_from_trace(
     }
     ImportedHistory::from_recorded(builder.finish(), HistoryFormat::Trace)
         .resolve_initial_value(hints)
+        .map(Some)
 }

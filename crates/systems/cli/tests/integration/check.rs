@@ -236,6 +236,18 @@ fn history_larger_than_the_memory_limit_is_not_loaded() {
 }
 
 #[test]
+fn memory_limit_applies_to_the_contents_of_a_compressed_trace() {
+    let tmp = TestDir::with_scenarios("check-compressed");
+    let run = "run single-node --seed 1 --trace large.jsonl.zst --set limits.duration=1s \
+               --set workload.value-bytes=100000";
+    let result = tmp.run(&run.split(' ').collect::<Vec<_>>());
+    assert_eq!(result.code, 0, "{result:?}");
+    let result = tmp.run(&["check", "large.jsonl.zst", "--check-memory", "32MiB"]);
+    assert_eq!(result.code, 5, "{result:?}");
+    assert!(result.stderr.contains("raise --check-memory"), "{result:?}");
+}
+
+#[test]
 fn read_of_nil_warns_unless_it_is_checked() {
     let tmp = TestDir::empty("check-nil");
     tmp.write(

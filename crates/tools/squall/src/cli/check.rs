@@ -42,7 +42,7 @@ const PROCESS_BYTES: u64 = 24 << 20;
 /// Runs `squall check` and returns its exit code.
 pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
     let (path, bytes) = read_within(&args.target, &args.history)?;
-    let found = parse(&path, &bytes, &args.history.hints())?;
+    let found = parse(&path, &bytes, &args.history.hints(), args.history.effort.input_limit())?;
     let started = Instant::now();
     if !args.output.quiet {
         output::eprint_line(&banner(&path, &found, color.on_stderr()));
@@ -95,7 +95,8 @@ fn export_history(
     color: Color,
 ) -> Result<u8, CommandError> {
     let (path, bytes) = read(&args.target)?;
-    let found = parse(&path, &bytes, &FormatHints { format: args.from, ..FormatHints::default() })?;
+    let hints = FormatHints { format: args.from, ..FormatHints::default() };
+    let found = parse(&path, &bytes, &hints, u64::MAX)?;
     let count =
         format::format_count(found.history.operations.len() as u64, "operation", "operations");
     write_export(args, &count, &|out| write(&found.history, out), color)
@@ -138,7 +139,7 @@ pub(crate) fn read_within(
     target: &str,
     args: &HistoryArgs,
 ) -> Result<(PathBuf, Vec<u8>), CommandError> {
-    let limit = args.effort.check_memory.max(32 << 20) - PROCESS_BYTES;
+    let limit = args.effort.input_limit();
     let (path, bytes) = read_at_most(target, (limit / 2).min(MAX_HISTORY_BYTES))?;
     let format = args.from.or_else(|| formats::detect_format(&bytes).ok());
     match format.is_some_and(|format| formats::estimate_memory(&bytes, format) > limit) {
@@ -184,13 +185,17 @@ fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), Comm
     Ok((path, bytes))
 }
 
-/// Parses a history in any supported format. `path` is only used in error messages.
+/// Parses a history in any supported format, within `memory_max` bytes including the input. `path`
+/// is only used in error messages.
 pub(crate) fn parse(
     path: &Path,
     bytes: &[u8],
     hints: &FormatHints,
+    memory_max: u64,
 ) -> Result<ImportedHistory, CommandError> {
-    let read = |hints: &FormatHints| squall_trace::client_history::read_history(bytes, hints);
+    let available = memory_max.saturating_sub(bytes.len() as u64);
+    let read =
+        |hints: &FormatHints| squall_trace::client_history::read_history(bytes, hints, available);
     read(hints)
         .or_else(|problem| {
             // Detection only knows the built-in models, so try the custom ones in turn.
@@ -202,7 +207,8 @@ pub(crate) fn parse(
             let read_as = |model| read(&FormatHints { model: Some(model), ..hints.clone() }).ok();
             custom.find_map(read_as).ok_or(problem)
         })
-        .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))
+        .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))?
+        .ok_or_else(|| exceeds_memory_limit(path))
 }
 
 /// Checks a history for linearizability, within the given time and memory limits.
@@ -273,6 +279,11 @@ pub(crate) struct CheckLimits {
 }
 
 impl CheckLimits {
+    /// Returns the memory that the input file and its parsed history may use, in bytes.
+    pub(crate) fn input_limit(self) -> u64 {
+        self.check_memory.max(32 << 20) - PROCESS_BYTES
+    }
+
     /// Accounts for an input file that stays in memory during the check.
     pub(crate) fn after_reading(self, input: &[u8]) -> CheckLimits {
         CheckLimits { input_bytes: input.len() as u64, ..self }

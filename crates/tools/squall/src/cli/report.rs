@@ -158,7 +158,7 @@ fn from_history(
     /// The time limit for finding linearization points. It is short because the points are only an
     /// illustration.
     const MAX_ORDER_TIME: Duration = Duration::from_secs(10);
-    let found = check::parse(path, bytes, &args.hints())?;
+    let found = check::parse(path, bytes, &args.hints(), args.effort.input_limit())?;
     check::print_warnings(&found);
     let effort = args.effort.after_reading(bytes);
     let verdict = check::check_history(&found, effort);
