@@ -141,6 +141,8 @@ type Option struct {
 	Max     uint64 `json:"max,omitempty"`
 	// PerNode allows a restart fault to change the option on one node.
 	PerNode bool `json:"per_node,omitempty"`
+	// NotSampled is the reason why swarm testing must not vary the option, if there is one.
+	NotSampled string `json:"not_sampled,omitempty"`
 }
 
 // BoolOption declares an option that is read with [Node.Bool].

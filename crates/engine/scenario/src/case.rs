@@ -135,6 +135,7 @@ impl Case {
         let mut scenario = Scenario {
             description: title.clone(),
             draws: Vec::new(),
+            sample_options: false,
             swarm: Vec::new(),
             faults: faults.iter().map(readable).collect(),
             required_coverage: Vec::new(),

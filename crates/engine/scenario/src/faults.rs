@@ -11,6 +11,7 @@
 //! The behavior of the faults is implemented by the nemesis in `squall-testbed`, which fails to
 //! compile if a kind is missing.
 
+mod aim;
 mod clock;
 mod declare;
 mod disk;
@@ -32,6 +33,7 @@ use squall_system::options::Ppm;
 use squall_system::{ClientId, ConfChange, ConfTransition, ConfigOverrides, Nanos, NodeId};
 
 use crate::parse::reader::{Reader, Table};
+pub use aim::Aim;
 pub use clock::ClockSkewDirection;
 pub use declare::DurationSemantics;
 use declare::faults;
@@ -114,6 +116,12 @@ faults! { $
         shape: Vec<LinkSelector> => LinkSelector = shape::Shapes<false>,
         /// Whether messages that are already in flight when the clog starts are held too.
         in_flight: bool => bool = links::InFlight,
+    }
+
+    /// Holds back the one message whose `msg.send` event triggered the fault, then delivers it.
+    Hold = "hold", DurationSemantics::Lasting, {
+        /// Whether the message is delivered on time and a duplicate is held instead.
+        copy: bool => bool = links::HoldsCopy,
     }
 
     /// Repeatedly cuts and heals the same links.
@@ -251,6 +259,24 @@ impl Fault {
             Fault::Links(Links { shape, .. }) => shape.as_ref(),
             _ => None,
         }
+    }
+
+    /// Returns the links that a network fault selects, like [`Fault::link_selector`].
+    pub fn link_selector_mut(&mut self) -> Option<&mut LinkSelector> {
+        match self {
+            Fault::Partition(Partition { shape })
+            | Fault::Clog(Clog { shape, .. })
+            | Fault::Flap(Flap { shape, .. }) => Some(shape),
+            Fault::Links(Links { shape, .. }) => shape.as_mut(),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if the fault acts on the message or the nodes of the event that triggers it.
+    #[must_use]
+    pub fn needs_trigger(&self) -> bool {
+        matches!(self, Fault::Hold(_))
+            || self.clone().targets_mut().iter().any(|target| target.needs_trigger())
     }
 
     /// Returns the clients that the fault refers to by name.

@@ -215,6 +215,9 @@ impl Scenario {
         if !self.links.is_empty() {
             fields["net"]["link"] = self.links.iter().map(LinkOptions::document).collect();
         }
+        if self.sample_options {
+            fields["sample-options"] = true.into();
+        }
         if !self.draws.is_empty() {
             fields["draw"] = draw::document(&self.draws);
         }

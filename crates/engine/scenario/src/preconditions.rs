@@ -43,7 +43,7 @@ fn satisfies(scenario: &Scenario, precondition: Precondition) -> bool {
             net.loss > 0
                 || net.duplicate > 0
                 || net.reorder > 0
-                || has_fault_kind(scenario, &["links", "clog"])
+                || has_fault_kind(scenario, &["links", "clog", "hold"])
         }
         Precondition::Disk => {
             let disk = &scenario.disk;

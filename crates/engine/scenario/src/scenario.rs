@@ -50,6 +50,9 @@ pub struct Scenario {
     pub budget: FaultBudget,
     /// The scenario options that vary by seed, from the `[[draw]]` tables.
     pub draws: Vec<SampledOptions>,
+    /// Whether [`Scenario::add_declared_options`] has yet to add the options of the system under
+    /// test to `draws`.
+    pub sample_options: bool,
     /// The generators of random faults.
     pub swarm: Vec<RandomFaultGenerator>,
     /// The scripted faults.
@@ -128,6 +131,9 @@ options! {
         /// Raft assumes stable storage (Raft §5.1), so any value above 0 can make a correct system
         /// fail.
         pub silent_loss: u64 = 0, OptionKind::Int(0, NodeSet::MAX);
+        /// Whether clocks may drift and jump. Leases assume bounded clock error, so a scenario that
+        /// samples the read mode turns this off together with lease reads.
+        pub clock_errors: bool = true, OptionKind::Flag, if changed;
     }
 }
 

@@ -30,7 +30,15 @@ const DRAW: &str = "Scenario options that vary by seed. Each table maps quoted k
      \"cluster.nodes\", to lists of values. If a table has several keys, each seed takes the \
      value at the same position from every list.";
 
+const SAMPLE_OPTIONS: &str = "Whether each seed also samples the options that the system under test \
+    declares, except those that the scenario sets or draws. A random `restart` then also samples \
+    new values for the node settings that it may change.";
+
 const ASSERT: &str = "Assertions on the number of events that match a filter within a time window.";
+
+const TARGET: &str = "A node name, or one of \"leader\", \"follower\", \"non-voter\", \"any\" and \"all\". \
+     In a triggered fault, \"subject\" is the node at which the event occurred, and \"peer\" is the \
+     other node that it involves.";
 
 const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. majority-ring: every \
      node reaches a different majority. bridge: splits the nodes into two groups, with one node \
@@ -78,6 +86,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
             ("net", LinkOptions::network_schema()),
             ("disk", DiskOptions::schema()),
             ("budget", FaultBudget::schema()),
+            property("sample-options", build::flag(), SAMPLE_OPTIONS),
             ("draw", draw()),
             (
                 "swarm",
@@ -247,14 +256,13 @@ fn definitions() -> Value {
             such as \"n2\"." },
         "target": {
             "type": "string",
-            "pattern": "^(leader|follower|any|all|n[1-9][0-9]*)$",
-            "description": "A node name, or one of \"leader\", \"follower\", \"any\" and \"all\".",
+            "pattern": "^(leader|follower|any|all|non-voter|subject|peer|n[1-9][0-9]*)$",
+            "description": TARGET,
         },
         "endpoint": {
             "type": "string",
-            "pattern": "^(leader|follower|any|all|[nc][1-9][0-9]*)$",
-            "description": "A node name, a client name, or one of \"leader\", \"follower\", \"any\" \
-                and \"all\".",
+            "pattern": "^(leader|follower|any|all|non-voter|subject|peer|[nc][1-9][0-9]*)$",
+            "description": "A client name, a node name, or a target such as \"leader\" or \"subject\".",
         },
         "groups": {
             "type": "array",
@@ -278,7 +286,7 @@ fn definitions() -> Value {
                 ]),
                 {
                     "type": "string",
-                    "pattern": "^(isolate|mute|deaf)-(leader|follower|any|all|n[1-9][0-9]*)$",
+                    "pattern": "^(isolate|mute|deaf)-(leader|follower|any|all|non-voter|subject|peer|n[1-9][0-9]*)$",
                 },
                 table(&[], endpoint_schemas()),
             ],

@@ -347,8 +347,9 @@ impl<S: System> Cluster<S> {
     pub(crate) fn deliver(
         &mut self,
         world: &mut World<'_, S::Message>,
-        mut arrival: Arrival<S::Message>,
+        arrival: Arrival<S::Message>,
     ) {
+        let Some(mut arrival) = world.apply_holds(arrival) else { return };
         let MessageId { from, to, .. } = arrival.message;
         let may_lose = world.effective_plan.contract.link.loss;
         world.confirm_network_faults(from, to, None);

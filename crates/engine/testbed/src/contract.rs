@@ -337,6 +337,8 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
             (is_volatile && !takes_time).then_some(VOLATILE)
         }
         Fault::Links(fault) => return links_fault_support(fault, contract.link),
+        Fault::Hold(hold) if hold.copy && !contract.link.duplicates => Some(DUPLICATES),
+        Fault::Hold(_) => (!contract.link.reordering).then_some(ORDER),
         Fault::Transfer(_) => (!capabilities.transfer).then_some(TRANSFER),
         Fault::Reconfigure(Reconfigure { changes, transition }) => {
             let adds_learner =

@@ -16,6 +16,8 @@
 //! seeds have no link faults at all. One of the others might lose 12% of messages every few
 //! seconds, and another 28% almost constantly.
 //!
+//! An entry with `aimed` makes some of its occurrences wait for a protocol event; see [`Aim`].
+//!
 //! Every entry has its own random streams, keyed by its position, so disabling one entry doesn't
 //! change the faults that the others generate.
 //!
@@ -26,8 +28,8 @@ use std::collections::BTreeSet;
 
 use squall_history::OpId;
 use squall_scenario::{
-    Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan, RandomFaultGenerator,
-    Scenario, ScriptedFault,
+    Aim, Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan,
+    RandomFaultGenerator, Scenario, ScriptedFault,
 };
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{Nanos, Op};
@@ -162,6 +164,7 @@ pub(crate) fn sample_swarm(
     fault.sample_knobs(&mut knobs, &mut values);
     values.push(("every", every));
     let (mut at, mut faults) = (0, Vec::new());
+    let mut aim = None;
     loop {
         at += stream.uniform_between(every / 2, every + every / 2).max(1);
         let duration = stream.uniform_between(swarm.duration.0, swarm.duration.1);
@@ -170,15 +173,15 @@ pub(crate) fn sample_swarm(
         }
         let fault = sample_occurrence(&fault, &mut stream);
         let when = (!swarm.when.is_empty()).then(|| stream.choose(&swarm.when).clone());
-        faults.push(ScriptedFault {
-            id: String::new(),
-            at,
-            when,
-            duration,
-            until: None,
-            optional: true,
-            fault,
-        });
+        let id = String::new();
+        let mut planned =
+            ScriptedFault { id, at, when, duration, until: None, optional: true, fault };
+        // This uses the knobs' stream, so that `aimed` doesn't change the faults that it leaves alone.
+        if knobs.with_probability(swarm.aimed) {
+            let aim = aim.get_or_insert_with(|| Aim::sample(&planned.fault, &mut knobs));
+            aim.apply(&mut planned, &mut knobs);
+        }
+        faults.push(planned);
         at += duration;
     }
 }

@@ -229,6 +229,8 @@ impl<'a, S: System> Simulator<'a, S> {
         match self.world.phases.phase() {
             Phase::Faults => self.heal(),
             Phase::Settle => self.check_settled(),
+            // A membership change can still take effect after the cluster has settled.
+            Phase::FinalReads | Phase::FinalWrites if self.heal_nodes_needed_for_quorum() => {}
             Phase::FinalReads => self.check_final_reads(),
             Phase::FinalWrites => self.check_final_writes(),
             // `Heal` and `RestartAll` occur only in torture tests of real processes.

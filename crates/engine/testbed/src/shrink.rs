@@ -201,6 +201,7 @@ impl ShrinkCandidate {
     pub(crate) fn from_plan(plan: &Plan) -> Self {
         let scenario = Scenario {
             draws: Vec::new(),
+            sample_options: false,
             swarm: Vec::new(),
             required_coverage: Vec::new(),
             recovery: plan.scenario.recovery.for_single_run(),

@@ -35,7 +35,7 @@ use crate::cluster::Bounds;
 use crate::contract::{EffectivePlan, UnsupportedFeature};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
-use crate::nemesis::conditions::Action;
+use crate::nemesis::conditions::{Action, TriggeringEvent};
 use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
 use crate::phase::{Phase, PhaseState};
 use crate::probes::Probes;
@@ -43,7 +43,7 @@ use crate::recorder::{Prefix, Recorder};
 use crate::timing::obstacle_to_progress;
 use transport::Transport;
 
-pub(crate) use transport::Arrival;
+pub(crate) use transport::{Arrival, MessageHold};
 
 /// The nominal size of a request or reply, for bandwidth accounting.
 const REQUEST_BYTES: u32 = 100;
@@ -327,7 +327,11 @@ impl<'a, M> World<'a, M> {
 
     /// Returns the event that triggered an action, or [`Event::NO_CAUSE`] if none did.
     pub(crate) fn cause_of(&self, action: Action) -> u64 {
-        self.recorder.conditions.cause(action)
+        self.triggering_event(action).map_or(Event::NO_CAUSE, |event| event.seq)
+    }
+
+    pub(crate) fn triggering_event(&self, action: Action) -> Option<TriggeringEvent> {
+        self.recorder.conditions.triggering_event(action)
     }
 
     /// Records the end of a planned fault, and returns the event's sequence number.
@@ -344,6 +348,7 @@ impl<'a, M> World<'a, M> {
         self.enter(Phase::Settle);
         self.phases.healed_at = self.now();
         self.network_mut().heal_all();
+        self.transport.holds.clear();
         let misses = &mut self.recorder.misses;
         for (action, seen) in self.recorder.conditions.end_fault_phase() {
             let reason = MissReason::NotTriggered { seen };
@@ -495,6 +500,29 @@ impl<'a, M> World<'a, M> {
                 links.for_each(|index| misses.confirm_link(index));
             }
         }
+    }
+
+    /// Applies `hold` faults to an arriving message. Returns `None` if the message is held back.
+    #[inline]
+    pub(crate) fn apply_holds(&mut self, arrival: Arrival<M>) -> Option<Arrival<M>>
+    where
+        M: Clone,
+    {
+        let Arrival { message, kind, name, cause, .. } = arrival;
+        let Some(hold) = self.transport.holds.iter_mut().find(|hold| hold.message == message)
+        else {
+            return Some(arrival);
+        };
+        let (fault, needs_copy) = (hold.fault, std::mem::take(&mut hold.needs_copy));
+        self.recorder.misses.confirm(fault);
+        if !needs_copy {
+            self.transport.hold(arrival);
+            return None;
+        }
+        self.record(cause, EventKind::Duplicate { message, kind, name });
+        let body = arrival.body.clone();
+        self.transport.hold(Arrival { body, report: None, corruption: None, ..arrival });
+        Some(arrival)
     }
 
     /// Records that a message was dropped, and returns the event's sequence number.

@@ -15,6 +15,8 @@
 //! | `k:raft.role`, `k:raft` | events of this kind, or of any kind in this family |
 //! | `type:Append` | message events of this message type |
 //! | `name:MsgAppend` | message events with this name, which is the system's own name for the type |
+//! | `role:leader` | `raft.role` events in which a node takes this role |
+//! | `entry:conf` | `raft.append` events for this kind of entry: `command`, `empty` or `conf` |
 //! | `term:2`, `index:>=9`, `seq:1..5` | events that have this field, with a value in the range |
 //! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
 //! | `word`, `"some text"` | events whose [text form](crate::text::format_event_line) contains the text, ignoring case |
@@ -31,7 +33,7 @@ use std::sync::LazyLock;
 use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_system::diagnostics::LogRecord;
-use squall_system::{MessageKind, MessageName, Nanos};
+use squall_system::{EntryKind, MessageKind, MessageName, Named, Nanos, RaftEvent, Role};
 
 use crate::event::{Event, EventKind, EventSubject, MessageId};
 use crate::line::{KindName, KindTable};
@@ -83,6 +85,8 @@ enum Predicate {
     Kind(String),
     Type(MessageKind),
     Name(String),
+    Role(Role),
+    Entry(EntryKind),
     Number(Number, Range),
     Text(String),
 }
@@ -230,6 +234,8 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
         "name" => MessageName::new(&value.replace('"', ""))
             .map(|name| Predicate::Name(name.to_string()))
             .ok_or(expected("a message name, as in `name:MsgAppend`")),
+        "role" => parse_name("role", value).map(Predicate::Role),
+        "entry" => parse_name("kind of entry", value).map(Predicate::Entry),
         "term" | "index" | "seq" => {
             let number = match key {
                 "term" => Number::Term,
@@ -256,10 +262,17 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
 /// The pseudo event kind that selects log records in a filter, as in `k:log`.
 const LOG_KIND: &str = "log";
 
-const KEYS: [&str; 14] = [
-    "node", "from", "to", "client", "op", "msg", "fault", "k", "type", "name", "term", "index",
-    "seq", "t",
+const KEYS: [&str; 16] = [
+    "node", "from", "to", "client", "op", "msg", "fault", "k", "type", "name", "role", "entry",
+    "term", "index", "seq", "t",
 ];
+
+fn parse_name<T: Named>(what: &str, word: &str) -> Result<T, String> {
+    T::VALUES.iter().copied().find(|value| value.value_name() == word).ok_or_else(|| {
+        let names: Vec<_> = T::VALUES.iter().map(|value| value.value_name()).collect();
+        unknown_name_error(what, word, &names)
+    })
+}
 
 fn message_type(value: &str) -> Result<Predicate, String> {
     let found = MessageKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(value));
@@ -338,6 +351,14 @@ impl Predicate {
             Predicate::Kind(family) => is_in_family(kind.name(), family),
             Predicate::Type(kind) => about().message_kind == Some(*kind),
             Predicate::Name(name) => kind.message_label() == Some(name),
+            Predicate::Role(wanted) => matches!(
+                kind,
+                EventKind::Raft { raft_event: RaftEvent::Role { role, .. }, .. } if role == wanted
+            ),
+            Predicate::Entry(wanted) => matches!(
+                kind,
+                EventKind::Raft { raft_event: RaftEvent::Append { kind, .. }, .. } if kind == wanted
+            ),
             Predicate::Number(Number::Seq, range) => range.contains(Some(event.seq)),
             Predicate::Number(Number::Time, range) => range.contains(Some(event.at)),
             Predicate::Number(Number::Term, range) => range.contains(about().term),

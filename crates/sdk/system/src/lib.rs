@@ -111,7 +111,7 @@ pub use request::{
     SessionSeq,
 };
 pub use settings::{
-    NodeSettings, OptionSpec, OptionValues, PortableSettings, SettingsSupport, Support,
+    NodeSettings, OptionSpec, OptionValues, PortableSettings, Sampling, SettingsSupport, Support,
     SystemOptions,
 };
 pub use status::{EntryFingerprint, NodeStatus, RaftStatus};

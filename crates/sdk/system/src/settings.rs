@@ -161,6 +161,21 @@ pub struct OptionSpec {
     /// Whether the option may have a different value on each node, which allows a `restart` fault
     /// to change it.
     pub per_node: bool,
+    /// The values that swarm testing tries.
+    pub sampling: Sampling,
+}
+
+/// The values of a system-specific option that a scenario with `sample-options = true`, such as
+/// `swarm`, chooses from for each seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sampling {
+    /// Values derived from the option's type, range and default; see
+    /// [`OptionSpec::sampled_values`].
+    Derived,
+    /// The default and these values, which are 0 or 1 for a flag and in nanoseconds for a duration.
+    Values(&'static [u64]),
+    /// Only the default, for the given reason. Use this if other values are unsafe by design.
+    Excluded(&'static str),
 }
 
 impl OptionSpec {
@@ -177,14 +192,77 @@ impl OptionSpec {
         kind: OptionKind,
         default: u64,
     ) -> Self {
-        let default = match kind {
-            OptionKind::Flag => OptionValue::Flag(default != 0),
-            OptionKind::Int(..) => OptionValue::Int(default),
-            OptionKind::Duration(_) => OptionValue::Duration(default),
-            _ => panic!("a system-specific option must be a flag, an integer or a duration"),
-        };
+        let default = typed_value(kind, default);
         assert!(kind.is_valid_value(default), "the default of an option is out of range");
-        OptionSpec { key, about, kind, default, per_node: false }
+        OptionSpec { key, about, kind, default, per_node: false, sampling: Sampling::Derived }
+    }
+
+    /// Sets the values that swarm testing tries.
+    ///
+    /// # Panics
+    ///
+    /// Panics if a value is out of range, or if the reason for an exclusion is empty. In a constant,
+    /// this is a compile error.
+    #[must_use]
+    pub const fn with_sampling(self, sampling: Sampling) -> Self {
+        match sampling {
+            Sampling::Derived => {}
+            Sampling::Values(mut values) => {
+                while let [value, rest @ ..] = values {
+                    let is_valid = self.kind.is_valid_value(typed_value(self.kind, *value));
+                    assert!(is_valid, "a sampled value of an option is out of range");
+                    values = rest;
+                }
+            }
+            Sampling::Excluded(reason) => {
+                assert!(!reason.is_empty(), "an exclusion needs a reason")
+            }
+        }
+        OptionSpec { sampling, ..self }
+    }
+
+    /// Returns the distinct values that swarm testing tries, starting with the default.
+    ///
+    /// With [`Sampling::Derived`], the other values are:
+    ///
+    /// * For a flag, the opposite of the default.
+    /// * For an integer, the minimum, a value just above it, the geometric mean of the minimum and
+    ///   the default, and the maximum. Numbers from 2³¹ - 1 up stand for "unlimited" and are left
+    ///   out.
+    /// * For a duration, half and twice the default. Extreme durations would mostly stall the
+    ///   system or flood it with timers.
+    #[must_use]
+    pub fn sampled_values(&self) -> Vec<OptionValue> {
+        let numbers = match (self.sampling, self.kind, self.default) {
+            (Sampling::Excluded(_), ..) => Vec::new(),
+            (Sampling::Values(values), ..) => values.to_vec(),
+            (Sampling::Derived, OptionKind::Int(min, max), OptionValue::Int(default)) => {
+                let is_finite = |number: &u64| *number < i32::MAX.unsigned_abs().into();
+                let middle = (min.max(1).saturating_mul(default.min(1 << 20))).isqrt();
+                let numbers = [min, min.saturating_mul(2).max(1), middle, max];
+                numbers.into_iter().filter(is_finite).collect()
+            }
+            (Sampling::Derived, _, OptionValue::Duration(default)) => {
+                vec![default / 2, default.saturating_mul(2)]
+            }
+            (Sampling::Derived, ..) => vec![0, 1],
+        };
+        let mut values = vec![self.default];
+        for value in numbers.into_iter().map(|number| typed_value(self.kind, number)) {
+            if self.kind.is_valid_value(value) && !values.contains(&value) {
+                values.push(value);
+            }
+        }
+        values
+    }
+}
+
+const fn typed_value(kind: OptionKind, number: u64) -> OptionValue {
+    match kind {
+        OptionKind::Flag => OptionValue::Flag(number != 0),
+        OptionKind::Int(..) => OptionValue::Int(number),
+        OptionKind::Duration(_) => OptionValue::Duration(number),
+        _ => panic!("a system-specific option must be a flag, an integer or a duration"),
     }
 }
 
@@ -199,7 +277,9 @@ pub trait SystemOptions: Options {
 /// Each field has a doc comment, a type (`bool`, `u32` or `u64`), a default and an
 /// [`OptionKind`](crate::options::OptionKind). Its key in scenarios is the field name with hyphens. Add
 /// `per node` if nodes may have different values, so that a `restart` fault can change the option.
-/// Fields in an optional `and { ... }` block have only a default, and scenarios cannot set them.
+/// The `swarm` scenario samples every option; add `sample` and a [`Sampling`] to choose the values
+/// yourself or to exclude the option. Fields in an optional `and { ... }` block have only a
+/// default, and scenarios cannot set them.
 ///
 /// See the [`settings`](crate::settings) module for an example.
 #[macro_export]
@@ -209,7 +289,8 @@ macro_rules! system_options {
         pub struct $name:ident {
             $(
                 $(#[doc = $doc:literal])+
-                pub $field:ident: $type:ty = $default:expr, $kind:expr $(, per $node:ident)?;
+                pub $field:ident: $type:ty = $default:expr, $kind:expr
+                    $(, per $node:ident)? $(, sample $sampling:expr)?;
             )+
         }
         $(and $more:tt)?
@@ -228,6 +309,7 @@ macro_rules! system_options {
                     per_node: !stringify!($($node)?).is_empty(),
                     ..$crate::OptionSpec::new(key, about, $kind, default as u64)
                 }
+                $(.with_sampling($sampling))?
             }),+];
         }
     };
@@ -465,6 +547,22 @@ mod tests {
         assert_eq!(support.unsupported_settings(&settings), ["node.election-ticks"]);
         settings.portable.tick *= 2;
         assert!(support.unsupported_settings(&settings).is_empty());
+    }
+
+    #[test]
+    fn sampled_values_follow_the_declaration() {
+        use OptionValue::{Duration, Flag, Int};
+        let spec = |kind, default| OptionSpec::new("key", "About.", kind, default);
+        let values = |kind, default| spec(kind, default).sampled_values();
+        assert_eq!(values(OptionKind::Flag, 1), [Flag(true), Flag(false)]);
+        assert_eq!(values(OptionKind::Int(1, 100), 64), [64, 1, 2, 8, 100].map(Int));
+        assert_eq!(values(OptionKind::Int(3, 3), 3), [Int(3)]);
+        let unlimited = values(OptionKind::Int(0, MAX_INT_OPTION), MAX_INT_OPTION);
+        assert_eq!(unlimited, [MAX_INT_OPTION, 0, 1, 1024].map(Int));
+        assert_eq!(values(OptionKind::Duration(8), 10), [10, 20].map(Duration));
+        let with = |sampling| spec(OptionKind::Int(1, 9), 5).with_sampling(sampling);
+        assert_eq!(with(Sampling::Values(&[7, 5])).sampled_values(), [5, 7].map(Int));
+        assert_eq!(with(Sampling::Excluded("it is unsafe")).sampled_values(), [Int(5)]);
     }
 
     #[test]

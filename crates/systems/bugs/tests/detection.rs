@@ -15,8 +15,10 @@ fn scenario(name: &str) -> Scenario {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     let file = format!("{name}.toml");
     let text = std::fs::read_to_string(root.join(&file)).expect("cannot read the scenario");
-    squall_scenario::parse_scenario(&file, &text, &[])
-        .unwrap_or_else(|p| panic!("{}", p.render(false)))
+    let mut scenario = squall_scenario::parse_scenario(&file, &text, &[])
+        .unwrap_or_else(|p| panic!("{}", p.render(false)));
+    scenario.add_declared_options(&squall_node::Config::SUPPORT);
+    scenario
 }
 
 /// Runs one seed and returns the signatures of its violations.

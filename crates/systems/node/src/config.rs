@@ -2,8 +2,8 @@
 
 use squall_system::options::{MAX_INT_OPTION, OptionKind, OptionValue};
 use squall_system::{
-    ConfigOverrides, Nanos, NodeSet, NodeSettings, PortableSettings, ReadMode, SettingsSupport,
-    SystemOptions as _, system_options,
+    ConfigOverrides, Nanos, NodeSet, NodeSettings, PortableSettings, ReadMode, Sampling,
+    SettingsSupport, SystemOptions as _, system_options,
 };
 
 use crate::semantics::{AckMode, Semantics};
@@ -14,6 +14,9 @@ const RAFTEXAMPLE: &str = "raftexample";
 /// A low estimate of the size of an entry in the write-ahead log.
 const MIN_ENTRY_BYTES: u64 = 32;
 
+/// The size from which a limit in bytes is disabled.
+pub(crate) const UNLIMITED: u64 = MAX_INT_OPTION;
+
 system_options! {
     /// The settings of a reference node. All nodes should normally use the same settings. If a
     /// setting must match across nodes for safety, its documentation says so.
@@ -21,10 +24,14 @@ system_options! {
         /// The size in bytes at which the write-ahead log starts a new segment.
         pub segment_bytes: u64 = 64 << 10, OptionKind::Int(512, MAX_INT_OPTION), per node;
         /// The total size in bytes of uncommitted entries above which the leader rejects proposals.
-        pub uncommitted_bytes_max: u64 = 1 << 20, OptionKind::Int(1, MAX_INT_OPTION), per node;
+        pub uncommitted_bytes_max: u64 = 1 << 20, OptionKind::Int(1, MAX_INT_OPTION), per node,
+            // If only one proposal fits, some clients starve.
+            sample Sampling::Values(&[2_048]);
         /// The maximum number of client sessions. The least recently used session is evicted first.
         /// Must be the same on all nodes, because the session table is replicated.
-        pub sessions_max: u64 = 1_000, OptionKind::Int(1, MAX_INT_OPTION);
+        pub sessions_max: u64 = 1_000, OptionKind::Int(1, MAX_INT_OPTION),
+            // With fewer sessions than clients, a session may be evicted before it is ever used.
+            sample Sampling::Values(&[24]);
         /// Whether followers forward proposals to the leader instead of redirecting the client.
         /// Leaders accept forwarded proposals regardless of this setting.
         pub forward: bool = true, OptionKind::Flag, per node;
@@ -33,10 +40,41 @@ system_options! {
         pub async_persist: bool = false, OptionKind::Flag;
         /// The chunk size for snapshots, in bytes. A larger state is written and sent in chunks in
         /// the background.
-        pub snapshot_chunk_bytes: u64 = MAX_INT_OPTION, OptionKind::Int(64, MAX_INT_OPTION);
+        pub snapshot_chunk_bytes: u64 = UNLIMITED, OptionKind::Int(64, MAX_INT_OPTION);
         /// The format in which the node writes commands and snapshots. Format 1 imitates an older
         /// release and doesn't support chunked snapshots. Every node reads both formats.
         pub format: u64 = 2, OptionKind::Int(1, 2), per node;
+        /// The maximum number of unacknowledged append messages per follower.
+        pub inflight_appends_max: u32 = 256, OptionKind::Int(1, 256), per node;
+        /// The maximum size in bytes of the entries in one append message. A message always has
+        /// room for one entry.
+        pub append_bytes_max: u64 = 64 << 10, OptionKind::Int(0, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[0, 400]);
+        /// The maximum size in bytes of the committed entries in one `Ready`. A `Ready` always has
+        /// room for one entry.
+        pub ready_bytes_max: u64 = UNLIMITED, OptionKind::Int(0, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[0, 400]);
+        /// Whether a leader adds new entries to an append message that it has not sent yet.
+        pub batch_appends: bool = false, OptionKind::Flag, per node;
+        /// Whether a leader announces a new commit index at once, instead of with its next message.
+        pub broadcast_commit: bool = true, OptionKind::Flag, per node;
+        /// Whether the node processes the library's output only once per tick, so that each `Ready`
+        /// covers many inputs.
+        pub ready_on_tick: bool = false, OptionKind::Flag, per node;
+        /// The number of ticks between applying batches of committed entries, which imitates a
+        /// separate apply thread. With 0, entries are applied as soon as they are committed.
+        pub apply_every_ticks: u64 = 0, OptionKind::Int(0, 100), per node,
+            sample Sampling::Values(&[1, 5]);
+        /// The total size in bytes of newly applied entries that triggers a snapshot.
+        ///
+        /// Setting this also postpones each snapshot until those entries reach half the size of the
+        /// state machine, which bounds write amplification. By default, only the number of entries
+        /// triggers snapshots.
+        pub snapshot_bytes: u64 = UNLIMITED, OptionKind::Int(0, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[2_000]);
+        /// The maximum size in bytes of the entries retained after compaction for slow followers.
+        pub catch_up_bytes: u64 = UNLIMITED, OptionKind::Int(0, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[2_000]);
     } and {
         /// The interval between ticks of the Raft clock.
         pub tick: Nanos = PortableSettings::default().tick;
@@ -56,14 +94,6 @@ system_options! {
         /// The number of entries retained after compaction so that slow followers can catch up. 0
         /// is treated as 1.
         pub catch_up_entries: u64 = PortableSettings::default().catch_up_entries;
-        /// The total size in bytes of newly applied entries that triggers a snapshot.
-        ///
-        /// Setting this also postpones each snapshot until those entries reach half the size of the
-        /// state machine, which bounds write amplification. With `u64::MAX`, only the number of
-        /// entries triggers snapshots.
-        pub snapshot_bytes: u64 = u64::MAX;
-        /// The maximum size in bytes of the entries retained after compaction for slow followers.
-        pub catch_up_bytes: u64 = u64::MAX;
         /// The size in bytes above which recovery treats a write-ahead log record as corrupt.
         pub record_bytes_max: u64 = u64::MAX;
         /// The number of election timeouts after which an unacknowledged snapshot is considered
@@ -181,8 +211,11 @@ impl Config {
             heartbeat_tick: self.heartbeat_ticks as usize,
             applied,
             // The library requires `max_size_per_msg <= max_uncommitted_size`.
-            max_size_per_msg: self.uncommitted_bytes_max.min(64 << 10),
-            max_inflight_msgs: 256,
+            max_size_per_msg: self.uncommitted_bytes_max.min(self.append_bytes_max),
+            max_inflight_msgs: self.inflight_appends_max as usize,
+            max_committed_size_per_ready: self.ready_bytes_max,
+            batch_append: self.batch_appends,
+            skip_bcast_commit: !self.broadcast_commit,
             check_quorum: self.check_quorum,
             pre_vote: self.pre_vote,
             min_election_tick: self.election_ticks as usize,

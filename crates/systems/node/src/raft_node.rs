@@ -84,6 +84,8 @@ pub struct RaftNode {
     election_timeout: ElectionTimeout,
     /// The number of ticks since the node started.
     ticks: u64,
+    /// The value of `ticks` at the last flush that processed the library's output.
+    flushed_at: u64,
     /// The index of the last applied entry.
     applied: u64,
     /// The total size of the entries applied since the last snapshot.
@@ -197,6 +199,10 @@ impl System for RaftNode {
     }
 
     fn flush(&mut self, now: Nanos, effects: &Effects) {
+        if self.config.ready_on_tick && self.flushed_at == self.ticks {
+            return;
+        }
+        self.flushed_at = self.ticks;
         if self.lifecycle != Lifecycle::Halted {
             self.process_ready(now, effects);
         }
@@ -334,9 +340,25 @@ impl RaftNode {
             // check, but it forgets the leader on restart and when it sees a higher term.
             return;
         }
+        self.reject_stale_leader(&message);
         // The library only rejects messages meant for another configuration.
         let _ = self.raw.step(*message);
         self.observe(effects);
+    }
+
+    /// Tells a leader of an earlier term about this non-voter's term.
+    ///
+    /// The library only does so if pre-vote or check-quorum is enabled. Otherwise it relies on the
+    /// node to start an election, which a non-voter never does, so it would ignore its leader
+    /// forever.
+    fn reject_stale_leader(&mut self, message: &Message) {
+        let raft = &mut self.raw.raft;
+        let is_ignored = message.term < raft.term && !raft.pre_vote && !raft.check_quorum;
+        if is_ignored && !raft.promotable() && message::is_from_leader(message) {
+            let (from, to, term) = (self.id, message.from, raft.term);
+            let msg_type = MessageType::MsgAppendResponse;
+            raft.msgs.push(Message { msg_type, from, to, term, ..Message::default() });
+        }
     }
 
     fn role(&self) -> Role {
@@ -356,7 +378,12 @@ impl RaftNode {
         self.election_timeout.before_tick(&mut self.raw.raft);
         self.raw.tick();
         self.observe(effects);
-        self.apply_deferred(effects);
+        if self.ticks.is_multiple_of(self.config.apply_every_ticks.max(1)) {
+            self.apply_deferred(now, effects);
+        }
+        if self.lifecycle == Lifecycle::Halted {
+            return;
+        }
         if let Lifecycle::Leaving { step_down_at, halt_at } = self.lifecycle {
             self.leave(step_down_at, halt_at, effects);
             return;
@@ -812,6 +839,7 @@ pub(crate) fn boot(
         conf,
         election_timeout,
         ticks: 0,
+        flushed_at: 0,
         applied,
         applied_bytes: 0,
         deferred_entries: Vec::new(),

@@ -102,6 +102,7 @@ impl ScenarioSource {
             &contract,
         )
         .map_err(Error::invalid_scenario)?;
+        scenario.add_declared_options(&contract.settings);
         if !sut.meets_built_in_expectations() && built_in::is_built_in_source(&bytes) {
             built_in::relax_expectations(&mut scenario);
         }

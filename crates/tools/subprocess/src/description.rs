@@ -13,7 +13,7 @@ use squall_system::model::find_built_in_model;
 use squall_system::options::{MAX_INT_OPTION, OptionKind, OptionValue, Options as _};
 use squall_system::{
     Capabilities, Contract, FilePrefixes, LinkContract, Model, ModelSupport, OptionSpec,
-    PortableSettings, RaftEventKind, ReadMode, RestartContract, SettingsSupport, Support,
+    PortableSettings, RaftEventKind, ReadMode, RestartContract, Sampling, SettingsSupport, Support,
 };
 
 use crate::child::ChildProcess;
@@ -178,6 +178,9 @@ struct DeclaredOption {
     max: Option<u64>,
     /// Whether a `restart` fault can change the option on one node.
     per_node: Option<bool>,
+    /// The reason why swarm testing must not vary the option. By default, it tries values derived
+    /// from the type, range and default.
+    not_sampled: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -342,7 +345,7 @@ impl JsonDescription {
 
 impl DeclaredOption {
     fn into_spec(self) -> Result<OptionSpec, String> {
-        let DeclaredOption { key, about, kind, default, min, max, per_node } = self;
+        let DeclaredOption { key, about, kind, default, min, max, per_node, not_sampled } = self;
         let (min, max) = (min.unwrap_or(0), max.unwrap_or(MAX_INT_OPTION));
         let (kind, value) = match kind {
             OptionType::Boolean => (OptionKind::Flag, default.as_bool().map(OptionValue::Flag)),
@@ -357,7 +360,8 @@ impl DeclaredOption {
             return Err(format!("invalid default {default} for option `{key}`"));
         };
         let per_node = per_node == Some(true);
-        Ok(OptionSpec { key: key.leak(), about: about.leak(), kind, default, per_node })
+        let sampling = not_sampled.map_or(Sampling::Derived, |why| Sampling::Excluded(why.leak()));
+        Ok(OptionSpec { key: key.leak(), about: about.leak(), kind, default, per_node, sampling })
     }
 }
 

@@ -137,6 +137,17 @@ macro_rules! faults {
                 table
             }
 
+            /// Returns every target that the fault refers to, including the ends of its links.
+            pub fn targets_mut(&mut self) -> Vec<&mut FaultTarget> {
+                let mut targets = Vec::new();
+                match self {
+                    $(Fault::$name($name { $($field),+ }) => {
+                        $(targets.extend(<part!($one $(, $part)?)>::targets_mut($field));)+
+                    })+
+                }
+                targets
+            }
+
             /// Replaces a symbolic target, such as the leader, with `node`.
             pub fn pin_target(&mut self, node: NodeId) {
                 match self {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use serde_json::{Value as Json, json};
+use squall_sim::rng::MILLION;
 use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, Ppm};
 
@@ -36,6 +37,9 @@ pub struct RandomFaultGenerator {
     /// The conditions that can trigger a generated fault. Each fault picks one at random and waits
     /// for it. If the list is empty, faults start at their sampled times.
     pub when: Vec<TriggerCondition>,
+    /// The probability that a generated fault is aimed at a random protocol event; see
+    /// [`Aim`](super::Aim).
+    pub aimed: Ppm,
     /// The kind of fault and the ranges of its parameters.
     pub fault: FaultDistribution,
 }
@@ -94,8 +98,13 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
     let kinds = FaultKind::names(true);
     let entry = reader.table_of(node, "[[swarm]]", &kinds, ("S012", "fault"));
     let kind = FaultKind::from_name(reader.exactly_one(entry, &kinds)?);
-    let table =
-        kind_table(reader, entry, kind, "this swarm entry", &["on", "every", "when", "for"]);
+    let table = kind_table(
+        reader,
+        entry,
+        kind,
+        "this swarm entry",
+        &["on", "every", "when", "aimed", "for"],
+    );
     let on = reader.optional(table, "on", Reader::ppm).unwrap_or(1_000_000);
     let every = |r: &mut Reader, n: &_| r.range(n, |r, n| r.duration_at_least(n, MILLISECOND));
     let every = reader.required(table, "every", every);
@@ -107,12 +116,18 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
     let when = reader
         .optional(table, "when", |r, n| r.nonempty_list(n, TriggerCondition::read))
         .unwrap_or_default();
+    let aimed = reader.optional(table, "aimed", Reader::ppm).unwrap_or(0);
     let fault = (kind.read_range)(reader, table);
+    if when.is_empty() && aimed < MILLION && matches!(fault, Some(FaultDistribution::Hold { .. })) {
+        let message = "a `hold` needs a trigger that selects its message";
+        reader.error("S014", message, table.span(), "add `when`, or set `aimed = 1`");
+    }
     Some(RandomFaultGenerator {
         probability: on,
         every: every?,
         duration: duration?,
         when,
+        aimed,
         fault: fault?,
     })
 }
@@ -203,6 +218,9 @@ pub(crate) fn swarm_document(swarm: &RandomFaultGenerator) -> Json {
     if !swarm.when.is_empty() {
         fields["when"] = swarm.when.iter().map(TriggerCondition::document).collect();
     }
+    if swarm.aimed > 0 {
+        fields["aimed"] = format_ppm(swarm.aimed).into();
+    }
     json!({ swarm.fault.kind(): fields })
 }
 
@@ -218,6 +236,12 @@ pub(crate) fn swarm_schema() -> Json {
             "The probability that a given seed uses this fault generator at all.",
         ),
         property("every", reference("durations"), every),
+        property(
+            "aimed",
+            reference("chance"),
+            "The probability that a generated fault waits for a random protocol event, and targets \
+             the nodes involved in it. Default: 0.",
+        ),
     ];
     one_kind(&[], &[], &kinds(true, "durations", &times))
 }

@@ -4,6 +4,7 @@ use serde_json::{Value as Json, json};
 use squall_sim::RngStream;
 use squall_system::NodeId;
 
+use super::FaultTarget;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::property;
@@ -62,6 +63,11 @@ pub(crate) trait FaultField {
 
     /// Replaces a symbolic target, such as the leader, with the given node.
     fn pin_target(_one: &mut Self::One, _node: NodeId) {}
+
+    /// Returns every target that the value refers to.
+    fn targets_mut(_one: &mut Self::One) -> Vec<&mut FaultTarget> {
+        Vec::new()
+    }
 }
 
 /// Expands to the type that implements parsing for a fault field: the second argument if there is

@@ -1,4 +1,5 @@
-//! Parameters of the `links`, `clog` and `flap` faults, and the link overrides in `[[net.link]]`.
+//! Parameters of the `links`, `clog`, `flap` and `hold` faults, and the link overrides in
+//! `[[net.link]]`.
 
 use serde_json::{Value as Json, json};
 use squall_sim::network::MAX_BANDWIDTH;
@@ -6,10 +7,10 @@ use squall_sim::{LinkConditions, NetworkOptions, RngStream};
 use squall_system::options::{Delay, MILLISECOND, OptionKind, OptionValue, Options as _, Ppm};
 use squall_system::{MessageKind, MessageName, Nanos};
 
-use super::LinkSelector;
 use super::shape::{
     ENDPOINT_KEYS, Shapes, endpoint_schemas, exclusive_selector_key, read_endpoints,
 };
+use super::{FaultTarget, LinkSelector};
 use crate::faults::field::{FaultField, KnobValues};
 use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{delay, format_duration, format_ppm, write_delay};
@@ -340,6 +341,46 @@ impl FaultField for OptionalShape {
         if let Some(shape) = shape {
             shape.pin_target(node);
         }
+    }
+
+    fn targets_mut(shape: &mut Option<LinkSelector>) -> Vec<&mut FaultTarget> {
+        shape.as_mut().map(LinkSelector::targets_mut).unwrap_or_default()
+    }
+}
+
+/// The `copy` field of a `hold` fault.
+pub(crate) struct HoldsCopy;
+
+impl FaultField for HoldsCopy {
+    type Range = bool;
+    type One = bool;
+
+    fn keys(_: bool) -> Vec<(&'static str, Json)> {
+        let about = "Whether the message is delivered on time and a duplicate is held instead. \
+            Default: false.";
+        vec![property("copy", flag(), about)]
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
+        Some(reader.optional(table, "copy", Reader::flag).unwrap_or(false))
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
+        Self::read_range(reader, table)
+    }
+
+    fn write_range(copy: &bool, table: &mut Json) {
+        if *copy {
+            table["copy"] = true.into();
+        }
+    }
+
+    fn write(copy: &bool, table: &mut Json) {
+        Self::write_range(copy, table);
+    }
+
+    fn draw(copy: &bool, _: &mut RngStream) -> bool {
+        *copy
     }
 }
 

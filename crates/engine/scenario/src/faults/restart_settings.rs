@@ -38,6 +38,10 @@ const SAMPLING_ORDER: [&str; 10] = [
     "format",
 ];
 
+fn sampling_position(key: &str) -> usize {
+    SAMPLING_ORDER.iter().position(|known| *known == key).unwrap_or(usize::MAX)
+}
+
 const MEMBERS: &str = "Overrides the voters recorded in the log, for this restart only. Use it to recover a \
      cluster that has permanently lost its quorum. Data held only by the other nodes is lost.";
 
@@ -60,6 +64,16 @@ impl RestartSettingChoices {
                 .map(|(key, values)| (key.clone(), values[choose(values.len())]))
                 .collect(),
         )
+    }
+
+    /// Adds the candidates of each setting that has none yet.
+    pub(crate) fn add_missing(&mut self, settings: &[(String, Vec<OptionValue>)]) {
+        for (key, values) in settings {
+            if self.0.iter().all(|(known, _)| known != key) {
+                self.0.push((key.clone().into(), values.clone()));
+            }
+        }
+        self.0.sort_by_key(|(key, _)| (sampling_position(key), key.clone()));
     }
 
     /// Reports an error if some combination of the candidate values is invalid.
@@ -148,9 +162,7 @@ impl FaultField for ConfigOverrides {
                 choices.push((field.name.clone().into(), values));
             }
         }
-        choices.sort_by_key(|(key, _)| {
-            SAMPLING_ORDER.iter().position(|known| known == key).unwrap_or(usize::MAX)
-        });
+        choices.sort_by_key(|(key, _)| sampling_position(key));
         if let Some(release) =
             reader.optional(table, ConfigOverrides::RELEASE_KEY, |r, n| r.int(n, 1..=2))
         {

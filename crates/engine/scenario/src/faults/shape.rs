@@ -70,8 +70,10 @@ pub enum Endpoint {
 impl Endpoint {
     /// Returns `true` if the endpoint depends on the state of the cluster or on a random choice.
     pub(crate) fn is_role(self) -> bool {
-        use FaultTarget::{Any, Follower, Leader};
-        matches!(self, Endpoint::Nodes(Leader | Follower | Any))
+        !matches!(
+            self,
+            Endpoint::Client(_) | Endpoint::Nodes(FaultTarget::Node(_) | FaultTarget::All)
+        )
     }
 
     fn client(self) -> Option<ClientId> {
@@ -227,6 +229,23 @@ impl LinkSelector {
         }
     }
 
+    /// Returns every target that this selector refers to.
+    pub(super) fn targets_mut(&mut self) -> Vec<&mut FaultTarget> {
+        let ends: Vec<&mut Endpoint> = match self {
+            LinkSelector::Isolate(target)
+            | LinkSelector::Mute(target)
+            | LinkSelector::Deaf(target) => return vec![target],
+            LinkSelector::Pairs(pairs) => pairs.iter_mut().flat_map(|(a, b)| [a, b]).collect(),
+            LinkSelector::FromTo(from, to) => from.iter_mut().chain(to).collect(),
+            _ => Vec::new(),
+        };
+        let targets = ends.into_iter().filter_map(|end| match end {
+            Endpoint::Nodes(target) => Some(target),
+            Endpoint::Client(_) => None,
+        });
+        targets.collect()
+    }
+
     /// Replaces this selector's target, if it has one, with `node`.
     pub(super) fn pin_target(&mut self, node: NodeId) {
         if let LinkSelector::Isolate(target)
@@ -297,6 +316,10 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
 
     fn pin_target(shape: &mut LinkSelector, node: NodeId) {
         shape.pin_target(node);
+    }
+
+    fn targets_mut(shape: &mut LinkSelector) -> Vec<&mut FaultTarget> {
+        shape.targets_mut()
     }
 }
 
@@ -441,6 +464,16 @@ pub enum FaultTarget {
     Any,
     /// All running nodes.
     All,
+    /// A random running node that is not a voter: a learner, or a node that is joining or has been
+    /// removed. If there is none, a random follower.
+    NonVoter,
+    /// The node at which the event occurred that triggered the fault. For a membership change or
+    /// transfer request, this is the node that the request names.
+    Subject,
+    /// The other node in the event that triggered the fault, such as the recipient of a message or
+    /// the candidate of a vote. If the event has none, this is the leader, or a random follower if
+    /// the subject is the leader.
+    Peer,
 }
 
 impl fmt::Display for FaultTarget {
@@ -451,22 +484,35 @@ impl fmt::Display for FaultTarget {
             FaultTarget::Follower => "follower",
             FaultTarget::Any => "any",
             FaultTarget::All => "all",
+            FaultTarget::NonVoter => "non-voter",
+            FaultTarget::Subject => "subject",
+            FaultTarget::Peer => "peer",
         })
     }
 }
 
 impl FaultTarget {
+    /// The targets that don't name a node.
+    pub(crate) const ROLES: [FaultTarget; 7] = {
+        use FaultTarget::{All, Any, Follower, Leader, NonVoter, Peer, Subject};
+        [Leader, Follower, Any, All, NonVoter, Subject, Peer]
+    };
+
+    /// Returns `true` if the target is a node of the event that triggered the fault.
+    #[must_use]
+    pub fn needs_trigger(self) -> bool {
+        matches!(self, FaultTarget::Subject | FaultTarget::Peer)
+    }
+
     /// Parses a target from `text`, reporting errors at `span`.
     pub(super) fn parse(reader: &mut Reader, text: &str, span: Span) -> Option<FaultTarget> {
         if let Some(id) = parse_node_name(text) {
             return reader.known_node(id, span).map(FaultTarget::Node);
         }
-        let roles =
-            [FaultTarget::Leader, FaultTarget::Follower, FaultTarget::Any, FaultTarget::All];
-        let found = roles.into_iter().find(|role| role.to_string() == text);
+        let found = FaultTarget::ROLES.into_iter().find(|role| role.to_string() == text);
         if found.is_none() {
-            let label =
-                "expected a node such as \"n2\", or \"leader\", \"follower\", \"any\" or \"all\"";
+            let roles = FaultTarget::ROLES.map(|role| format!("\"{role}\"")).join(", ");
+            let label = format!("expected a node such as \"n2\", or one of {roles}");
             reader.error("S023", format!("invalid target `{text}`"), span, label);
         }
         found
@@ -519,5 +565,9 @@ impl FaultField for FaultTarget {
 
     fn pin_target(target: &mut FaultTarget, node: NodeId) {
         *target = FaultTarget::Node(node);
+    }
+
+    fn targets_mut(target: &mut FaultTarget) -> Vec<&mut FaultTarget> {
+        vec![target]
     }
 }

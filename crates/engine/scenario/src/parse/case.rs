@@ -105,7 +105,7 @@ fn case(
         // sampling.
         base_fields.retain(|field| match &*field.name {
             "expect" | "require" => false,
-            "draw" | "swarm" => !pinned,
+            "sample-options" | "draw" | "swarm" => !pinned,
             _ => true,
         });
         let is_scenario_key = |field: &&Field| !CASE_KEYS.contains(&field.name.as_str());

@@ -7,11 +7,15 @@
 //! two entries conflict, the later choice is skipped.
 
 use serde_json::{Map, Number, Value as Json};
+use squall_system::SettingsSupport;
+use squall_system::options::OptionValue;
 
 use super::reader::{Reader, quoted};
 use super::sections::{TOP_KEYS, entries, scenario};
+use super::settings::write_option;
 use super::source::{Field, Node, Span, Value};
 use super::{overrides, parse_scenario};
+use crate::faults::FaultDistribution;
 use crate::scenario::{SampledOptions, Scenario};
 
 /// The scenario sections whose keys a `[[draw]]` table may randomize.
@@ -137,6 +141,54 @@ fn json(value: &Value) -> Option<Json> {
 }
 
 impl Scenario {
+    /// If the scenario has `sample-options = true`, replaces that key with a `[[draw]]` entry for
+    /// each option in `support` that the scenario neither sets nor draws.
+    ///
+    /// Each entry lists the option's [sampled values](squall_system::OptionSpec::sampled_values),
+    /// with the default as likely as any two others. Random `restart` faults get the same choices
+    /// for every setting that is drawn on its own and may differ between nodes.
+    pub fn add_declared_options(&mut self, support: &SettingsSupport) {
+        if !std::mem::take(&mut self.sample_options) {
+            return;
+        }
+        let mut per_node: Vec<(String, Vec<OptionValue>)> = Vec::new();
+        for draw in &self.draws {
+            let [path] = &draw.keys[..] else { continue };
+            let Some(key) = path.strip_prefix("node.") else { continue };
+            let plain = |choice: &Vec<Json>| {
+                let flag = choice[0].as_bool().map(OptionValue::Flag);
+                flag.or(choice[0].as_u64().map(OptionValue::Int))
+            };
+            // The valid values of these two depend on each other.
+            if !["election-ticks", "heartbeat-ticks"].contains(&key) {
+                per_node.push((key.to_owned(), draw.choices.iter().filter_map(plain).collect()));
+            }
+        }
+        for option in support.options {
+            let path = format!("node.{}", option.key);
+            let is_given = self.system_options.get(option.key).is_some()
+                || self.draws.iter().any(|draw| draw.affects_key(&path));
+            let mut values = option.sampled_values();
+            if is_given || values.len() == 1 {
+                continue;
+            }
+            if values.len() > 2 {
+                values.insert(0, option.default);
+            }
+            let choices = values.iter().filter_map(|value| Some(vec![write_option(*value)?]));
+            self.draws.push(SampledOptions { keys: vec![path], choices: choices.collect() });
+            per_node.push((option.key.to_owned(), values));
+        }
+        per_node.retain(|(key, values)| {
+            !values.is_empty() && values.iter().all(|value| support.can_change(key, *value))
+        });
+        for generator in &mut self.swarm {
+            if let FaultDistribution::Restart { setup, .. } = &mut generator.fault {
+                setup.add_missing(&per_node);
+            }
+        }
+    }
+
     /// Returns one scenario for each alternative of each `[[draw]]` table, with only that
     /// alternative applied.
     pub fn sampled_variants(&self) -> impl Iterator<Item = Scenario> {
@@ -257,6 +309,47 @@ unavailable = 2
         let (scenario, _) = scenario.resolve_sampled_options(|_, _| 1);
         assert_eq!((scenario.cluster.nodes, scenario.budget.unavailable), (7, Some(2)));
         assert!(read(TEXT, &[("draw", "[]")]).unwrap().draws.is_empty());
+    }
+
+    #[test]
+    fn declared_options_are_sampled_unless_given_or_excluded() {
+        use squall_system::options::OptionKind::Flag;
+        use squall_system::{OptionSpec, Sampling, Support};
+        const fn flag(key: &'static str) -> OptionSpec {
+            OptionSpec { per_node: true, ..OptionSpec::new(key, "A flag.", Flag, 0) }
+        }
+        const OPTIONS: &[OptionSpec] = &[
+            flag("free"),
+            OptionSpec { per_node: false, ..flag("shared") },
+            flag("in-file"),
+            flag("in-flag"),
+            flag("drawn"),
+            flag("unsafe").with_sampling(Sampling::Excluded("it is unsafe")),
+        ];
+        let text = r#"
+            about = "a test"
+            sample-options = true
+            node.in-file = true
+            draw = [{ "node.drawn" = [true] }, { "node.pre-vote" = [true, false] }]
+            swarm = [{ restart = { every = "1s", for = "1s", setup = {} } }]
+        "#;
+        let support = SettingsSupport {
+            options: OPTIONS,
+            pre_vote: Support::Unknown,
+            ..SettingsSupport::ALL
+        };
+        let mut scenario = read(text, &[("node.in-flag", "true")]).unwrap();
+        scenario.add_declared_options(&support);
+        let keys: Vec<_> = scenario.draws.iter().flat_map(|draw| &draw.keys).collect();
+        assert_eq!(keys, ["node.drawn", "node.pre-vote", "node.free", "node.shared"]);
+        let document = scenario.to_json_document();
+        let setup = serde_json::json!({ "drawn": [true], "free": [false, true] });
+        assert_eq!(document["swarm"][0]["restart"]["setup"], setup);
+        assert_eq!(read(&document.to_string(), &[]), Ok(scenario));
+
+        let mut unchanged = read(text, &[("sample-options", "false")]).unwrap();
+        unchanged.add_declared_options(&support);
+        assert_eq!(unchanged.draws.len(), 2);
     }
 
     #[test]

@@ -80,6 +80,14 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
         let message = "this fault has a duration of zero".to_owned();
         return Some(("for", message, "expected a positive duration"));
     }
+    if fault.when.is_none() && fault.fault.needs_trigger() {
+        let message = "this fault acts on a triggering event, but has no trigger".to_owned();
+        return Some(("at", message, "expected a `when` condition"));
+    }
+    if matches!(fault.fault, Fault::Drift(_) | Fault::Jump(_)) && !context.budget.clock_errors {
+        let message = "this fault changes a clock, but `budget.clock-errors` is false".to_owned();
+        return Some(("at", message, "the [budget] table does not allow this fault"));
+    }
     if let Fault::Disk(Disk { fault, .. }) = &fault.fault
         && fault.data_loss() != DataLoss::Nothing
         && context.budget.data_loss == 0
@@ -126,6 +134,11 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
         }
         _ => {}
     }
+    check_links(fault, context)
+}
+
+/// Returns an error if the fault blocks links, but selects none.
+fn check_links(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<FaultError> {
     let (Fault::Partition(Partition { shape })
     | Fault::Clog(Clog { shape, .. })
     | Fault::Flap(Flap { shape, .. })) = &fault.fault

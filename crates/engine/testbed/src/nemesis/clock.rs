@@ -12,6 +12,9 @@ impl<S: System> Inject<S> for Drift {
     const SUSPENDS_LIVENESS: bool = true;
 
     fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        if !injector.world.scenario().budget.clock_errors {
+            return Err(MissReason::ClockErrors);
+        }
         let stream = &mut injection.stream;
         let now = injector.world.now();
         let mut detail = FaultDetail::default();
@@ -48,6 +51,9 @@ impl<S: System> Inject<S> for Jump {
     const SUSPENDS_LIVENESS: bool = true;
 
     fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        if !injector.world.scenario().budget.clock_errors {
+            return Err(MissReason::ClockErrors);
+        }
         let stream = &mut injection.stream;
         let mut detail = FaultDetail::default();
         for id in injector.require_targets(self.target, stream)?.iter() {

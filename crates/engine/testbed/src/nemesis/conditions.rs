@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use squall_checker::CoverageTracker;
 use squall_scenario::{Trigger, TriggerCondition};
-use squall_system::Nanos;
+use squall_system::{Nanos, NodeId, RaftEvent};
 use squall_trace::query::KindPrefilter;
-use squall_trace::{Event, FaultId};
+use squall_trace::{Event, EventKind, FaultId, MessageId};
 
 /// A scenario step, such as starting a fault, that is performed when its trigger condition is met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub(crate) enum Action {
 struct PendingTrigger {
     action: Action,
     when: TriggerCondition,
+    /// Rejects most events that the condition's filter cannot match.
+    prefilter: KindPrefilter,
     /// The time from which matching events count toward the trigger.
     from: Nanos,
     /// The number of times the trigger condition has matched so far.
@@ -39,6 +41,40 @@ pub(crate) struct Triggered {
     pub(crate) after: Nanos,
 }
 
+/// The event that triggered an action.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TriggeringEvent {
+    pub(crate) seq: u64,
+    /// The node at which the event occurred.
+    pub(crate) subject: Option<NodeId>,
+    /// The other node that the event names.
+    pub(crate) peer: Option<NodeId>,
+    /// The message, if the event is a send.
+    pub(crate) sent: Option<MessageId>,
+}
+
+impl TriggeringEvent {
+    fn new(event: &Event) -> Self {
+        let about = event.kind.subject();
+        let (subject, peer) = match (&event.kind, about.message) {
+            (EventKind::Receive { message, .. }, _) => (Some(message.to), Some(message.from)),
+            (_, Some(message)) => (Some(message.from), Some(message.to)),
+            (EventKind::AdminInvoke { admin, .. }, _) => (admin.nodes().iter().next(), None),
+            (EventKind::Raft { node, raft_event }, _) => match *raft_event {
+                RaftEvent::Vote { candidate: other, .. }
+                | RaftEvent::Role { leader: other, .. }
+                | RaftEvent::SnapshotSent { to: other, .. }
+                | RaftEvent::Transfer { to: other }
+                | RaftEvent::TransferEnded { to: other, .. } => (Some(*node), Some(other)),
+                _ => (Some(*node), None),
+            },
+            _ => (about.node, None),
+        };
+        let sent = about.message.filter(|_| matches!(event.kind, EventKind::Send { .. }));
+        TriggeringEvent { seq: event.seq, subject, peer, sent }
+    }
+}
+
 /// Tracks the pending and triggered `when` and `until` conditions of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
@@ -48,8 +84,7 @@ pub(crate) struct Conditions {
     /// The total number of coverage point hits at the time the conditions were last evaluated.
     hits: Option<u64>,
     triggered: VecDeque<Triggered>,
-    /// The sequence number of the event that triggered each action.
-    causes: Vec<(Action, u64)>,
+    causes: Vec<(Action, TriggeringEvent)>,
 }
 
 impl Conditions {
@@ -62,13 +97,16 @@ impl Conditions {
         from: Nanos,
         coverage: &CoverageTracker,
     ) {
-        let mut before = 0;
+        let (mut before, mut prefilter) = (0, KindPrefilter::default());
         match &when.trigger {
-            Trigger::Event(query) => self.prefilter.add_query(query),
+            Trigger::Event(query) => {
+                prefilter.add_query(query);
+                self.prefilter.add_query(query);
+            }
             Trigger::Coverage(point) => before = coverage.hit_count(*point),
         }
         self.hits = None;
-        self.waiting.push(PendingTrigger { action, when, from, seen: 0, before });
+        self.waiting.push(PendingTrigger { action, when, prefilter, from, seen: 0, before });
     }
 
     /// Evaluates the conditions against an event. The coverage tracker must already have observed
@@ -100,7 +138,10 @@ impl Conditions {
             }
             let counts = event.at >= waiting.from;
             match trigger {
-                Trigger::Event(query) => waiting.seen += u32::from(counts && query.matches(event)),
+                Trigger::Event(query) => {
+                    let is_candidate = counts && waiting.prefilter.may_match(&event.kind);
+                    waiting.seen += u32::from(is_candidate && query.matches(event));
+                }
                 Trigger::Coverage(point) if counts => {
                     waiting.seen = coverage.hit_count(*point) - waiting.before;
                 }
@@ -110,7 +151,7 @@ impl Conditions {
                 return true;
             }
             triggered.push_back(Triggered { action: waiting.action, after: *after });
-            causes.push((waiting.action, event.seq));
+            causes.push((waiting.action, TriggeringEvent::new(event)));
             if *cooldown > 0 {
                 spaced.push(waiting.when.clone());
             }
@@ -124,10 +165,9 @@ impl Conditions {
         self.triggered.pop_front()
     }
 
-    /// Returns the event that triggered an action, or [`Event::NO_CAUSE`] if none did.
-    pub(crate) fn cause(&self, action: Action) -> u64 {
-        let found = self.causes.iter().find(|(known, _)| *known == action);
-        found.map_or(Event::NO_CAUSE, |(_, seq)| *seq)
+    /// Returns the event that triggered an action, if any.
+    pub(crate) fn triggering_event(&self, action: Action) -> Option<TriggeringEvent> {
+        self.causes.iter().find(|(known, _)| *known == action).map(|(_, event)| *event)
     }
 
     /// Stops waiting for an action's trigger. Returns the number of matches so far, or `None` if

@@ -100,6 +100,8 @@ pub(crate) enum MissReason {
     Budget,
     /// The fault would have exceeded `budget.data-loss`.
     DataLoss,
+    /// `budget.clock-errors` rules out the fault.
+    ClockErrors,
     /// The fault's partition shape matched no network links.
     NoLink,
     /// The requested kind of membership change was not possible with the current members.
@@ -149,6 +151,7 @@ impl MissReason {
             MissReason::Stopping => "the target was already shutting down".to_owned(),
             MissReason::Budget => "it would have exceeded `budget.unavailable`".to_owned(),
             MissReason::DataLoss => "it would have exceeded `budget.data-loss`".to_owned(),
+            MissReason::ClockErrors => "`budget.clock-errors` is false".to_owned(),
             MissReason::NoLink => "it matched no network links".to_owned(),
             MissReason::NoChange => {
                 "this membership change was not possible with the current members".to_owned()
@@ -377,9 +380,11 @@ fn kind_name(fault: &Fault) -> String {
 /// faults that take effect as soon as they start.
 fn initial_miss_reason(fault: &Fault) -> Option<MissReason> {
     match fault {
-        Fault::Partition(_) | Fault::Links(_) | Fault::Clog(_) | Fault::Flap(_) => {
-            Some(MissReason::NoMessage)
-        }
+        Fault::Partition(_)
+        | Fault::Links(_)
+        | Fault::Clog(_)
+        | Fault::Flap(_)
+        | Fault::Hold(_) => Some(MissReason::NoMessage),
         Fault::Crash(crash) => (crash.point != CrashPoint::Now).then_some(MissReason::NoEffect),
         Fault::Disk(_) => Some(MissReason::NoOperation),
         Fault::Reconfigure(_) | Fault::Transfer(_) | Fault::Membership(_) => {

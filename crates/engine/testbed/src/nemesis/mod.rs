@@ -109,9 +109,11 @@ impl<S: System> Injector<'_, '_, S> {
             return;
         }
         let planned = plan::fault(self.world.plan, number);
-        let (fault, duration) = (&planned.fault, planned.duration);
         let name = StreamKey::Target(planned.rng_stream_id(number));
-        let stream = self.world.rng.for_source(RandomSource::Nemesis).stream(name);
+        let mut stream = self.world.rng.for_source(RandomSource::Nemesis).stream(name);
+        let (mut fault, duration) = (planned.fault.clone(), planned.duration);
+        self.name_targets(&mut fault, number, &mut stream);
+        let fault = &fault;
         let mut injection =
             Injection { number, duration, may_end_early: planned.until.is_some(), stream };
         self.world.misses_mut().start(number, fault);
@@ -129,6 +131,42 @@ impl<S: System> Injector<'_, '_, S> {
             self.nemesis.open_ended.push(number);
             self.world.wait_for(Action::EndFault(number), until, self.world.now());
         }
+    }
+
+    /// Replaces the targets `subject`, `peer` and `non-voter` with the nodes that they stand for.
+    fn name_targets(&self, fault: &mut Fault, number: FaultId, stream: &mut RngStream) {
+        let mut involved = None;
+        for target in fault.targets_mut() {
+            let node = match *target {
+                FaultTarget::Subject | FaultTarget::Peer => {
+                    let (subject, peer) =
+                        *involved.get_or_insert_with(|| self.involved_nodes(number, stream));
+                    if *target == FaultTarget::Subject { subject } else { peer }
+                }
+                FaultTarget::NonVoter => {
+                    let up = self.cluster.ids(SimNode::is_up);
+                    pick_one(up.difference(self.members().voters), stream)
+                }
+                _ => continue,
+            };
+            *target = node.map_or(*target, FaultTarget::Node);
+        }
+    }
+
+    /// Returns the subject and the peer of the event that triggered a fault.
+    fn involved_nodes(
+        &self,
+        number: FaultId,
+        stream: &mut RngStream,
+    ) -> (Option<NodeId>, Option<NodeId>) {
+        let event = self.world.triggering_event(Action::StartFault(number));
+        let (up, leader) = (self.cluster.ids(SimNode::is_up), self.cluster.leader());
+        let exists = |id: &NodeId| (1..=self.cluster.len()).contains(id);
+        let subject = event.and_then(|event| event.subject).filter(exists);
+        let subject = subject.or_else(|| pick_one(up, stream));
+        let named = [event.and_then(|event| event.peer), leader];
+        let peer = named.into_iter().flatten().filter(exists).find(|id| Some(*id) != subject);
+        (subject, peer.or_else(|| pick_one(up.difference(subject.into_iter().collect()), stream)))
     }
 
     fn fault_started(&mut self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
@@ -263,7 +301,8 @@ impl<S: System> Injector<'_, '_, S> {
 }
 
 /// Resolves a fault target, given the running nodes and the current leader. The result is empty if
-/// no running node matches.
+/// no running node matches. Targets that depend on the membership or on a trigger fall back to a
+/// random node.
 pub fn resolve_target(
     target: FaultTarget,
     up: NodeSet,
@@ -274,8 +313,10 @@ pub fn resolve_target(
         FaultTarget::All => return up,
         FaultTarget::Node(id) => return up.intersection([id].into_iter().collect()),
         FaultTarget::Leader => leader().or_else(|| pick_one(up, stream)),
-        FaultTarget::Follower => pick_one(up.difference(leader().into_iter().collect()), stream),
-        FaultTarget::Any => pick_one(up, stream),
+        FaultTarget::Follower | FaultTarget::NonVoter => {
+            pick_one(up.difference(leader().into_iter().collect()), stream)
+        }
+        FaultTarget::Any | FaultTarget::Subject | FaultTarget::Peer => pick_one(up, stream),
     };
     picked.into_iter().collect()
 }

@@ -1,9 +1,11 @@
-//! Injection of network faults: partitions, clogs, flapping partitions and changed link conditions.
+//! Injection of network faults: partitions, clogs, held messages, flapping partitions and changed
+//! link conditions.
 
 use std::collections::BTreeSet;
 
 use squall_scenario::{
-    Clog, Endpoint, FaultTarget, Flap, LinkGroup, LinkSelector, Links, MessageSelector, Partition,
+    Clog, Endpoint, FaultTarget, Flap, Hold, LinkGroup, LinkSelector, Links, MessageSelector,
+    Partition,
 };
 use squall_sim::network::FIRST_CLIENT_ADDRESS;
 use squall_sim::partition::DirectedLink;
@@ -11,9 +13,10 @@ use squall_sim::{RngStream, partition};
 use squall_system::{Nanos, NodeId, NodeSet, System};
 use squall_trace::{FaultDetail, FaultId};
 
+use super::conditions::Action;
 use super::{Inject, Injection, Injector, StartResult, shuffled};
 use crate::nemesis::missed::MissReason;
-use crate::world::{ScheduledEvent, client_endpoint};
+use crate::world::{MessageHold, ScheduledEvent, client_endpoint};
 
 /// The network links that are currently blocked by faults. Nodes isolated by these links count
 /// toward `budget.unavailable`.
@@ -101,6 +104,25 @@ impl<S: System> Inject<S> for Clog {
 
     fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
         injector.world.network_mut().unclog(number);
+    }
+}
+
+impl<S: System> Inject<S> for Hold {
+    // The sender may be waiting for the message's delivery report.
+    const SUSPENDS_LIVENESS: bool = true;
+
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        let fault = injection.number;
+        let trigger = injector.world.triggering_event(Action::StartFault(fault));
+        let message = trigger.and_then(|event| event.sent).ok_or(MissReason::NoMessage)?;
+        injector.world.transport.holds.push(MessageHold { fault, message, needs_copy: self.copy });
+        let detail = FaultDetail::new(if self.copy { "duplicate" } else { "original" });
+        injector.fault_started(fault, "hold", detail.with_text("message", message.to_string()));
+        Ok(())
+    }
+
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.world.transport.holds.retain(|hold| hold.fault != number);
     }
 }
 

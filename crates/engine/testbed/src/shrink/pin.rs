@@ -8,7 +8,9 @@
 
 use std::collections::BTreeMap;
 
-use squall_scenario::{Fault, FaultTarget, Reconfigure, ScriptedFault, Transfer};
+use squall_scenario::{
+    Endpoint, Fault, FaultTarget, LinkSelector, Reconfigure, ScriptedFault, Transfer,
+};
 use squall_system::{AdminRequest, Nanos, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::{EventKind, FaultId};
 
@@ -25,6 +27,7 @@ struct ObservedFault {
     /// The time at which the fault ended, or `None` if it lasted until the end of the fault phase.
     ended_at: Option<Nanos>,
     nodes: NodeSet,
+    links: Vec<(NodeId, NodeId)>,
     /// The node that had most recently become leader when the fault started.
     leader: NodeId,
     /// The administrative requests that the fault issued, with their times.
@@ -97,11 +100,11 @@ fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
             leader = *node
         }
         EventKind::FaultStart { fault, detail, .. } => {
-            let nodes = detail.nodes;
+            let (nodes, links) = (detail.nodes, detail.links.clone());
             let (seq, at) = (event.seq, event.at);
             injected.insert(
                 *fault,
-                ObservedFault { seq, at, nodes, leader, ..ObservedFault::default() },
+                ObservedFault { seq, at, nodes, links, leader, ..ObservedFault::default() },
             );
         }
         EventKind::FaultEnd { fault, .. } => {
@@ -120,6 +123,7 @@ fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
 /// Returns explicit faults that reproduce the observed behavior of `fault`.
 fn pins(fault: &ScriptedFault, injected: &ObservedFault) -> Vec<ScriptedFault> {
     let at = if fault.when.is_some() { injected.at } else { fault.at };
+    let trigger = fault.when.clone().map(|when| (fault.at, when));
     let ended_at = injected.ended_at.filter(|_| fault.until.is_some());
     let duration = ended_at.map_or(fault.duration, |end| (end - injected.at).max(1));
     let fault = &ScriptedFault { at, when: None, duration, until: None, ..fault.clone() };
@@ -133,6 +137,24 @@ fn pins(fault: &ScriptedFault, injected: &ObservedFault) -> Vec<ScriptedFault> {
             AdminRequest::Transfer { to } => with(*at, Fault::Transfer(Transfer { to: *to })),
         };
         return injected.changes.iter().map(change).collect();
+    }
+    if let (Fault::Hold(_), Some((at, when))) = (&fault.fault, trigger) {
+        // The trigger selects the message.
+        return vec![ScriptedFault { at, when: Some(when), ..fault.clone() }];
+    }
+    let mut what = fault.fault.clone();
+    if let (true, Some(&(from, to))) = (what.needs_trigger(), injected.links.first()) {
+        let (from, to) = [from, to].map(|id| Endpoint::Nodes(FaultTarget::Node(id))).into();
+        match what.link_selector_mut() {
+            Some(LinkSelector::Pairs(pairs)) => *pairs = vec![(from, to)],
+            Some(LinkSelector::FromTo(senders, receivers)) => {
+                (*senders, *receivers) = (vec![from], vec![to]);
+            }
+            _ => {}
+        }
+        if !what.needs_trigger() {
+            return vec![with(at, what)];
+        }
     }
     let mut aimed: Vec<ScriptedFault> = Vec::new();
     for node in injected.nodes.iter() {

@@ -22,6 +22,14 @@ pub(crate) struct Arrival<M> {
     pub(crate) corruption: Option<u64>,
 }
 
+/// An active `hold` fault.
+pub(crate) struct MessageHold {
+    pub(crate) fault: FaultId,
+    pub(crate) message: MessageId,
+    /// Whether the next arrival of the message is delivered, and only a duplicate is held.
+    pub(crate) needs_copy: bool,
+}
+
 /// The network and the connection state of all links.
 pub(crate) struct Transport<M> {
     network: Network,
@@ -33,9 +41,10 @@ pub(crate) struct Transport<M> {
     arrived: Vec<u64>,
     /// For each node, the peers that have been reported to it as down.
     known_down: Vec<NodeSet>,
-    /// Messages held back until a clog ends or, for systems that require lossless links, until a
+    /// Messages held back until a clog or hold ends or, for systems that require lossless links, until a
     /// partition heals.
     held: Vec<Arrival<M>>,
+    pub(crate) holds: Vec<MessageHold>,
 }
 
 impl<M> Transport<M> {
@@ -54,6 +63,7 @@ impl<M> Transport<M> {
             arrived: vec![0; ends * ends],
             known_down: vec![NodeSet::EMPTY; ends],
             held: Vec::new(),
+            holds: Vec::new(),
         }
     }
 

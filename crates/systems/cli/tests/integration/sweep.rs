@@ -467,7 +467,6 @@ fn invalid_arguments_are_rejected_before_writing() {
     let tmp = sweep_dir("refused");
     tmp.write("bad", "17\nseventeen\n");
     for (line, words) in [
-        ("sweep", "no scenario specified"),
         ("sweep short.toml --seeds nine", "invalid --seeds value `nine`"),
         ("sweep short.toml --seeds 0..3 --seed 7", "conflicts with --seed 7"),
         ("sweep short.toml --seeds 9..3", "invalid seed range"),

@@ -260,6 +260,14 @@ impl RaftNode {
     }
 
     fn send_each(&mut self, messages: &mut Vec<Message>, effects: &Effects) {
+        if self.config.batch_appends {
+            // The library can add entries to an empty append that has a different previous index.
+            // Dropping such a message has the same effect as losing it.
+            messages.retain(|message| {
+                let first = message.entries.first().filter(|_| message::is_from_leader(message));
+                first.is_none_or(|entry| entry.index == message.index + 1)
+            });
+        }
         messages.sort_by_key(|message| message.to);
         // Messages are large. Allocating the box first lets each one be copied only once.
         let boxes = (0..messages.len()).map(|_| Box::new_uninit());
@@ -313,6 +321,7 @@ impl RaftNode {
             && self.conf.voters.len() > 1
             && ready.snapshot().is_empty()
             && !has_conf_change(ready.committed_entries())
+            && !has_conf_change(&self.deferred_entries)
     }
 
     /// Handles a `Ready` asynchronously: starts its disk writes in the background, and holds back
@@ -405,18 +414,30 @@ impl RaftNode {
             self.acknowledge(&entries, effects);
         }
         match self.config.semantics.apply {
-            ApplyMode::Immediately => self.apply(entries, effects),
-            ApplyMode::NextTick => self.deferred_entries.extend(entries),
+            // Recovery applies its entries at once, so that the node starts with its latest members.
+            ApplyMode::Immediately if self.config.apply_every_ticks == 0 || self.ticks == 0 => {
+                self.apply(entries, effects)
+            }
+            ApplyMode::Immediately | ApplyMode::NextTick => self.deferred_entries.extend(entries),
         }
     }
 
-    /// Applies the entries deferred by [`ApplyMode::NextTick`].
-    pub(super) fn apply_deferred(&mut self, effects: &Effects) {
-        if !self.deferred_entries.is_empty() {
+    /// Applies the committed entries that have been waiting for a tick.
+    pub(super) fn apply_deferred(&mut self, now: Nanos, effects: &Effects) {
+        // A membership change may remove this node. The library then panics if it has entries left
+        // to persist, or handles another response before the node starts leaving.
+        let changes_members = has_conf_change(&self.deferred_entries);
+        if changes_members {
+            self.process_ready(now, effects);
+        }
+        if !self.deferred_entries.is_empty() && self.lifecycle != Lifecycle::Halted {
             let entries = std::mem::take(&mut self.deferred_entries);
             self.apply(entries, effects);
             self.raw.advance_apply_to(self.applied);
             self.serve_reads(effects);
+        }
+        if changes_members {
+            self.process_ready(now, effects);
         }
     }
 

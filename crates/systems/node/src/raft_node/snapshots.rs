@@ -25,7 +25,7 @@ use crate::chunked_snapshot::{
     SnapshotSender, SnapshotWriter,
 };
 use crate::conf::MemberConfiguration;
-use crate::config::Config;
+use crate::config::{Config, UNLIMITED};
 use crate::format;
 use crate::store::{Effects, LogPosition, SnapshotFile, TempSnapshot};
 
@@ -204,7 +204,7 @@ impl RaftNode {
     /// the log larger than both the state machine and `catch_up_bytes`.
     fn first_index_to_retain(&self, first_index: u64) -> u64 {
         let bytes = self.config.catch_up_bytes;
-        if bytes == u64::MAX || !self.is_leader() {
+        if bytes >= UNLIMITED || !self.is_leader() {
             return first_index;
         }
         let followers = self.raw.raft.prs().iter();
@@ -226,7 +226,7 @@ impl RaftNode {
         if self.chunked.writer.is_some() {
             return false;
         }
-        if snapshot_every == 0 || snapshot_bytes == u64::MAX {
+        if snapshot_every == 0 || snapshot_bytes >= UNLIMITED {
             return snapshot_every > 0 && is_long;
         }
         let is_due = is_long || self.applied_bytes >= snapshot_bytes;

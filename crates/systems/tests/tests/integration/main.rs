@@ -35,6 +35,7 @@ mod scripted;
 mod settings;
 mod shrink;
 mod storage_engine;
+mod swarm;
 mod walogs;
 
 /// Multiplies the size of a randomized test by `SQUALL_TEST_SCALE`, which defaults to 1.

@@ -78,9 +78,10 @@ pub(crate) fn parse(
 ) -> Result<Case, CommandError> {
     let case =
         squall_scenario::parse_case_bytes(file, bytes, overrides, &mut lookup::read_base_scenario);
-    let case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
+    let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
     registry::check(&case.scenario)?;
     find::check_settings(file, bytes, overrides, &case.scenario, color)?;
+    case.scenario.add_declared_options(&registry::contract(&case.scenario).settings);
     let is_check = |name: &&String| squall_testbed::all_checks().any(|(check, _)| check == *name);
     if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {
         let program = registry::command_name();

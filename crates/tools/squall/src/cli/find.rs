@@ -79,11 +79,12 @@ pub(crate) fn parse(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Scenario, CommandError> {
-    let scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
+    let mut scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
         .map_err(|errors| CommandError::diagnostics(&errors, color))?;
     registry::check(&scenario)?;
     check_settings(file, bytes, overrides, &scenario, color)?;
     validate_check_names(file, bytes, &scenario)?;
+    scenario.add_declared_options(&registry::contract(&scenario).settings);
     Ok(scenario)
 }
 

@@ -29,6 +29,7 @@ fn target() -> impl Strategy<Value = FaultTarget> {
         Just(FaultTarget::Follower),
         Just(FaultTarget::Any),
         Just(FaultTarget::All),
+        Just(FaultTarget::NonVoter),
     ]
 }
 
@@ -299,6 +300,7 @@ pub(crate) fn swarm() -> impl Strategy<Value = RandomFaultGenerator> {
             every,
             duration: (a.min(b), a.max(b)),
             when,
+            aimed: on / 2,
             fault,
         })
         .boxed()

@@ -251,10 +251,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
     );
     let faults =
         (vec(draw(), 0..3), vec(swarm(), 0..4), vec(fault(), 0..6), vec(assertion(), 0..3));
-    let budget = (option::of(0..=63_u64), 0..=63_u64, 0..=63_u64).prop_map(
-        |(unavailable, data_loss, silent_loss)| FaultBudget { unavailable, data_loss, silent_loss },
-    );
-    let end = (end(), budget);
+    let end = (end(), budget());
     let world = (world(), vec(faults::link_options(), 0..3));
     (words, node(), workload(), world, faults, end)
         .prop_map(
@@ -308,6 +305,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                     links,
                     disk,
                     budget,
+                    sample_options: correct,
                     draws,
                     swarm,
                     faults: faults.collect(),
@@ -370,4 +368,15 @@ proptest! {
         let fault = ScriptedFault { id: "f7".to_owned(), ..fault };
         prop_assert_eq!(parse_fault(&fault_to_json(&fault)), Ok(fault));
     }
+}
+
+fn budget() -> impl Strategy<Value = FaultBudget> {
+    (option::of(0..=63_u64), 0..=63_u64, 0..=63_u64).prop_map(
+        |(unavailable, data_loss, silent_loss)| FaultBudget {
+            unavailable,
+            data_loss,
+            silent_loss,
+            clock_errors: data_loss % 2 == 0,
+        },
+    )
 }

@@ -14,8 +14,9 @@ use crate::lookup;
 /// The arguments that define a sweep plan.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct PlanContentArgs {
-    /// Scenario names (see `squall list scenarios`) or scenario files.
-    #[arg(value_name = "SCENARIO")]
+    /// Scenario names (see `squall list scenarios`) or scenario files. The default scenario samples
+    /// every option and fault.
+    #[arg(value_name = "SCENARIO", default_value = "swarm")]
     pub(crate) scenarios: Vec<String>,
     /// The seeds to run: a count N starting at --seed, a half-open range A..B, or @FILE with one
     /// seed per line. Defaults to 1000.

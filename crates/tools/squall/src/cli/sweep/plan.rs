@@ -80,9 +80,6 @@ impl NewPlan {
 
 /// Loads the scenarios and creates a plan for this build.
 pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, CommandError> {
-    if what.scenarios.is_empty() {
-        return Err(CommandError::bad_input("no scenario specified; see `squall list scenarios`"));
-    }
     let set = what.overrides.to_pairs();
     let mut version = None;
     let planned = what.scenarios.iter().map(|argument| {
