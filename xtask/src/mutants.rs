@@ -3,13 +3,19 @@
 //! Each entry in `xtask/mutants/*.toml` replaces a snippet of `raft`, `squall-node`, `squall-kit`
 //! or an example application with a subtly wrong version behind a runtime switch. The mutants are
 //! applied to a copy of the sources and compiled once; an environment variable then enables one at
-//! a time. A mutant is killed if a sweep fails. Equivalent mutants are marked with a `survives`
-//! reason.
+//! a time. A mutant is killed if a sweep fails within a CPU budget, on a seed that passes without
+//! the mutant. Equivalent mutants are marked with a `survives` reason.
 //!
 //! Every fact in the explanation of each mutant's failure is verified against its trace.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -32,21 +38,61 @@ const PACKAGES: [(&str, &str); 5] = [
 const APPLICATION_SCENARIOS: [&str; 5] =
     ["crashes", "snapshot-storm", "membership-storm", "partitions", "moments"];
 
-/// The source code appended to each mutated crate. It enables the mutant whose number is in
+/// The source code appended to each mutated crate. It enables the mutant whose name is in
 /// `SQUALL_MUTANT`.
 const SWITCH: &str = r#"
-pub(crate) fn mutant_enabled(number: usize) -> bool {
-    static ENABLED: std::sync::OnceLock<Option<usize>> = std::sync::OnceLock::new();
-    *ENABLED.get_or_init(|| std::env::var("SQUALL_MUTANT").ok()?.parse().ok()) == Some(number)
+pub(crate) fn mutant_enabled(name: &str) -> bool {
+    static ENABLED: std::sync::OnceLock<String> = std::sync::OnceLock::new();
+    ENABLED.get_or_init(|| std::env::var("SQUALL_MUTANT").unwrap_or_default()) == name
 }
 "#;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Mutants {
+    /// Mutant IDs, package names or sets (`development`, `evaluation`) [default: all]
+    filter: Vec<String>,
+    /// The CPU time for each mutant, in seconds. If `swarm` misses a mutant that is in no set, the
+    /// other scenarios share the same time again
+    #[arg(long, default_value_t = 60)]
+    budget: u32,
+    /// The first seed of each sweep
+    #[arg(long, default_value_t = 7_000_000)]
+    seed: u64,
+    /// The Cargo profile; `test` builds much faster, but runs about four times slower
+    #[arg(long, default_value = "release", value_parser = ["release", "test"])]
+    profile: String,
+    /// Measure this binary from an earlier run, such as one of another commit, instead of building
+    #[arg(long, value_name = "PATH")]
+    squall: Option<PathBuf>,
+}
+
+/// A set of mutants whose detection rate is reported separately. Only `swarm` may kill them.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "lowercase")]
+enum Set {
+    /// Mutants that guided the design of the checks and scenarios.
+    Development,
+    /// Mutants that were written without knowledge of the checks and scenarios.
+    Evaluation,
+}
+
+fn set_name(set: Option<Set>) -> &'static str {
+    match set {
+        Some(Set::Development) => "development",
+        Some(Set::Evaluation) => "evaluation",
+        None => "other",
+    }
+}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Mutant {
     id: String,
+    set: Option<Set>,
     /// A description of the resulting bug.
     breaks: String,
+    /// The published bug that the mutant imitates.
+    source: Option<String>,
     /// The source file, relative to the package.
     file: PathBuf,
     /// The snippet to replace. It must occur exactly once in the file.
@@ -58,8 +104,9 @@ struct Mutant {
     survives: Option<String>,
     #[serde(skip)]
     package: &'static str,
+    /// The name of the defining file and the ID, such as `raft-development/stale-pre-vote-ignored`.
     #[serde(skip)]
-    number: usize,
+    name: String,
 }
 
 impl Mutant {
@@ -67,112 +114,280 @@ impl Mutant {
     fn is_in_application(&self) -> bool {
         self.package.ends_with("-kv")
     }
+
+    /// Returns the expression that is true when this mutant is enabled.
+    fn switch(&self) -> String {
+        format!("crate::mutant_enabled({:?})", self.name)
+    }
 }
 
-/// Loads all mutant definitions, and makes their `file` paths relative to the workspace root.
+/// Loads the mutants in `PACKAGE.toml` and `PACKAGE-SET.toml`, and makes their `file` paths
+/// relative to the workspace root.
 fn load(sh: &Shell) -> Result<Vec<Mutant>> {
-    let mut mutants = Vec::new();
-    for (package, dir) in PACKAGES {
-        let text = sh.read_file(repo::root().join(format!("xtask/mutants/{package}.toml")))?;
-        let tables: BTreeMap<String, Vec<Mutant>> = toml::from_str(&text).context(package)?;
+    let (mut mutants, mut names) = (Vec::new(), BTreeSet::new());
+    for path in sh.read_dir(repo::root().join("xtask/mutants"))? {
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        let packages = PACKAGES.into_iter().filter(|(package, _)| stem.starts_with(package));
+        let (package, dir) = packages
+            .max_by_key(|(package, _)| package.len())
+            .with_context(|| format!("{} is not named after a package", path.display()))?;
+        let tables: BTreeMap<String, Vec<Mutant>> =
+            toml::from_str(&sh.read_file(&path)?).with_context(|| path.display().to_string())?;
         for mutant in tables.into_values().flatten() {
-            let (file, number) = (Path::new(dir).join(&mutant.file), mutants.len());
-            mutants.push(Mutant { file, package, number, ..mutant });
+            let (file, name) = (Path::new(dir).join(&mutant.file), format!("{stem}/{}", mutant.id));
+            ensure!(names.insert(name.clone()), "{name} is defined twice");
+            mutants.push(Mutant { file, package, name, ..mutant });
         }
     }
     Ok(mutants)
 }
 
-pub(crate) fn run(sh: &Shell, filter: &[String], seeds: u64, profile: &str) -> Result<()> {
-    let mut all = load(sh)?;
-    let is_selected = |mutant: &Mutant| {
-        filter.is_empty() || filter.iter().any(|name| *name == mutant.id || name == mutant.package)
-    };
-    // Apply all mutants of a package, so that selecting another one needs no new build.
-    let packages: Vec<_> = all.iter().filter(|m| is_selected(m)).map(|m| m.package).collect();
-    ensure!(!packages.is_empty(), "no mutant matches {filter:?}");
-    all.retain(|mutant| packages.contains(&mutant.package));
-    let selected: Vec<&Mutant> = all.iter().filter(|mutant| is_selected(mutant)).collect();
-    let copy = mutated_copy(sh, &all)?;
-    let mut others = repo::passing_scenarios(sh)?;
-    others.retain(|name| name != "swarm");
-
-    let mut results = Vec::new();
-    let (mut killed, mut missed, mut mislabeled) = (0, 0, 0);
-    for mutant in &selected {
-        let squall = build(sh, &copy, mutant, profile)?;
-        let sweeps = if mutant.is_in_application() {
-            vec![(APPLICATION_SCENARIOS.map(str::to_owned).to_vec(), seeds.div_ceil(4))]
-        } else {
-            vec![(vec!["swarm".to_owned()], seeds), (others.clone(), seeds.div_ceil(10))]
-        };
-        let mut failure = None;
-        for (scenarios, seeds) in sweeps {
-            let out = repo::scratch(sh, &format!("mutant-results/{}", mutant.id))?;
-            let seeds = seeds.to_string();
-            // These seeds were not used while the scenarios were tuned.
-            let sweep = cmd!(sh, "{squall} sweep {scenarios...} --seed 7000000 -n {seeds} -x");
-            let sweep = sweep.args(["--verify=none", "--wall-limit=60s", "--out"]).arg(&out);
-            let summary = repo::summary(sweep.env("SQUALL_MUTANT", mutant.number.to_string()))?;
-            failure = summary["signatures"].get(0).cloned();
-            if failure.is_some() {
-                results.push(out);
-                break;
-            }
-        }
-        let outcome = match (&failure, &mutant.survives) {
-            (Some(failure), _) => {
-                format!("killed by {}: {}", failure["first"]["scenario"], failure["sig"])
-            }
-            (None, Some(reason)) => format!("equivalent: {reason}"),
-            (None, None) => format!("MISSED: {}", mutant.breaks),
-        };
-        println!("{}/{:<44} {outcome}", mutant.package, mutant.id);
-        killed += usize::from(failure.is_some());
-        missed += usize::from(failure.is_none() && mutant.survives.is_none());
-        mislabeled += usize::from(failure.is_some() && mutant.survives.is_some());
-    }
-    println!("{killed} of {} mutants killed, {missed} missed", selected.len());
-    ensure!(
-        mislabeled == 0,
-        "{mislabeled} mutants are marked as expected to survive, but were killed"
-    );
-    repo::verify_explanations(sh, &results)
+/// The result of one or more sweeps with a mutant enabled.
+#[derive(Default)]
+struct Search {
+    /// The sweep's first `finding` record, if a seed failed.
+    finding: Option<Value>,
+    /// The number of seeds that ran, up to and including the first that failed.
+    seeds: u64,
+    cpu_seconds: f64,
 }
 
-/// Creates a copy of the workspace that contains `mutants`, and returns its path.
+impl Mutants {
+    pub(crate) fn run(&self, sh: &Shell) -> Result<()> {
+        let mut all = load(sh)?;
+        for name in &self.filter {
+            ensure!(all.iter().any(|m| is_named(m, name)), "no mutant matches `{name}`");
+        }
+        let is_selected = |mutant: &Mutant| {
+            self.filter.is_empty() || self.filter.iter().any(|name| is_named(mutant, name))
+        };
+        // Apply all mutants of a package, so that selecting another one needs no new build.
+        let packages: Vec<_> = all.iter().filter(|m| is_selected(m)).map(|m| m.package).collect();
+        all.retain(|mutant| packages.contains(&mutant.package));
+        let binaries = self.binaries(sh, &all)?;
+
+        let (mut results, mut mislabeled) = (Vec::new(), Vec::new());
+        let mut sets = BTreeMap::<_, Vec<Search>>::new();
+        println!("{:<58} {:>6} {:>7}  Result", "Mutant", "Seeds", "CPU (s)");
+        for mutant in all.iter().filter(|mutant| is_selected(mutant)) {
+            let out = repo::scratch(sh, &format!("mutant-results/{}", mutant.name))?;
+            let search = self.search(sh, &binaries[mutant.package], mutant, &out)?;
+            let Search { finding, seeds, cpu_seconds } = &search;
+            let outcome = match (finding, &mutant.survives, &mutant.source) {
+                (Some(found), ..) => format!("{} in {}", found["sig"], found["scenario"]),
+                (None, Some(reason), _) => format!("equivalent: {reason}"),
+                (None, None, Some(source)) => format!("MISSED: {} ({source})", mutant.breaks),
+                (None, None, None) => format!("MISSED: {}", mutant.breaks),
+            };
+            println!("{:<58} {seeds:>6} {cpu_seconds:>7.1}  {outcome}", mutant.name);
+            results.extend(finding.is_some().then_some(out));
+            match (&mutant.survives, finding) {
+                (None, _) => sets.entry(mutant.set).or_default().push(search),
+                (Some(_), Some(_)) => mislabeled.push(&mutant.name),
+                (Some(_), None) => {}
+            }
+        }
+        for (set, searches) in sets {
+            println!("{}: {}", set_name(set), detection_rate(&searches));
+        }
+        ensure!(mislabeled.is_empty(), "marked as equivalent, but killed: {mislabeled:?}");
+        repo::verify_explanations(sh, &results)
+    }
+
+    /// Builds `mutants`, and returns the binary that contains each package's mutants.
+    fn binaries(&self, sh: &Shell, mutants: &[Mutant]) -> Result<BTreeMap<&'static str, PathBuf>> {
+        let packages: BTreeMap<_, _> = mutants.iter().map(|m| (m.package, m)).collect();
+        if let Some(squall) = &self.squall {
+            return Ok(packages.into_keys().map(|package| (package, squall.clone())).collect());
+        }
+        let copy = mutated_copy(sh, mutants)?;
+        let built = |(package, mutant)| Ok((package, build(sh, &copy, mutant, &self.profile)?));
+        packages.into_iter().map(built).collect()
+    }
+
+    /// Sweeps the scenarios that apply to `mutant`, and leaves the last sweep's results in `out`.
+    fn search(&self, sh: &Shell, squall: &Path, mutant: &Mutant, out: &Path) -> Result<Search> {
+        // The scenarios of each stage share one budget.
+        let stages = if mutant.is_in_application() {
+            vec![APPLICATION_SCENARIOS.map(str::to_owned).to_vec()]
+        } else if mutant.set.is_some() {
+            vec![vec!["swarm".to_owned()]]
+        } else {
+            let scenarios = repo::passing_scenarios(sh)?.into_iter();
+            let (swarm, others) = scenarios.partition(|name| name == "swarm");
+            vec![swarm, others]
+        };
+        let mut total = Search::default();
+        for stage in stages {
+            let budget = f64::from(self.budget) / stage.len() as f64;
+            for scenario in &stage {
+                sh.remove_path(out)?;
+                let search = self.sweep(sh, squall, mutant, (scenario, budget), out)?;
+                total.seeds += search.seeds;
+                total.cpu_seconds += search.cpu_seconds;
+                if search.finding.is_some() {
+                    return Ok(Search { finding: search.finding, ..total });
+                }
+            }
+        }
+        Ok(total)
+    }
+
+    /// Runs a sweep until a seed fails or the CPU budget is spent.
+    ///
+    /// `--budget` would measure wall-clock time, which depends on the machine's load. The time to
+    /// write the report after a failure is not counted.
+    fn sweep(
+        &self,
+        sh: &Shell,
+        squall: &Path,
+        mutant: &Mutant,
+        (scenario, budget): (&str, f64),
+        out: &Path,
+    ) -> Result<Search> {
+        // No machine gets through this many seeds within the budget.
+        let (seed, count) = (self.seed.to_string(), (self.budget * 200).to_string());
+        let sweep = cmd!(sh, "{squall} sweep {scenario} --seed {seed} -n {count} --chunk 1 -x")
+            .args(["-j1", "--verify=none", "--wall-limit=60s", "--format=json", "--out"])
+            .arg(out)
+            .env("SQUALL_MUTANT", &mutant.name);
+        let log = out.with_extension("log");
+        let mut child =
+            Command::from(sweep).stdout(Stdio::piped()).stderr(fs::File::create(&log)?).spawn()?;
+        let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
+        let (sender, lines) = mpsc::channel();
+        thread::spawn(move || stdout.lines().try_for_each(|line| sender.send(line)));
+
+        let (mut search, mut is_spent) = (Search::default(), false);
+        loop {
+            let record: Value = match lines.recv_timeout(Duration::from_millis(250)) {
+                Ok(line) => serde_json::from_str(&line?)?,
+                Err(RecvTimeoutError::Timeout) => Value::Null,
+                Err(RecvTimeoutError::Disconnected) => break,
+            };
+            if is_spent || search.finding.is_some() {
+                continue;
+            }
+            search.cpu_seconds = repo::process_tree_cpu_ticks(child.id())? as f64 / 100.0;
+            is_spent = search.cpu_seconds > budget;
+            if is_spent {
+                let pid = child.id().to_string();
+                cmd!(sh, "sh -c 'kill $0' {pid}").quiet().run()?;
+            } else if record["type"] == "finding" && record["verdict"] == "fail" {
+                search.finding = Some(record);
+            }
+        }
+        let status = child.wait()?;
+        let has_result = is_spent || search.finding.is_some() || status.success();
+        ensure!(
+            has_result,
+            "{}: the sweep failed with {status}; see {}",
+            mutant.name,
+            log.display()
+        );
+        let Some(finding) = &search.finding else {
+            let is_chunk = |path: &&PathBuf| path.extension().is_some_and(|end| end == "jsonl");
+            // One chunk is the sweep's self-test.
+            let seeds = sh.read_dir(out)?.iter().filter(is_chunk).count().saturating_sub(1) as u64;
+            return Ok(Search { seeds, ..search });
+        };
+        search.seeds = finding["chunk"].as_u64().context("a finding has no chunk")? + 1;
+        let seed = finding["seed"].to_string();
+        let control = cmd!(sh, "{squall} run {scenario} --seed {seed}");
+        let line = control.to_string();
+        ensure!(repo::verdict(control)?.0 != repo::VIOLATION, "`{line}` fails without a mutant");
+        Ok(search)
+    }
+}
+
+fn is_named(mutant: &Mutant, name: &str) -> bool {
+    [&mutant.id, &mutant.name, mutant.package, set_name(mutant.set)].contains(&name)
+}
+
+/// Summarizes the searches for a set of mutants, which must not be empty.
+fn detection_rate(searches: &[Search]) -> String {
+    let killed = searches.iter().filter(|search| search.finding.is_some());
+    let mut times: Vec<f64> = killed.map(|search| search.cpu_seconds).collect();
+    times.sort_by(f64::total_cmp);
+    let (killed, all) = (times.len(), searches.len());
+    let rate = format!("{killed} of {all} mutants killed ({}%)", 100 * killed / all);
+    match times.get(killed / 2) {
+        Some(median) => format!("{rate}, in a median of {median:.1} CPU-s"),
+        None => rate,
+    }
+}
+
+/// The contents of files, by relative path.
+type Files = BTreeMap<PathBuf, Vec<u8>>;
+
+/// Creates or updates a copy of the workspace that contains `mutants`, and returns its path.
 fn mutated_copy(sh: &Shell, mutants: &[Mutant]) -> Result<PathBuf> {
     let is_mutated = |package| mutants.iter().any(|mutant| mutant.package == package);
-    let copy = repo::scratch(sh, "mutants")?;
-    cmd!(sh, "cp -Rp Cargo.toml Cargo.lock README.md crates scenarios xtask {copy}").run()?;
-    if is_mutated("raft") {
-        patch_raft(sh, &copy)?;
+    let mut files = Files::new();
+    for name in ["Cargo.toml", "Cargo.lock", "README.md", "crates", "scenarios", "xtask"] {
+        read_tree(&repo::root().join(name), Path::new(name), &mut files)?;
     }
-    let _dir = sh.push_dir(&copy);
+    if is_mutated("raft") {
+        read_tree(&raft_source(sh)?, Path::new("raft"), &mut files)?;
+        edit(&mut files, Path::new("Cargo.toml"), |manifest| {
+            let patch = "\n[patch.crates-io]\nraft = { path = \"raft\" }\n";
+            Ok(manifest.replace("exclude = [\"crates", "exclude = [\"raft\", \"crates") + patch)
+        })?;
+    }
     for (file, mutants) in by_file(mutants) {
-        sh.write_file(file, mutate(&sh.read_file(file)?, &mutants)?)?;
+        edit(&mut files, file, |source| mutate(source, &mutants))?;
     }
     for (_, dir) in PACKAGES.into_iter().filter(|(package, _)| is_mutated(package)) {
-        let lib = format!("{dir}/src/lib.rs");
         // Cargo doesn't silence the lints of a path dependency, as it does for one from a registry.
-        let source = sh.read_file(&lib)?.replace("#![deny(", "#![allow(");
-        sh.write_file(&lib, format!("#![allow(warnings)]\n{source}{SWITCH}"))?;
+        edit(&mut files, &Path::new(dir).join("src/lib.rs"), |source| {
+            Ok(format!("#![allow(warnings)]\n{}{SWITCH}", source.replace("#![deny(", "#![allow(")))
+        })?;
     }
+    let copy = sh.create_dir(repo::target_dir().join("xtask/mutants"))?;
+    write_changes(sh, &copy, &files)?;
     Ok(copy)
 }
 
-/// Makes the workspace in `copy` use its own copy of `raft`.
-fn patch_raft(sh: &Shell, copy: &Path) -> Result<()> {
+/// Adds the file or directory at `path` to `files` as `name`, without any build directories.
+fn read_tree(path: &Path, name: &Path, files: &mut Files) -> Result<()> {
+    if !path.is_dir() {
+        files.insert(name.into(), fs::read(path).with_context(|| path.display().to_string())?);
+    } else if !name.ends_with("target") {
+        for entry in fs::read_dir(path)? {
+            let entry = entry?;
+            read_tree(&entry.path(), &name.join(entry.file_name()), files)?;
+        }
+    }
+    Ok(())
+}
+
+fn edit(files: &mut Files, name: &Path, change: impl Fn(&str) -> Result<String>) -> Result<()> {
+    let data = files.get_mut(name).with_context(|| format!("{} does not exist", name.display()))?;
+    *data = change(str::from_utf8(data)?)?.into_bytes();
+    Ok(())
+}
+
+/// Makes `dir` contain exactly `files`. Unchanged files keep their modification times, so Cargo
+/// doesn't rebuild them.
+fn write_changes(sh: &Shell, dir: &Path, files: &Files) -> Result<()> {
+    let mut old = Files::new();
+    read_tree(dir, Path::new(""), &mut old)?;
+    for name in old.keys().filter(|name| !files.contains_key(*name)) {
+        sh.remove_path(dir.join(name))?;
+    }
+    for (name, data) in files.iter().filter(|(name, data)| old.get(*name) != Some(data)) {
+        sh.write_file(dir.join(name), data)?;
+    }
+    Ok(())
+}
+
+/// Returns the directory of the `raft` crate in the Cargo registry.
+fn raft_source(sh: &Shell) -> Result<PathBuf> {
     let metadata: Value =
         serde_json::from_str(&cmd!(sh, "cargo metadata --format-version 1").read()?)?;
     let raft = metadata["packages"].as_array().into_iter().flatten().find(|p| p["name"] == "raft");
     let raft = raft.and_then(|package| Path::new(package["manifest_path"].as_str()?).parent());
-    let raft = raft.context("cannot find the `raft` package in the output of `cargo metadata`")?;
-    cmd!(sh, "cp -R {raft} {copy}/raft").run()?;
-    let manifest =
-        sh.read_file("Cargo.toml")?.replace("exclude = [\"crates", "exclude = [\"raft\", \"crates");
-    let patch = "\n[patch.crates-io]\nraft = { path = \"raft\" }\n";
-    Ok(sh.write_file(copy.join("Cargo.toml"), manifest + patch)?)
+    Ok(raft.context("cannot find the `raft` package in the output of `cargo metadata`")?.into())
 }
 
 /// Builds the `squall` binary in `copy` that contains `mutant`, and returns its path.
@@ -186,7 +401,11 @@ fn build(sh: &Shell, copy: &Path, mutant: &Mutant, profile: &str) -> Result<Path
     let build =
         cmd!(sh, "cargo build -q --profile {profile} --target-dir {target} -p {package...}");
     build.quiet().run()?;
-    Ok(target.join(if profile == "test" { "debug" } else { profile }).join(binary))
+    let built = target.join(if profile == "test" { "debug" } else { profile }).join(binary);
+    // Both applications name their binary `squall`.
+    let path = target.join(format!("squall-{}", mutant.package));
+    fs::copy(built, &path)?;
+    Ok(path)
 }
 
 fn by_file(mutants: &[Mutant]) -> BTreeMap<&Path, Vec<&Mutant>> {
@@ -198,40 +417,74 @@ fn by_file(mutants: &[Mutant]) -> BTreeMap<&Path, Vec<&Mutant>> {
 }
 
 /// Returns `source` with all of the file's mutations applied.
+///
+/// A snippet is normally replaced in place. If it overlaps an earlier one, the enclosing function
+/// instead starts with `if MUTANT { return { BODY }; }`, where `BODY` is a copy of its body with
+/// only that snippet replaced.
 fn mutate(source: &str, mutants: &[&Mutant]) -> Result<String> {
-    let mut sites = Vec::new();
+    let (mut edits, mut replaced) = (Vec::new(), Vec::<Range<usize>>::new());
     for mutant in mutants {
         let offsets: Vec<usize> = source.match_indices(&mutant.from).map(|(at, _)| at).collect();
-        let (id, file, count) = (&mutant.id, mutant.file.display(), offsets.len());
+        let (name, file, count) = (&mutant.name, mutant.file.display(), offsets.len());
         ensure!(
             count == 1,
-            "{id}: the snippet occurs {count} times in {file}; expected exactly once"
+            "{name}: the snippet occurs {count} times in {file}; expected exactly once"
         );
         ensure!(
             mutant.to.contains("MUTANT"),
-            "{id}: the replacement code must contain the `MUTANT` placeholder"
+            "{name}: the replacement code must contain the `MUTANT` placeholder"
         );
-        sites.push((offsets[0], mutant));
+        let snippet = offsets[0]..offsets[0] + mutant.from.len();
+        // Skip the unchanged start of the snippet, which may include the function's signature.
+        let pairs = mutant.from.chars().zip(mutant.to.chars());
+        let same: usize = pairs.take_while(|(a, b)| a == b).map(|(a, _)| a.len_utf8()).sum();
+        let same = same.min(mutant.to.find("MUTANT").unwrap_or(0));
+        let (start, end) = (snippet.start + same, snippet.end);
+        let to = mutant.to[same..].replace("MUTANT", &mutant.switch());
+        if replaced.iter().all(|other| other.end <= snippet.start || end <= other.start) {
+            replaced.push(snippet);
+            edits.push((start..end, to));
+            continue;
+        }
+        let alone = format!("{}{to}{}", &source[..start], &source[end..]);
+        let body = function_body(&alone, start).with_context(|| {
+            format!("{name}: the snippet overlaps another one, and is not inside a function")
+        })?;
+        let copy = format!(" if {} {{ return {{{}}}; }}", mutant.switch(), &alone[body.clone()]);
+        edits.push((body.start..body.start, copy));
     }
-    sites.sort_by_key(|&(offset, _)| offset);
+    edits.sort_by_key(|(range, _)| (range.start, range.end));
     let (mut mutated, mut copied) = (String::new(), 0);
-    for (offset, mutant) in sites {
-        ensure!(
-            offset >= copied,
-            "{}: the snippet overlaps the snippet of another mutant",
-            mutant.id
-        );
-        mutated += &source[copied..offset];
-        mutated +=
-            &mutant.to.replace("MUTANT", &format!("crate::mutant_enabled({})", mutant.number));
-        copied = offset + mutant.from.len();
+    for (range, text) in edits {
+        ensure!(range.start >= copied, "a snippet in {:?} spans two functions", mutants[0].file);
+        mutated += &source[copied..range.start];
+        mutated += &text;
+        copied = range.end;
     }
     Ok(mutated + &source[copied..])
 }
 
+/// Returns the range between the braces of the function that contains `offset`. The source must be
+/// formatted by rustfmt.
+fn function_body(source: &str, offset: usize) -> Option<Range<usize>> {
+    source[..offset].rmatch_indices("fn ").find_map(|(at, _)| {
+        let line = &source[source[..at].rfind('\n').map_or(0, |end| end + 1)..at];
+        let indent = &line[..line.len() - line.trim_start().len()];
+        let start = at + source[at..].find("{\n")? + 1;
+        let end = start + source[start..].find(&format!("\n{indent}}}\n"))? + 1;
+        (!line.contains("//") && (start..end).contains(&offset)).then_some(start..end)
+    })
+}
+
 #[cfg(test)]
 mod tests {
+    use std::time::SystemTime;
+
     use super::*;
+
+    fn mutant(name: &str, from: &str, to: &str) -> Mutant {
+        Mutant { name: name.into(), from: from.into(), to: to.into(), ..Mutant::default() }
+    }
 
     #[test]
     fn workspace_mutants_apply_to_the_current_sources() {
@@ -245,20 +498,42 @@ mod tests {
     }
 
     #[test]
-    fn snippets_must_be_unique_and_disjoint() {
-        let mutant = |from: &str, number| Mutant {
-            from: from.into(),
-            to: "MUTANT".into(),
-            number,
-            ..Mutant::default()
-        };
-        let (a, b, c) = (mutant("x > 1", 1), mutant("y", 2), mutant("&& x", 3));
+    fn snippets_must_be_unique() {
+        let (a, b) = (mutant("a", "x > 1", "MUTANT"), mutant("b", "y", "MUTANT"));
         let mutated = mutate("y && x > 1;", &[&a, &b]).unwrap();
-        assert_eq!(mutated, "crate::mutant_enabled(2) && crate::mutant_enabled(1);");
-        let error = |source, mutants| mutate(source, mutants).unwrap_err().to_string();
-        let (only_a, only_b, both) = ([&a], [&b], [&a, &c]);
-        assert!(error("y", &only_a).contains("0 times"));
-        assert!(error("yy", &only_b).contains("2 times"));
-        assert!(error("y && x > 1", &both).contains("overlaps"));
+        assert_eq!(mutated, r#"crate::mutant_enabled("b") && crate::mutant_enabled("a");"#);
+        assert!(mutate("y", &[&a]).unwrap_err().to_string().contains("0 times"));
+        assert!(mutate("yy", &[&b]).unwrap_err().to_string().contains("2 times"));
+    }
+
+    #[test]
+    fn overlapping_snippet_gets_a_copy_of_the_function() {
+        let a = mutant("a", "fn g() {\n    x", "fn g() {\n    MUTANT || x");
+        let b = mutant("b", "x > 1", "x > 1 && !MUTANT");
+        let mutated = mutate("fn f() {\n}\nfn g() {\n    x > 1\n}\n", &[&a, &b]).unwrap();
+        assert_eq!(
+            mutated.replace("crate::mutant_enabled", "on"),
+            "fn f() {\n}\nfn g() { if on(\"b\") { return {\n    x > 1 && !on(\"b\")\n}; }\n    \
+             on(\"a\") || x > 1\n}\n"
+        );
+        assert!(mutate("x > 1", &[&b, &b]).unwrap_err().to_string().contains("not inside"));
+    }
+
+    #[test]
+    fn only_changed_files_are_written() {
+        let sh = Shell::new().unwrap();
+        let temp = sh.create_temp_dir().unwrap();
+        let dir = temp.path();
+        let write = |files: &[(&str, &str)]| {
+            let files = files.iter().map(|&(name, text)| (name.into(), text.into())).collect();
+            write_changes(&sh, dir, &files).unwrap();
+        };
+        write(&[("src/same", "1"), ("changed", "1"), ("removed", "1")]);
+        let same = fs::File::open(dir.join("src/same")).unwrap();
+        same.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        write(&[("src/same", "1"), ("changed", "2")]);
+        assert_eq!(same.metadata().unwrap().modified().unwrap(), SystemTime::UNIX_EPOCH);
+        assert_eq!(sh.read_file(dir.join("changed")).unwrap(), "2");
+        assert!(!dir.join("removed").exists());
     }
 }

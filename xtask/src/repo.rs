@@ -97,6 +97,28 @@ pub(crate) fn child_cpu_ticks() -> Result<u64> {
     fields.skip(13).take(2).map(|field| Ok(field.parse::<u64>()?)).sum()
 }
 
+/// Returns the CPU time that process `pid` and its descendants have used so far, in ticks of 10 ms.
+pub(crate) fn process_tree_cpu_ticks(pid: u32) -> Result<u64> {
+    let mut processes = Vec::new();
+    for entry in std::fs::read_dir("/proc").context("CPU times need Linux")?.flatten() {
+        let Ok(id) = entry.file_name().to_string_lossy().parse::<u64>() else { continue };
+        let Ok(stat) = std::fs::read_to_string(entry.path().join("stat")) else { continue };
+        // Field 4 of proc_pid_stat(5) is the parent. Fields 14 to 17 are the user and system time
+        // of the process and of its finished children.
+        let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+        let fields: Vec<u64> = fields.map(|field| field.parse().unwrap_or(0)).collect();
+        processes.push((id, fields[1], fields[11..15].iter().sum::<u64>()));
+    }
+    let (mut pending, mut total) = (vec![u64::from(pid)], 0);
+    while let Some(next) = pending.pop() {
+        for &(id, parent, ticks) in &processes {
+            total += if id == next { ticks } else { 0 };
+            pending.extend((parent == next).then_some(id));
+        }
+    }
+    Ok(total)
+}
+
 /// Returns the name of every built-in scenario, and whether it is expected to pass.
 pub(crate) fn scenarios(sh: &Shell) -> Result<Vec<(String, bool)>> {
     let mut scenarios = Vec::new();
