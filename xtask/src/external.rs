@@ -25,6 +25,18 @@ pub(crate) fn licenses(sh: &Shell) -> Result<()> {
     Ok(cmd!(sh, "cargo deny check").run()?)
 }
 
+/// Packages the published crates, and builds each one from its archive.
+pub(crate) fn package(sh: &Shell) -> Result<()> {
+    // Cargo serves the archives from a temporary registry, whose name is derived from the target
+    // directory. It assumes that a version never changes, so it would reuse the sources that an
+    // earlier run extracted.
+    let target = repo::scratch(sh, "package")?.join(std::process::id().to_string());
+    let private = ["xtask", "squall-adapters", "squall-tests"];
+    let private = private.map(|name| format!("--exclude={name}"));
+    Ok(cmd!(sh, "cargo package --workspace --allow-dirty --target-dir {target} {private...}")
+        .run()?)
+}
+
 /// Tests the ecosystem workspace, which is kept separate because its dependencies are slow to
 /// build.
 pub(crate) fn ecosystem(sh: &Shell) -> Result<()> {
