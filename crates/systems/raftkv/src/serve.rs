@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
+use nix::sys::resource::{Resource, getrlimit, rlim_t, setrlimit};
 use squall_system::{Halt, HaltReason};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -32,6 +33,11 @@ const PANICKED: u8 = 101;
 /// How long a stopping leader waits for its leadership transfer.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The number of file descriptors that regular client connections must leave free: 256 for incoming
+/// peer connections, 63 for outgoing ones, and the rest for overflow connections and files. The node
+/// halts if it cannot open its next log segment.
+const RESERVED_DESCRIPTORS: rlim_t = 400;
+
 /// Runs a server until the node halts or the process is asked to stop.
 pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
     match try_serve(args, service) {
@@ -44,8 +50,13 @@ pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
 }
 
 fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
-    let settings = ServerSettings::new(args, service)?;
+    let mut settings = ServerSettings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
+    let affordable = reserve_descriptors(settings.connections_max)?;
+    if affordable < settings.connections_max {
+        slog::warn!(log, "the limit on open files allows only {affordable} client connections");
+        settings.connections_max = affordable;
+    }
     let tls = PeerTls::read(args)?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
     // A wiped majority may have accepted writes before it was detected. Forcing salvages them.
@@ -81,6 +92,23 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     // Don't wait for the remaining tasks.
     runtime.shutdown_background();
     result
+}
+
+/// Raises the limit on open files to make room for `wanted` client connections, and returns the
+/// number of connections that fit.
+fn reserve_descriptors(wanted: usize) -> Result<usize, String> {
+    let failed = |error| format!("cannot adjust the limit on open files: {error}");
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(failed)?;
+    let needed = (wanted as rlim_t).saturating_add(RESERVED_DESCRIPTORS).min(hard);
+    let is_raised = soft < needed && setrlimit(Resource::RLIMIT_NOFILE, needed, hard).is_ok();
+    let limit = if is_raised { needed } else { soft };
+    match limit.saturating_sub(RESERVED_DESCRIPTORS).min(wanted as rlim_t) {
+        0 => Err(format!(
+            "the limit on open files is {limit}, but more than {RESERVED_DESCRIPTORS} are needed; \
+             raise it with `ulimit -n`"
+        )),
+        connections => Ok(connections as usize),
+    }
 }
 
 /// Checks that the bootstrap flags are valid for the data directory, which is new if `is_new` is
@@ -154,7 +182,13 @@ async fn run(
             while !shared.post(DriverEvent::Stop) && !ended.is_terminated() {
                 sleep(Duration::from_millis(10)).await;
             }
-            exit_code(&shared, ended.await)
+            let code = exit_code(&shared, ended.await);
+            if settings.config.forced_members.is_empty() {
+                code
+            } else {
+                slog::crit!(shared.log, "--force-new-cluster was interrupted; run it again");
+                code.map(|_| ExitCode::from(HALTED))
+            }
         }
     };
     let _ = stop.send(true);

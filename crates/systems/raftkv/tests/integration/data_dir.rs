@@ -95,7 +95,7 @@ fn full_disk_halts_node_without_losing_writes() {
     let mut cluster = Cluster::new(1, "http", &[]);
     let node = cluster.node_mut(1);
     // The file size limit also applies to the node's captured standard error.
-    node.start_limited(64);
+    node.start_limited("-f 64");
     node.wait_for_leader();
     let value = "v".repeat(3_000);
     let mut done = 0;
@@ -259,7 +259,7 @@ fn temporary_files_are_deleted_before_anything_is_written() {
     stale.iter().for_each(|path| fs::write(path, "unfinished").unwrap());
 
     // Every write fails, as on a full disk, but the space must still be reclaimed.
-    node.start_limited(0);
+    node.start_limited("-f 0");
     let status = node.wait();
     assert!(stale.iter().all(|path| !path.exists()), "temporary files were left behind");
     assert_eq!(status.code(), Some(1), "a service manager must be allowed to retry");

@@ -144,6 +144,22 @@ fn idle_connections_are_evicted_before_clients_are_rejected() {
 }
 
 #[test]
+fn idle_connections_cannot_exhaust_file_descriptors() {
+    let mut cluster = Cluster::new(1, "http", &["--segment-bytes", "512"]);
+    let node = cluster.node_mut(1);
+    node.start_limited("-n 100");
+    assert_eq!(node.wait().code(), Some(2));
+    node.start_limited("-n 420");
+    node.wait_for_leader();
+    let _idle: Vec<TcpStream> = (0..450).map(|_| send(node.port, b"")).collect();
+    // Each write needs a new log segment.
+    for _ in 0..3 {
+        eventually("a write succeeds", || node.put("/k", &"v".repeat(600)).status == 204);
+    }
+    assert!(node.log().contains("allows only 20 client connections"), "{}", node.log());
+}
+
+#[test]
 fn silent_connections_do_not_lock_out_peers() {
     let cluster = Cluster::started(1, &[]);
     let port: u16 = cluster.addresses.rsplit_once(':').unwrap().1.parse().unwrap();

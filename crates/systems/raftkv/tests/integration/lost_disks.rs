@@ -162,6 +162,17 @@ fn wiped_members_stay_down_after_the_witness_is_gone() {
 }
 
 #[test]
+fn interrupted_forcing_fails_and_can_be_repeated() {
+    let mut cluster = cluster_with_known_disks();
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let node = cluster.node_mut(1);
+    node.start_with(&["--force-new-cluster"]);
+    // The stop request is pending from the start, and forcing takes at least one election timeout.
+    assert_eq!(node.stop().code(), Some(1), "{}", node.log());
+    force(node);
+}
+
+#[test]
 fn removed_member_can_be_forced() {
     let mut cluster = cluster_with_known_disks();
     eventually("node 3 is removed", || matches!(cluster.node(1).delete("/3").status, 204 | 409));

@@ -107,11 +107,11 @@ impl Node {
         self.arguments.truncate(own);
     }
 
-    /// Starts the node with a file size limit of `blocks` 512-byte blocks, which imitates a full
-    /// disk.
-    pub(crate) fn start_limited(&mut self, blocks: u64) {
+    /// Starts the node with the given arguments to `ulimit`. A file size limit, such as `-f 64`,
+    /// imitates a full disk.
+    pub(crate) fn start_limited(&mut self, limit: &str) {
         let log = fs::File::options().create(true).append(true).open(&self.log).unwrap();
-        let script = format!("trap '' XFSZ; ulimit -f {blocks}; exec \"$@\"");
+        let script = format!("trap '' XFSZ; ulimit {limit}; exec \"$@\"");
         let mut command = Command::new("sh");
         command.args(["-c", &script, "sh", RAFTKV_BIN]).args(&self.arguments);
         self.process = Some(command.stdin(Stdio::piped()).stderr(log).spawn().unwrap());
