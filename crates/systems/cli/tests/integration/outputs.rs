@@ -129,7 +129,7 @@ fn shards_must_agree_on_their_seeds() {
 fn latest_is_the_first_failure_of_the_last_sweep() {
     let tmp = with_trace("latest");
     assert_eq!(run(&tmp, "run failing.toml --seed 1").code, 100);
-    assert_eq!(run(&tmp, "sweep failing.toml --seeds 77..78 --out results").code, 100);
+    assert_eq!(run(&tmp, "sweep failing.toml --seeds 77..85 --out results").code, 100);
     let result = run(&tmp, "replay latest");
     assert!(result.stderr.contains("seed 77"), "{result:?}");
 }

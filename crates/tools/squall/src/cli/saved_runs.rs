@@ -104,15 +104,6 @@ pub(crate) fn copy(file: &Path, directory: &Path) -> Result<PathBuf, CommandErro
     Ok(target)
 }
 
-/// Copies a compressed trace into the directory of saved runs, which makes it the `latest` run.
-/// `hash` is its trace hash.
-pub(crate) fn save_as_latest(trace: &Path, hash: u64) -> Result<(), CommandError> {
-    let target = directory(hash).join(format!("{TRACE}.zst"));
-    write_atomically(&target, |writer| io::copy(&mut File::open(trace)?, writer))?;
-    remove_old();
-    Ok(())
-}
-
 /// Resolves a file, a run directory, a run ID prefix or `latest` to a file path. Fails if nothing
 /// matches or the prefix is ambiguous.
 pub(crate) fn resolve(target: &str) -> Result<PathBuf, CommandError> {

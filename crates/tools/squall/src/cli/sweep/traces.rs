@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use squall_sweep::summary::RunId;
 use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
 
 use super::store::ResultsDir;
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{format, record, report, saved_runs};
+use crate::cli::{format, record, report};
 
 /// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";
@@ -30,7 +31,7 @@ pub(crate) struct SavedTraces {
 }
 
 /// Writes the failure traces and HTML reports that don't exist yet. If `shrink` is set, also saves
-/// a minimized test case next to each trace. The first trace becomes the `latest` run.
+/// a minimized test case next to each trace. The first failure becomes the `latest` run.
 pub(crate) fn save(
     store: &ResultsDir,
     set: &RecordSet<'_>,
@@ -38,7 +39,6 @@ pub(crate) fn save(
     shrink: Option<Color>,
 ) -> Result<SavedTraces, CommandError> {
     let mut saved = SavedTraces::default();
-    let mut is_first = true;
     for signature in summary.failures().take(MAX_TRACES) {
         let (name, seed) = (&signature.earliest.scenario, signature.earliest.seed);
         let Some(hash) = hash(set, name, seed) else { continue };
@@ -62,9 +62,6 @@ pub(crate) fn save(
                 report.events,
             );
         }
-        if let (true, Ok(hash)) = (std::mem::take(&mut is_first), u64::from_str_radix(&hash, 16)) {
-            saved_runs::save_as_latest(&path, hash).unwrap_or_else(|error| error.warn());
-        }
         let page = report_file_name(name, seed);
         if path.with_file_name(&page).is_file() {
             saved.html_report_paths.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
@@ -78,6 +75,15 @@ pub(crate) fn save(
                 Err(error) => error.warn(),
             }
         }
+    }
+    let first = summary.failures().map(|signature| &signature.first).min();
+    if let Some(RunId { seed, scenario }) = first
+        && let Some(Ok(hash)) = hash(set, scenario, *seed).map(|hex| u64::from_str_radix(&hex, 16))
+        && saved.hash_mismatches == 0
+    {
+        let plan = plan(set.plan(), scenario, *seed);
+        let header = record::trace_header(&plan, &set.plan().set);
+        let _ = record::save_trace(&plan, &header, hash).inspect_err(CommandError::warn);
     }
     Ok(saved)
 }
