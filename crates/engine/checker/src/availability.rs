@@ -8,7 +8,7 @@
 //! the return of a quorum or includes an election, or if it lasts at least one election timeout.
 //! The last rule catches the failovers of a system that doesn't report its leaders. A recovery is
 //! only timed while the quorum is also *healthy*: its disks and timers work, and no fault degrades
-//! the network.
+//! the network. If the scenario requires progress regardless of faults, a connected quorum is enough.
 //!
 //! For example, take three nodes. If the leader crashes at 1.0 s and clients are served again at
 //! 1.3 s, that is an outage and a recovery of 0.3 s. If a second node is down from 1.1 s to 4.0 s
@@ -122,6 +122,9 @@ pub struct Availability {
     pub waivers: BTreeMap<ProgressWaiver, Nanos>,
     /// Whether an outage exceeded the liveness bound while progress was not required.
     pub has_excused_outage: bool,
+    /// Whether an outage exceeded the bound on recoveries, but didn't count as a recovery because a
+    /// fault impaired the quorum.
+    pub has_untimed_recovery: bool,
 }
 
 /// The effects of the active faults on nodes and links. These can't be derived from the trace
@@ -212,6 +215,8 @@ pub struct AvailabilityMeter {
     is_recovering: bool,
     election_timeout: Nanos,
     recovery_max: Option<Nanos>,
+    /// Whether recoveries are timed even while faults impair the quorum.
+    requires_progress: bool,
     /// The violation for the first recovery that exceeded `recovery_max`. It is held here until the
     /// simulator collects it.
     slow_recovery: Option<Violation>,
@@ -229,6 +234,12 @@ impl AvailabilityMeter {
     ) -> Self {
         let classes = vec![READ; clients as usize + 1];
         AvailabilityMeter { membership, classes, election_timeout, recovery_max, ..Self::default() }
+    }
+
+    /// Sets whether recoveries are timed whenever a quorum is connected, even if it is not healthy.
+    #[must_use]
+    pub fn with_progress_required(self, requires_progress: bool) -> Self {
+        AvailabilityMeter { requires_progress, ..self }
     }
 
     /// Updates the meter with the next event of the run.
@@ -327,7 +338,10 @@ impl AvailabilityMeter {
         self.advance(now);
         (0..self.waits.len()).for_each(|class| self.end(class, false));
         let longest = |class: usize| Some(longer(self.longest[class]?, self.longest[ANY]));
+        // The first violation takes the bound, so it is only left if there was none.
+        let untimed = self.longest[ANY].zip(self.recovery_max);
         Availability {
+            has_untimed_recovery: untimed.is_some_and(|(outage, max)| outage.duration > max),
             longest_read_outage: longest(READ),
             longest_write_outage: longest(WRITE),
             ..std::mem::take(&mut self.measured)
@@ -428,9 +442,11 @@ impl AvailabilityMeter {
         self.advance(now);
         let running = self.up.difference(self.health.paused);
         let is_connected = self.has_connected_quorum(running);
-        let is_healthy = is_connected
-            && !self.health.is_network_degraded
-            && self.has_connected_quorum(running.difference(self.health.impaired));
+        let is_unimpaired = || {
+            !self.health.is_network_degraded
+                && self.has_connected_quorum(running.difference(self.health.impaired))
+        };
+        let is_healthy = is_connected && (self.requires_progress || is_unimpaired());
         self.is_recovering |= is_healthy && !self.waits[RECOVERY].is_timed;
         for class in 0..self.waits.len() {
             let is_timed = if class == RECOVERY { is_healthy } else { is_connected };

@@ -189,10 +189,10 @@ impl Network {
             || self.layers.loses_everything(from, to)
     }
 
-    /// Returns `true` if a fault overrides the conditions of any link.
+    /// Returns `true` if a fault makes any link slower or less reliable than the baseline.
     #[must_use]
     pub fn is_degraded(&self) -> bool {
-        self.layers.has_fault()
+        self.layers.is_degraded()
     }
 
     /// Cuts the directed `(from, to)` links in `pairs` on behalf of `fault`. A link stays cut until

@@ -557,7 +557,10 @@ impl<'a, S: System> Simulator<'a, S> {
         }
         let logs_suffice =
             self.cluster.exposes_logs() && self.world.checker().can_verify_durability_from_logs();
-        if logs_suffice || !self.quorum_can_run() {
+        if logs_suffice {
+            self.read_disks();
+        } else if !self.quorum_can_run() {
+            self.world.mark_durability_unverified();
             self.read_disks();
         } else {
             self.read_back();
@@ -598,7 +601,10 @@ impl<'a, S: System> Simulator<'a, S> {
     /// first, unless too many disks are damaged to form a quorum.
     fn check_read_back(&mut self) {
         let is_over = self.world.now() >= self.world.phases.deadline;
-        if self.clients.iter().all(Client::has_read_all) || is_over && !self.has_intact_quorum() {
+        if self.clients.iter().all(Client::has_read_all) {
+            self.read_disks();
+        } else if is_over && !self.has_intact_quorum() {
+            self.world.mark_durability_unverified();
             self.read_disks();
         } else if is_over {
             let message = "a key could not be read after the final cluster-wide power failure";

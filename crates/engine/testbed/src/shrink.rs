@@ -126,7 +126,7 @@ pub fn shrink(
         for fault in plan.faults.iter_mut().chain(&mut plan.scenario.faults) {
             fault.optional = true;
         }
-        plan.scenario.links.iter_mut().for_each(|link| link.optional |= !link.kinds.is_empty());
+        plan.scenario.links.iter_mut().for_each(|link| link.optional = true);
         plan.scenario.workload.script.iter_mut().for_each(|op| op.optional = true);
     }
     let mut search = Search::new(&plan, signature, budget, run, on_progress)?;

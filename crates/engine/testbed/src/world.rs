@@ -16,7 +16,7 @@ use squall_checker::availability::{
     Availability, AvailabilityMeter, ClusterHealth, ProgressWaiver,
 };
 use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
-use squall_checker::{Checker, InitialMembers, ReachedPoint};
+use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint};
 use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Violation};
 use squall_scenario::{DiskOptions, Plan, RandomSource, Reseed, Scenario, TriggerCondition};
@@ -93,6 +93,8 @@ pub(crate) struct World<'a, M> {
     slow_recovery: Option<Violation>,
     /// A message describing the event or step limit that stopped the run, if any.
     cut_off: Option<String>,
+    /// Whether some acknowledged writes could neither be found on the disks nor be read back.
+    is_durability_unverified: bool,
     /// Whether a node has violated its interface with the simulator, which ends the run after the
     /// current step.
     pub(crate) has_protocol_error: bool,
@@ -122,7 +124,8 @@ impl<'a, M> World<'a, M> {
             cluster.clients,
             election_timeout,
             plan.scenario.recovery.max,
-        );
+        )
+        .with_progress_required(plan.scenario.limits.require_progress);
         let monitor = LivenessMonitor::new(
             members.into(),
             cluster.total_nodes(),
@@ -161,6 +164,7 @@ impl<'a, M> World<'a, M> {
             liveness: None,
             slow_recovery: None,
             cut_off: None,
+            is_durability_unverified: false,
             has_protocol_error: false,
             // A forced membership needs the whole history.
             prune_at: if effective_plan.forces_membership() { Nanos::MAX } else { PRUNE_AFTER },
@@ -685,6 +689,11 @@ impl<'a, M> World<'a, M> {
         self.phases.enter(Phase::Finished);
     }
 
+    /// Records that the final durability check had to read the keys back, but no quorum was left.
+    pub(crate) fn mark_durability_unverified(&mut self) {
+        self.is_durability_unverified = true;
+    }
+
     /// Records a violation if a recovery has exceeded `expect.recovery.max`. The run continues.
     pub(crate) fn check_recovery_time(&mut self) {
         let Some(violation) = self.recorder.availability.take_slow_recovery() else { return };
@@ -749,15 +758,24 @@ impl<'a, M> World<'a, M> {
         self.chosen_loss.next_effect = next;
     }
 
-    /// Returns whether the run exercised the `liveness` check. If the scenario limits recovery
-    /// times, the result also covers the `recovery` check.
-    fn progress_checks(&self, availability: &Availability) -> Vec<(&'static str, bool)> {
+    /// Returns the name of each invariant and liveness check, and whether the run exercised it. The
+    /// `recovery` check is only included if the scenario limits recovery times.
+    fn exercised_checks(
+        &self,
+        seen: ExercisedChecks,
+        availability: &Availability,
+    ) -> Vec<(&'static str, bool)> {
+        let mut checks = self.recorder.checker.exercise_status_by_check(seen);
+        for (check, was_exercised) in &mut checks {
+            *was_exercised &= !(self.is_durability_unverified && *check == "durability");
+        }
         let has_lost_quorum = availability.waivers.contains_key(&ProgressWaiver::QuorumLost);
         let had_to_settle = self.phases.healed_at > 0 && !has_lost_quorum;
         let was_required = had_to_settle || self.recorder.counters.demands > 0;
-        let mut checks = vec![("liveness", was_required && !availability.has_excused_outage)];
+        checks.push(("liveness", was_required && !availability.has_excused_outage));
         if self.scenario().recovery.iter().next().is_some() {
-            checks.push(("recovery", availability.recoveries.count() > 0));
+            let was_timed = availability.recoveries.count() > 0;
+            checks.push(("recovery", was_timed && !availability.has_untimed_recovery));
         }
         checks
     }
@@ -784,11 +802,10 @@ impl<'a, M> World<'a, M> {
         }
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
-        let mut checks = self.recorder.checker.exercise_status_by_check(exercised);
+        let mut checks = self.exercised_checks(exercised, &availability);
         let raft_events = self.recorder.checker.reported_raft_events();
         let undetectable = self.recorder.checker.undetectable_signatures().collect();
         counters.mark_reported(raft_events);
-        checks.extend(self.progress_checks(&availability));
         let limits = self.check_limits();
         let has_pruned = self.recorder.checker.is_history_pruned();
         let checked = self.recorder.checker.finish(&history, limits);

@@ -471,13 +471,13 @@ pub struct LinkOptions {
     pub kinds: Vec<MessageSelector>,
     /// The conditions that override `[net]` on these links.
     pub quality: LinkConditions,
-    /// Whether a run can pass although `kinds` selects none of its messages.
+    /// Whether a run can pass although the entry matches none of its messages.
     pub optional: bool,
 }
 
 /// Returns the keys of a `[[net.link]]` entry with their schemas.
 fn keys() -> Vec<(&'static str, Json)> {
-    let optional = "Allows the run to pass even if `kind` and `message-name` match no message. By \
+    let optional = "Allows the run to pass even if the entry matches no message. By \
         default, such a run is inconclusive.";
     let optional = vec![property("optional", flag(), optional)];
     let selectors = Vec::<MessageSelector>::keys(false);

@@ -2,6 +2,8 @@
 //!
 //! Each fault is stored separately, so that faults can overlap and be removed in any order.
 
+use squall_system::options::Delay;
+
 use squall_system::Nanos;
 
 use super::{FIRST_CLIENT_ADDRESS, LinkConditions, MAX_ENDPOINT_ID, MessageInfo, NetworkOptions};
@@ -143,9 +145,19 @@ impl Layers {
         self.update_cache();
     }
 
-    /// Returns whether a fault overrides the conditions of any link.
-    pub(super) fn has_fault(&self) -> bool {
-        self.layers.iter().any(|layer| layer.fault.is_some())
+    /// Returns whether a fault makes any link slower or less reliable than the baseline.
+    pub(super) fn is_degraded(&self) -> bool {
+        let longest =
+            |(Delay::Fixed(max) | Delay::Uniform { max, .. } | Delay::LongTail { max, .. })| max;
+        let base = self.base;
+        self.layers.iter().filter(|layer| layer.fault.is_some()).any(|layer| {
+            let new = layer.conditions.apply_to(base);
+            longest(new.delay) > longest(base.delay)
+                || new.bandwidth.unwrap_or(u64::MAX) < base.bandwidth.unwrap_or(u64::MAX)
+                || new.loss > base.loss
+                || new.corrupt > base.corrupt
+                || new.reorder > base.reorder
+        })
     }
 
     /// Returns whether the link loses every message, whatever its type.

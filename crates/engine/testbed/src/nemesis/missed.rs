@@ -209,8 +209,7 @@ pub(crate) struct MissTracker {
     operations: Vec<Progress>,
     /// The number of active network faults that have not affected a message yet.
     awaiting_message: usize,
-    /// The positions of the required `[[net.link]]` entries whose message types have not matched a
-    /// message yet.
+    /// The positions of the required `[[net.link]]` entries that have not matched a message yet.
     unmatched_links: Vec<usize>,
 }
 
@@ -233,7 +232,7 @@ impl MissTracker {
             None => Progress::Planned,
         };
         let links = plan.scenario.links.iter().enumerate();
-        let required = links.filter(|(_, link)| !link.optional && !link.kinds.is_empty());
+        let required = links.filter(|(_, link)| !link.optional);
         MissTracker {
             unmatched_links: required.map(|(index, _)| index).collect(),
             faults: (1..=plan.faults.len()).map(initial).collect(),
@@ -407,9 +406,10 @@ impl Misses {
     pub(crate) fn inconclusive_reason(&self) -> Option<String> {
         let faults = self.faults.iter().filter(|fault| !fault.optional);
         let operations = self.operations.iter().filter(|operation| !operation.optional);
-        let links = self.links.iter().map(|index| {
-            format!("`net.link.{index}` had no effect: its message types matched no message")
-        });
+        let links = self
+            .links
+            .iter()
+            .map(|index| format!("`net.link.{index}` had no effect: it matched no message"));
         let steps =
             faults.map(MissedFault::message).chain(operations.map(MissedOperation::message));
         let mut messages = steps.chain(links);

@@ -116,8 +116,8 @@ impl FilterAudit {
                 Some("the system reported no message types; try `name:`".to_owned())
             }
             Predicate::Name(ref name) if !self.message_names.contains(name) => {
-                let mut names = self.message_names.iter();
-                let near = names.find(|known| strsim::damerau_levenshtein(name, known) == 1)?;
+                let near = self.message_names.iter().filter(|known| resembles(name, known));
+                let near = near.min_by_key(|known| known.len())?;
                 Some(format!("no message is named `{name}`; did you mean `{near}`?"))
             }
             Predicate::Number(Number::Term, _) => lacks("a term"),
@@ -151,6 +151,18 @@ fn is_satisfiable(test: &Predicate, event: &Event) -> bool {
         Predicate::Number(Number::Index, _) => event.kind.subject().index.is_some(),
         _ => test.matches(event),
     }
+}
+
+/// Returns `true` if `name` looks like a misspelling or an abbreviation of the message name `known`,
+/// as `MsgVote` is of `MsgRequestVote`.
+fn resembles(name: &str, known: &str) -> bool {
+    let known_lowercase = known.to_lowercase();
+    let spaced: String = name
+        .chars()
+        .flat_map(|c| c.is_uppercase().then_some(' ').into_iter().chain(c.to_lowercase()))
+        .collect();
+    strsim::damerau_levenshtein(name, known) == 1
+        || spaced.split([' ', '_', '-']).all(|word| known_lowercase.contains(word))
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

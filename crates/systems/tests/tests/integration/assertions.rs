@@ -58,6 +58,8 @@ fn filter_that_cannot_match_is_inconclusive() {
         ("fault:f1", "fault f1 does not exist"),
         ("k:raft.role from:n1", "only applies to `k:msg` events"),
         ("name:MsgApend", "did you mean `MsgAppend`?"),
+        ("name:MsgHeartbeatResp", "did you mean `MsgHeartbeatResponse`?"),
+        ("name:request_vote", "did you mean `MsgRequestVote`?"),
         ("k:op.ok term:>5", "none of the selected events has a term"),
         ("k:raft.role t:>1m", "before its `t:` range"),
         ("k:raft.role k:raft.vote", "exclude every kind of event"),

@@ -99,6 +99,37 @@ fn slow_recovery_fails_its_run_and_can_be_shrunk() {
 }
 
 #[test]
+fn link_faults_do_not_silently_disable_the_recovery_bound() {
+    let with = |conditions: &str, limits: &str| {
+        let links =
+            format!("fault = [{{ links = {{ at = '2500ms', for = '5s', {conditions} }} }},");
+        let text = SLOW_FAILOVER.replace("fault = [", &links).replace("limits = {", limits);
+        run(&format!("expect.recovery.max = '1s'\n{text}"), 1)
+    };
+    for harmless in ["duplicate = 0.01", "delay = '2ms'"] {
+        assert_eq!(signature(&with(harmless, "limits = {")), "recovery/slow", "{harmless}");
+    }
+    let lossy = with("loss = 0.01", "limits = {");
+    assert!(lossy.verdict == Verdict::Pass && !is_exercised(&lossy, "recovery"));
+    let required = with("loss = 0.01", "limits = { require-progress = true,");
+    assert_eq!(signature(&required), "recovery/slow");
+}
+
+#[test]
+fn durability_is_not_exercised_if_no_quorum_can_read_the_writes_back() {
+    let text = "limits.duration = '2s'\nfault = [\
+        { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
+    assert!(is_exercised(&run(text, 1), "durability"), "the disks account for every write");
+    // This profile acknowledges writes without their log index.
+    let text = format!(
+        "profile = 'raftexample'\nworkload.sessions = false\nworkload.mix = {{ put = 1 }}\n{text}"
+    );
+    let report = run(&text, 1);
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(!is_exercised(&report, "durability"));
+}
+
+#[test]
 fn waiting_without_a_quorum_is_not_an_outage() {
     for fault in [
         "crash = { at = '1s', for = '2s', target = 'all' }",
