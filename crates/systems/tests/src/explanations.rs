@@ -69,7 +69,8 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
     let families =
         [Check::context, Check::election, Check::replication, Check::divergence, Check::read];
     let more = [Check::storage, Check::operation, Check::stalled_exchange, Check::stalled_node];
-    let rest = [Check::log, Check::read_index, Check::stalled_protocol];
+    let rest =
+        [Check::log, Check::read_index, Check::stalled_protocol, Check::unsynced, Check::snapshot];
     is_cited
         && (is_state || actor == fact.node)
         && fact.evidence.last().is_some_and(|last| *last < events.len() as u64)
@@ -174,6 +175,21 @@ fn raft(event: &Event) -> Option<(NodeId, RaftEvent)> {
     } else {
         None
     }
+}
+
+/// Returns the index, digest and node of the state that `event` reports.
+fn state(event: &Event) -> Option<(u64, u64, NodeId)> {
+    let (node, raft_event) = raft(event)?;
+    let (index, digest) = match raft_event {
+        RaftEvent::Apply { index, digest, .. }
+        | RaftEvent::SnapshotTaken { index, digest, .. }
+        | RaftEvent::SnapshotInstalled { index, digest, .. }
+        | RaftEvent::Recovered { snapshot_index: index, snapshot_digest: digest, .. } => {
+            (index, digest)
+        }
+        _ => return None,
+    };
+    Some((index, digest.filter(|_| index > 0)?, node))
 }
 
 fn is_quorum(configuration: ReportedConfiguration, nodes: NodeSet) -> bool {
@@ -302,6 +318,10 @@ impl<'a> Check<'a> {
     fn context(&self) -> Option<bool> {
         Some(match self.fact.claim {
             Claim::Happened {} => true,
+            Claim::FirstSign {} => {
+                let mut violations = self.events.iter().filter_map(|event| event.kind.violation());
+                violations.any(|violation| violation.core.contains(&self.step.seq))
+            }
             Claim::Repeated { count, since: DisplayTime(since) } => {
                 let key = |event: &Event| {
                     let subject = event.kind.subject();
@@ -345,10 +365,13 @@ impl<'a> Check<'a> {
                 let grants = self.sent(node, seq + 1).filter(|vote| {
                     vote.is(MessageKind::VoteResponse, false) && vote.fields.term == Some(term)
                 });
-                let own = RaftEvent::Vote { term, candidate: node };
-                let own = self.notes(seq).any(|raft_event| raft_event == own).then_some(node);
-                let candidates: NodeSet = grants.map(|vote| vote.to).chain(own).collect();
+                let candidates: NodeSet = grants.map(|vote| vote.to).collect();
                 first != second && candidates.contains(first) && candidates.contains(second)
+            }
+            Claim::VotedForRival { term, rival } => {
+                step?.is(MessageKind::VoteResponse, false)
+                    && (step?.to, step?.fields.term) == (rival, Some(term))
+                    && self.notes(seq).any(|own| own == RaftEvent::Vote { term, candidate: node })
             }
             Claim::VotedForOutdatedLog { candidate, own, theirs } => {
                 let request = self.received(node, seq).find(|request| {
@@ -383,11 +406,13 @@ impl<'a> Check<'a> {
                 let after = self.model(node, seq + 1);
                 (after.is_leader(), after.term) == (true, Some(term)) && self.votes(term).is_empty()
             }
-            Claim::VoteCleared { term, candidate } => {
-                let saves = |raft_event, candidate| matches!(raft_event, RaftEvent::Persisted { term: saved, vote, .. } if (saved, vote) == (term, candidate));
-                candidate != 0
-                    && saves(raft(self.step)?.1, 0)
-                    && self.notes(seq).any(|raft_event| saves(raft_event, candidate))
+            Claim::VoteCleared { term } => {
+                let vote = |raft_event| match raft_event {
+                    RaftEvent::Persisted { term: saved, vote, .. } if saved == term => Some(vote),
+                    _ => None,
+                };
+                vote(raft(self.step)?.1)? == 0
+                    && self.notes(seq).any(|earlier| vote(earlier) > Some(0))
             }
             Claim::OlderConfiguration { index, earlier } => {
                 let start = self.evidence().find(|event| event.kind.name() == "node.start")?;
@@ -525,12 +550,12 @@ impl<'a> Check<'a> {
                     && self.own().has(own)
                     && self.model(from, message.last()?.sent).has(theirs)
             }
-            Claim::LostVote { term, candidate } => {
+            Claim::LostVote { term } => {
                 let saved = self.notes(seq).rev().find_map(|raft_event| match raft_event {
                     RaftEvent::Persisted { term, vote, .. } => Some((term, vote)),
                     _ => None,
                 });
-                (candidate != 0 && saved? == (term, candidate))
+                (saved?.0 == term && saved?.1 != 0)
                     && matches!(raft(self.step)?.1, RaftEvent::Recovered { term: at, vote: 0, .. } if at == Some(term))
             }
             _ => false,
@@ -538,19 +563,6 @@ impl<'a> Check<'a> {
     }
 
     fn divergence(&self) -> Option<bool> {
-        let state = |event| {
-            let (node, raft_event) = raft(event)?;
-            let (index, digest) = match raft_event {
-                RaftEvent::Apply { index, digest, .. }
-                | RaftEvent::SnapshotTaken { index, digest, .. }
-                | RaftEvent::SnapshotInstalled { index, digest, .. }
-                | RaftEvent::Recovered { snapshot_index: index, snapshot_digest: digest, .. } => {
-                    (index, digest)
-                }
-                _ => return None,
-            };
-            Some((index, digest.filter(|_| index > 0)?, node))
-        };
         let reports = || self.events.iter().filter_map(state);
         // Checks that `index` is the first conflict, and that `others` reported another state.
         let first_conflict = |index, others: NodeSet| {
@@ -561,9 +573,9 @@ impl<'a> Check<'a> {
             }
             let lower: Vec<u64> = groups.keys().map(|key| key.0).filter(|at| *at < index).collect();
             let is_first = lower.len() == lower.iter().collect::<BTreeSet<_>>().len();
-            let differ = groups
-                .iter()
-                .any(|(key, nodes)| key.0 == index && key.1 != own && *nodes == others);
+            let differ = groups.iter().any(|(key, nodes)| {
+                key.0 == index && key.1 != own && nodes.difference(groups[&(index, own)]) == others
+            });
             (at == index && is_first && differ).then(|| groups[&(index, own)])
         };
         Some(match self.fact.claim {
@@ -571,7 +583,12 @@ impl<'a> Check<'a> {
                 first_conflict(index, majority)? == minority && minority.len() < majority.len()
             }
             Claim::StatesTied { index, others } => {
-                first_conflict(index, others)?.len() == others.len()
+                first_conflict(index, others)?.len() >= others.len() && !others.is_empty()
+            }
+            Claim::StateChanged { index } => {
+                let (at, digest, node) = state(self.step)?;
+                let mut earlier = self.before(self.step.seq).filter_map(state);
+                at == index && earlier.any(|old| (old.0, old.2) == (index, node) && old.1 != digest)
             }
             Claim::StateOfOtherIndex { index, other } => {
                 let (at, digest, _) = state(self.step)?;
@@ -621,6 +638,87 @@ impl<'a> Check<'a> {
         })
     }
 
+    fn snapshot(&self) -> Option<bool> {
+        let last = self.evidence().last()?;
+        let restores = |event, index| match raft(event)? {
+            (
+                node,
+                RaftEvent::SnapshotInstalled { index: at, .. }
+                | RaftEvent::Recovered { snapshot_index: at, .. },
+            ) => (at == index).then_some(node),
+            _ => None,
+        };
+        let produces = |index| match raft(self.step) {
+            Some((_, taken)) => Some(
+                matches!(taken, RaftEvent::SnapshotTaken { index: at, digest: None, .. } if at == index),
+            ),
+            None => self.message(self.step).map(|sent| {
+                (sent.fields.kind, sent.fields.index) == (MessageKind::Snapshot, Some(index))
+            }),
+        };
+        let reports = || self.events.iter().filter_map(state);
+        Some(match self.fact.claim {
+            Claim::SnapshotOfOtherIndex { index, other, by } => {
+                let digest = state(last)?.1;
+                (produces(index)? && restores(last, index)? == by && other != index)
+                    && reports().any(|report| (report.0, report.1) == (other, digest))
+            }
+            Claim::SnapshotUnverified { index, by } => {
+                produces(index)? && restores(last, index)? == by
+            }
+            Claim::DivergedAfterSnapshot { snapshot, index } => {
+                let mut later = self.events[self.step.seq as usize..].iter().filter_map(state);
+                let (at, digest, _) = later.find(|report| report.2 == self.node)?;
+                (restores(self.step, snapshot)?, at) == (self.node, index)
+                    && reports().any(|report| report.0 == index && report.1 != digest)
+            }
+            _ => false,
+        })
+    }
+
+    /// Checks the claims about a change that is still unsynced in the last event of the evidence.
+    fn unsynced(&self) -> Option<bool> {
+        let disk = |event: &'a Event| match &event.kind {
+            EventKind::Disk { node, act, path, error: None, .. } if *node == self.node => {
+                Some((*act, &**path))
+            }
+            _ => None,
+        };
+        let (change, stop) = (self.evidence().next()?, self.evidence().last()?);
+        let (act, file) = disk(change)?;
+        let since = || self.before(stop.seq).skip(change.seq as usize).filter_map(disk);
+        let is_dirty = |path: &str| {
+            matches!(act, EffectKind::Append | EffectKind::Write)
+                && !since().any(|operation| operation == (EffectKind::Sync, path))
+        };
+        let is_name_dirty = |path: &str| {
+            let is_parent = |dir: &str| Path::new(path).parent() == Some(Path::new(dir));
+            matches!(
+                stop.kind,
+                EventKind::Crash { how: CrashKind::Power, .. } | EventKind::DiskContents { .. }
+            ) && file == path
+                && !since().any(|(act, dir)| act == EffectKind::SyncDir && is_parent(dir))
+        };
+        let holds = match &self.fact.claim {
+            Claim::UnsyncedWrite { path } => file == path && is_dirty(path),
+            Claim::RecoveredWithoutSync { path } => {
+                self.step.kind.name() == "raft.recovered" && file == path && is_dirty(path)
+            }
+            Claim::RenamedBeforeSync { path } => {
+                let mut earlier =
+                    self.before(self.step.seq).skip(change.seq as usize).filter_map(disk);
+                let mut later = self.before(stop.seq).skip(self.step.seq as usize).filter_map(disk);
+                disk(self.step)? == (EffectKind::Rename, path)
+                    && !earlier.any(|operation| operation == (EffectKind::Sync, file))
+                    && !later.any(|operation| operation == (EffectKind::Sync, path))
+            }
+            Claim::UnsyncedName { path } => act != EffectKind::Remove && is_name_dirty(path),
+            Claim::UnsyncedRemoval { path } => act == EffectKind::Remove && is_name_dirty(path),
+            _ => false,
+        };
+        Some(holds && change.seq < self.step.seq && self.step.seq < stop.seq)
+    }
+
     fn storage(&self) -> Option<bool> {
         let (node, seq) = (self.node, self.step.seq);
         let disk = |event: &'a Event| match &event.kind {
@@ -631,10 +729,6 @@ impl<'a> Check<'a> {
         };
         let first = self.evidence().next()?;
         let since = || self.before(seq).skip(first.seq as usize).filter_map(disk);
-        let is_power_failure = matches!(
-            self.step.kind,
-            EventKind::Crash { how: CrashKind::Power, .. } | EventKind::DiskContents { .. }
-        );
         let is_persisted = self.step.kind.name() == "raft.persisted";
         let saved = || {
             self.notes(seq).rev().find_map(|raft_event| match raft_event {
@@ -643,34 +737,17 @@ impl<'a> Check<'a> {
             })
         };
         Some(match &self.fact.claim {
-            Claim::PersistedWithoutSync {} => {
-                is_persisted
-                    && ["raft.append", "raft.vote", "raft.snap-installed"]
-                        .contains(&first.kind.name())
-                    && !since().any(|(act, _, is_ok)| act == EffectKind::Sync && is_ok)
-            }
             Claim::PersistedAfterError { path } => {
                 is_persisted && since().any(|(_, file, is_ok)| file == path && !is_ok)
             }
-            Claim::UnsyncedWrite { path } => {
-                is_power_failure
-                    && matches!(disk(first)?, (EffectKind::Append | EffectKind::Write, file, true) if file == path)
-                    && !since().any(|operation| operation == (EffectKind::Sync, path, true))
-            }
-            Claim::UnsyncedName { path } | Claim::UnsyncedRemoval { path } => {
-                let (act, file, _) = disk(first)?;
-                let is_parent = |dir: &str| Path::new(path).parent() == Some(Path::new(dir));
-                let is_new = !self.before(first.seq).filter_map(disk).any(|(act, file, is_ok)| {
-                    file == path && is_ok && matches!(act, EffectKind::Append | EffectKind::Write)
-                });
-                let is_change = match self.fact.claim {
-                    Claim::UnsyncedRemoval { .. } => act == EffectKind::Remove,
-                    _ => is_new || act == EffectKind::Rename,
+            Claim::PersistedWithoutWrite {} => {
+                let hard_state = |event| match raft(event)? {
+                    (at, RaftEvent::Persisted { term, vote, .. }) if at == node => {
+                        Some((term, vote))
+                    }
+                    _ => None,
                 };
-                (is_power_failure && file == path && is_change)
-                    && !since().any(|(act, dir, is_ok)| {
-                        act == EffectKind::SyncDir && is_ok && is_parent(dir)
-                    })
+                hard_state(first)? != hard_state(self.step)? && since().next().is_none()
             }
             Claim::LostTerm { persisted, recovered } => {
                 (saved()?.0, self.model(node, seq + 1).term?) == (*persisted, *recovered)

@@ -69,7 +69,7 @@ function renderWhy(page) {
   const sections = why.sections.filter(({ facts }) => !facts.every(isStep));
   find('#reasons').append(...property, ...sections.map(({ title, facts }) => {
     const section = element('details');
-    section.open = !why.findings.length || facts.length <= MAX_OPEN_ROWS;
+    section.open = why.findings.every(({ kind }) => kind === 'FirstSign') || facts.length <= MAX_OPEN_ROWS;
     section.append(element('summary', title), eventList(page, facts.map(factRow)));
     return section;
   }));

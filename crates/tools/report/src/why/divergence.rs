@@ -45,32 +45,84 @@ pub(super) fn explain_state_divergence(trace: &TraceIndex<'_>, step: u64) -> Opt
     let mut groups: Vec<(&u64, &Vec<&Event>)> = groups.iter().collect();
     groups.sort_by_key(|(_, events)| (nodes(events).len(), is_applied(events[0]), !events[0].seq));
     let ((digest, odd), (_, usual)) = (*groups.first()?, *groups.last()?);
-    let (first, minority, majority) = (odd[0], nodes(odd), nodes(usual));
-    let node = node_of(first).filter(|_| first.seq.min(usual[0].seq) <= step)?;
-    let claim = match minority.len() < majority.len() {
-        true => Claim::StateDiverged { index, minority, majority },
-        false => Claim::StatesTied { index, others: majority },
+    let (first, minority) = (odd[0], nodes(odd));
+    let node = node_of(first).filter(|_| first.seq <= step)?;
+    let majority = nodes(usual).difference(minority);
+    let own = usual.iter().copied().rfind(|own| node_of(own) == Some(node) && own.seq < first.seq);
+    let claim = match own {
+        Some(_) => Claim::StateChanged { index },
+        None if majority.is_empty() => return None,
+        None if minority.len() < majority.len() => {
+            Claim::StateDiverged { index, minority, majority }
+        }
+        None => Claim::StatesTied { index, others: majority },
     };
-    // Cite the snapshot that the state was built on, and the messages that delivered and committed
-    // the entry.
-    let base = trace.current(node, Topic::Applied, first.seq).rfind(|event| !is_applied(event));
-    let base = base.filter(|base| is_applied(first) && reported_state(base).is_some());
-    let steps = dependencies(trace, first);
+    // Cite the messages that delivered and committed the entry, or delivered the snapshot.
+    let mut steps = dependencies(trace, first);
+    steps.retain(|_| !matches!(raft(first), Some(RaftEvent::Recovered { .. })));
     let messages = steps.iter().filter_map(|step| match raft(step)? {
         RaftEvent::Append { index, .. } => Some(carrier(trace, node, index, step)?.0.sent),
         _ => trigger(trace, step),
     });
-    let diverged = Fact::new(first, claim).citing([usual[0]]).citing(base).citing(messages);
+    let diverged = Fact::new(first, claim).citing([own.unwrap_or(usual[0])]).citing(messages);
     let mut facts = vec![diverged.citing(steps.iter().copied())];
     let others = reports.iter().filter(|(other, _)| **other != index);
     let twins = others.filter_map(|(other, groups)| Some((*other, groups.get(digest)?[0])));
-    if let Some((other, twin)) = twins
-        .filter(|(_, twin)| twin.seq < first.seq)
-        .min_by_key(|(other, _)| other.abs_diff(index))
-    {
+    let twins = twins.filter(|(_, twin)| twin.seq < first.seq);
+    let twin = twins.min_by_key(|(other, _)| other.abs_diff(index));
+    let mut states = trace.current(node, Topic::Applied, first.seq);
+    let previous = states.rfind(|event| !is_applied(event) || reported_state(event).is_some());
+    // The snapshot is not at fault if another node restored it well, or if the state didn't change.
+    let source = origin(trace, first).filter(|source| {
+        reported_state(source).is_none()
+            && previous.and_then(reported_state).is_none_or(|(_, old)| old != *digest)
+            && usual.iter().all(|good| origin(trace, good) != Some(source))
+    });
+    if let Some((source, (other, twin))) = source.zip(twin) {
+        let claim = Claim::SnapshotOfOtherIndex { index, other, by: node };
+        facts.insert(0, Fact::new(source, claim).citing([twin, first]));
+    } else if let Some((other, twin)) = twin {
         facts.push(Fact::new(first, Claim::StateOfOtherIndex { index, other }).citing([twin]));
+    } else if let Some(source) = source {
+        let claim = Claim::SnapshotUnverified { index, by: node };
+        facts.push(Fact::new(source, claim).citing([first]));
+    }
+    let base = previous.filter(|base| is_applied(first) && reported_state(base).is_none());
+    if let Some((base, snapshot @ 1..)) = base.and_then(|base| Some((base, restored_index(base)?)))
+    {
+        let claim = Claim::DivergedAfterSnapshot { snapshot, index };
+        facts.insert(0, Fact::new(base, claim).citing([first]).citing(origin(trace, base)));
     }
     Some(facts)
+}
+
+/// Returns the index of the snapshot from which a node restores its state in `event`.
+fn restored_index(event: &Event) -> Option<u64> {
+    match raft(event)? {
+        RaftEvent::Recovered { snapshot_index: index, .. }
+        | RaftEvent::SnapshotInstalled { index, .. } => Some(index),
+        _ => None,
+    }
+}
+
+/// Returns the event that produced the snapshot that a node restores in `event`. This is the event
+/// in which a node took it or, if there is none, the event in which it was first sent.
+fn origin<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
+    let (index, mut holder, mut found) = (restored_index(event)?, node_of(event)?, None);
+    for earlier in trace.until(event.seq.saturating_add(1)).iter().rev() {
+        match raft(earlier).filter(|_| node_of(earlier) == Some(holder)) {
+            Some(RaftEvent::SnapshotTaken { index: at, .. }) if at == index => {
+                return Some(earlier);
+            }
+            Some(RaftEvent::SnapshotInstalled { index: at, .. }) if at == index => {
+                let message = trace.snapshot_message(holder, earlier.seq)?;
+                message.fields.index.filter(|sent| *sent == index)?;
+                (holder, found) = (message.from, Some(message.sent));
+            }
+            _ => {}
+        }
+    }
+    found
 }
 
 /// Explains a violation that involves two conflicting configurations, by finding which nodes used
@@ -93,7 +145,8 @@ pub(super) fn explain_configuration_divergence(
     };
     let [odd, usual] =
         if users(last).len() <= users(other).len() { [last, other] } else { [other, last] };
-    let claim = Claim::ConfigurationDiverged { index, same: users(odd), others: users(usual) };
+    let others = Some(users(usual).difference(users(odd))).filter(|others| !others.is_empty())?;
+    let claim = Claim::ConfigurationDiverged { index, same: users(odd), others };
     Some(Fact::new(odd, claim).citing([usual]).citing(trigger(trace, odd)))
 }
 

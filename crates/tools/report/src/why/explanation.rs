@@ -44,7 +44,7 @@ impl ExplanationSection {
     pub(super) const CITED: &'static str = "Events that the check cites";
     pub(super) const CHAIN: &'static str = "Causal chain";
     pub(super) const CHANGES: &'static str = "Last notable events at the node";
-    pub(super) const DISK: &'static str = "Last disk operations";
+    pub(super) const DISK: &'static str = "Last changes to the node's storage";
     pub(super) const OTHER: &'static str = "Irregularities that may be unrelated";
     pub(super) const STATES: &'static str = "Last reported states";
     pub(super) const REPEATS: &'static str = "Repeating events";
@@ -84,8 +84,11 @@ impl Explanation {
     pub fn summary(&self, columns: usize) -> String {
         let mut blocks = self.finding_blocks(2, 5, columns);
         let section = |title| self.sections.iter().find(|section| section.title == title);
-        let titles: &[(&str, usize)] = match self.findings.is_empty() {
-            true => &[
+        let titles: &[(&str, usize)] = match self.findings.first().map(|fact| &fact.claim) {
+            Some(Claim::FirstSign {}) => {
+                &[(ExplanationSection::CHANGES, 3), (ExplanationSection::OTHER, 2)]
+            }
+            None => &[
                 (ExplanationSection::CITED, 4),
                 (ExplanationSection::CHAIN, 5),
                 (ExplanationSection::CHANGES, 3),
@@ -93,13 +96,9 @@ impl Explanation {
                 (ExplanationSection::OTHER, 2),
                 (ExplanationSection::STATES, 0),
             ],
-            false if section(ExplanationSection::DISK).is_some() => {
-                &[(ExplanationSection::DISK, 5)]
-            }
-            false if section(ExplanationSection::CITED).is_some() => {
-                &[(ExplanationSection::CHAIN, 3)]
-            }
-            false => &[(ExplanationSection::STATES, 0)],
+            _ if section(ExplanationSection::DISK).is_some() => &[(ExplanationSection::DISK, 6)],
+            _ if section(ExplanationSection::CITED).is_some() => &[(ExplanationSection::CHAIN, 3)],
+            _ => &[(ExplanationSection::STATES, 0)],
         };
         let shown = titles.iter().filter_map(|(title, rows)| Some((section(title)?, *rows)));
         blocks.extend(shown.map(|(section, rows)| self.section(section, rows, columns)));

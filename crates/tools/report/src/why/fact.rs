@@ -83,10 +83,14 @@ claims! {
     Happened {} "took this step.",
     Repeated { count: usize, since: DisplayTime } "last of {count} since {since}",
     State { state: NodeView } "{state}",
+    FirstSign {}
+        "shows the first sign of the failure in this step. The trace establishes no earlier cause.",
 
     // Elections.
     VotedTwice { term: u64, first: NodeId, second: NodeId }
         "granted its vote in term {term} to both n{first} and n{second}.",
+    VotedForRival { term: u64, rival: NodeId }
+        "granted its vote in term {term} to n{rival}, although it had already voted for itself.",
     VotedForOutdatedLog { candidate: NodeId, own: EntryPosition, theirs: EntryPosition }
         "voted for n{candidate}, whose log was less up to date than its own: n{candidate}'s \
              log ended at {theirs}, while its own ended at {own}.",
@@ -97,12 +101,10 @@ claims! {
          from {votes} ({configuration}).",
     ElectedWithoutVotes { term: u64 }
         "became leader without having received any vote for term {term}.",
-    LostVote { term: u64, candidate: NodeId }
-        "had persisted its vote for n{candidate} in term {term}, but restarted in that term \
-         without it.",
-    VoteCleared { term: u64, candidate: NodeId }
-        "had persisted its vote for n{candidate} in term {term}, but then persisted the same term \
-         without a vote.",
+    LostVote { term: u64 }
+        "had persisted its vote in term {term}, but restarted in that term without it.",
+    VoteCleared { term: u64 }
+        "had persisted its vote in term {term}, but then persisted the same term without a vote.",
     OlderConfiguration { index: u64, earlier: u64 }
         "was using the configuration at index {index}, although it had used the one at index \
          {earlier} before a restart.",
@@ -151,7 +153,19 @@ claims! {
          one state, and {majority} another.",
     StatesTied { index: u64, others: NodeSet }
         "reported a different state than {others} at index {index}, the first index with \
-         conflicting states. Neither state has a majority.",
+         conflicting states. The trace doesn't show which one is correct.",
+    StateChanged { index: u64 }
+        "reported a state for index {index} that differs from the one that it had reported for \
+         the same index before.",
+    DivergedAfterSnapshot { snapshot: u64, index: u64 }
+        "restored its state from the snapshot at index {snapshot}. The first state that it \
+         reported afterwards, at index {index}, already diverged.",
+    SnapshotOfOtherIndex { index: u64, other: u64, by: NodeId }
+        "produced the snapshot for index {index}, but when n{by} restored that snapshot, it got \
+         the state of index {other}.",
+    SnapshotUnverified { index: u64, by: NodeId }
+        "produced the snapshot at index {index} that n{by} restored, and reported no digest for \
+         it. The trace doesn't show whether that snapshot was built or restored incorrectly.",
     StateOfOtherIndex { index: u64, other: u64 }
         "reported a state for index {index} that equals the state reported for index {other}.",
     ConfigurationDiverged { index: u64, same: NodeSet, others: NodeSet }
@@ -162,16 +176,24 @@ claims! {
              while {others} had a different one.",
 
     // Storage.
-    PersistedWithoutSync {}
-        "reported its log and vote as persisted, but had not synced any file since changing them.",
     PersistedAfterError { path: String }
         "reported its state as persisted after an operation on `{path}` had failed.",
+    PersistedWithoutWrite {}
+        "reported a new term or vote as persisted, but had not used its disk since its previous \
+         report.",
+    RenamedBeforeSync { path: String }
+        "renamed a file to `{path}` before syncing its contents, and stopped without syncing them.",
+    RecoveredWithoutSync { path: String }
+        "completed a recovery without syncing `{path}`, which had unsynced writes.",
     UnsyncedWrite { path: String }
-        "had written to `{path}` and not synced it when the power failed.",
+        "wrote to `{path}` and went on without syncing it. The write was still not synced when \
+         the node stopped.",
     UnsyncedName { path: String }
-        "had created `{path}` and not synced its directory when the power failed.",
+        "created `{path}` and went on without syncing its directory. The directory was still not \
+         synced when the power failed.",
     UnsyncedRemoval { path: String }
-        "had removed `{path}` and not synced its directory when the power failed.",
+        "removed `{path}` and went on without syncing its directory. The directory was still not \
+         synced when the power failed.",
     LostTerm { persisted: u64, recovered: u64 }
         "had persisted term {persisted}, but restarted in term {recovered}.",
     LostEntries { persisted: u64, recovered: u64 }

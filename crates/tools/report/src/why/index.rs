@@ -240,6 +240,12 @@ impl<'a> TraceIndex<'a> {
         deliveries.filter_map(|delivery| Some((SentMessage::of(self.cause(delivery)?)?, delivery)))
     }
 
+    /// Returns the last snapshot message that a node received.
+    pub(super) fn snapshot_message(&self, node: NodeId, before: u64) -> Option<SentMessage<'a>> {
+        let mut received = self.received(node, 0..before).map(|(message, _)| message);
+        received.rfind(|message| message.fields.kind == MessageKind::Snapshot)
+    }
+
     /// Returns the network events for a sent message: deliveries, drops, duplications and
     /// corruptions.
     pub(super) fn transit(&self, sent: &Event) -> impl Iterator<Item = &'a Event> {
@@ -347,21 +353,19 @@ impl<'a> TraceIndex<'a> {
         }
     }
 
-    /// Returns a node's state after the event `step`, or `None` if it has never started or is
-    /// about to report its recovered log.
+    /// Returns a node's state after the event `step`, or `None` if it has never started.
     pub(super) fn state(&self, node: NodeId, step: u64) -> Option<Fact> {
         use Topic::{Applied, Commit, Configuration, Log, Process, Role};
         let before = step.saturating_add(1);
-        self.start(node, before)?;
-        let own = |seq| self.event(seq).filter(|event| event.kind.subject().node == Some(node));
-        if matches!(own(step).and_then(raft), Some(RaftEvent::Recovered { .. }))
-            && own(before).is_some_and(is_append)
-        {
-            return None;
+        let (start, mut state) = (self.start(node, before)?, self.view(node, before));
+        // A recovering node reports its log entry by entry, so the end of the log isn't known yet.
+        let next = self.history(node, Log, before..u64::MAX).next();
+        if next.is_some_and(|next| next.cause == start.seq && is_append(next)) {
+            state.last = None;
         }
         let sources = [Process, Role, Log, Commit, Applied, Configuration]
             .map(|topic| self.current(node, topic, before).next_back());
-        let claim = Claim::State { state: self.view(node, before) };
+        let claim = Claim::State { state };
         let fact = Fact { node: Some(node), step, claim, evidence: Vec::new() };
         Some(fact.citing(sources.into_iter().flatten()))
     }

@@ -239,12 +239,14 @@ impl<'a> Builder<'_, 'a> {
             .take(MAX_FINDINGS)
             .flat_map(|event| rules::dependencies(trace, event));
         let is_new = |event: &&Event| !cited.contains(event) && !chain.contains(event);
-        self.list("Earlier events that they rely on", sorted(related.filter(is_new)));
+        self.list("Related earlier events", sorted(related.filter(is_new)));
         self.preceding(last);
         self.disks(&mut facts, cited, &recoveries, last);
         if self.explanation.is_violation {
             let retried = ops.iter().filter_map(|op| operations::proposed_repeatedly(trace, *op));
-            self.irregularities(retried.take(2).collect(), facts.is_empty().then_some(last.seq));
+            let before = facts.is_empty().then_some(last.seq);
+            self.irregularities(retried.take(2).collect(), before);
+            facts.extend(first_sign(trace, cited, last).filter(|_| before.is_some()));
         }
         self.conclude(facts, nodes, last);
     }
@@ -262,15 +264,10 @@ impl<'a> Builder<'_, 'a> {
         let term = trace.term(node, last.seq).map(|(term, _)| term);
         let changes = own().filter_map(|event| match raft(event) {
             Some(RaftEvent::Append { kind, .. }) => (kind == EntryKind::Conf).then_some(event),
-            Some(
-                RaftEvent::Recovered { .. }
-                | RaftEvent::Role { .. }
-                | RaftEvent::Conf { .. }
-                | RaftEvent::Truncate { .. }
-                | RaftEvent::SnapshotInstalled { .. }
-                | RaftEvent::Compact { .. }
-                | RaftEvent::Transfer { .. },
-            ) => Some(event),
+            Some(RaftEvent::Role { .. } | RaftEvent::Conf { .. } | RaftEvent::Transfer { .. }) => {
+                Some(event)
+            }
+            _ if storage::is_milestone(event) => Some(event),
             _ if matches!(event.kind, EventKind::Receive { .. }) => {
                 let message = SentMessage::of(trace.cause(event)?)?;
                 (message.fields.term? > term? && message.fields.reject == Some(true))
@@ -301,7 +298,7 @@ impl<'a> Builder<'_, 'a> {
             _ => false,
         });
         let mut suspects: Vec<&Event> = failed.collect();
-        facts.extend(suspects.first().map(|failure| Fact::new(failure, Claim::FailedToRecover {})));
+        let failure = suspects.first().map(|failure| Fact::new(failure, Claim::FailedToRecover {}));
         let is_short = |event: &&Event| {
             let EventKind::DiskContents { node, found } = &event.kind else { return false };
             let end =
@@ -317,15 +314,12 @@ impl<'a> Builder<'_, 'a> {
         if let Some((node, recovery)) =
             suspects.first().and_then(|event| Some((node_of(event)?, *event)))
         {
-            facts.extend(storage::hazards(trace, node, recovery));
-            let mut process = trace.history(node, Topic::Process, 0..recovery.seq);
-            let stop = process.rfind(|event| event.kind.terminates_node());
-            let stop = stop
-                .filter(|_| !matches!(recovery.kind, EventKind::DiskContents { .. }))
-                .unwrap_or(recovery);
-            let operations = trace.history(node, Topic::Disk, 0..stop.seq).rev().take(MAX_EVENTS);
-            self.list(ExplanationSection::DISK, sorted(operations.chain([stop])));
+            // The mistake precedes the failed recovery that reveals it.
+            let at = facts.iter().position(|fact| fact.step >= recovery.seq).unwrap_or(facts.len());
+            facts.splice(at..at, storage::hazards(trace, node, recovery));
+            self.list(ExplanationSection::DISK, storage::history(trace, node, recovery.seq));
         }
+        facts.extend(failure);
         let phase = trace
             .until(last.seq)
             .iter()
@@ -448,10 +442,26 @@ impl<'a> Builder<'_, 'a> {
     }
 }
 
+/// Returns a fact that points to the step `last` and its input, if the violation is about a single
+/// node, as opposed to a conflict between nodes.
+fn first_sign<'a>(trace: &TraceIndex<'a>, cited: &[&'a Event], last: &'a Event) -> Option<Fact> {
+    let node = node_of(last)?;
+    let is_local =
+        |event: &&Event| node_of(event) == Some(node) || SentMessage::of(event).is_some();
+    let input = rules::reason(trace, last);
+    let sent =
+        input.and_then(|input| trace.cause(input)).filter(|sent| SentMessage::of(sent).is_some());
+    let role = trace.role(node, last.seq).map(|(_, event)| event);
+    let fact = Fact::new(last, Claim::FirstSign {}).citing(cited.iter().copied());
+    (cited.iter().all(is_local) || SentMessage::of(last).is_some())
+        .then(|| fact.citing([input, sent, role].into_iter().flatten()))
+}
+
 /// Returns the causal chain that ends in `last`, oldest first. Also includes the network events,
 /// such as duplications, that affected messages in the chain.
 fn chain<'a>(trace: &TraceIndex<'a>, last: &'a Event) -> Vec<&'a Event> {
-    let causes = std::iter::successors(Some(last), |event| trace.cause(event)).take(MAX_EVENTS);
+    let causes =
+        std::iter::successors(Some(last), |event| rules::reason(trace, event)).take(MAX_EVENTS);
     sorted(causes.flat_map(|event| {
         let tampering = trace.transit(event).filter(|later| {
             matches!(later.kind, EventKind::Duplicate { .. } | EventKind::Corrupt { .. })

@@ -230,7 +230,7 @@ fn unsafe_read(trace: &TraceIndex<'_>, op: OpId, events: &[&Event], read: &Event
         let role = trace.role(node, read.seq).map(|(_, event)| event);
         fact(Claim::ReadUnconfirmed { op, heard, configuration })
             .citing(role)
-            .citing(trace.cause(read))
+            .citing(rules::trigger(trace, read))
     })
 }
 

@@ -4,7 +4,7 @@
 //! the blame: each one compares a single step with the state of the node that took it.
 //! [`dependencies`] finds the steps that are worth checking.
 
-use squall_system::{EffectKind, MessageKind, NodeId, NodeSet, RaftEvent, RaftEventKind, Role};
+use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent, RaftEventKind, Role};
 use squall_trace::{Event, EventKind};
 
 use super::fact::{Claim, EntryPosition, Fact};
@@ -50,12 +50,7 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
             vec![entry(index), commits.find(|commit| commit.kind.subject().index >= Some(index))]
         }
         Some(RaftEvent::SnapshotInstalled { .. }) => {
-            let mut received = trace.received(node, 0..seq).map(|(message, _)| message);
-            vec![
-                received
-                    .rfind(|message| message.fields.kind == MessageKind::Snapshot)
-                    .map(|m| m.sent),
-            ]
+            vec![trace.snapshot_message(node, seq).map(|message| message.sent)]
         }
         Some(RaftEvent::Read { .. }) => {
             let latest = |peer| trace.received(node, 0..seq).rfind(|(sent, _)| sent.from == peer);
@@ -79,8 +74,7 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
             }
             (_, Some(message)) if message.accepts(MessageKind::AppendResponse) => {
                 let index = message.fields.index;
-                let persisted = trace.current(node, Topic::Persisted, seq).next_back();
-                vec![index.and_then(entry), persisted, trigger(trace, event)]
+                vec![index.and_then(entry), trigger(trace, event)]
             }
             (_, Some(message)) => {
                 let commit = trace.commit(node, seq).filter(|_| message.fields.commit > Some(0));
@@ -108,6 +102,38 @@ fn removals<'a>(
 pub(super) fn trigger<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
     let input = trace.cause(event).filter(|input| matches!(input.kind, EventKind::Receive { .. }));
     trace.cause(input?)
+}
+
+/// Returns the event that `event` responds to.
+///
+/// A node handles all of its waiting inputs in one turn, and the trace records the last of them as
+/// the cause of every effect. This function picks the input that belongs to `event` instead.
+pub(super) fn reason<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
+    use MessageKind as Kind;
+    let (cause, subject) = (trace.cause(event), event.kind.subject());
+    let mut earlier = trace.until(event.seq).iter().rev();
+    let specific = match (&event.kind, subject.node) {
+        (EventKind::Crash { fault, .. }, _) => earlier.find(|start| {
+            matches!(start.kind, EventKind::FaultStart { fault: started, .. } if started == *fault)
+        }),
+        (EventKind::Raft { .. }, Some(node)) => subject.op.and_then(|op| {
+            earlier.find(|request| request.kind == EventKind::Request { node, id: op })
+        }),
+        (EventKind::Send { message, summary, .. }, Some(node)) => {
+            let requests: &[Kind] = match summary.kind {
+                Kind::VoteResponse => &[Kind::Vote],
+                Kind::PreVoteResponse => &[Kind::PreVote],
+                Kind::AppendResponse => &[Kind::Append, Kind::Heartbeat, Kind::Snapshot],
+                Kind::HeartbeatResponse => &[Kind::Append, Kind::Heartbeat],
+                _ => return cause,
+            };
+            let received = trace.received(node, 0..cause?.seq.saturating_add(1));
+            let mut received = received.filter(|(sent, _)| sent.from == message.to);
+            received.rfind(|(sent, _)| requests.contains(&sent.fields.kind)).map(|found| found.1)
+        }
+        _ => None,
+    };
+    specific.or(cause)
 }
 
 /// Returns the message that delivered the entry at `index` to a node, together with its delivery
@@ -213,24 +239,21 @@ pub(super) fn check<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Option<Fact
     }
     match raft(event) {
         Some(RaftEvent::Role { role: Role::Leader, term, .. }) => {
-            elected_without_quorum(trace, node, term, event)
+            elected_without_quorum(trace, term, event)
                 .or_else(|| older_configuration(trace, node, event.seq))
         }
-        Some(RaftEvent::Commit { index }) => committed_without_quorum(trace, node, index, event)
-            .or_else(|| committed_earlier_term(trace, node, index, event))
-            .or_else(|| committed_mismatch(trace, node, index, event)),
+        Some(RaftEvent::Commit { index }) => committed_without_quorum(trace, index, event)
+            .or_else(|| committed_earlier_term(trace, index, event))
+            .or_else(|| committed_mismatch(trace, index, event)),
         Some(RaftEvent::Truncate { .. }) => discarded_acknowledged(trace, node, event),
         Some(RaftEvent::SnapshotInstalled { index, .. }) => {
-            installed_old_snapshot(trace, node, index, event)
+            installed_old_snapshot(trace, index, event)
                 .or_else(|| discarded_acknowledged(trace, node, event))
         }
         Some(RaftEvent::Compact { first_index }) => {
-            compacted_beyond_snapshot(trace, node, first_index.saturating_sub(1), event)
+            compacted_beyond_snapshot(trace, first_index.saturating_sub(1), event)
         }
-        Some(RaftEvent::Append { index, .. }) => accepted_bad_append(trace, node, index, event),
-        Some(RaftEvent::Persisted { term, vote, last_index, .. }) => {
-            persisted_without_sync(trace, node, (term, vote, last_index), event)
-        }
+        Some(RaftEvent::Append { index, .. }) => accepted_bad_append(trace, index, event),
         Some(RaftEvent::Recovered { .. }) => {
             lost_state(trace, node, event).or_else(|| vote_cleared(trace, node, event))
         }
@@ -251,7 +274,10 @@ fn voted_twice(trace: &TraceIndex<'_>, vote: SentMessage<'_>) -> Option<Fact> {
     if first == vote.from {
         votes.find(|own| raft(own) == Some(RaftEvent::Vote { term, candidate: first }))?;
     }
-    let claim = Claim::VotedTwice { term, first, second: vote.to };
+    let claim = match first == vote.from {
+        true => Claim::VotedForRival { term, rival: vote.to },
+        false => Claim::VotedTwice { term, first, second: vote.to },
+    };
     let process = trace.history(vote.from, Topic::Process, earlier.sent.seq..vote.sent.seq);
     Some(Fact::new(vote.sent, claim).citing(process.take(2).chain([earlier.sent])))
 }
@@ -287,12 +313,8 @@ fn vote_not_persisted(
     (!is_persisted).then(|| Fact::new(sent.sent, Claim::VoteNotPersisted { term }).citing([voted]))
 }
 
-fn elected_without_quorum(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    term: u64,
-    event: &Event,
-) -> Option<Fact> {
+fn elected_without_quorum(trace: &TraceIndex<'_>, term: u64, event: &Event) -> Option<Fact> {
+    let node = node_of(event)?;
     let mut roles = trace.history(node, Topic::Role, 0..event.seq);
     if !trace.labels(MessageKind::VoteResponse) || roles.any(|earlier| raft(earlier) == raft(event))
     {
@@ -325,9 +347,9 @@ fn vote_cleared(trace: &TraceIndex<'_>, node: NodeId, recovery: &Event) -> Optio
         }
     });
     let mut saves = saves.skip_while(|(vote, _)| *vote == 0);
-    let ((candidate, voted), (_, cleared)) = (saves.next()?, saves.find(|(vote, _)| *vote == 0)?);
+    let ((_, voted), (_, cleared)) = (saves.next()?, saves.find(|(vote, _)| *vote == 0)?);
     let role = trace.role(node, cleared.seq).map(|(_, event)| event);
-    let fact = Fact::new(cleared, Claim::VoteCleared { term, candidate });
+    let fact = Fact::new(cleared, Claim::VoteCleared { term });
     Some(fact.citing([voted]).citing(role).citing(trigger(trace, cleared)))
 }
 
@@ -377,12 +399,8 @@ fn sent_wrong_term(trace: &TraceIndex<'_>, message: SentMessage<'_>) -> Option<F
         .then(|| Fact::new(sent, Claim::SentWrongTerm { to, claimed, own }).citing([appended]))
 }
 
-fn accepted_bad_append(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    index: u64,
-    event: &Event,
-) -> Option<Fact> {
+fn accepted_bad_append(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
+    let node = node_of(event)?;
     let (append, delivery) = carrier(trace, node, index, event)?;
     // With several candidates, it is not known which one the node took the entry from.
     let rival = carrier(trace, node, index, delivery).filter(|(_, earlier)| {
@@ -468,23 +486,15 @@ fn end_of_step<'a>(trace: &TraceIndex<'a>, node: NodeId, change: &'a Event) -> &
     log.take_while(|next| next.cause == change.cause && is_append(next)).last().unwrap_or(change)
 }
 
-fn installed_old_snapshot(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    index: u64,
-    event: &Event,
-) -> Option<Fact> {
+fn installed_old_snapshot(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
+    let node = node_of(event)?;
     let (applied, reported) = trace.applied(node, event.seq)?;
     let fact = Fact::new(event, Claim::InstalledOldSnapshot { index, applied });
     (index < applied).then(|| fact.citing([reported]).citing(trigger(trace, event)))
 }
 
-fn compacted_beyond_snapshot(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    index: u64,
-    event: &Event,
-) -> Option<Fact> {
+fn compacted_beyond_snapshot(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
+    let node = node_of(event)?;
     let kinds = [RaftEventKind::SnapshotTaken, RaftEventKind::SnapshotInstalled];
     let snapshots =
         trace.current(node, Topic::Other, event.seq).filter_map(|earlier| match raft(earlier)? {
@@ -500,12 +510,8 @@ fn compacted_beyond_snapshot(
 }
 
 /// A leader may count replicas only for an entry of its own term (*Raft §5.4.2*).
-fn committed_earlier_term(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    index: u64,
-    event: &Event,
-) -> Option<Fact> {
+fn committed_earlier_term(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
+    let node = node_of(event)?;
     // In the step of its election, a node may still report what it learned as a follower.
     let (term, elected) =
         trace.leads(node, event.seq).filter(|(_, elected)| elected.cause != event.cause)?;
@@ -517,12 +523,8 @@ fn committed_earlier_term(
 }
 
 /// A commit index applies only to the part of a log that is known to match the sender's.
-fn committed_mismatch(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    index: u64,
-    event: &Event,
-) -> Option<Fact> {
+fn committed_mismatch(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
+    let node = node_of(event)?;
     let (own, appended) = trace.entry(node, index, event.seq)?;
     let mut received = trace.received(node, appended.seq..event.seq);
     let (message, _) = received.rfind(|(message, _)| message.fields.commit >= Some(index))?;
@@ -531,12 +533,8 @@ fn committed_mismatch(
     (own != theirs).then(|| Fact::new(event, claim).citing([appended, proposed, message.sent]))
 }
 
-fn committed_without_quorum(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    index: u64,
-    event: &Event,
-) -> Option<Fact> {
+fn committed_without_quorum(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
+    let node = node_of(event)?;
     let (term, _) = trace.leads(node, event.seq)?;
     let (configuration, _) = trace.configuration(node, event.seq)?;
     let (copies, acks) = copies(trace, node, (term, index), event.seq)?;
@@ -557,26 +555,6 @@ fn committed_without_quorum(
     })
 }
 
-fn persisted_without_sync(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    (term, candidate, last_index): (u64, NodeId, u64),
-    event: &Event,
-) -> Option<Fact> {
-    let start = trace.start(node, event.seq)?;
-    let appended = trace.entry(node, last_index, event.seq).map(|(_, appended)| appended);
-    let mut votes = trace.current(node, Topic::Vote, event.seq);
-    let voted = votes.find(|vote| raft(vote) == Some(RaftEvent::Vote { term, candidate }));
-    let changes = appended.into_iter().chain(voted).filter(|change| change.cause != start.seq);
-    let changed = changes.max_by_key(|change| change.seq)?;
-    let disk = || trace.history(node, Topic::Disk, changed.seq..event.seq);
-    let is_synced = disk().any(|operation| {
-        matches!(operation.kind, EventKind::Disk { act: EffectKind::Sync, error: None, .. })
-    });
-    let written = disk().next_back().filter(|_| !is_synced)?;
-    Some(Fact::new(event, Claim::PersistedWithoutSync {}).citing([changed, written]))
-}
-
 fn lost_state(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> Option<Fact> {
     let saved = trace.history(node, Topic::Persisted, 0..event.seq).next_back()?;
     let RaftEvent::Persisted { term, vote, last_index, .. } = raft(saved)? else { return None };
@@ -589,7 +567,7 @@ fn lost_state(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> Option<Fac
         && let Some(RaftEvent::Recovered { term: Some(recovered), vote: 0, .. }) = raft(event)
         && recovered == term
     {
-        return Some(fact(Claim::LostVote { term, candidate: vote }));
+        return Some(fact(Claim::LostVote { term }));
     }
     let end = end_of_step(trace, node, event);
     let (recovered, _) = log_end(end)?;

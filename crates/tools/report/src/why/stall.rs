@@ -164,8 +164,8 @@ impl<'t, 'a> Stall<'t, 'a> {
             }
         }
         facts.extend(self.reachable.iter().filter_map(|node| self.not_applying(node)));
-        let stops = members
-            .union(affected)
+        // A node that is down matters only if the others are not stuck for a reason of their own.
+        let stops = (if facts.is_empty() { members.union(affected) } else { affected })
             .iter()
             .filter_map(|node| trace.history(node, Topic::Process, 0..end).next_back());
         let halts = stops

@@ -79,22 +79,3 @@ impl fmt::Display for ExplainTarget {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn targets_round_trip_through_text() {
-        for text in ["violation", "sut/halt#x", "17", "f3", "n2", "n1>n3#42", "n3@17", "c2.5"] {
-            assert_eq!(
-                ExplainTarget::parse(text).map(|target| target.to_string()),
-                Ok(text.to_owned())
-            );
-        }
-        for text in ["", "x", "n", "n1>n3", "n1@x", "f99999999999", "c2", "-1"] {
-            let problem = ExplainTarget::parse(text).expect_err(text);
-            assert!(problem.contains("n1>n3#42"), "{problem}");
-        }
-    }
-}

@@ -1,7 +1,7 @@
 //! Tests of the findings and the layout of explanations.
 
 use squall_history::{OpId, Outcome};
-use squall_report::why::{ExplainTarget, Explanation, explain_failure};
+use squall_report::why::{Claim, ExplainTarget, Explanation, Fact, explain_failure};
 use squall_system::{
     EffectKind, EntryKind, MessageKind, MessageSummary, NodeSet, Op, RaftEvent, ReadPath, Role,
 };
@@ -9,12 +9,17 @@ use squall_trace::{CrashKind, EventKind, MessageId, Phase};
 
 use crate::why::builder::{TraceBuilder, request};
 
+/// Returns the findings that establish a cause.
+fn causes(explanation: &Explanation) -> impl Iterator<Item = &Fact> {
+    explanation.findings.iter().filter(|fact| fact.claim != Claim::FirstSign {})
+}
+
 fn findings(explanation: &Explanation) -> Vec<String> {
-    explanation.findings.iter().map(ToString::to_string).collect()
+    causes(explanation).map(ToString::to_string).collect()
 }
 
 fn claims(explanation: &Explanation) -> Vec<&'static str> {
-    explanation.findings.iter().map(|fact| fact.claim.name()).collect()
+    causes(explanation).map(|fact| fact.claim.name()).collect()
 }
 
 /// Returns the explanation of a run in which n1 commits an entry that n2 has acknowledged.
@@ -57,9 +62,11 @@ Causal chain:
 #[test]
 fn correct_or_unreported_persistence_is_not_blamed() {
     for explanation in [commit(Some(1)), commit(None)] {
-        assert_eq!(explanation.findings, []);
+        assert_eq!(causes(&explanation).next(), None);
         let text = explanation.render(8);
-        for part in ["no cause", "Causal chain:", "n2  follower, term 1, last entry 1 (term 1)"] {
+        for part in
+            ["first sign", "Causal chain:", "n2  follower, term 1, last entry 1 (term 1)"]
+        {
             assert!(text.contains(part), "{text}");
         }
     }
@@ -154,7 +161,7 @@ fn response_to_an_append_counts_whatever_index_it_reports() {
         let received = trace.deliver((2, 1), MessageKind::AppendResponse, 1, 0);
         trace.because(received);
         trace.raft_event(1, RaftEvent::Commit { index: 1 });
-        assert_eq!(trace.explain(&[]).findings.len(), expected);
+        assert_eq!(claims(&trace.explain(&[])).len(), expected);
     }
 }
 
@@ -206,7 +213,10 @@ fn candidate_that_votes_for_a_rival_has_voted_twice() {
     trace.send((2, 3), MessageKind::Vote, 1, 0);
     trace.deliver((2, 1), MessageKind::VoteResponse, 1, 0);
     trace.role(1, Role::Leader, 1);
-    assert_eq!(findings(&trace.explain(&[])), ["n2 granted its vote in term 1 to both n2 and n1."]);
+    assert_eq!(
+        findings(&trace.explain(&[])),
+        ["n2 granted its vote in term 1 to n1, although it had already voted for itself."]
+    );
 }
 
 #[test]
@@ -326,17 +336,129 @@ fn snapshot_must_not_be_older_than_the_applied_state() {
     }
 }
 
-#[test]
-fn failed_recovery_is_traced_to_an_unsynced_removal() {
+/// Runs a script of disk operations and reports, cuts the power, and explains why the node then
+/// refuses to start with the message `complaint`.
+fn failed_recovery(script: &str, complaint: &str) -> Vec<&'static str> {
     let mut trace = TraceBuilder::cluster(1);
-    trace.disk(1, EffectKind::Append, "wal/1");
-    trace.disk(1, EffectKind::Remove, "wal/1");
+    for line in format!("append wal/1; sync wal/1; sync-dir wal; {script}").split("; ") {
+        let act = |name| *EffectKind::ALL.iter().find(|act| act.name() == name).unwrap();
+        match line.split_once(' ').unwrap_or((line, "")) {
+            ("persisted", term) => trace.persisted(1, term.parse().unwrap(), 0),
+            ("fail", path) => trace.failed(1, EffectKind::Sync, path),
+            ("restart", _) => {
+                trace.crash(1, CrashKind::Kill);
+                trace.start(1, 1);
+                trace.recovered(1, 0, 0)
+            }
+            (name, path) => trace.disk(1, act(name), path),
+        };
+    }
     trace.crash(1, CrashKind::Power);
-    let start = trace.start(1, 1);
+    let start = trace.start(1, 2);
     trace.because(start);
     let reason = squall_system::HaltReason::Corrupt;
-    trace.add(EventKind::Halt { node: 1, reason, detail: "a segment is missing".into() });
-    assert_eq!(claims(&trace.explain(&[])), ["FailedToRecover", "UnsyncedRemoval"]);
+    trace.add(EventKind::Halt { node: 1, reason, detail: complaint.into() });
+    let mut claims = claims(&trace.explain(&[]));
+    assert_eq!(claims.pop(), Some("FailedToRecover"), "{script}");
+    claims
+}
+
+#[test]
+fn failed_recovery_is_traced_to_the_change_that_the_node_relied_on() {
+    for (script, complaint, expected) in [
+        ("append wal/1; persisted 1", "wal/1 is corrupt", "UnsyncedWrite"),
+        ("append wal/1; restart", "wal/1 is corrupt", "RecoveredWithoutSync"),
+        ("append snap.tmp; rename snap; sync-dir", "snap: bad header", "RenamedBeforeSync"),
+        ("append wal/2; sync wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
+        ("append wal/2; sync-dir wal; remove wal/1; remove wal/2", "wal/2: gap", "UnsyncedRemoval"),
+        ("fail wal/1; sync wal/1; persisted 1", "wal/1 is corrupt", "PersistedAfterError"),
+        ("persisted 1; persisted 2", "the vote is missing", "PersistedWithoutWrite"),
+    ] {
+        assert_eq!(failed_recovery(script, complaint), [expected], "{script}");
+    }
+}
+
+#[test]
+fn harmless_or_unrelated_unsynced_changes_are_not_blamed() {
+    for (script, complaint) in [
+        ("append wal/1", "wal/1 is corrupt"),
+        ("append wal/1; append snap.tmp", "wal/1 is corrupt"),
+        ("append notes; persisted 1", "wal/1 is corrupt"),
+        ("append snap.tmp; sync snap.tmp; rename snap", "snap: bad header"),
+        ("fail wal/1; write wal/1; sync wal/1; persisted 1", "wal/1 is corrupt"),
+    ] {
+        assert_eq!(failed_recovery(script, complaint), [""; 0], "{script}");
+    }
+}
+
+#[test]
+fn wrong_snapshot_is_traced_to_the_node_where_it_went_wrong() {
+    // The correct digest of each state is its index. n2 has applied index 1.
+    for (taken, installed, node, expected) in [
+        (None, Some(3), 1, &["SnapshotOfOtherIndex", "StateDiverged"][..]),
+        (Some(3), Some(3), 1, &["StateChanged", "StateOfOtherIndex"]),
+        (Some(2), Some(9), 2, &["StateDiverged"]),
+        (None, Some(1), 2, &["StateDiverged", "StateOfOtherIndex"]),
+        (None, Some(9), 2, &["StateDiverged", "SnapshotUnverified"]),
+        (None, None, 2, &["DivergedAfterSnapshot", "StateDiverged"]),
+    ] {
+        let mut trace = TraceBuilder::cluster(3);
+        let apply = |index, digest| RaftEvent::Apply { index, term: None, digest: Some(digest) };
+        for (node, index) in [(2, 1), (3, 2), (3, 3), (1, 2), (1, 3)] {
+            trace.raft_event(node, apply(index, index));
+        }
+        trace.raft_event(1, RaftEvent::SnapshotTaken { index: 2, term: None, digest: taken });
+        trace.deliver((1, 2), MessageKind::Snapshot, 1, 2);
+        trace.raft_event(
+            2,
+            RaftEvent::SnapshotInstalled { index: 2, term: None, digest: installed },
+        );
+        if installed.is_none() {
+            trace.raft_event(2, apply(3, 9));
+        }
+        let explanation = trace.explain(&[]);
+        assert_eq!(
+            (explanation.findings[0].node, &claims(&explanation)[..]),
+            (Some(node), expected)
+        );
+    }
+}
+
+#[test]
+fn other_inputs_of_the_same_turn_are_not_cited() {
+    let [read, write] = [1, 2].map(|client| OpId { client, number: 1 });
+    let mut trace = TraceBuilder::cluster(3);
+    trace.invoke(read, Op::Get { key: "x".into() }, 1);
+    trace.invoke(write, Op::Put { key: "x".into(), value: "1".into() }, 1);
+    let path = ReadPath::ReadIndex;
+    trace.raft_event(1, RaftEvent::Read { request: request(read, 1), path, index: 0 });
+    let summary = trace.explain(&[read]).summary(80);
+    assert!(summary.contains("without confirmation") && !summary.contains("c2.1"), "{summary}");
+}
+
+#[test]
+fn rejected_message_is_shown_with_the_request_that_it_answers() {
+    let mut trace = TraceBuilder::cluster(3);
+    trace.deliver((1, 2), MessageKind::PreVote, 1, 0);
+    handle(&mut trace, (3, 2), MessageSummary::new(MessageKind::Heartbeat));
+    trace.send((2, 1), MessageKind::PreVoteResponse, 1, 0);
+    let summary = trace.explain(&[]).summary(100);
+    for part in ["n2 shows the first sign", "n2  receives PreVote from n1"] {
+        assert!(summary.contains(part) && !summary.contains("from n3"), "{summary}");
+    }
+}
+
+#[test]
+fn end_of_the_log_is_not_shown_in_the_middle_of_a_recovery() {
+    let mut trace = TraceBuilder::cluster(1);
+    let start = trace.start(1, 1);
+    trace.because(start);
+    let steps = [trace.recovered(1, 1, 0), trace.append(1, 1), trace.append(1, 2)];
+    let shows_log = steps.map(|seq| {
+        let explanation = explain_failure(&trace.events, &ExplainTarget::Event(seq)).unwrap();
+        explanation.render(8).contains("last entry")
+    });
+    assert_eq!(shows_log, [false, false, true]);
 }
 
 #[test]
@@ -348,4 +470,18 @@ fn silent_cluster_is_blamed_on_a_voter() {
     trace.violation("liveness", "no-leader", &[], &[]);
     let explanation = explain_failure(&trace.events, &ExplainTarget::Violation(None)).unwrap();
     assert_eq!(claims(&explanation), ["Silent"]);
+}
+
+#[test]
+fn targets_round_trip_through_text() {
+    for text in ["violation", "sut/halt#x", "17", "f3", "n2", "n1>n3#42", "n3@17", "c2.5"] {
+        assert_eq!(
+            ExplainTarget::parse(text).map(|target| target.to_string()),
+            Ok(text.to_owned())
+        );
+    }
+    for text in ["", "x", "n", "n1>n3", "n1@x", "f99999999999", "c2", "-1"] {
+        let problem = ExplainTarget::parse(text).expect_err(text);
+        assert!(problem.contains("n1>n3#42"), "{problem}");
+    }
 }
