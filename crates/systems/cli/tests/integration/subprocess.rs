@@ -47,6 +47,26 @@ fn subprocess_adapter_is_run_and_checked() {
 }
 
 #[test]
+fn stderr_is_logged_once_with_its_node_and_time() {
+    let tmp = TestDir::empty("exec-stderr");
+    tmp.write("s.toml", SCENARIO);
+    write_script(&tmp, "echo low on cheese >&2; exit 3");
+    let run = ["run", "s.toml", "--seed", "1", "--sut", "exec:sh node.sh", "--stop-on-violation"];
+    let records = |flags: &[&str]| {
+        let result = tmp.run(&[&run, flags].concat());
+        assert_eq!(result.code, 100, "{result:?}");
+        let lines = result.stderr.lines().filter(|line| line.ends_with("stderr: low on cheese"));
+        lines.map(str::to_owned).collect::<Vec<_>>()
+    };
+    assert_eq!(records(&["--log", "warn"]), [""; 0]);
+    let logged = records(&["--log", "info"]);
+    assert!(
+        logged.len() == 1 && logged[0].contains("s n") && logged[0].contains("INFO"),
+        "{logged:?}"
+    );
+}
+
+#[test]
 fn crash_and_protocol_error_have_different_signatures() {
     let tmp = TestDir::empty("exec-dies");
     tmp.write("s.toml", SCENARIO);

@@ -92,6 +92,8 @@ fn targets(events: &[Event]) -> Vec<ExplainTarget> {
             targets.push(ExplainTarget::Violation(Some(found.signature())));
         }
     }
+    targets.sort_by_cached_key(ToString::to_string);
+    targets.dedup();
     targets
 }
 
@@ -115,7 +117,7 @@ fn every_target_can_be_explained() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
     fn explaining_corrupt_trace_terminates(

@@ -64,9 +64,7 @@ fn correct_or_unreported_persistence_is_not_blamed() {
     for explanation in [commit(Some(1)), commit(None)] {
         assert_eq!(causes(&explanation).next(), None);
         let text = explanation.render(8);
-        for part in
-            ["first sign", "Causal chain:", "n2  follower, term 1, last entry 1 (term 1)"]
-        {
+        for part in ["first sign", "Causal chain:", "n2  follower, term 1, last entry 1 (term 1)"] {
             assert!(text.contains(part), "{text}");
         }
     }
