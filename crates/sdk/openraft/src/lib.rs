@@ -34,4 +34,4 @@ pub mod v0_10;
 #[cfg(feature = "v0-9")]
 pub mod v0_9;
 
-pub use settings::{Settings, Workarounds};
+pub use settings::{LibraryOptions, Settings, Workarounds};

@@ -1,11 +1,26 @@
 //! The configuration of a simulated openraft node.
 
-use squall_system::{NodeSettings, PortableSettings};
+use squall_system::options::{MAX_INT_OPTION, OptionKind};
+use squall_system::{NodeSettings, PortableSettings, Sampling, system_options};
+
+system_options! {
+    /// The openraft settings that scenarios can set, and that the `swarm` scenario samples. The
+    /// defaults are openraft's own. An application's `configure` method takes precedence.
+    pub struct LibraryOptions {
+        /// The maximum number of entries in one append request (`max_payload_entries`).
+        pub append_entries_max: u64 = 300, OptionKind::Int(1, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[3]);
+        /// The minimum number of entries that are purged at once (`purge_batch_size`).
+        pub purge_entries_min: u64 = 1, OptionKind::Int(1, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[16]);
+    }
+}
 
 /// The configuration of one node.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     pub(crate) portable: PortableSettings,
+    pub(crate) options: LibraryOptions,
     pub(crate) workarounds: Workarounds,
 }
 
@@ -14,7 +29,7 @@ impl Settings {
     /// enable.
     #[must_use]
     pub fn new(settings: &NodeSettings, workarounds: Workarounds) -> Self {
-        Settings { portable: settings.portable, workarounds }
+        Settings { portable: settings.portable, options: settings.options(), workarounds }
     }
 }
 

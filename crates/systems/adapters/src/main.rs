@@ -39,8 +39,6 @@ fn systems() -> Vec<Sut> {
     systems.extend([
         adapter::<raft_io::Node, _>("raft-io-1.0", "1.0.0", ()),
         raft("raft-0.7", DriverMode::AllWorkarounds),
-        raft("raft-0.7-unusual", DriverMode::RandomOptions),
-        raft("raft-0.7-async", DriverMode::Async),
         raft("raft-0.7-groups", DriverMode::GroupCommit),
         adapter::<omnipaxos::Node, _>("omnipaxos-0.2", "0.2.4", false),
         adapter::<omnipaxos::Node, _>("omnipaxos-0.2-snapshots", "0.2.4", true),
@@ -67,7 +65,10 @@ fn known_failing() -> Vec<Sut> {
 }
 
 fn raft(name: &str, mode: DriverMode) -> Sut {
-    adapter::<raft_rs::Node, _>(name, "0.7.0", mode)
+    Sut::new::<raft_rs::Node>(name, "0.7.0", move |scenario| {
+        let settings = scenario.node_settings();
+        AdapterConfig::new((mode, settings.options()), &settings)
+    })
 }
 
 /// Creates a system under test for one variant of an adapter, configured from each scenario's node

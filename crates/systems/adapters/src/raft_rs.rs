@@ -26,12 +26,12 @@ use squall_system::{
     AdminRequest, BootContext, Capabilities, ConfChange, ConfigOverrides, Contract, Effect,
     Effects, EntryFingerprint, Halt, HaltReason, Input, MessageSummary, Nanos, NodeStatus, Op,
     PortableSettings, RaftEvent, RaftStatus, Random, ReadMode, ReadPath, Refusal, Reply, Request,
-    RequestId, Role, SettingsSupport, Support, System, Timer,
+    RequestId, Role, SettingsSupport, Support, System, SystemOptions as _, Timer,
 };
 
 use crate::config::{AdapterConfig, is_snapshot_due};
 
-pub(crate) use mode::{DriverMode, Workaround};
+pub(crate) use mode::{DriverMode, DriverOptions, Workaround};
 
 const TICK: Timer = Timer("tick");
 
@@ -41,12 +41,13 @@ const LEAVING_ELECTION_TIMEOUTS: u32 = 10;
 
 const SAVED: Timer = Timer("saved");
 
-/// In asynchronous mode, the maximum delay before a `Ready` is reported as persisted.
+/// With `delay-persist`, the maximum delay before a `Ready` is reported as persisted.
 const MAX_SAVING_NANOS: Nanos = 8_000_000;
 
 /// A raft-rs node and its adapter state.
 pub(crate) struct Node {
     mode: DriverMode,
+    options: DriverOptions,
     settings: PortableSettings,
     raft: RawNode<MemStorage>,
     replica: Replica,
@@ -61,11 +62,11 @@ pub(crate) struct Node {
 }
 
 impl System for Node {
-    type Config = AdapterConfig<DriverMode>;
+    type Config = AdapterConfig<(DriverMode, DriverOptions)>;
     type Message = Message;
 
     fn contract(config: &Self::Config) -> Contract {
-        let mode = config.variant;
+        let (mode, _) = config.variant;
         let effective = mode.effective_settings(config.settings);
         let quorum = if mode.has_workaround(Workaround::PreVoteCheckQuorum) {
             Support::Honored
@@ -81,6 +82,7 @@ impl System for Node {
                 _ if uses_leases => Support::Fixed(ReadMode::Lease),
                 _ => Support::Fixed(ReadMode::ReadIndex),
             },
+            options: DriverOptions::SPECS,
             ..SettingsSupport::ALL
         };
         let capabilities = Capabilities {
@@ -96,7 +98,9 @@ impl System for Node {
     }
 
     fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {
-        config.with_overrides(overrides)
+        let mut config = config.with_overrides(overrides);
+        overrides.apply(&mut config.variant.1);
+        config
     }
 
     fn boot(
@@ -104,7 +108,8 @@ impl System for Node {
         mut boot: BootContext,
         effects: &Effects<Message>,
     ) -> Result<Self, Halt> {
-        let (mode, settings) = (config.variant, config.variant.effective_settings(config.settings));
+        let (mode, options) = config.variant;
+        let settings = mode.effective_settings(config.settings);
         let (mut replica, durable) = Replica::open(&mut boot, effects)?;
         let ClusterConfig { voters, learners, .. } = replica.membership();
         // A power failure during the first start can leave a log without the bootstrap snapshot.
@@ -118,13 +123,14 @@ impl System for Node {
         }
         let applied = replica.snapshot().index;
         let storage = stored::restore_storage(replica.snapshot(), &durable);
-        let config = mode.config(&settings, boot.id, applied, &mut *boot.random);
+        let config = mode.config(&settings, &options, boot.id, applied, &mut *boot.random);
         let raft = RawNode::new(&config, storage, &squall_kit::logger());
         let raft = raft.map_err(|error| Halt::library_error(&error))?;
         effects.set_timer(TICK, settings.tick, true);
         let (random, unpersisted) = (boot.random, VecDeque::new());
         let mut node = Node {
             mode,
+            options,
             settings,
             raft,
             replica,
@@ -344,7 +350,7 @@ impl Node {
         self.save(&ready, effects);
         self.report_commit_index(effects);
         self.send(messages, effects);
-        if self.mode == DriverMode::Async {
+        if self.options.delay_persist {
             if self.unpersisted.is_empty() {
                 effects.set_timer(SAVED, 1 + self.random.below(MAX_SAVING_NANOS), false);
             }

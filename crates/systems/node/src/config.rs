@@ -40,12 +40,15 @@ system_options! {
         pub async_persist: bool = false, OptionKind::Flag;
         /// The chunk size for snapshots, in bytes. A larger state is written and sent in chunks in
         /// the background.
-        pub snapshot_chunk_bytes: u64 = UNLIMITED, OptionKind::Int(64, MAX_INT_OPTION);
+        pub snapshot_chunk_bytes: u64 = UNLIMITED, OptionKind::Int(64, MAX_INT_OPTION),
+            sample Sampling::Values(&[256, 512, 4_096]);
         /// The format in which the node writes commands and snapshots. Format 1 imitates an older
         /// release and doesn't support chunked snapshots. Every node reads both formats.
         pub format: u64 = 2, OptionKind::Int(1, 2), per node;
         /// The maximum number of unacknowledged append messages per follower.
-        pub inflight_appends_max: u32 = 256, OptionKind::Int(1, 256), per node;
+        pub inflight_appends_max: u32 = 256, OptionKind::Int(1, 256), per node,
+            // One entry per round trip cannot keep up with the clients' retries.
+            sample Sampling::Values(&[2, 8]);
         /// The maximum size in bytes of the entries in one append message. A message always has
         /// room for one entry.
         pub append_bytes_max: u64 = 64 << 10, OptionKind::Int(0, MAX_INT_OPTION), per node,
@@ -59,7 +62,8 @@ system_options! {
         /// Whether a leader announces a new commit index at once, instead of with its next message.
         pub broadcast_commit: bool = true, OptionKind::Flag, per node;
         /// Whether the node processes the library's output only once per tick, so that each `Ready`
-        /// covers many inputs.
+        /// covers many inputs. A round trip then takes two ticks, so `inflight-appends-max` is
+        /// raised to at least 8.
         pub ready_on_tick: bool = false, OptionKind::Flag, per node;
         /// The number of ticks between applying batches of committed entries, which imitates a
         /// separate apply thread. With 0, entries are applied as soon as they are committed.
@@ -181,6 +185,7 @@ impl Config {
                 acknowledge: AckMode::Proposed,
                 mark_before_snapshot: true,
                 hard_state_first: true,
+                unguarded_terms: true,
                 ..Semantics::default()
             },
             ..Config::default()
@@ -205,6 +210,7 @@ impl Config {
     pub(crate) fn raft_config(&self, id: u64, applied: u64) -> raft::Config {
         assert!(self.tick > 0, "`tick` must be positive");
         assert!(self.read_retry_ticks > 0, "`read_retry_ticks` must be positive");
+        let inflight_min = if self.ready_on_tick { 8 } else { 1 };
         raft::Config {
             id,
             election_tick: self.election_ticks as usize,
@@ -212,7 +218,7 @@ impl Config {
             applied,
             // The library requires `max_size_per_msg <= max_uncommitted_size`.
             max_size_per_msg: self.uncommitted_bytes_max.min(self.append_bytes_max),
-            max_inflight_msgs: self.inflight_appends_max as usize,
+            max_inflight_msgs: self.inflight_appends_max.max(inflight_min) as usize,
             max_committed_size_per_ready: self.ready_bytes_max,
             batch_append: self.batch_appends,
             skip_bcast_commit: !self.broadcast_commit,

@@ -340,25 +340,36 @@ impl RaftNode {
             // check, but it forgets the leader on restart and when it sees a higher term.
             return;
         }
-        self.reject_stale_leader(&message);
+        if self.guard_term(&message) {
+            return;
+        }
         // The library only rejects messages meant for another configuration.
         let _ = self.raw.step(*message);
         self.observe(effects);
     }
 
-    /// Tells a leader of an earlier term about this non-voter's term.
+    /// Stands in for pre-vote and check-quorum if they are disabled. Returns whether the message
+    /// must be dropped.
     ///
-    /// The library only does so if pre-vote or check-quorum is enabled. Otherwise it relies on the
-    /// node to start an election, which a non-voter never does, so it would ignore its leader
-    /// forever.
-    fn reject_stale_leader(&mut self, message: &Message) {
+    /// * A removed node that missed its removal starts elections forever (*thesis §4.2.3*). Its log
+    ///   is behind, so its requests would be rejected anyway, and only their term has an effect.
+    /// * Without either feature, the library ignores a leader of an earlier term and expects an
+    ///   election to depose it. But a learner starts none, and peers with check-quorum ignore it.
+    ///   The node therefore reports its term to that leader.
+    fn guard_term(&mut self, message: &Message) -> bool {
         let raft = &mut self.raw.raft;
+        if raft.pre_vote && raft.check_quorum || self.config.semantics.unguarded_terms {
+            return false;
+        }
         let is_ignored = message.term < raft.term && !raft.pre_vote && !raft.check_quorum;
-        if is_ignored && !raft.promotable() && message::is_from_leader(message) {
+        if is_ignored && message::is_from_leader(message) {
             let (from, to, term) = (self.id, message.from, raft.term);
             let msg_type = MessageType::MsgAppendResponse;
             raft.msgs.push(Message { msg_type, from, to, term, ..Message::default() });
         }
+        message.get_msg_type() == MessageType::MsgRequestVote
+            && !self.conf.contains(message.from)
+            && !raft.raft_log.is_up_to_date(message.index, message.log_term)
     }
 
     fn role(&self) -> Role {

@@ -42,6 +42,9 @@ pub struct Semantics {
     /// Whether the leader ignores [`crate::Config::uncommitted_bytes_max`], like early versions of
     /// etcd's library.
     pub unbounded_proposals: bool,
+    /// Whether a node without pre-vote or check-quorum leaves all messages from other terms to the
+    /// library, which can leave it stuck in a later term than its leader.
+    pub unguarded_terms: bool,
 }
 
 /// The point at which a write is acknowledged.

@@ -8,6 +8,7 @@ use squall_system::options::MILLISECOND;
 use squall_system::{
     Capabilities, ConfigOverrides, Contract, Halt, HaltReason, Nanos, PortableSettings,
     RaftEventKind, RaftEventKinds, ReadMode, SettingsSupport, StartMode, Support,
+    SystemOptions as _,
 };
 use squall_tokio::{BoxError, Node, Storage};
 
@@ -15,6 +16,7 @@ use super::observed::{self, ObservedLog, ObservedStateMachine};
 use super::openraft::{Config, SnapshotPolicy};
 use super::server::Server;
 use super::{Application, network, storage};
+use crate::LibraryOptions;
 use crate::Settings;
 use crate::tracker::Tracker;
 
@@ -44,7 +46,7 @@ impl<A: Application> squall_tokio::Application for OpenraftSystem<A> {
                 ..Capabilities::NONE
             },
             stops_on_disk_error: true,
-            settings: settings_support(&settings.portable, &config::<A>(&settings.portable)),
+            settings: settings_support(&settings.portable, &config::<A>(settings)),
             raft_events: RaftEventKinds::ALL.difference(unreported),
             ..squall_tokio::CONTRACT
         };
@@ -61,6 +63,7 @@ impl<A: Application> squall_tokio::Application for OpenraftSystem<A> {
     fn apply_overrides(settings: &Settings, overrides: &ConfigOverrides) -> Settings {
         let mut settings = *settings;
         overrides.apply(&mut settings.portable);
+        overrides.apply(&mut settings.options);
         settings
     }
 
@@ -79,7 +82,7 @@ async fn run<A: Application>(
     contract: &Contract,
     node: &Node,
 ) -> Result<(), Halt> {
-    let config = config::<A>(&settings.portable).validate();
+    let config = config::<A>(&settings).validate();
     let config =
         config.map_err(|error| Halt::library_error(&format!("invalid configuration: {error}")))?;
     let opened = A::open(node.data_dir()).await;
@@ -125,7 +128,7 @@ async fn run<A: Application>(
 
 /// Builds the openraft configuration from the scenario's settings, and applies the application's
 /// adjustments.
-fn config<A: Application>(settings: &PortableSettings) -> Config {
+fn config<A: Application>(Settings { portable: settings, options, .. }: &Settings) -> Config {
     let heartbeat_interval = settings.heartbeat_interval().div_ceil(MILLISECOND);
     let election_timeout =
         settings.election_timeout().div_ceil(MILLISECOND).max(heartbeat_interval + 1);
@@ -138,6 +141,8 @@ fn config<A: Application>(settings: &PortableSettings) -> Config {
             entries => SnapshotPolicy::LogsSinceLast(entries),
         },
         max_in_snapshot_log_to_keep: settings.catch_up_entries,
+        max_payload_entries: options.append_entries_max,
+        purge_batch_size: options.purge_entries_min,
         ..super::base_config(settings)
     };
     A::configure(&mut config);
@@ -168,6 +173,7 @@ fn settings_support(requested: &PortableSettings, config: &Config) -> SettingsSu
         snapshot_every: support(requested.snapshot_every, snapshot_every),
         catch_up_entries: support(requested.catch_up_entries, config.max_in_snapshot_log_to_keep),
         read_mode: Support::Fixed(ReadMode::ReadIndex),
+        options: LibraryOptions::SPECS,
         ..SettingsSupport::ALL
     }
 }

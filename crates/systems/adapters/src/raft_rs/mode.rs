@@ -2,8 +2,36 @@
 //! beyond what the library documents. Each workaround can be disabled to show the failure that it
 //! prevents.
 
+#![allow(unreachable_pub, reason = "`system_options!` declares a public struct")]
+
 use raft::{Config, ReadOnlyOption};
-use squall_system::{PortableSettings, Random};
+use squall_system::options::{MAX_INT_OPTION, OptionKind};
+use squall_system::{PortableSettings, Random, Sampling, system_options};
+
+system_options! {
+    /// The library's optional features, and the ways of calling it.
+    pub struct DriverOptions {
+        /// The maximum number of unacknowledged append messages per follower.
+        pub inflight_appends_max: u32 = 256, OptionKind::Int(1, 256), per node,
+            sample Sampling::Values(&[8]);
+        /// The maximum size in bytes of the entries in one append message. A message always has
+        /// room for one entry.
+        pub append_bytes_max: u64 = 0, OptionKind::Int(0, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[400, 1 << 20]);
+        /// The maximum size in bytes of the committed entries in one `Ready`. A `Ready` always has
+        /// room for one entry.
+        pub ready_bytes_max: u64 = MAX_INT_OPTION, OptionKind::Int(0, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[0, 400]);
+        /// Whether a leader announces a new commit index at once, instead of with its next message.
+        pub broadcast_commit: bool = true, OptionKind::Flag, per node;
+        /// Whether each `Ready` is reported as persisted after a delay, through the asynchronous
+        /// API.
+        pub delay_persist: bool = false, OptionKind::Flag, per node;
+        /// Whether each node picks a random election priority when it starts.
+        pub priorities: bool = false, OptionKind::Flag,
+            sample Sampling::Excluded("a node with a low priority cannot win a leadership transfer");
+    }
+}
 
 /// A precaution that the raft-rs documentation and examples omit or contradict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,15 +84,10 @@ pub(crate) enum DriverMode {
     Without(Workaround),
     /// Follows the documentation, with no workarounds.
     AsDocumented,
-    /// Uses every workaround, and picks random values for rarely used options at each start.
-    RandomOptions,
     /// Uses every workaround, and enables `batch_append`.
     BatchAppend,
     /// Uses every workaround, and serves reads from the leader's lease.
     Leases,
-    /// Uses every workaround, and reports each `Ready` as persisted after a delay, through the
-    /// asynchronous API.
-    Async,
     /// Uses every workaround, and enables group commit. The nodes are split into three groups, and
     /// an entry must reach two groups to commit.
     GroupCommit,
@@ -91,6 +114,7 @@ impl DriverMode {
     pub(crate) fn config(
         self,
         settings: &PortableSettings,
+        options: &DriverOptions,
         id: u64,
         applied: u64,
         random: &mut dyn Random,
@@ -106,23 +130,20 @@ impl DriverMode {
             heartbeat_tick: settings.heartbeat_ticks as usize,
             check_quorum: settings.check_quorum,
             pre_vote: settings.pre_vote,
+            max_inflight_msgs: options.inflight_appends_max as usize,
+            max_size_per_msg: options.append_bytes_max,
+            max_committed_size_per_ready: options.ready_bytes_max,
+            skip_bcast_commit: !options.broadcast_commit,
+            priority: if options.priorities { random.below(3) as i64 } else { 0 },
             ..Config::default()
         };
         match self {
             DriverMode::AllWorkarounds | DriverMode::Without(_) | DriverMode::AsDocumented => base,
-            DriverMode::Async | DriverMode::GroupCommit => base,
+            DriverMode::GroupCommit => base,
             DriverMode::Leases => Config { read_only_option: ReadOnlyOption::LeaseBased, ..base },
             DriverMode::BatchAppend => {
                 Config { batch_append: true, max_size_per_msg: 1 << 20, ..base }
             }
-            DriverMode::RandomOptions => Config {
-                skip_bcast_commit: random.below(2) == 0,
-                priority: random.below(3) as i64,
-                max_inflight_msgs: [1, 2, 256][random.below(3) as usize],
-                max_size_per_msg: [0, 200, 1 << 20][random.below(3) as usize],
-                max_committed_size_per_ready: [0, 200, raft::NO_LIMIT][random.below(3) as usize],
-                ..base
-            },
         }
     }
 }

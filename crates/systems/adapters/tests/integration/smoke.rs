@@ -4,7 +4,7 @@ use crate::found::run_adapters;
 
 /// The adapters to test. This excludes `raft-consensus`, which fails even without faults, and the
 /// variants that exist to demonstrate a bug.
-const SYSTEMS: [&str; 12] = [
+const SYSTEMS: [&str; 10] = [
     "little-raft-0.2",
     "noraft-0.4",
     "noraft-0.7",
@@ -13,9 +13,7 @@ const SYSTEMS: [&str; 12] = [
     "openraft-0.9",
     "openraft-0.9-all",
     "raft-0.7",
-    "raft-0.7-async",
     "raft-0.7-groups",
-    "raft-0.7-unusual",
     "raft-io-1.0",
 ];
 

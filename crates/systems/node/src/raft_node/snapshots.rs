@@ -19,7 +19,7 @@ use raft::{ProgressState, SnapshotStatus};
 use squall_kit::snapshot_stream::StateWriter;
 use squall_system::{HaltReason, NodeId, NodeSet, RaftEvent};
 
-use super::RaftNode;
+use super::{Lifecycle, RaftNode};
 use crate::chunked_snapshot::{
     BACKGROUND_TOKEN_BIT, ChunkAck, ChunkHeader, ReceivedSnapshot, SnapshotReceiver,
     SnapshotSender, SnapshotWriter,
@@ -441,6 +441,11 @@ impl RaftNode {
     ) -> Option<Message> {
         assert_eq!(message.term, self.raw.raft.term, "handling a snapshot chunk from another term");
         self.leader_heard = self.ticks;
+        // The node may have been added again, which it only learns from the complete snapshot.
+        let later = self.tick_after_election_timeouts(20);
+        if let Lifecycle::Leaving { halt_at, .. } = &mut self.lifecycle {
+            *halt_at = later;
+        }
         let from = message.from;
         let data = std::mem::take(&mut message.mut_snapshot().data);
         let metadata = message.get_snapshot().get_metadata();
