@@ -51,7 +51,7 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
         scenario.faults.iter().flat_map(expand_repetitions).collect();
     let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
     for (kind, swarm) in scenario.swarm.iter().enumerate() {
-        let sampled = sample_swarm(swarm, kind as u64, &rng, scenario.limits.duration);
+        let sampled = sample_swarm(swarm, kind as u64, &rng, &scenario);
         let name = scenario.swarm_entry_name(kind);
         knobs.push((name.clone(), u64::from(sampled.is_some())));
         if let Some((values, occurrences)) = sampled {
@@ -152,10 +152,11 @@ pub(crate) fn sample_swarm(
     swarm: &RandomFaultGenerator,
     kind: u64,
     rng: &KeyedRng,
-    fault_phase: Nanos,
+    scenario: &Scenario,
 ) -> Option<(KnobValues, Vec<ScriptedFault>)> {
     let mut stream = rng.stream(StreamKey::Nemesis(kind));
-    if !stream.with_probability(swarm.probability) {
+    let scaled = u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / 1_000_000;
+    if !stream.with_probability(scaled as u32) {
         return None;
     }
     let mut knobs = rng.stream(StreamKey::Knob(kind));
@@ -168,7 +169,7 @@ pub(crate) fn sample_swarm(
     loop {
         at += stream.uniform_between(every / 2, every + every / 2).max(1);
         let duration = stream.uniform_between(swarm.duration.0, swarm.duration.1);
-        if at >= fault_phase {
+        if at >= scenario.limits.duration {
             return Some((values, faults));
         }
         let fault = sample_occurrence(&fault, &mut stream);

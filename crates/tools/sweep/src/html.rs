@@ -54,6 +54,7 @@ pub fn render_html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> 
     page += &passages(summary, &[markdown::unknowns]);
     page += &format!("<div class=\"columns\">{}{}</div>\n", outcomes(summary), recoveries(summary));
     page += &coverage(summary);
+    page += &coverage_growth(summary);
     page += &coverage_by_fault(summary);
     page += &passages(summary, markdown::NOTES);
     page + "</main>\n"
@@ -276,6 +277,27 @@ fn coverage(summary: &SweepSummary) -> String {
     }
     let key = "The share of runs that reached each point: <i class=\"p50\"></i>required <i class=\"p99\"></i>optional";
     section("Coverage", key, &(missed_coverage(summary) + &body))
+}
+
+/// Renders how the coverage of each scenario grew with the number of seeds.
+fn coverage_growth(summary: &SweepSummary) -> String {
+    let scenarios = summary.scenarios.iter().filter(|scenario| scenario.coverage_growth.len() > 1);
+    let charts = scenarios.map(|scenario| {
+        let steps = &scenario.coverage_growth;
+        let total = steps.last().map_or(0, |step| step.situations);
+        let mut before = 0;
+        let rows = steps.iter().map(|step| {
+            let old = std::mem::replace(&mut before, step.situations);
+            let (seeds, new) = (format_count(step.seeds, "seed", "seeds"), step.situations - old);
+            let title = format!("{}: {} after {seeds}", scenario.name, step.situations);
+            let bar = bar([("p99", step.situations)], total);
+            row(&format!("{}, {seeds}", scenario.name), &title, &bar, &format!("+{new}"))
+        });
+        chart(" wide", rows)
+    });
+    let note = "The number of distinct combinations of coverage points and active faults. Once it \
+        stops growing, more seeds mostly repeat situations that were already tested.";
+    section("Coverage growth", note, &charts.collect::<String>())
 }
 
 /// Lists the required coverage points that no run reached, by scenario.

@@ -9,15 +9,17 @@ use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
 use squall_trace::{CoveragePoint, Histogram};
 
 use crate::format::format_thousands;
-use crate::plan::{ChunkSpec, Expectations, PlannedScenario, SWEEP_FORMAT_VERSION, SweepPlan};
+use crate::plan::{
+    ChunkSpec, Expectations, PlannedScenario, SWEEP_FORMAT_VERSION, Seeds, SweepPlan,
+};
 use crate::record::{ChunkRecord, FindingVerdict, SeedFinding, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
 use crate::recovery::RecoveryStats;
 use crate::summary::{
-    CanaryResult, ChunkStatus, FAILURE_TIME_BUCKET_MILLIS, FailureGroup, InconclusiveGroup,
-    KnobStats, MAX_EXAMPLE_RUNS, NondeterministicRun, RunId, ScenarioSummary, SweepSummary,
-    SweepVerdict,
+    CanaryResult, ChunkStatus, CoverageStep, FAILURE_TIME_BUCKET_MILLIS, FailureGroup,
+    InconclusiveGroup, KnobStats, MAX_EXAMPLE_RUNS, NondeterministicRun, RunId, ScenarioSummary,
+    SweepSummary, SweepVerdict,
 };
 use crate::text::format_reproduce_command;
 
@@ -162,6 +164,7 @@ fn summarize_scenario(
         skipped: footer.skipped.clone(),
         faults: footer.faults.clone(),
         matrix: footer.matrix.clone(),
+        coverage_growth: coverage_growth(&plan.seeds, footer),
         knobs: knobs(sum),
         recovery: RecoveryStats::from_histogram(&recoveries),
         slowest: footer.slowest,
@@ -172,6 +175,27 @@ fn summarize_scenario(
         unchecked,
         exempt: scenario.exempt,
     }
+}
+
+/// Counts the situations that were reached by all seeds, by the lower half of them, and so on.
+fn coverage_growth(seeds: &Seeds, footer: &crate::record::ChunkFooter) -> Vec<CoverageStep> {
+    let points = footer.coverage.values().filter(|totals| totals.seeds > 0);
+    let with_faults = footer.first_seeds.values().flat_map(BTreeMap::values).copied();
+    let position = |seed: u64| match seeds {
+        Seeds::Range { first, .. } => seed.saturating_sub(*first) + 1,
+        Seeds::List(list) => list.iter().filter(|other| **other <= seed).count() as u64,
+    };
+    let positions: Vec<u64> =
+        points.map(|totals| totals.first).chain(with_faults).map(position).collect();
+    // A shard's seeds are spread over the whole plan.
+    let Some(end) = positions.iter().max().map(|last| footer.run.max(*last)) else {
+        return Vec::new();
+    };
+    let step = |seeds| {
+        let situations = positions.iter().filter(|position| **position <= seeds).count() as u64;
+        CoverageStep { seeds, situations }
+    };
+    (0..=end.max(1).ilog2()).rev().map(|halvings| step(end >> halvings)).collect()
 }
 
 /// Returns an error message if the scenario's expected failure didn't occur within the allowed

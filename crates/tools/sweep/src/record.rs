@@ -87,6 +87,9 @@ pub struct ChunkFooter {
     /// For each coverage point and fault kind, the number of seeds that reached the point while
     /// such a fault was active.
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
+    /// For each entry of `matrix`, the lowest seed that reached it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub first_seeds: BTreeMap<String, BTreeMap<String, u64>>,
     /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
     /// then by the name of the fault or operation.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -217,8 +220,9 @@ impl ChunkRecord {
         }
         for reached in run.coverage {
             if !reached.faults.is_empty() {
-                let faults = reached.faults.into_iter().map(|fault| (fault, 1)).collect();
-                footer.matrix.insert(reached.name.clone(), faults);
+                let row = |value| reached.faults.iter().map(|f| (f.clone(), value)).collect();
+                footer.matrix.insert(reached.name.clone(), row(1));
+                footer.first_seeds.insert(reached.name.clone(), row(run.seed));
             }
             let seeds = u64::from(reached.hits > 0);
             let sum = CoverageTotals { seeds, hits: reached.hits, first: seeds * run.seed };
@@ -249,6 +253,9 @@ impl ChunkRecord {
                 add_counts(table.entry(name.clone()).or_default(), row);
             }
         }
+        merge_maps(&mut sum.first_seeds, &footer.first_seeds, |row, more| {
+            merge_maps(row, more, |first, seed| *first = (*first).min(*seed));
+        });
         add_counts(&mut sum.knobs, &footer.knobs);
         sum.slowest = SlowestRun::slower(sum.slowest, footer.slowest);
         add_counts(&mut sum.recoveries, &footer.recoveries);

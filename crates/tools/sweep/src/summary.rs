@@ -283,6 +283,10 @@ pub struct ScenarioSummary {
     /// For each coverage point and fault kind, the number of seeds that reached the point while
     /// such a fault was active.
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
+    /// The coverage after all seeds, after half of them, a quarter and so on, in ascending order.
+    /// Once it stops growing, more seeds mostly repeat situations that were already tested.
+    #[serde(default)]
+    pub coverage_growth: Vec<CoverageStep>,
     /// For each random choice, such as enabling a kind of fault, the number of seeds that made it
     /// and how many of them failed.
     pub knobs: BTreeMap<String, KnobStats>,
@@ -357,6 +361,16 @@ impl ScenarioSummary {
             }
         })
     }
+}
+
+/// The coverage that the lowest seeds of a sweep reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CoverageStep {
+    /// The number of seeds.
+    pub seeds: u64,
+    /// The number of distinct situations. Each coverage point counts once by itself, and once for
+    /// each kind of fault that was active when it was reached.
+    pub situations: u64,
 }
 
 /// Seed and failure counts for one random choice, such as enabling a kind of fault.

@@ -11,6 +11,9 @@ use crate::tables::{self, CoverageRow};
 /// The maximum number of reproduction commands to print.
 const MAX_COMMANDS: usize = 10;
 
+/// The number of runs below which coverage is always still growing, so that it isn't reported.
+const MIN_RUNS_FOR_GROWTH: u64 = 100;
+
 /// Maximum number of unreached coverage points to name.
 const MAX_UNREACHED: usize = 5;
 
@@ -212,6 +215,18 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let names = wrap_text(&format!("{names}{more}"), 19, 19);
         text.push_str(&format!("    never reached: {names}\n"));
+    }
+    for scenario in summary.scenarios.iter().filter(|one| one.run >= MIN_RUNS_FOR_GROWTH) {
+        let [.., half, all] = scenario.coverage_growth[..] else { continue };
+        let line = format!(
+            "growth: {} reached {} combinations of coverage points and faults, {} of them only in \
+             the last {} seeds",
+            scenario.name,
+            format_thousands(all.situations),
+            format_thousands(all.situations - half.situations),
+            format_thousands(all.seeds - half.seeds),
+        );
+        text.push_str(&format!("    {}\n", wrap_text(&line, 4, 12)));
     }
 }
 

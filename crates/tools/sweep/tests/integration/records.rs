@@ -130,6 +130,19 @@ fn summarize(plan: &SweepPlan, texts: &[String]) -> SweepSummary {
 }
 
 #[test]
+fn coverage_growth_counts_situations_by_first_seed() {
+    // Seed 3 is the first to reach a coverage point, and it does so during a crash.
+    for chunk_size in [1, 3] {
+        let plan = plan(&["a"], Seeds::Range { first: 1, end: 9 }, chunk_size);
+        let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
+        let summary = summarize(&plan, &texts.collect::<Vec<_>>());
+        let steps = summary.scenarios[0].coverage_growth.iter();
+        let steps: Vec<_> = steps.map(|step| (step.seeds, step.situations)).collect();
+        assert_eq!(steps, [(1, 0), (2, 0), (4, 2), (8, 2)]);
+    }
+}
+
+#[test]
 fn runs_that_miss_an_application_coverage_point_do_not_count_toward_it() {
     let mut record = ChunkRecord::new("plan", 1, "a", 0);
     for (seed, hits) in [(0, 0), (1, 2), (2, 0), (3, 1)] {

@@ -377,6 +377,7 @@ fn budget() -> impl Strategy<Value = FaultBudget> {
             data_loss,
             silent_loss,
             clock_errors: data_loss % 2 == 0,
+            swarm_share: 1_000_000 >> (data_loss % 3),
         },
     )
 }
