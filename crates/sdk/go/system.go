@@ -45,6 +45,11 @@ type System struct {
 	// Events lists the kinds of event that nodes pass to [Node.Emit], as zero values. A check only runs
 	// if all the events that it needs are listed or have been seen.
 	Events []Event `json:"-"`
+	// Variations lists the legal variations of Raft that the system may exhibit. Each one turns off the
+	// rules of the spec check that it would break. A nil slice allows all of them.
+	Variations []Variation `json:"variations,omitzero"`
+	// DisabledRules lists the rules that the system is not held to, such as "spec/vote-not-durable".
+	DisabledRules []string `json:"disabled_rules,omitempty"`
 	// Honors lists the portable settings that the system takes from [Settings], by their names in the
 	// protocol, such as "election_timeout". Fixed gives the values that it uses for the others.
 	Honors []string       `json:"honors,omitempty"`
@@ -128,6 +133,25 @@ const (
 	// ToleratesPartialPartitions means that a connected quorum makes progress even if partially
 	// connected nodes try to disrupt it. This requires pre-vote and check-quorum.
 	ToleratesPartialPartitions Capability = "tolerates-partial-partitions"
+)
+
+// A Variation is a behavior that is safe in some Raft implementations, but indicates a bug in an
+// implementation that is not designed for it.
+type Variation string
+
+// The variations.
+const (
+	EarlyVoteRequests    Variation = "early-vote-requests"   // Votes are requested before the node's own is durable.
+	EarlyElections       Variation = "early-elections"       // A node may campaign at any time.
+	DisruptiveVotes      Variation = "disruptive-votes"      // A node may vote although it has a live leader.
+	SelectiveVotes       Variation = "selective-votes"       // A node may refuse an eligible candidate.
+	UncappedHeartbeats   Variation = "uncapped-heartbeats"   // A heartbeat's commit index isn't limited to the match index.
+	RedundantSnapshots   Variation = "redundant-snapshots"   // A follower may install a snapshot that it doesn't need.
+	EarlyTransfers       Variation = "early-transfers"       // A leader may hand over to a node that is behind.
+	ExtendedLeases       Variation = "extended-leases"       // A lease may outlast the election timeout, and serve followers.
+	DeferredSteps        Variation = "deferred-steps"        // Messages may be queued, reordered or dropped inside the node.
+	LateEvents           Variation = "late-events"           // Events may be reported after the messages that reflect them.
+	UnclassifiedMessages Variation = "unclassified-messages" // Messages without a kind may take part in the protocol.
 )
 
 // An Option is a key that scenarios can set in their [node] table. Create one with [BoolOption],

@@ -47,7 +47,7 @@ use crate::invariants::event_order::EventOrder;
 use crate::invariants::leader_completeness::LeaderCompleteness;
 use crate::invariants::log_durability::LogKept;
 use crate::invariants::log_matching::LogMatching;
-use crate::invariants::read_quorum::ReadQuorum;
+use crate::invariants::spec::{Specification, SystemProfile};
 use crate::invariants::sut::HaltCheck;
 use crate::invariants::term_monotonic::TermMonotonic;
 use crate::invariants::vote_durability::VoteKept;
@@ -95,7 +95,7 @@ pub struct Checker {
     commit_quorum: CommitQuorum,
     states: StateDigests,
     requests: Requests,
-    read_quorum: ReadQuorum,
+    spec: Specification,
     election_safety: ElectionSafety,
     leader_completeness: LeaderCompleteness,
     log_matching: LogMatching,
@@ -129,6 +129,12 @@ impl Checker {
     /// a disk error.
     pub fn allow_disk_errors(&mut self) {
         self.sut.allow_disk_errors(NodeSet::first_n(NodeSet::MAX));
+    }
+
+    /// Describes the system to the `spec` check. Without this call, the check applies only the
+    /// rules that hold for every Raft implementation.
+    pub fn set_system_profile(&mut self, profile: SystemProfile) {
+        self.spec = Specification::new(profile);
     }
 
     /// Lets the run pass even if no client operation succeeds.
@@ -171,6 +177,7 @@ impl Checker {
         let reported = &mut self.violation_log.reported;
         *reported = reported.union(event.kind.reported_raft_events());
         self.sut.observe(&event.kind);
+        self.spec.observe(event, &self.replicas, &self.requests, &mut self.violation_log);
         match &event.kind {
             EventKind::Raft { node, raft_event } => {
                 self.observe_raft_event(NodeEvent { seq, at: event.at, node: *node, raft_event })
@@ -179,9 +186,9 @@ impl Checker {
                 self.vote_durability.send(message.from, seq, summary);
                 self.election_safety.send(message.from, summary);
             }
-            EventKind::Receive { message, .. } => self.read_quorum.receive(*message, event.cause),
             EventKind::Request { node, id } => {
-                self.requests.record(seq, *node, *id, self.election_safety.highest_leader_term());
+                let led = self.election_safety.highest_leader_term();
+                self.requests.record((seq, event.at), *node, *id, led);
             }
             EventKind::AdminInvoke { id, admin } => {
                 let Checker { admin_responses, membership, replicas, .. } = self;
@@ -404,6 +411,7 @@ impl Checker {
         let started = replicas.filter(|replica| replica.since.durable.is_some());
         let kept = started.map(|replica| replica.commit.min(replica.durable)).min().unwrap_or(0);
         self.forced.push((seq, kept));
+        self.spec.stop();
         self.membership.force(voters, kept);
         self.committed = Committed::default();
         self.commit_quorum = CommitQuorum::default();
@@ -482,7 +490,6 @@ impl Checker {
                 {
                     lease::observe(event, request, replica, findings);
                     read_freshness::observe(event, request, findings);
-                    self.read_quorum.observe(event, request, replica, findings);
                 }
             }
             _ => {}

@@ -8,7 +8,7 @@
 //! [`crate::CoverageTracker`].
 
 use squall_history::{History, Outcome};
-use squall_system::{EntryKind, NodeSet, RaftEvent, RaftEventKind, ReadPath, Role};
+use squall_system::{EntryKind, MessageKind, NodeSet, RaftEvent, RaftEventKind, ReadPath, Role};
 use squall_trace::{Event, EventKind, Phase};
 
 use crate::invariants::CHECKS;
@@ -55,15 +55,15 @@ pub(crate) enum Prerequisite {
     AnyRaftEvent = 1 << 17,
     /// A node reports its configuration.
     Members = 1 << 18,
-    /// A leader serves a read with the ReadIndex protocol.
-    IndexRead = 1 << 19,
+    /// A node sends a message that its summary identifies as a Raft append.
+    AppendMessage = 1 << 19,
     /// The nodes lose power in the final durability check.
     FinalPowerFailure = 1 << 20,
 }
 
 use Prerequisite::{
-    AdminDone, Append, Apply, Change, Commit, Durable, End, IndexRead, Leader, LeaseRead, Members,
-    Read, Restart, Retry, Snapshot, Start, Term, Vote, Write,
+    AdminDone, Append, AppendMessage, Apply, Change, Commit, Durable, End, Leader, LeaseRead,
+    Members, Read, Restart, Retry, Snapshot, Start, Term, Vote, Write,
 };
 
 impl Prerequisite {
@@ -81,7 +81,7 @@ impl Prerequisite {
             Snapshot => "a snapshot",
             Change => "a completed membership change",
             Read => "a served read",
-            IndexRead => "a ReadIndex read",
+            AppendMessage => "a message that is summarized as an append",
             LeaseRead => "a lease read",
             Retry => "a client retry",
             Durable => "a report of persisted state",
@@ -120,7 +120,6 @@ fn satisfied_by(raft_event: &RaftEvent) -> u32 {
         RaftEvent::Conf { index: 0, .. } => &[Members],
         RaftEvent::Conf { .. } => &[Members, Change],
         RaftEvent::Read { path: ReadPath::Lease, .. } => &[Read, LeaseRead],
-        RaftEvent::Read { path: ReadPath::ReadIndex, .. } => &[Read, IndexRead],
         RaftEvent::Read { .. } => &[Read],
         _ => &[],
     };
@@ -156,7 +155,6 @@ pub(crate) fn samples() -> Vec<RaftEvent> {
         RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: Some(1) },
         RaftEvent::Compact { first_index: 3 },
         RaftEvent::Read { request: 1, path: ReadPath::Lease, index: 2 },
-        RaftEvent::Read { request: 1, path: ReadPath::ReadIndex, index: 2 },
         RaftEvent::Proposed { request: 1, forwarded: false },
         RaftEvent::Transfer { to: 2 },
         RaftEvent::TransferEnded { to: 2, moved: true },
@@ -206,6 +204,9 @@ impl ExercisedChecks {
             EventKind::Attempt { id, attempt, .. } if id.client > 0 && *attempt > 1 => {
                 self.mark(Retry)
             }
+            EventKind::Send { summary, .. } if summary.kind == MessageKind::Append => {
+                self.mark(AppendMessage);
+            }
             EventKind::AdminDone { .. } => self.mark(AdminDone),
             EventKind::Phase { name: Phase::FinalReads } => self.mark(End),
             // The power failure of the final durability check is the only crash without a fault.
@@ -254,7 +255,7 @@ impl ExercisedChecks {
             Retry,
             Read,
             LeaseRead,
-            IndexRead,
+            AppendMessage,
             Leader,
             Term,
             Durable,
@@ -281,7 +282,7 @@ mod tests {
         assert!(raft_kinds.eq(fed.iter().map(|(name, _)| name)), "{fed:?}");
         let of =
             |name| &fed.iter().find(|(known, _)| *known == name).expect("the event kind exists").1;
-        assert_eq!(of("raft.vote"), &["term-monotonic", "config-safety", "vote-persistence"]);
+        assert_eq!(of("raft.vote"), &["spec", "term-monotonic", "vote-persistence"]);
         assert!(of("raft.persisted").contains(&"commit-quorum"));
         assert!(of("raft.torn-tail").is_empty());
     }

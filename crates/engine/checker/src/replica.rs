@@ -57,7 +57,7 @@ pub(crate) struct Replica {
     pub(crate) previous_log: LogView,
     pub(crate) term: u64,
     /// The candidate that the node voted for in `term`, or 0.
-    vote: NodeId,
+    pub(crate) vote: NodeId,
     /// The leader that the node knows of, or 0.
     leader: NodeId,
     pub(crate) role: Role,

@@ -2,7 +2,7 @@
 //! compare responses against that state (thesis §6.4).
 
 use squall_history::OpId;
-use squall_system::{NodeId, RaftEvent};
+use squall_system::{Nanos, NodeId, RaftEvent};
 
 use crate::violation_log::NodeEvent;
 
@@ -22,6 +22,8 @@ pub(crate) struct ReceivedRequest {
     pub(crate) id: OpId,
     /// The sequence number of the event in which the node received the request.
     pub(crate) seq: u64,
+    /// The virtual time of that event.
+    pub(crate) at: Nanos,
     /// The highest index that any node had reported as committed.
     pub(crate) committed: HighWaterMark,
     /// The highest term in which any node had been leader.
@@ -57,7 +59,13 @@ impl Requests {
 
     /// Records that `node` received a request for the operation `id`. `led` is the highest term
     /// that has had a leader. Requests for a client's earlier operations are ignored.
-    pub(crate) fn record(&mut self, seq: u64, node: NodeId, id: OpId, led: HighWaterMark) {
+    pub(crate) fn record(
+        &mut self,
+        (seq, at): (u64, Nanos),
+        node: NodeId,
+        id: OpId,
+        led: HighWaterMark,
+    ) {
         let Ok(client) = usize::try_from(id.client) else { return };
         if self.clients.len() <= client {
             self.clients.resize(client + 1, ClientRequests::default());
@@ -72,6 +80,7 @@ impl Requests {
                 node,
                 id,
                 seq,
+                at,
                 committed: self.committed,
                 leader_term: led,
             });

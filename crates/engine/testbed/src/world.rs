@@ -16,7 +16,7 @@ use squall_checker::availability::{
     Availability, AvailabilityMeter, ClusterHealth, ProgressWaiver,
 };
 use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
-use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint};
+use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint, SystemProfile};
 use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Violation};
 use squall_scenario::{DiskOptions, Plan, RandomSource, Reseed, Scenario, TriggerCondition};
@@ -134,6 +134,7 @@ impl<'a, M> World<'a, M> {
             contract.capabilities.tolerates_partial_partitions,
         );
         let mut recorder = Recorder::new(members, contract.files, monitor, meter, observer);
+        recorder.checker.set_system_profile(SystemProfile::new(contract, &plan.scenario.node));
         if plan.scenario.exempt.contains_key("linearizable") {
             recorder.checker.allow_zero_successful_ops();
         }

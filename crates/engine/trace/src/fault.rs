@@ -19,6 +19,10 @@ pub const PARTITION_KIND: &str = "partition";
 pub const FLAP_KIND: &str = "flap";
 /// The name of the fault kind that suspends and later resumes processes.
 pub const PAUSE_KIND: &str = "pause";
+/// The name of the fault kind that changes the rate of clocks.
+pub const DRIFT_KIND: &str = "drift";
+/// The name of the fault kind that moves clocks forward or backward.
+pub const JUMP_KIND: &str = "jump";
 
 fields! {
     /// The targets and parameters of a fault, with selectors such as "the leader" resolved to

@@ -90,6 +90,11 @@ fn common_contract(old: Contract, new: Contract) -> Contract {
         raft_events,
         min_voters,
         overrides: &[ConfigOverrides::RELEASE_KEY],
+        variations: if old.variations == new.variations {
+            new.variations
+        } else {
+            &squall_system::RaftVariation::ALL
+        },
         ..new
     }
 }

@@ -61,6 +61,48 @@ pub struct Contract {
     /// disk until their segment is deleted, so in long runs the checker keeps this many additional
     /// entries in memory.
     pub segment_entries_max: u64,
+    /// The legal variations of Raft that the system may exhibit. Each one turns off the rules of
+    /// the `spec` check that it would break, so a shorter list finds more bugs. The default,
+    /// [`RaftVariation::ALL`], suits any correct Raft implementation.
+    pub variations: &'static [RaftVariation],
+    /// The rules of the `spec` check that the system is not held to, as signatures such as
+    /// `spec/vote-not-durable`. Use this for a deliberate deviation that no variation describes.
+    pub disabled_rules: &'static [&'static str],
+}
+
+crate::named! {
+    /// A behavior that is safe in some Raft implementations, but indicates a bug in an
+    /// implementation that is not designed for it. See [`Contract::variations`].
+    pub enum RaftVariation {
+        /// A candidate may request votes while it is still persisting its own.
+        EarlyVoteRequests = "early-vote-requests",
+        /// A node may campaign at any time: before its election timeout, without a pre-vote, or
+        /// before it has applied a committed membership change.
+        EarlyElections = "early-elections",
+        /// Even with check-quorum, a node may grant a vote right after it has heard from a leader.
+        DisruptiveVotes = "disruptive-votes",
+        /// A node may refuse a vote that Raft would let it grant, for example because of priorities.
+        SelectiveVotes = "selective-votes",
+        /// A heartbeat may carry a commit index beyond the entries that its recipient has
+        /// acknowledged, because the recipient verifies the index itself.
+        UncappedHeartbeats = "uncapped-heartbeats",
+        /// A follower may install a snapshot that its log or state machine already covers.
+        RedundantSnapshots = "redundant-snapshots",
+        /// A leader may tell its successor to campaign before the successor has caught up.
+        EarlyTransfers = "early-transfers",
+        /// A leader may answer a follower's ReadIndex request from its lease, and the lease may
+        /// outlast the minimum election timeout or a leadership transfer.
+        ExtendedLeases = "extended-leases",
+        /// A node may queue, reorder or drop the messages that are delivered to it, and postpone
+        /// the steps that they call for. This is true of any node that runs several tasks.
+        DeferredSteps = "deferred-steps",
+        /// A node may send a message or sync its log before it reports the Raft events that the
+        /// message or the sync reflects.
+        LateEvents = "late-events",
+        /// Messages of kind [`crate::MessageKind::Other`] may carry votes, entries or
+        /// acknowledgments.
+        UnclassifiedMessages = "unclassified-messages",
+    }
 }
 
 /// The faults that the network may inflict on messages between running nodes.
@@ -162,6 +204,8 @@ impl Contract {
         overrides: &[],
         settings: SettingsSupport::UNKNOWN,
         segment_entries_max: 2048,
+        variations: &RaftVariation::ALL,
+        disabled_rules: &[],
     };
 }
 

@@ -91,7 +91,8 @@ pub mod status;
 pub mod summary;
 
 pub use contract::{
-    Capabilities, Contract, FilePrefixes, LinkContract, ModelSupport, RestartContract,
+    Capabilities, Contract, FilePrefixes, LinkContract, ModelSupport, RaftVariation,
+    RestartContract,
 };
 pub use digest::Digest;
 pub use effect::{Effect, EffectKind, FileEffect, ResolvedEffect};

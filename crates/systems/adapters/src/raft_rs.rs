@@ -22,6 +22,7 @@ use raft::eraftpb::{
 use raft::storage::{MemStorage, Storage as _};
 use raft::{RawNode, Ready, SnapshotStatus, StateRole};
 use squall_kit::{ClusterConfig, RaftState, Replica};
+use squall_system::RaftVariation::{ExtendedLeases, LateEvents, SelectiveVotes};
 use squall_system::{
     AdminRequest, BootContext, Capabilities, ConfChange, ConfigOverrides, Contract, Effect,
     Effects, EntryFingerprint, Halt, HaltReason, Input, MessageSummary, Nanos, NodeStatus, Op,
@@ -94,7 +95,13 @@ impl System for Node {
             tolerates_partial_partitions: effective.pre_vote && effective.check_quorum,
             ..Replica::CAPABILITIES
         };
-        Contract { capabilities, settings, ..Replica::CONTRACT }
+        // A leader sends new entries before `Replica` has reported them.
+        let variations: &[_] = match mode {
+            DriverMode::Leases => &[LateEvents, ExtendedLeases],
+            DriverMode::RandomOptions => &[LateEvents, SelectiveVotes],
+            _ => &[LateEvents],
+        };
+        Contract { capabilities, settings, variations, ..Replica::CONTRACT }
     }
 
     fn apply_overrides(config: &Self::Config, overrides: &ConfigOverrides) -> Self::Config {

@@ -130,6 +130,8 @@ impl System for RaftNode {
             overrides: &[ConfigOverrides::MEMBERS_KEY],
             settings: Config::SUPPORT,
             segment_entries_max: config.segment_entries_max(),
+            variations: &[],
+            disabled_rules: &[],
             capabilities: Capabilities {
                 delete: true,
                 cas: true,

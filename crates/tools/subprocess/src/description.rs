@@ -13,7 +13,8 @@ use squall_system::model::find_built_in_model;
 use squall_system::options::{MAX_INT_OPTION, OptionKind, OptionValue, Options as _};
 use squall_system::{
     Capabilities, Contract, FilePrefixes, LinkContract, Model, ModelSupport, OptionSpec,
-    PortableSettings, RaftEventKind, ReadMode, RestartContract, Sampling, SettingsSupport, Support,
+    PortableSettings, RaftEventKind, RaftVariation, ReadMode, RestartContract, Sampling,
+    SettingsSupport, Support,
 };
 
 use crate::child::ChildProcess;
@@ -88,6 +89,11 @@ pub(crate) struct JsonDescription {
     capabilities: Option<Vec<Capability>>,
     /// The kinds of Raft event that the nodes promise to report every time they occur.
     raft_events: Option<Vec<JsonEventKind>>,
+    /// The legal variations of Raft that the system may exhibit, such as `early-vote-requests`. The
+    /// default is all of them.
+    variations: Option<Vec<String>>,
+    /// The rules of the `spec` check that the system is not held to, such as `spec/ack-revoked`.
+    disabled_rules: Option<Vec<String>>,
     /// The minimum number of initial voters.
     min_voters: Option<u64>,
     /// The maximum message size that the transport accepts, in bytes.
@@ -262,6 +268,7 @@ impl JsonDescription {
         }
         let prefix = |text: Option<String>, default| text.map_or(default, |text| &*text.leak());
         let events = self.raft_events.take().into_iter().flatten();
+        let rules = self.disabled_rules.take().into_iter().flatten();
         Ok(Contract {
             link: LinkContract {
                 max_message_bytes: self.max_message_bytes.unwrap_or(u32::MAX),
@@ -279,8 +286,21 @@ impl JsonDescription {
                 snapshot: prefix(self.snapshot_prefix.take(), FilePrefixes::DEFAULT.snapshot),
             },
             settings: self.take_settings()?,
+            variations: self.variations()?,
+            disabled_rules: rules.map(|rule| &*rule.leak()).collect::<Vec<_>>().leak(),
             ..Contract::MINIMAL
         })
+    }
+
+    fn variations(&self) -> Result<&'static [RaftVariation], String> {
+        let Some(names) = &self.variations else { return Ok(&RaftVariation::ALL) };
+        let parse = |name: &String| {
+            RaftVariation::named(name).ok_or_else(|| {
+                let known = RaftVariation::ALL.map(RaftVariation::name).join("`, `");
+                format!("unknown variation `{name}`, expected one of `{known}`")
+            })
+        };
+        Ok(names.iter().map(parse).collect::<Result<Vec<_>, _>>()?.leak())
     }
 
     fn capabilities(&self) -> Capabilities {

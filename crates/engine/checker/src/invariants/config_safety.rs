@@ -4,21 +4,15 @@
 //! * Each change adds or removes at most one voter, enters a joint configuration from the current
 //!   voters, or leaves a joint configuration for its incoming voters.
 //! * A leader appends a change only after the previous one is committed.
-//! * A leader is elected by a majority of the voters and, in a joint configuration, a majority of
-//!   the outgoing voters. [`super::commit_quorum`] checks the same for commits.
 //!
 //! A system may adopt a configuration when the entry is appended, as the paper does, or when it is
 //! applied, as the `raft` crate does. The check uses whichever configuration the node reports.
-//!
-//! This module doesn't check that a leader commits an entry from its own term before appending a
-//! change (the 2015 correction to thesis §4.1). That rule is needed only by systems that adopt
-//! configurations on append.
 
 use std::collections::BTreeMap;
 
-use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{EntryKind, NodeId, RaftEvent, Role};
 
-use crate::configuration::{Configuration, node_list};
+use crate::configuration::Configuration;
 use crate::replica::Replica;
 use crate::violation_log::{NodeEvent, ViolationLog};
 
@@ -39,25 +33,21 @@ invariant! {
         JointFromJoint = "joint-from-joint" from [CONF],
         /// a leader appended a membership change before the previous one was committed
         TwoAtOnce = "two-at-once" from [LOG, COMMIT, ROLE],
-        /// a node became leader without votes from a quorum of its configuration
-        ElectedWithoutQuorum = "elected-without-quorum" from [ROLE, VOTE, CONF],
     }
 }
 
-/// Tracks every committed configuration and every vote.
+/// Tracks every committed configuration.
 #[derive(Debug, Default)]
 pub(crate) struct ConfigSafety {
     /// Each committed configuration by index, with the node and sequence number of its first
     /// report. The initial configuration is known even if no node reports it.
     known: BTreeMap<u64, (Configuration, Option<(NodeId, u64)>)>,
-    /// The votes for each `(term, candidate)`, as `(voter, sequence number)` pairs.
-    votes: BTreeMap<(u64, NodeId), Vec<(NodeId, u64)>>,
 }
 
 impl ConfigSafety {
     /// Creates the check with the cluster's initial configuration.
     pub(crate) fn new(members: Configuration) -> Self {
-        ConfigSafety { known: [(members.index, (members, None))].into(), votes: BTreeMap::new() }
+        ConfigSafety { known: [(members.index, (members, None))].into() }
     }
 
     /// Discards all configurations before `current`, the first configuration after a forced
@@ -66,7 +56,7 @@ impl ConfigSafety {
         self.known = [(current.index, (current, None))].into();
     }
 
-    /// Checks a vote, election, append or configuration event against the membership rules.
+    /// Checks an append or configuration event against the membership rules.
     /// `replica` must already have been updated with the event.
     pub(crate) fn observe(
         &mut self,
@@ -80,12 +70,6 @@ impl ConfigSafety {
             {
                 let leads = replica.role == Role::Leader && replica.term == term;
                 check_one_change_at_a_time(event, (index, leads), replica, findings);
-            }
-            RaftEvent::Vote { term, candidate } => {
-                self.votes.entry((term, candidate)).or_default().push((event.node, event.seq));
-            }
-            RaftEvent::Role { role: Role::Leader, term, .. } => {
-                self.check_election(event, term, replica, findings);
             }
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 let new = Configuration { index, voters, outgoing, learners };
@@ -144,29 +128,6 @@ impl ConfigSafety {
             findings.report(kind, &evidence, message);
         }
         self.known.insert(new.index, (new, Some(new_event)));
-    }
-
-    /// Checks that a new leader received votes from a quorum.
-    fn check_election(
-        &self,
-        event: NodeEvent<'_>,
-        term: u64,
-        replica: &Replica,
-        findings: &mut ViolationLog,
-    ) {
-        let Some(configuration) = &replica.configuration else { return };
-        let given = self.votes.get(&(term, event.node)).map_or(&[][..], Vec::as_slice);
-        let votes: NodeSet = given.iter().map(|(node, _)| *node).collect();
-        if !configuration.has_quorum(votes) {
-            let message = format!(
-                "n{} became leader in term {term} without a quorum: it had votes from {} \
-                 ({configuration})",
-                event.node,
-                node_list(votes)
-            );
-            let own = [replica.since.configuration, event.seq].map(|seq| (event.node, seq));
-            findings.report(Kind::ElectedWithoutQuorum, &[given, &own].concat(), message);
-        }
     }
 }
 

@@ -52,8 +52,8 @@ pub(crate) mod log_durability;
 pub(crate) mod log_matching;
 pub(crate) mod lost_writes;
 pub(crate) mod read_freshness;
-pub(crate) mod read_quorum;
 pub(crate) mod snapshot_prefix;
+pub(crate) mod spec;
 pub(crate) mod state_machine_safety;
 pub(crate) mod sut;
 pub(crate) mod term_monotonic;
@@ -112,6 +112,7 @@ macro_rules! checks {
 /// kinds of Raft event needed to detect each kind of violation; that list is empty if the check
 /// reads no Raft events.
 pub(crate) const CHECKS: &[(Check, &[Prerequisite], &[RaftEventKinds])] = checks![
+    spec,
     election_safety,
     leader_append_only,
     log_matching,
@@ -126,7 +127,6 @@ pub(crate) const CHECKS: &[(Check, &[Prerequisite], &[RaftEventKinds])] = checks
     vote_durability,
     log_durability,
     read_freshness,
-    read_quorum,
     lease,
     exactly_once,
     admin_responses,

@@ -91,8 +91,10 @@ impl VoteKept {
                     Kind::Changed,
                     &[(node, old.seq), (node, new.seq)],
                     format!(
-                        "n{node} voted for both n{} and n{} in term {}",
-                        old.candidate, new.candidate, new.term
+                        "n{node} voted for both {} and {} in term {}",
+                        candidate_name(node, old.candidate),
+                        candidate_name(node, new.candidate),
+                        new.term
                     ),
                 );
                 return;
@@ -114,12 +116,16 @@ impl VoteKept {
                 Kind::Forgotten,
                 &[(event.node, old.seq), (event.node, event.seq)],
                 format!(
-                    "n{} voted for n{} in term {}, but after a restart it recovered term {term} \
+                    "n{} voted for {} in term {}, but after a restart it recovered term {term} \
                      with {}",
                     event.node,
-                    old.candidate,
+                    candidate_name(event.node, old.candidate),
                     old.term,
-                    if vote == 0 { "no vote".to_owned() } else { format!("a vote for n{vote}") }
+                    if vote == 0 {
+                        "no vote".to_owned()
+                    } else {
+                        format!("a vote for {}", candidate_name(event.node, vote))
+                    }
                 ),
             );
         }
@@ -127,4 +133,8 @@ impl VoteKept {
             self.binding[event.node] = VoteRecord { term, candidate: vote, seq: event.seq };
         }
     }
+}
+
+fn candidate_name(voter: NodeId, candidate: NodeId) -> String {
+    if candidate == voter { "itself".to_owned() } else { format!("n{candidate}") }
 }

@@ -2,3 +2,4 @@
 
 mod coverage;
 mod invariants;
+mod spec;

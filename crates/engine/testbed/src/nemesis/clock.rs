@@ -2,6 +2,7 @@
 
 use squall_scenario::{ClockSkewDirection, Drift, Jump, TickStall};
 use squall_system::System;
+use squall_trace::fault::{DRIFT_KIND, JUMP_KIND};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
@@ -32,7 +33,7 @@ impl<S: System> Inject<S> for Drift {
             detail = detail.with_number(format!("n{id}_ppm"), rate);
             detail.nodes.insert(id);
         }
-        injector.fault_started(injection.number, "drift", detail);
+        injector.fault_started(injection.number, DRIFT_KIND, detail);
         Ok(())
     }
 
@@ -63,7 +64,7 @@ impl<S: System> Inject<S> for Jump {
             detail = detail.with_number(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }
-        injector.fault_started(injection.number, "jump", detail);
+        injector.fault_started(injection.number, JUMP_KIND, detail);
         Ok(())
     }
 }

@@ -31,6 +31,9 @@ func main() {
 			squall.CanTransfer, squall.LeaseReads, squall.ToleratesPartialPartitions,
 		},
 		Events: squall.AllEvents(),
+		Variations: []squall.Variation{
+			squall.ExtendedLeases, squall.DeferredSteps, squall.LateEvents,
+		},
 		Honors: []string{"election_timeout", "heartbeat_interval", "pre_vote", "check_quorum", "snapshot_every", "catch_up_entries", "read_mode"},
 		Options: []squall.Option{
 			squall.BoolOption("async-storage-writes", false, "Whether the log is written by a separate goroutine (AsyncStorageWrites)."),

@@ -248,18 +248,22 @@ fn invariant_violations(
     let initial_members = InitialMembers { voters, learners: members.difference(voters) };
     let mut checker = Checker::new(initial_members);
     let mut builder = HistoryBuilder::new();
+    // The rules of the specification depend on the system's contract, which a trace doesn't
+    // contain, so the recorded violations stand.
+    let mut violations = Vec::new();
     for line in reader {
         if let Some(event) = line.map_err(CommandError::bad_input)?.event {
+            violations.extend(event.kind.violation().filter(|v| v.check == "spec").cloned());
             checker.observe(&event);
             squall_trace::client_history::add_to_history(&mut builder, &event);
         }
     }
-    Ok(match checker.finish(&builder.finish(), SearchLimits::new(1)) {
-        Verdict::Fail(violations) => {
-            violations.into_iter().filter(|v| v.check != "linearizable").collect()
-        }
-        _ => Vec::new(),
-    })
+    if let Verdict::Fail(found) = checker.finish(&builder.finish(), SearchLimits::new(1)) {
+        violations
+            .extend(found.into_iter().filter(|v| v.check != "linearizable" && v.check != "spec"));
+    }
+    violations.sort_by_key(|violation| violation.core.last().copied());
+    Ok(violations)
 }
 
 /// Time and memory limits for the linearizability search.

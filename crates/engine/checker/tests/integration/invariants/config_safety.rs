@@ -111,32 +111,6 @@ fn leader_has_at_most_one_uncommitted_change() {
 }
 
 #[test]
-fn election_needs_quorum_of_both_voter_sets() {
-    let joint = |run: &mut Run| {
-        run.conf(1, 5, &[1, 4, 5], &[1, 2, 3]);
-        run.vote(1, 2, 1).vote(2, 2, 1);
-    };
-    let mut run = cluster();
-    joint(&mut run);
-    run.vote(4, 2, 1).lead(1, 2).assert_ok();
-    let mut run = cluster();
-    joint(&mut run);
-    run.lead(1, 2).assert_violation("config-safety/elected-without-quorum");
-    // Votes for another candidate or in another term don't count.
-    cluster()
-        .vote(1, 2, 1)
-        .vote(2, 2, 3)
-        .vote(2, 3, 1)
-        .lead(1, 2)
-        .assert_violation("config-safety/elected-without-quorum");
-    // A leader that received no votes at all is caught too.
-    cluster().vote(2, 2, 3).lead(1, 2).assert_violation("config-safety/elected-without-quorum");
-    cluster().vote(2, 2, 1).vote(3, 2, 1).lead(1, 2).assert_ok();
-    // A system that doesn't report votes is not checked.
-    cluster().lead(1, 2).assert_ok();
-}
-
-#[test]
 fn uncommitted_configuration_may_be_replaced() {
     let (four, five) = ([1, 2, 3, 4], [1, 2, 3, 5]);
     let mut run = cluster();

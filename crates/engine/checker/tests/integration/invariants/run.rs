@@ -1,10 +1,10 @@
 //! A builder that feeds scripted events to a checker.
 
-use squall_checker::{Checker, InitialMembers};
+use squall_checker::{Checker, InitialMembers, SystemProfile};
 use squall_history::OpId;
 use squall_system::{
-    EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, RaftEventKind,
-    RaftEventKinds, ReadPath, Role,
+    Contract, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, PortableSettings, RaftEvent,
+    RaftEventKind, RaftEventKinds, ReadPath, Role,
 };
 use squall_trace::{CrashKind, DiskContents, Event, EventKind, MessageId};
 
@@ -43,8 +43,11 @@ impl Run {
     }
 
     pub(crate) fn declaring(declared: RaftEventKinds) -> Run {
-        let checker =
+        let mut checker =
             Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
+        // These scripts omit the messages that would justify their steps.
+        let contract = Contract { disabled_rules: &["spec/*"], ..Contract::MINIMAL };
+        checker.set_system_profile(SystemProfile::new(&contract, &PortableSettings::default()));
         let mut run = Run { checker, declared, seq: 0 };
         for node in 1..=3 {
             run.start(node);
@@ -53,11 +56,7 @@ impl Run {
     }
 
     pub(crate) fn event(&mut self, kind: EventKind) -> &mut Self {
-        self.caused(Event::NO_CAUSE, kind)
-    }
-
-    fn caused(&mut self, cause: u64, kind: EventKind) -> &mut Self {
-        let event = Event { seq: self.seq, at: self.seq, cause, kind };
+        let event = Event { seq: self.seq, at: self.seq, cause: Event::NO_CAUSE, kind };
         self.checker.observe(&event);
         self.seq += 1;
         self
@@ -171,14 +170,6 @@ impl Run {
             summary,
             contents: None,
         })
-    }
-
-    /// Sends a heartbeat response from `to` back to `from`, and delivers it immediately.
-    pub(crate) fn heartbeat_response(&mut self, from: NodeId, to: NodeId) -> &mut Self {
-        let kind = MessageKind::HeartbeatResponse;
-        self.send(to, from, kind, 1);
-        let message = MessageId { from: to, to: from, number: 1 };
-        self.caused(self.seq - 1, EventKind::Receive { message, kind, name: None })
     }
 
     pub(crate) fn commit(&mut self, node: NodeId, index: u64) -> &mut Self {

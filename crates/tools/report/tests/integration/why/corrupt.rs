@@ -65,7 +65,7 @@ const CHECKS: [&str; 23] = [
     "sut/halt#x",
     "durability/unreadable",
     "read-freshness/stale",
-    "read-quorum/unconfirmed",
+    "spec/read-unconfirmed",
     "lease/deposed",
     "linearizable/stale-read",
     "exactly-once/appended-twice",

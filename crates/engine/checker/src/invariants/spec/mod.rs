@@ -1,0 +1,380 @@
+//! An executable specification of Raft, against which every message and state change is validated.
+//!
+//! The other invariants detect damage, such as two leaders in one term or a lost entry. A protocol
+//! bug causes damage only if a fault also lands in a narrow window, so most runs that execute the
+//! bug still pass them. This check detects the faulty step itself. It rests on one principle:
+//! **every step must be justified by the node's durable state and by the messages that the node has
+//! received.**
+//!
+//! * [`knowledge`] summarizes the messages that each node has received since it last started.
+//! * [`rules`] lists the preconditions of every message and state change.
+//! * This module declares the rules, and routes events and in-flight messages to the other two.
+//!
+//! An event takes time proportional to the number of nodes at most, and the state has a fixed size
+//! for each pair of nodes.
+
+mod knowledge;
+mod rules;
+
+use squall_history::violation::ViolationKind as _;
+use squall_system::{
+    Contract, EffectKind, MessageKind, Nanos, NodeId, NodeSet, PortableSettings, RaftVariation,
+    RestartContract,
+};
+use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, RESTART_KIND};
+use squall_trace::{Event, EventKind, FaultDetail, MessageId};
+
+use self::knowledge::{Knowledge, Message, Moment, Quiet};
+use self::rules::Step;
+use crate::per_node::PerNode;
+use crate::replica::Replica;
+use crate::requests::Requests;
+use crate::violation_log::ViolationLog;
+
+invariant! {
+    /// every message and state change follows the Raft protocol (Raft figure 2)
+    "spec" needs Leader, AppendMessage {
+        /// a follower moved to a term that no message had told it about (Raft §5.1, thesis §9.6)
+        TermUnjustified = "term-unjustified" from [ROLE, RECOVERED],
+        /// a node led or followed a leader in a term that was not durable (Raft figure 2)
+        TermNotDurable = "term-not-durable" from [PERSISTED, RECOVERED],
+        /// a node carried on after it learned of a later term or a winning rival (Raft §5.1, §5.2)
+        TermIgnored = "term-ignored" from [ROLE, CONF],
+        /// a node sent no response to a request that it had to answer (Raft figure 2, thesis §4.2.1)
+        RequestIgnored = "request-ignored" from [ROLE, CONF],
+        /// a node reported its log or vote as durable without syncing a file (Raft figure 2)
+        SyncSkipped = "sync-skipped" from [LOG, PERSISTED],
+        /// a node campaigned although it is not a voter (thesis §4.2.1, §4.2.2)
+        NonVoterCampaigned = "non-voter-campaigned" from [ROLE, CONF, COMMIT],
+        /// a node campaigned before it had adopted a committed membership change (thesis §4.1)
+        CampaignOutdated = "campaign-outdated" from [ROLE, LOG, CONF, COMMIT, APPLY],
+        /// a follower campaigned before its election timeout had elapsed (Raft §5.2)
+        CampaignPremature = "campaign-premature" from [ROLE],
+        /// a node started an election without winning the pre-vote (thesis §9.6)
+        PreVoteSkipped = "pre-vote-skipped" from [ROLE, CONF],
+        /// a vote request misstated the candidate's last entry (Raft figure 2)
+        VoteRequestWrong = "vote-request-wrong" from [ROLE, LOG],
+        /// a candidate requested votes before its own vote was durable (Raft figure 2)
+        CandidacyNotDurable = "candidacy-not-durable" from [VOTE, PERSISTED, RECOVERED],
+        /// a node granted a vote that was not requested in a current term (Raft figure 2)
+        VoteUnsolicited = "vote-unsolicited" from [ROLE],
+        /// a node voted for a candidate whose log is behind its own (Raft §5.4.1)
+        VoteForStaleLog = "vote-for-stale-log" from [ROLE, LOG],
+        /// a node voted although it had just heard from a leader (thesis §4.2.3)
+        VoteDespiteLeader = "vote-despite-leader" from [ROLE],
+        /// a node sent its vote before the vote was durable (Raft figure 2)
+        VoteNotDurable = "vote-not-durable" from [VOTE, PERSISTED, RECOVERED],
+        /// a node refused its vote to an eligible candidate (Raft figure 2)
+        VoteRefused = "vote-refused" from [ROLE, VOTE, LOG],
+        /// a node became leader without receiving votes from a quorum (Raft §5.2, §6)
+        ElectedWithoutQuorum = "elected-without-quorum" from [ROLE, CONF],
+        /// a leader stayed in office long after it last heard from a quorum (thesis §6.2)
+        QuorumUnchecked = "quorum-unchecked" from [ROLE, CONF, TRANSFER],
+        /// a node that is not the leader sent a message that only leaders send (Raft §5.3)
+        NotLeader = "not-leader" from [ROLE],
+        /// an append or a snapshot did not match the leader's log (Raft §5.3, §7)
+        ReplicationWrong = "replication-wrong" from [ROLE, LOG],
+        /// a leader sent no entries to a responsive follower that lacks them (Raft figure 2)
+        ReplicationStalled = "replication-stalled" from [ROLE, LOG, CONF, COMPACT],
+        /// a node acknowledged entries that its leader had not sent or verified (Raft §5.3)
+        AckUnjustified = "ack-unjustified" from [ROLE, LOG, COMMIT],
+        /// a node acknowledged a log that differs from the leader's (Raft §5.3)
+        AckMismatch = "ack-mismatch" from [ROLE, LOG],
+        /// a node acknowledged entries before they were durable (Raft figure 2)
+        AckNotDurable = "ack-not-durable" from [ROLE, LOG, PERSISTED],
+        /// a node discarded entries that it had acknowledged to its leader (Raft figures 2 and 13)
+        AckRevoked = "ack-revoked" from [ROLE, LOG],
+        /// a follower installed a snapshot that its log already covered (Raft figure 13)
+        SnapshotRedundant = "snapshot-redundant" from [LOG, COMMIT],
+        /// a node committed an index that neither a quorum nor a leader had confirmed (Raft §5.3)
+        CommitUnjustified = "commit-unjustified" from [ROLE, LOG, COMMIT, CONF],
+        /// a leader counted itself toward a quorum before its entry was durable (thesis §10.2.1)
+        CommitNotDurable = "commit-not-durable" from [ROLE, LOG, COMMIT, CONF, PERSISTED],
+        /// a message declared an index committed that its sender had not committed (Raft figure 2)
+        CommitOverstated = "commit-overstated" from [LOG, COMMIT],
+        /// a heartbeat told a follower to commit entries that it had not acknowledged (Raft §5.3)
+        HeartbeatOvercommits = "heartbeat-overcommits" from [ROLE],
+        /// a leader changed the voters before committing an entry in its term (thesis errata, §4.1)
+        ChangePremature = "change-premature" from [ROLE, LOG, COMMIT, CONF],
+        /// a leader handed over to a node that had not caught up (thesis §3.10)
+        TransferPremature = "transfer-premature" from [ROLE, LOG, TRANSFER],
+        /// a leader handed over to a node that was not the target of a transfer (thesis §3.10)
+        TransferUnrequested = "transfer-unrequested" from [ROLE, TRANSFER],
+        /// a new leader served a read before committing the entries it inherited (thesis §6.4)
+        ReadPremature = "read-premature" from [ROLE, LOG, CONF],
+        /// a node served a ReadIndex read that no quorum had confirmed (thesis §6.4)
+        ReadUnconfirmed = "read-unconfirmed" from [READ, ROLE, CONF],
+        /// a leader served a lease read without a recent quorum, or after handing over (thesis §6.4.1)
+        LeaseExpired = "lease-expired" from [READ, ROLE, CONF],
+    }
+}
+
+/// Returns the rules that `variation` turns off.
+const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
+    use Kind::*;
+    use RaftVariation::*;
+    match variation {
+        // ANCHOR: variations
+        EarlyVoteRequests => &[CandidacyNotDurable],
+        EarlyElections => &[CampaignOutdated, CampaignPremature],
+        DisruptiveVotes => &[VoteDespiteLeader],
+        SelectiveVotes => &[VoteRefused],
+        UncappedHeartbeats => &[HeartbeatOvercommits],
+        RedundantSnapshots => &[SnapshotRedundant],
+        EarlyTransfers => &[TransferPremature, TransferUnrequested],
+        ExtendedLeases => &[LeaseExpired],
+        DeferredSteps => &[
+            TermIgnored,
+            RequestIgnored,
+            QuorumUnchecked,
+            ReplicationStalled,
+            CampaignPremature,
+            VoteDespiteLeader,
+        ],
+        LateEvents => &[
+            RequestIgnored,
+            TransferUnrequested,
+            CommitNotDurable,
+            SyncSkipped,
+            VoteRequestWrong,
+            NotLeader,
+            ReplicationWrong,
+            CommitOverstated,
+        ],
+        UnclassifiedMessages => &[],
+        // ANCHOR_END: variations
+    }
+}
+
+/// The rules that don't apply to a system that never restarts.
+const DURABILITY_RULES: [Kind; 6] = [
+    Kind::CommitNotDurable,
+    Kind::TermNotDurable,
+    Kind::SyncSkipped,
+    Kind::CandidacyNotDurable,
+    Kind::VoteNotDurable,
+    Kind::AckNotDurable,
+];
+
+/// The properties of a system that determine which rules of the `spec` check apply to it.
+///
+/// The default profile allows every [`RaftVariation`], and makes no assumptions about the node
+/// settings.
+#[derive(Clone, Copy, Debug)]
+pub struct SystemProfile {
+    /// A bit set of the [`RaftVariation`]s that the system may exhibit.
+    variations: u32,
+    /// A bit set of the rules that are turned off.
+    disabled: u64,
+    settings: Settings,
+}
+
+/// The node settings that the rules rely on. The default values promise nothing.
+#[derive(Clone, Copy, Debug, Default)]
+struct Settings {
+    pre_vote: bool,
+    check_quorum: bool,
+    /// Whether the system is known to have no leases, which let it ignore vote requests at any time.
+    has_no_leases: bool,
+    /// The minimum election timeout, if it is known and the node's clock is accurate.
+    election_timeout: Option<Nanos>,
+    /// The minimum election timeout in ticks, if it is known.
+    election_ticks: Option<u64>,
+    tick: Nanos,
+}
+
+impl SystemProfile {
+    /// Creates the profile of a system whose nodes are started with the `requested` settings.
+    #[must_use]
+    pub fn new(contract: &Contract, requested: &PortableSettings) -> SystemProfile {
+        let support = &contract.settings;
+        let check_quorum = support.check_quorum.effective_value(requested.check_quorum);
+        let timeout = support.election_timeout.effective_value(requested.election_timeout());
+        let settings = Settings {
+            pre_vote: support.pre_vote.effective_value(requested.pre_vote) == Some(true),
+            check_quorum: check_quorum == Some(true),
+            has_no_leases: !contract.capabilities.lease_reads && check_quorum.is_some(),
+            election_timeout: timeout,
+            election_ticks: timeout.map(|timeout| timeout.div_ceil(requested.tick.max(1))),
+            tick: requested.tick,
+        };
+        let mut profile = SystemProfile { settings, ..SystemProfile::with(contract.variations) };
+        if contract.restart == RestartContract::Volatile {
+            profile.disable(&DURABILITY_RULES);
+        }
+        if !contract.uses_simulated_disk {
+            profile.disable(&[Kind::SyncSkipped]);
+        }
+        for (position, (rule, _)) in Kind::CHECK.kinds.iter().enumerate() {
+            let is_rule = |signature: &&str| {
+                signature.strip_prefix("spec/").is_some_and(|name| name == *rule || name == "*")
+            };
+            profile.disabled |= u64::from(contract.disabled_rules.iter().any(is_rule)) << position;
+        }
+        profile
+    }
+
+    fn with(variations: &[RaftVariation]) -> SystemProfile {
+        let mut profile =
+            SystemProfile { variations: 0, disabled: 0, settings: Settings::default() };
+        for &variation in variations {
+            profile.variations |= 1 << variation as u32;
+            profile.disable(rules_relaxed_by(variation));
+        }
+        profile
+    }
+
+    fn disable(&mut self, rules: &[Kind]) {
+        rules.iter().for_each(|rule| self.disabled |= 1 << *rule as u32);
+    }
+
+    fn allows(&self, variation: RaftVariation) -> bool {
+        self.variations >> variation as u32 & 1 == 1
+    }
+
+    fn enforces(&self, rule: Kind) -> bool {
+        self.disabled >> rule as u32 & 1 == 0
+    }
+}
+
+impl Default for SystemProfile {
+    fn default() -> Self {
+        SystemProfile::with(&RaftVariation::ALL)
+    }
+}
+
+/// The number of recent messages that are remembered for each link. An older message that is
+/// delivered after all counts as opaque.
+const LINK_CAPACITY: u64 = 1024;
+
+/// Validates the steps of all nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Specification {
+    profile: SystemProfile,
+    knowledge: PerNode<Knowledge>,
+    /// For each sender and receiver, a ring buffer of recent messages, indexed by message number.
+    links: PerNode<Vec<Vec<Message>>>,
+    /// The latest vote of each node, as a term and a candidate.
+    votes: PerNode<(u64, NodeId)>,
+    /// The settings of each node, without those that a fault has made unreliable.
+    settings: PerNode<Settings>,
+}
+
+impl Specification {
+    pub(crate) fn new(profile: SystemProfile) -> Specification {
+        let mut settings = PerNode::default();
+        (1..=NodeSet::MAX).for_each(|node| settings[node] = profile.settings);
+        Specification { profile, settings, ..Specification::default() }
+    }
+
+    /// Turns off all rules, because an operator has overridden the protocol.
+    pub(crate) fn stop(&mut self) {
+        self.profile.disabled = u64::MAX;
+    }
+
+    /// Validates an event. `replicas` must not have been updated with it yet.
+    #[inline(always)]
+    pub(crate) fn observe(
+        &mut self,
+        event: &Event,
+        replicas: &PerNode<Replica>,
+        requests: &Requests,
+        violations: &mut ViolationLog,
+    ) {
+        match &event.kind {
+            EventKind::Raft { node, raft_event } => {
+                self.step(event, *node, replicas, violations).transition(raft_event, requests);
+                if let squall_system::RaftEvent::Vote { term, candidate } = *raft_event {
+                    self.votes[*node] = self.votes[*node].max((term, candidate));
+                }
+            }
+            EventKind::Send { message: id, summary, .. } => {
+                let mut message = Message::new(id.number, Moment::of(event), summary);
+                message.is_opaque |= summary.kind == MessageKind::Other
+                    && self.profile.allows(RaftVariation::UnclassifiedMessages);
+                self.step(event, id.from, replicas, violations).send(id.to, &mut message);
+                let link = element(&mut self.links[id.from], id.to);
+                match link.get_mut((id.number % LINK_CAPACITY) as usize) {
+                    Some(slot) => *slot = message,
+                    None => link.resize((id.number % LINK_CAPACITY) as usize + 1, message),
+                }
+            }
+            EventKind::Receive { message: id, .. } => {
+                let (settings, now) = (&self.settings[id.to], Moment::of(event));
+                let message = match in_flight(&mut self.links, *id) {
+                    Some(message) => &*message,
+                    None => &Message::opaque(Moment { seq: event.cause, ..now }),
+                };
+                let is_ordered = !self.profile.allows(RaftVariation::DeferredSteps);
+                let knowledge = &mut self.knowledge[id.to];
+                knowledge.receive((now, *id), message, &replicas[id.to], (settings, is_ordered));
+            }
+            EventKind::Corrupt { message: id, .. } => {
+                if let Some(message) = in_flight(&mut self.links, *id) {
+                    message.is_opaque = true;
+                }
+            }
+            EventKind::Start { node, .. } => self.knowledge[*node].restart(),
+            EventKind::Timer { node, .. } => self.knowledge[*node].timer = Some(event.seq),
+            EventKind::Disk { node, act, error, .. } => {
+                let knowledge = &mut self.knowledge[*node];
+                knowledge.quiet = Quiet::default();
+                if matches!(act, EffectKind::Sync | EffectKind::SyncDir) && error.is_none() {
+                    knowledge.synced = event.seq;
+                }
+            }
+            EventKind::FaultStart { name, detail, .. } => self.distrust_settings(name, detail),
+            _ => {}
+        }
+    }
+
+    /// Forgets the settings that a fault invalidates on its targets.
+    fn distrust_settings(&mut self, fault: &str, detail: &FaultDetail) {
+        for node in detail.nodes.iter() {
+            match fault {
+                DRIFT_KIND | JUMP_KIND => self.settings[node].election_timeout = None,
+                RESTART_KIND if !detail.settings.is_empty() => {
+                    self.settings[node] = Settings::default()
+                }
+                _ => {}
+            }
+        }
+    }
+
+    #[inline]
+    fn step<'a>(
+        &'a mut self,
+        event: &Event,
+        node: NodeId,
+        replicas: &'a PerNode<Replica>,
+        violations: &'a mut ViolationLog,
+    ) -> Step<'a> {
+        Step {
+            now: Moment::of(event),
+            turn: event.cause,
+            node,
+            state: &replicas[node],
+            settings: &self.settings[node],
+            knowledge: &mut self.knowledge[node],
+            replicas,
+            votes: &self.votes,
+            profile: &self.profile,
+            violations,
+        }
+    }
+}
+
+fn in_flight(links: &mut PerNode<Vec<Vec<Message>>>, id: MessageId) -> Option<&mut Message> {
+    let link = links[id.from].get_mut(id.to as usize)?;
+    link.get_mut((id.number % LINK_CAPACITY) as usize).filter(|message| message.number == id.number)
+}
+
+/// Returns the element for `node`, extending the vector with default values if necessary.
+#[inline]
+fn element<T: Default>(items: &mut Vec<T>, node: NodeId) -> &mut T {
+    let index = node as usize;
+    if items.len() <= index {
+        items.resize_with(index + 1, T::default);
+    }
+    &mut items[index]
+}

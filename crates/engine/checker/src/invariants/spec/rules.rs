@@ -1,0 +1,1081 @@
+//! The rules of Raft, as preconditions on each message and each state change.
+//!
+//! A node may handle several inputs before it reports the resulting state, and may hold a message
+//! back until a write completes. The state in which it made a decision is therefore not always
+//! visible, and the rules use only facts that can't have changed in the meantime. For example, a
+//! node acknowledges index 7 in term 3, but the response waits for an fsync. If the node is still in
+//! term 3 when the response is sent, entry 7 must be durable. If it has moved on to term 4, a new
+//! leader may have overwritten the entry, so the rule doesn't apply.
+
+use std::fmt;
+
+use squall_history::OpId;
+use squall_system::MessageKind::{
+    Append, AppendResponse, Heartbeat, HeartbeatResponse, PreVote, PreVoteResponse,
+    ReadIndexResponse, Snapshot, TimeoutNow, Vote, VoteResponse,
+};
+use squall_system::options::MILLISECOND;
+use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent, RaftVariation, ReadPath, Role};
+use squall_trace::Event;
+
+use super::knowledge::{
+    Ineligible, Knowledge, Leadership, Message, Moment, Objection, OpenRequest, Peer, Position,
+    Quiet, VoteRequest, exchange_of,
+};
+use super::{Kind, Settings, SystemProfile};
+use crate::configuration::{Configuration, node_list};
+use crate::invariants::inputs;
+use crate::per_node::PerNode;
+use crate::replica::Replica;
+use crate::requests::{ReceivedRequest, Requests};
+use crate::violation_log::ViolationLog;
+
+/// The number of heartbeat rounds for which a leader may neglect a follower that lacks entries.
+const IDLE_ROUNDS_MAX: u64 = 8;
+
+/// The number of turns without disk activity after which no response can be waiting for a write.
+const QUIET_TURNS: u32 = 4;
+
+/// Reports that the node of `$step` broke a rule. `$evidence` lists the node's earlier events that
+/// prove it, and the rest formats a sentence whose subject is the node.
+macro_rules! violation {
+    ($step:ident, $rule:ident, $evidence:expr, $($predicate:tt)+) => {
+        $step.report(Kind::$rule, &$evidence, format_args!($($predicate)+))
+    };
+}
+
+/// One step of one node, with everything that could justify it.
+pub(super) struct Step<'a> {
+    pub(super) now: Moment,
+    /// The cause of the step, which is the last input of the batch that the node is handling.
+    pub(super) turn: u64,
+    pub(super) node: NodeId,
+    /// The node's state before the step.
+    pub(super) state: &'a Replica,
+    pub(super) settings: &'a Settings,
+    pub(super) knowledge: &'a mut Knowledge,
+    pub(super) replicas: &'a PerNode<Replica>,
+    pub(super) votes: &'a PerNode<(u64, NodeId)>,
+    pub(super) profile: &'a SystemProfile,
+    pub(super) violations: &'a mut ViolationLog,
+}
+
+impl Step<'_> {
+    /// Checks the preconditions for sending `message` to node `to`, and adds what the recipient can
+    /// infer from it.
+    pub(super) fn send(&mut self, to: NodeId, message: &mut Message) {
+        message.echo = self.knowledge.peer(to).latest;
+        message.is_own_term = message.term <= self.state.term;
+        self.knowledge.has_sent = true;
+        if message.is_opaque {
+            return;
+        }
+        self.yield_to_later_term();
+        self.answer_requests(to, message.kind);
+        self.keep_acknowledged_entries();
+        self.advertise_commit(to, message);
+        let (term, is_accepted) = (message.term, message.reject == Some(false));
+        match message.kind {
+            // ANCHOR: messages
+            PreVote => self.be_eligible(),
+            Vote => self.request_vote(message),
+            PreVoteResponse if is_accepted => self.grant_pre_vote(to, term),
+            VoteResponse if is_accepted => self.grant_vote(to, term),
+            VoteResponse if message.reject == Some(true) => self.refuse_vote(to, term),
+            Append | Snapshot if self.act_as_leader(to, message) => self.replicate(to, message),
+            Heartbeat if self.act_as_leader(to, message) => self.send_heartbeat(to, message),
+            TimeoutNow if self.act_as_leader(to, message) => self.hand_over(to, term),
+            AppendResponse if is_accepted => self.acknowledge(to, term, message.index),
+            HeartbeatResponse if message.reject != Some(true) => self.follow_leader(to, term),
+            ReadIndexResponse => self.issue_read_index(to, message),
+            // ANCHOR_END: messages
+            MessageKind::ReadIndex => message.origins = self.knowledge.readers,
+            _ => {}
+        }
+    }
+
+    /// Checks the preconditions for a state change.
+    #[inline]
+    pub(super) fn transition(&mut self, event: &RaftEvent, requests: &Requests) {
+        match *event {
+            RaftEvent::Role { role, term, .. } => self.change_role(role, term),
+            RaftEvent::Vote { .. } => self.knowledge.vote_changed = self.now.seq,
+            RaftEvent::Recovered { term, vote, .. } => {
+                self.knowledge.durable_vote = term.map(|term| (term, vote, self.now.seq));
+            }
+            RaftEvent::Persisted { term, vote, last_index, .. } => {
+                self.persist(term, vote, last_index);
+            }
+            RaftEvent::Commit { index } if index > self.state.commit => self.commit(index),
+            RaftEvent::Truncate { .. } => self.forget_log_comparisons(),
+            RaftEvent::SnapshotInstalled { index, term, .. } => self.install_snapshot(index, term),
+            RaftEvent::Conf { index, voters, outgoing, learners } => {
+                self.reconfigure(Configuration { index, voters, outgoing, learners });
+            }
+            RaftEvent::Transfer { to } => {
+                let leadership = &mut self.knowledge.leadership;
+                leadership.transfer = Some((to, self.state.log.last_index(), self.now.seq));
+                leadership.successors.insert(to);
+                leadership.quorum_round = leadership.rounds;
+            }
+            RaftEvent::TransferEnded { to, .. } => {
+                self.knowledge.leadership.transfer = None;
+                self.knowledge.leadership.successors.remove(to);
+            }
+            RaftEvent::Read { request, path, index } => {
+                if let Some(request) = requests.find(self.node, OpId::from_request_id(request)) {
+                    self.serve_read(request, path, index);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    // Terms and persistent state (Raft §5.1, figure 2)
+
+    fn change_role(&mut self, role: Role, term: u64) {
+        self.knowledge.deposition.take_if(|deposition| deposition.term <= term);
+        if term > self.state.term {
+            self.knowledge.vote_changed = self.now.seq;
+        }
+        if (role, term) == (self.state.role, self.state.term) {
+            return;
+        }
+        self.knowledge.ineligible = None;
+        if matches!(role, Role::Candidate | Role::Leader) {
+            // A vote request that is still in the mailbox may now be stale or disruptive.
+            for peer in &mut self.knowledge.peers {
+                peer.open_requests[..exchange_of(Append)].fill(None);
+            }
+        }
+        match role {
+            Role::Follower | Role::Learner => self.follow(term),
+            Role::PreCandidate | Role::Candidate => self.campaign(role, term),
+            Role::Leader => self.lead(term),
+        }
+        self.knowledge.timer_reset = None;
+    }
+
+    /// A follower learns terms only from messages. In particular, a pre-vote changes no term.
+    fn follow(&mut self, term: u64) {
+        let Knowledge { term: received, has_opaque, has_received, .. } = *self.knowledge;
+        // A cluster may be bootstrapped from a snapshot, whose term the nodes then start in.
+        let logged = Position::last_of(self.state).unwrap_or_default().term;
+        let known = received.max(self.state.term).max(logged);
+        if term > known && has_received && !has_opaque {
+            violation!(
+                self,
+                TermUnjustified,
+                [self.state.since.role],
+                "became a follower in term {term}, although the latest term that it knew of was \
+                 {known}"
+            );
+        }
+    }
+
+    /// A node becomes a follower when it learns of a later term, and a candidate also does when it
+    /// hears from the leader of its own term. The step is overdue once a later turn has begun.
+    fn yield_to_later_term(&mut self) {
+        let is_input = self.follows_input();
+        let Some(deposition) = &mut self.knowledge.deposition else { return };
+        if !is_input
+            || self.turn < deposition.seq
+            || *deposition.handled_by.get_or_insert(self.turn) == self.turn
+        {
+            return;
+        }
+        let (deposition, state) = (*deposition, self.state);
+        self.knowledge.deposition = None;
+        violation!(
+            self,
+            TermIgnored,
+            [state.since.role, deposition.seq],
+            "remained a {} in term {} after it received a message from n{} in term {}",
+            state.role.name(),
+            state.term,
+            deposition.from,
+            deposition.term
+        );
+    }
+
+    /// Returns whether the step's cause is an input. If so, the node has handled all messages that
+    /// were delivered before it. The events that follow an election name that as their cause instead.
+    fn follows_input(&self) -> bool {
+        self.turn != Event::NO_CAUSE && self.turn != self.knowledge.leadership.elected
+    }
+
+    /// A node answers requests even if it is a learner, or if their sender is out of date. A
+    /// response may wait for a write, so it is overdue only once the node has sent other messages in
+    /// several turns without touching its disk.
+    fn answer_requests(&mut self, to: NodeId, kind: MessageKind) {
+        match kind {
+            AppendResponse | HeartbeatResponse | VoteResponse | PreVoteResponse => {
+                self.knowledge.peer(to).open_requests[exchange_of(kind)] = None;
+            }
+            Vote | PreVote => {}
+            _ => return,
+        }
+        let is_new_turn = self.follows_input() && self.turn > self.knowledge.quiet.last;
+        if !is_new_turn || self.state.role == Role::Leader {
+            return;
+        }
+        let Quiet { first, count, .. } = self.knowledge.quiet;
+        let first = if count == 0 { self.turn } else { first };
+        self.knowledge.quiet = Quiet { first, last: self.turn, count: (count + 1) % QUIET_TURNS };
+        if count + 1 < QUIET_TURNS {
+            return;
+        }
+        let overdue = (0..).zip(&mut self.knowledge.peers).find_map(|(id, peer): (NodeId, _)| {
+            let mut open = peer.open_requests.iter_mut();
+            Some(id).zip(open.find_map(|open| open.take_if(|request| request.seq <= first)))
+        });
+        if let Some((from, OpenRequest { kind, term, seq })) = overdue {
+            violation!(
+                self,
+                RequestIgnored,
+                [seq],
+                "never responded to {} that it received from n{from} for term {term}",
+                describe(kind)
+            );
+        }
+    }
+
+    /// A term is durable before the node leads it or responds to its leader.
+    fn term_is_durable(&mut self, to: NodeId, term: u64) {
+        if let Some((durable, _, seq)) = self.knowledge.durable_vote
+            && durable < term
+        {
+            violation!(
+                self,
+                TermNotDurable,
+                [seq],
+                "sent n{to} a message in term {term} while its durable term was still {durable}"
+            );
+        }
+    }
+
+    /// State becomes durable only through a sync that follows the change.
+    fn persist(&mut self, term: u64, vote: NodeId, last_index: u64) {
+        let (state, Knowledge { synced, vote_changed, .. }) = (self.state, &*self.knowledge);
+        let (synced, vote_changed) = (*synced, *vote_changed);
+        let entry = state.log.entry(last_index).filter(|_| last_index > state.durable);
+        if let Some(entry) = entry.filter(|entry| entry.seq > synced) {
+            violation!(
+                self,
+                SyncSkipped,
+                [entry.seq],
+                "reported entry {last_index} as durable, but has synced no file since appending \
+                 it"
+            );
+        }
+        let Some((old_term, old_vote, _)) = self.knowledge.durable_vote else { return };
+        self.knowledge.durable_vote = Some((term, vote, self.now.seq));
+        let is_new =
+            (term, vote) != (old_term, old_vote) && (term, vote) == (state.term, state.vote);
+        if is_new && vote_changed > synced {
+            violation!(
+                self,
+                SyncSkipped,
+                [vote_changed],
+                "reported its vote and term {term} as durable, but has synced no file since they \
+                 changed"
+            );
+        }
+    }
+
+    // Elections (Raft §5.2, §5.4.1; thesis §4.2.3, §9.6)
+
+    /// A follower campaigns when its election timer expires or its leader tells it to. With
+    /// pre-vote, it increments its term only after a quorum has agreed.
+    fn campaign(&mut self, role: Role, term: u64) {
+        let state = self.state;
+        let was_follower = matches!(state.role, Role::Follower | Role::Learner);
+        if was_follower {
+            self.knowledge.ineligible = self.ineligibility();
+        }
+        let Knowledge { timeout_now_term, timer_reset, has_opaque, .. } = *self.knowledge;
+        if has_opaque {
+            return;
+        }
+        if let Some(contact) = timer_reset
+            && contact.delivered.seq != self.turn
+            && timeout_now_term < Some(contact.term)
+            && let age = self.now.at - contact.delivered.at
+            && age < self.settings.shortest_timeout()
+        {
+            violation!(
+                self,
+                CampaignPremature,
+                [contact.delivered.seq],
+                "campaigned only {} ms after a message from n{} should have reset its election \
+                 timer",
+                age / MILLISECOND,
+                contact.from
+            );
+        }
+        let previous = term.saturating_sub(1);
+        let needs_pre_vote = state.role == Role::PreCandidate
+            || self.settings.pre_vote && !self.profile.allows(RaftVariation::EarlyElections);
+        let previous = if self.profile.allows(RaftVariation::EarlyElections) {
+            previous.min(state.term)
+        } else {
+            previous
+        };
+        if role == Role::Candidate
+            && needs_pre_vote
+            && timeout_now_term < Some(previous)
+            && let Some(shortfall) =
+                self.shortfall(|_, peer| peer.pre_vote_granted >= Some(previous))
+        {
+            violation!(
+                self,
+                PreVoteSkipped,
+                [state.since.role, state.since.configuration],
+                "started an election for term {term} with pre-votes from only {shortfall}"
+            );
+        }
+    }
+
+    /// Only a voter campaigns, and only in the latest configuration that it knows to be committed.
+    /// A node whose removal is still uncommitted may be needed as leader (thesis §4.2.2).
+    fn ineligibility(&self) -> Option<Ineligible> {
+        let (state, configuration) = (self.state, self.state.configuration?);
+        if configuration.index <= state.commit && !configuration.all_voters().contains(self.node) {
+            return Some(Ineligible::NotVoter);
+        }
+        let adopted = state.applied.max(configuration.index);
+        let mut changes = self
+            .knowledge
+            .committed_change
+            .into_iter()
+            .chain(state.log.first_change_after(adopted));
+        let (index, seq) =
+            changes.find(|(index, _)| (adopted + 1..=state.commit).contains(index))?;
+        Some(Ineligible::Outdated { index, seq })
+    }
+
+    /// Reports an ineligible candidate. This waits for its first request, because the node may
+    /// report a new configuration after its new role.
+    fn be_eligible(&mut self) {
+        let since = self.state.since;
+        match self.knowledge.ineligible.take().zip(self.state.configuration) {
+            Some((Ineligible::NotVoter, configuration)) => violation!(
+                self,
+                NonVoterCampaigned,
+                [since.configuration, since.role],
+                "campaigned although it is not a voter ({configuration})"
+            ),
+            Some((Ineligible::Outdated { index, seq }, _)) if self.state.applied < index => {
+                violation!(
+                    self,
+                    CampaignOutdated,
+                    [seq, since.commit, since.role],
+                    "campaigned before it had adopted the committed membership change at index \
+                 {index}"
+                )
+            }
+            _ => {}
+        }
+    }
+
+    /// A candidate votes for itself, and advertises its last entry.
+    fn request_vote(&mut self, request: &mut Message) {
+        self.be_eligible();
+        let (term, state) = (request.term, self.state);
+        request.is_transfer = self.knowledge.has_opaque
+            || self.knowledge.timeout_now_term.is_some_and(|told| told.saturating_add(1) >= term);
+        if (state.role, state.term) == (Role::Candidate, term)
+            && let Some((claimed, last)) = request.position().zip(Position::last_of(state))
+            && claimed != last
+        {
+            violation!(
+                self,
+                VoteRequestWrong,
+                [state.log.seq_at(last.index)],
+                "requested votes with {claimed} as its last, but its log ends with {last}"
+            );
+        }
+        if let Some(seq) = self.volatile_vote(term, self.node) {
+            violation!(
+                self,
+                CandidacyNotDurable,
+                [seq, self.knowledge.vote_changed.max(seq)],
+                "requested votes for term {term} before its own vote was durable"
+            );
+        }
+    }
+
+    fn grant_pre_vote(&mut self, to: NodeId, term: u64) {
+        let Peer { pre_vote_request: mut request, pre_vote_terms, .. } = *self.knowledge.peer(to);
+        // The response repeats the proposed term, or a pre-candidate could discard it as stale.
+        if pre_vote_terms >> (term % 64) & 1 == 0
+            && !self.profile.allows(RaftVariation::EarlyElections)
+        {
+            request = VoteRequest::default();
+        }
+        self.grant(to, term, "pre-vote", request);
+    }
+
+    /// A vote is durable before any other node learns of it.
+    fn grant_vote(&mut self, to: NodeId, term: u64) {
+        let mut request = self.knowledge.peer(to).vote_request;
+        // The node may be repeating a vote that it cast before it restarted.
+        if self.knowledge.vote_changed < request.seq && self.state.vote == to {
+            request.objection = None;
+        }
+        self.grant(to, term, "vote", request);
+        if let Some(seq) = self.volatile_vote(term, to) {
+            violation!(
+                self,
+                VoteNotDurable,
+                [seq, self.knowledge.vote_changed.max(seq)],
+                "sent n{to} its vote for term {term} before the vote was durable"
+            );
+        }
+        if self.knowledge.leader_term < term {
+            self.reset_election_timer(to, term);
+        }
+    }
+
+    /// A vote or pre-vote goes to a candidate that asked for it and has an up-to-date log. With
+    /// check-quorum, a node that has a live leader votes only in a leadership transfer.
+    fn grant(&mut self, to: NodeId, term: u64, ballot: &str, request: VoteRequest) {
+        if self.knowledge.peer(to).is_opaque {
+            return;
+        }
+        if request.term < term {
+            violation!(
+                self,
+                VoteUnsolicited,
+                [self.state.since.role],
+                "granted n{to} a {ballot} for term {term} without a request that was current when \
+                 it arrived"
+            );
+        }
+        match request.objection.filter(|_| request.term == term) {
+            Some(Objection::StaleLog { theirs, ours, seq }) => violation!(
+                self,
+                VoteForStaleLog,
+                [seq, request.seq],
+                "granted n{to} a {ballot} for term {term}, although n{to}'s log ends with \
+                 {theirs} and its own with {ours}"
+            ),
+            Some(Objection::LiveLeader { contact, age }) => violation!(
+                self,
+                VoteDespiteLeader,
+                [contact.delivered.seq, request.seq],
+                "granted n{to} a {ballot} for term {term}, although it had heard from its leader \
+                 n{} only {} ms before the request",
+                contact.from,
+                age / MILLISECOND
+            ),
+            None => {}
+        }
+    }
+
+    /// A node that has neither voted for another candidate nor heard from a leader in this term
+    /// votes for a candidate whose log is up to date.
+    fn refuse_vote(&mut self, to: NodeId, term: u64) {
+        let (state, request) = (self.state, self.knowledge.peer(to).vote_request);
+        let is_free = (state.role, state.term, request.term) == (Role::Follower, term, term)
+            && [0, to].contains(&state.vote)
+            && self.knowledge.leader_term < term
+            && !self.knowledge.has_opaque;
+        if let Some((theirs, ours)) = request.last.zip(Position::last_of(state))
+            && is_free
+            && theirs >= ours
+        {
+            violation!(
+                self,
+                VoteRefused,
+                [state.log.seq_at(ours.index), request.seq],
+                "refused n{to} its vote for term {term}, although it had voted for no other node, \
+                 and n{to}'s log ends with {theirs} and its own with {ours}"
+            );
+        }
+    }
+
+    /// Returns the event that reported the node's durable state, if that state lacks the given vote.
+    fn volatile_vote(&self, term: u64, candidate: NodeId) -> Option<u64> {
+        let (durable_term, vote, seq) = self.knowledge.durable_vote?;
+        (durable_term < term || durable_term == term && vote != candidate).then_some(seq)
+    }
+
+    /// Withdraws the objections to stale logs. The node's own log has shrunk, possibly before the
+    /// node compared it with a candidate's.
+    fn forget_log_comparisons(&mut self) {
+        for peer in &mut self.knowledge.peers {
+            (peer.pre_vote_request.objection, peer.vote_request.objection) = (None, None);
+        }
+    }
+
+    /// Records that the node has reset its election timer, if the input that it is responding to is
+    /// a message from its leader or from the candidate that it voted for.
+    fn reset_election_timer(&mut self, to: NodeId, term: u64) {
+        if let Some(contact) = self.knowledge.peer(to).contact
+            && (contact.delivered.seq, contact.term, self.state.term) == (self.turn, term, term)
+            && self.state.role == Role::Follower
+        {
+            self.knowledge.timer_reset = Some(contact);
+        }
+    }
+
+    /// A leader has received votes from a quorum.
+    fn lead(&mut self, term: u64) {
+        let (state, node, votes) = (self.state, self.node, self.votes);
+        let Leadership { term: led, rounds, .. } = self.knowledge.leadership;
+        self.knowledge.leadership = Leadership {
+            term,
+            elected: self.now.seq,
+            inherited: state.log.last_index(),
+            rounds,
+            quorum_round: rounds,
+            ..Leadership::default()
+        };
+        for peer in &mut self.knowledge.peers {
+            (peer.idle_rounds, peer.awaited) = (0, 0);
+        }
+        // If a peer's messages are opaque, its own report of the vote has to do.
+        let knows_votes = self.violations.available().contains_all(inputs::VOTE);
+        let may_have_voted = |id| !knows_votes || votes[id].0 > term || votes[id] == (term, node);
+        let has_voted =
+            |id, peer: &Peer| peer.vote_granted >= term || peer.is_opaque && may_have_voted(id);
+        if let Some(shortfall) = self.shortfall(has_voted).filter(|_| led != term) {
+            violation!(
+                self,
+                ElectedWithoutQuorum,
+                [state.since.role, state.since.configuration],
+                "became leader in term {term} with votes from only {shortfall}"
+            );
+        }
+        self.knowledge.replaced = None;
+    }
+
+    // Replication (Raft §5.3, §7; thesis §6.2)
+
+    /// Only the leader of a term sends appends, heartbeats and snapshots in that term. Returns
+    /// whether the node is still that leader, in which case its log has only grown.
+    fn act_as_leader(&mut self, to: NodeId, message: &Message) -> bool {
+        let (term, state) = (message.term, self.state);
+        if term >= state.term && self.knowledge.leadership.term != term {
+            violation!(
+                self,
+                NotLeader,
+                [state.since.role],
+                "sent n{to} {} for term {term}, although it was not that term's leader",
+                describe(message.kind)
+            );
+        }
+        self.term_is_durable(to, term);
+        (state.role, state.term) == (Role::Leader, term)
+    }
+
+    /// An append or a snapshot describes the leader's own log.
+    fn replicate(&mut self, to: NodeId, message: &Message) {
+        let (log, what) = (&self.state.log, describe(message.kind));
+        let peer = self.knowledge.peer(to);
+        peer.idle_rounds = 0;
+        if message.kind == Snapshot {
+            peer.awaited = peer.awaited.max(message.index.unwrap_or(u64::MAX));
+        }
+        if let Some(end) = message.end().filter(|end| *end > log.last_index()) {
+            violation!(
+                self,
+                ReplicationWrong,
+                [log.seq_at(end)],
+                "sent n{to} {what} up to index {end}, but its log ends at index {}",
+                log.last_index()
+            );
+        } else if let Some(claimed) = message.position()
+            && let Some(actual) = log.term_at(claimed.index).filter(|term| *term != claimed.term)
+        {
+            violation!(
+                self,
+                ReplicationWrong,
+                [log.seq_at(claimed.index)],
+                "sent n{to} {what} that refers to {claimed}, but that entry is from term {actual}"
+            );
+        }
+    }
+
+    /// A heartbeat has no consistency check, so it commits only entries that the follower has
+    /// acknowledged. It is no substitute for sending the entries that the follower lacks.
+    fn send_heartbeat(&mut self, to: NodeId, message: &Message) {
+        let state = self.state;
+        if self.knowledge.timer.take_if(|timer| *timer == self.turn).is_some() {
+            self.knowledge.leadership.rounds += 1;
+            self.check_quorum();
+        }
+        let Peer { matched, is_opaque, idle_rounds, awaited, heard, .. } = *self.knowledge.peer(to);
+        let matched = matched.index_in(state.term);
+        if is_opaque {
+            return;
+        }
+        if let Some(commit) = message.commit.filter(|commit| *commit > matched) {
+            violation!(
+                self,
+                HeartbeatOvercommits,
+                [state.since.role],
+                "sent n{to} a heartbeat with commit index {commit}, but n{to} had acknowledged \
+                 only index {matched} in term {}",
+                state.term
+            );
+        }
+        // A follower that needs a snapshot may have to wait for it indefinitely.
+        let lacks_entries =
+            (state.log.base_index().max(awaited)..state.log.last_index()).contains(&matched);
+        if !lacks_entries {
+            self.knowledge.peer(to).idle_rounds = 0;
+        } else if idle_rounds > IDLE_ROUNDS_MAX
+            && state.configuration.is_some_and(|current| current.members().contains(self.node))
+        {
+            violation!(
+                self,
+                ReplicationStalled,
+                [state.log.seq_at(matched + 1), heard.1],
+                "sent n{to} no entries during {idle_rounds} rounds of heartbeats that n{to} \
+                 answered, although n{to} had acknowledged only index {matched} of {}",
+                state.log.last_index()
+            );
+        }
+    }
+
+    /// With check-quorum, a leader steps down within two election timeouts of losing its quorum.
+    fn check_quorum(&mut self) {
+        let Settings { check_quorum: true, election_ticks: Some(ticks), .. } = *self.settings
+        else {
+            return;
+        };
+        let Leadership { rounds, quorum_round, .. } = self.knowledge.leadership;
+        let limit = 2 * ticks + 2;
+        if rounds > quorum_round + limit
+            && let Some(shortfall) = self.shortfall(|_, peer| peer.heard.0 + limit >= rounds)
+        {
+            violation!(
+                self,
+                QuorumUnchecked,
+                [self.state.since.role, self.state.since.configuration],
+                "was still the leader after {limit} rounds of heartbeats in which it heard from \
+                 only {shortfall}"
+            );
+        }
+    }
+
+    fn follow_leader(&mut self, to: NodeId, term: u64) {
+        self.term_is_durable(to, term);
+        self.reset_election_timer(to, term);
+    }
+
+    /// A follower acknowledges only a durable prefix that is known to match its leader's log.
+    fn acknowledge(&mut self, to: NodeId, term: u64, index: Option<u64>) {
+        // Some libraries acknowledge index 0 to tell a stale leader about a later term.
+        if index != Some(0) {
+            self.follow_leader(to, term);
+        }
+        let Some(index @ 1..) = index else { return };
+        let (state, log, leader) = (self.state, &self.state.log, &self.replicas[to]);
+        if state.term > term || self.knowledge.leader_term > term {
+            return;
+        }
+        let acknowledged = (Position { term, index }, self.now.seq);
+        self.knowledge.acknowledged = self.knowledge.acknowledged.max(acknowledged);
+        let leads = (leader.role, leader.term) == (Role::Leader, term);
+        let (ours, theirs) = (log.term_at(index), leader.log.term_at(index).filter(|_| leads));
+        let Peer { verified, is_opaque, .. } = *self.knowledge.peer(to);
+        // Committed entries match, and so does a prefix that ends with an entry from this term.
+        let verified = verified.index_in(term).max(state.commit).max(self.knowledge.committable);
+        if index > log.last_index() {
+            violation!(
+                self,
+                AckMismatch,
+                [log.seq_at(index)],
+                "acknowledged index {index} to n{to}, but its log ends at index {}",
+                log.last_index()
+            );
+        } else if let Some((ours, theirs)) =
+            ours.zip(theirs).filter(|(ours, theirs)| ours != theirs)
+        {
+            violation!(
+                self,
+                AckMismatch,
+                [log.seq_at(index)],
+                "acknowledged index {index} to n{to}, but its entry is from term {ours} and the \
+                 leader's is from term {theirs}"
+            );
+        } else if index > verified && ours != Some(term) && !is_opaque {
+            violation!(
+                self,
+                AckUnjustified,
+                [log.seq_at(index)],
+                "acknowledged index {index} to n{to} in term {term}, but its log was known to \
+                 match n{to}'s only up to index {verified}"
+            );
+        } else if index > state.durable {
+            violation!(
+                self,
+                AckNotDurable,
+                [log.seq_at(index)],
+                "acknowledged index {index} to n{to} while its log was durable only up to index \
+                 {}",
+                state.durable
+            );
+        }
+    }
+
+    /// Entries are removed only if they conflict with a leader's, so those that match the current
+    /// leader's log stay until a later leader appears.
+    fn keep_acknowledged_entries(&mut self) {
+        let ((acknowledged, seq), last) =
+            (self.knowledge.acknowledged, self.state.log.last_index());
+        if last < acknowledged.index
+            && self.state.term.max(self.knowledge.leader_term) == acknowledged.term
+        {
+            violation!(
+                self,
+                AckRevoked,
+                [seq, self.state.since.durable.unwrap_or(seq)],
+                "acknowledged index {} to the leader of term {}, but then cut its log back to \
+                 index {last}",
+                acknowledged.index,
+                acknowledged.term
+            );
+        }
+    }
+
+    /// A follower installs a snapshot only if its log doesn't already extend beyond it.
+    fn install_snapshot(&mut self, index: u64, term: Option<u64>) {
+        self.forget_log_comparisons();
+        let (state, log) = (self.state, &self.state.log);
+        if index < state.commit {
+            violation!(
+                self,
+                SnapshotRedundant,
+                [state.since.commit],
+                "installed a snapshot at index {index}, although it had committed index {}",
+                state.commit
+            );
+        } else if index < log.last_index() && term.is_some() && log.term_at(index) == term {
+            violation!(
+                self,
+                SnapshotRedundant,
+                [log.seq_at(index), log.seq_at(u64::MAX)],
+                "installed a snapshot at index {index}, although its log contained that entry and \
+                 continued to index {}",
+                log.last_index()
+            );
+        }
+    }
+
+    // Commitment (Raft §5.3, §5.4.2) and membership changes (thesis §4)
+
+    /// A leader commits an index once a quorum has acknowledged it in the leader's term. Any other
+    /// node commits only entries that a leader has declared committed and verified.
+    fn commit(&mut self, index: u64) {
+        let (state, knowledge) = (self.state, &mut *self.knowledge);
+        if let Some(change) = state.log.first_change_after(0).filter(|change| change.0 <= index) {
+            knowledge.committed_change = Some(change);
+        }
+        let Knowledge { declared_commit, committable, leader_term, .. } = *knowledge;
+        let is_justified = index <= committable
+            || index <= declared_commit && state.log.term_at(index) == Some(leader_term)
+            // Until it has exchanged messages, the node may be replaying a commit from its disk.
+            || !(knowledge.has_received && knowledge.has_sent) && state.role != Role::Leader
+            || knowledge.has_opaque;
+        let term = knowledge.leadership.term;
+        let has_matched = |_, peer: &Peer| peer.matched.index_in(term) >= index;
+        let shortfall = if is_justified { None } else { self.shortfall(has_matched) };
+        if !is_justified && shortfall.is_none() && index > state.durable {
+            self.commit_without_self(index, has_matched);
+        }
+        self.knowledge.replaced.take_if(|(_, turn)| *turn != self.turn);
+        let Some(shortfall) = shortfall else { return };
+        let entry = state.log.seq_at(index);
+        if state.role == Role::Leader {
+            violation!(
+                self,
+                CommitUnjustified,
+                [state.since.role, state.since.configuration, entry],
+                "committed index {index} with acknowledgments from only {shortfall}"
+            );
+        } else if index > declared_commit {
+            violation!(
+                self,
+                CommitUnjustified,
+                [entry],
+                "committed index {index}, although no message had declared that index committed"
+            );
+        } else {
+            violation!(
+                self,
+                CommitUnjustified,
+                [entry],
+                "committed index {index}, although its log was known to match the committed log \
+                 only up to index {}",
+                committable.max(state.commit)
+            );
+        }
+    }
+
+    /// A leader may write in parallel with replication, but counts toward the quorum only once its
+    /// own write is durable (thesis §10.2.1).
+    fn commit_without_self(&mut self, index: u64, has_matched: impl Fn(NodeId, &Peer) -> bool) {
+        let mut others = self.supporters(has_matched);
+        others.remove(self.node);
+        if !self.is_quorum(others) {
+            violation!(
+                self,
+                CommitNotDurable,
+                [self.state.log.seq_at(index)],
+                "counted itself toward the quorum for index {index} while its log was durable only \
+                 up to index {}",
+                self.state.durable
+            );
+        }
+    }
+
+    /// A node declares only its own commit index, and sends only snapshots of committed entries.
+    fn advertise_commit(&mut self, to: NodeId, message: &Message) {
+        let declared = if message.kind == Snapshot { message.index } else { message.commit };
+        if let Some(index) = declared.filter(|index| *index > self.state.commit) {
+            violation!(
+                self,
+                CommitOverstated,
+                [self.state.since.commit],
+                "sent n{to} {} that declares index {index} committed, but its commit index is {}",
+                describe(message.kind),
+                self.state.commit
+            );
+        }
+    }
+
+    /// If a change takes effect before it commits, and without joint consensus, the leader has
+    /// first committed an entry in its term. Otherwise its quorums may be disjoint from those of an
+    /// uncommitted change by an earlier leader.
+    fn reconfigure(&mut self, new: Configuration) {
+        let (state, knowledge) = (self.state, &mut *self.knowledge);
+        (knowledge.deposition, knowledge.ineligible) = (None, None);
+        knowledge.reconfigured_at = self.now.at;
+        knowledge.leadership.quorum_round = knowledge.leadership.rounds;
+        for (id, peer) in (0..).zip(&mut knowledge.peers) {
+            // If a removed node is added again, it may come back with an empty log.
+            if !new.members().contains(id) {
+                peer.awaited = state.log.last_index() + 1;
+            }
+            if !new.members().contains(self.node) {
+                peer.open_requests = [None; 3];
+            }
+        }
+        let Some(old) = state.configuration else { return };
+        if knowledge.replaced.is_none_or(|(_, turn)| turn != self.turn) {
+            knowledge.replaced = Some((old, self.turn));
+        }
+        let is_single = old.outgoing.union(new.outgoing).is_empty() && old.voters != new.voters;
+        if is_single
+            && state.role == Role::Leader
+            && state.log.term_at(new.index) == Some(state.term)
+            && state.log.term_at(state.commit).is_some_and(|term| term < state.term)
+            && old.voters.len() > 1
+        {
+            violation!(
+                self,
+                ChangePremature,
+                [state.since.role, state.since.commit],
+                "adopted the configuration at index {} ({new}) before it had committed an entry \
+                 in its term {}",
+                new.index,
+                state.term
+            );
+        }
+    }
+
+    // Leadership transfer (thesis §3.10) and reads (thesis §6.4)
+
+    /// A leader brings the target's log up to date before telling it to campaign.
+    fn hand_over(&mut self, to: NodeId, term: u64) {
+        self.knowledge.leadership.handed_over.get_or_insert(self.now.seq);
+        if !self.knowledge.leadership.successors.contains(to) {
+            violation!(
+                self,
+                TransferUnrequested,
+                [self.state.since.role],
+                "told n{to} to take over as leader in term {term}, although no transfer to n{to} was \
+                 in progress"
+            );
+        }
+        let Peer { matched, is_opaque, .. } = *self.knowledge.peer(to);
+        if let Some((target, end, seq)) = self.knowledge.leadership.transfer
+            && target == to
+            && matched.index_in(term) < end
+            && !is_opaque
+        {
+            violation!(
+                self,
+                TransferPremature,
+                [seq],
+                "told n{to} to take over as leader before n{to} had acknowledged index {end}"
+            );
+        }
+    }
+
+    /// A leader answers a follower's ReadIndex request once a quorum has confirmed its leadership.
+    /// Summaries don't say which request a response is for, so the response stands for the latest
+    /// one that the leader may answer, and the follower's read is checked against that.
+    fn issue_read_index(&mut self, to: NodeId, response: &mut Message) {
+        let state = self.state;
+        let leads = (state.role, state.term) == (Role::Leader, response.term);
+        if let Some(index) = response.index.filter(|_| leads) {
+            self.cover_inherited_entries(index, self.knowledge.leadership.elected);
+        }
+        let is_checked = leads && !self.profile.allows(RaftVariation::ExtendedLeases);
+        let mut peer = std::mem::take(self.knowledge.peer(to));
+        let confirmed = peer.confirmed.seq;
+        peer.confirm_read_requests(|delivered, _| {
+            let confirms = |id, other: &Peer| {
+                delivered < if id == to { confirmed } else { other.confirmed.seq }
+            };
+            !is_checked || state.since.configuration > delivered || self.has_quorum(confirms)
+        });
+        if !peer.is_opaque {
+            response.echo.seq = peer.read_confirmed;
+        }
+        *self.knowledge.peer(to) = peer;
+    }
+
+    /// A read is served only after a quorum has responded to messages that the leader sent after
+    /// the read arrived, or while the leader holds a lease.
+    fn serve_read(&mut self, request: ReceivedRequest, path: ReadPath, index: u64) {
+        let state = self.state;
+        let is_forwarded = self.knowledge.read_confirmed > request.seq;
+        let leads = state.role == Role::Leader && state.since.configuration < request.seq;
+        match path {
+            ReadPath::ReadIndex if leads && (!is_forwarded || self.knowledge.has_opaque) => {
+                if let Some(shortfall) = self.shortfall(|_, peer| peer.confirmed.seq > request.seq)
+                {
+                    violation!(
+                        self,
+                        ReadUnconfirmed,
+                        [state.since.configuration, request.seq],
+                        "served a ReadIndex read although, since the request arrived, its \
+                         leadership can have been confirmed by only {shortfall}"
+                    );
+                }
+            }
+            ReadPath::FollowerReadIndex
+                if !is_forwarded
+                    && self.knowledge.leadership.term < request.leader_term.value
+                    && state.role != Role::Leader
+                    && !self.knowledge.has_opaque =>
+            {
+                violation!(
+                    self,
+                    ReadUnconfirmed,
+                    [request.seq],
+                    "served a follower read without a read index that a quorum had confirmed \
+                     after the request arrived"
+                );
+            }
+            ReadPath::Lease if leads => self.hold_lease(request),
+            _ => return,
+        }
+        if leads && request.seq > self.knowledge.leadership.elected {
+            self.cover_inherited_entries(index, request.seq);
+        }
+    }
+
+    /// A new leader doesn't know which of its entries are committed, so a read covers all of them.
+    fn cover_inherited_entries(&mut self, index: u64, request: u64) {
+        let Leadership { inherited, elected, term, .. } = self.knowledge.leadership;
+        if index < inherited && !self.has_quorum(|_, _| false) {
+            violation!(
+                self,
+                ReadPremature,
+                [self.state.log.seq_at(inherited), elected, request],
+                "allowed a read at index {index} as the leader of term {term}, although an \
+                 earlier leader may have committed its entries up to index {inherited}"
+            );
+        }
+    }
+
+    /// A lease lasts for at most an election timeout from the time at which the leader sent a
+    /// message that a quorum responded to. A transfer lets the target win at any later time.
+    fn hold_lease(&mut self, request: ReceivedRequest) {
+        if let Some(seq) = self.knowledge.leadership.handed_over.filter(|seq| *seq < request.seq) {
+            violation!(
+                self,
+                LeaseExpired,
+                [seq, request.seq],
+                "served a lease read after it had told another node to take over as leader"
+            );
+        }
+        let Some(timeout) = self.settings.election_timeout else { return };
+        let earliest = request.at.saturating_sub(timeout);
+        if self.knowledge.reconfigured_at < earliest
+            && let Some(shortfall) = self.shortfall(|_, peer| peer.confirmed.at >= earliest)
+        {
+            violation!(
+                self,
+                LeaseExpired,
+                [self.state.since.configuration, request.seq],
+                "served a lease read although, within the election timeout of {} ms, its \
+                 leadership was confirmed by only {shortfall}",
+                timeout / MILLISECOND
+            );
+        }
+    }
+
+    // Quorums (Raft §6)
+
+    /// Returns this node and the peers that satisfy `supports`.
+    fn supporters(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> NodeSet {
+        let peers = (0..).zip(&self.knowledge.peers).skip(1);
+        peers
+            .filter(|(id, peer)| supports(*id, peer))
+            .map(|(id, _)| id)
+            .chain([self.node])
+            .collect()
+    }
+
+    /// Returns whether this node and the peers that satisfy `supports` may have formed a quorum.
+    fn has_quorum(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> bool {
+        self.is_quorum(self.supporters(supports))
+    }
+
+    fn is_quorum(&self, supporters: NodeSet) -> bool {
+        let is_recent = |(_, turn): &(_, u64)| {
+            *turn == self.turn || self.profile.allows(RaftVariation::DeferredSteps)
+        };
+        self.state.configuration.is_none_or(|current| current.has_quorum(supporters))
+            || self
+                .knowledge
+                .replaced
+                .filter(is_recent)
+                .is_some_and(|(old, _)| old.has_quorum(supporters))
+    }
+
+    /// Describes the supporters and the configuration, unless they may have formed a quorum.
+    fn shortfall(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> Option<String> {
+        let configuration = self.state.configuration.filter(|_| !self.has_quorum(&supports))?;
+        Some(format!("{} ({configuration})", node_list(self.supporters(supports))))
+    }
+
+    #[cold]
+    fn report(&mut self, rule: Kind, earlier: &[u64], predicate: fmt::Arguments<'_>) {
+        if self.profile.enforces(rule) && self.violations.is_enabled(rule) {
+            let events = earlier.iter().chain([&self.now.seq]);
+            let evidence: Vec<_> = events.map(|seq| (self.node, *seq)).collect();
+            self.violations.report(rule, &evidence, format!("n{} {predicate}", self.node));
+        }
+    }
+}
+
+fn describe(kind: MessageKind) -> &'static str {
+    match kind {
+        Append => "an append",
+        PreVote => "a pre-vote request",
+        Vote => "a vote request",
+        Snapshot => "a snapshot",
+        Heartbeat => "a heartbeat",
+        TimeoutNow => "a TimeoutNow message",
+        _ => "a message",
+    }
+}

@@ -1,0 +1,463 @@
+//! Tests for the rules of the specification. Each has a script that breaks the rule, and a similar
+//! one that conforms.
+
+mod cluster;
+
+use cluster::{Cluster, STRICT, accept, ack, append, heartbeat, message, request};
+use squall_system::MessageKind::{
+    Append, AppendResponse, HeartbeatResponse, Other, PreVote, PreVoteResponse, ReadIndex,
+    ReadIndexResponse, Snapshot, TimeoutNow, Vote, VoteResponse,
+};
+use squall_system::Role::{Candidate, Follower, Leader, PreCandidate};
+use squall_system::{
+    Contract, EntryKind, MessageSummary, RaftEvent, RaftVariation, ReadPath, RestartContract,
+};
+
+fn fresh() -> Cluster {
+    Cluster::new(&STRICT)
+}
+
+/// Returns a cluster in which n1 leads term 1 and has committed entry 1, which n2 has too.
+fn led() -> Cluster {
+    led_with(&STRICT)
+}
+
+fn led_with(contract: &Contract) -> Cluster {
+    let mut cluster = Cluster::new(contract);
+    cluster.elect(1, 1, 2).replicate(2, 1).commit(1, 1).conforms();
+    cluster
+}
+
+fn allowing(variations: &'static [RaftVariation]) -> Contract {
+    Contract { variations, ..STRICT }
+}
+
+#[test]
+fn terms_come_from_messages() {
+    led().deliver(1, 3, heartbeat(1, 0)).role(3, Follower, 1).conforms();
+    led().deliver(1, 3, heartbeat(1, 0)).role(3, Follower, 2).breaks("term-unjustified");
+    let pre_vote = request(PreVote, 1, (0, 0));
+    fresh().deliver(1, 2, pre_vote).role(2, Follower, 1).breaks("term-unjustified");
+}
+
+#[test]
+fn term_is_durable_before_the_node_follows_its_leader() {
+    let mut cluster = led();
+    cluster.deliver(1, 3, heartbeat(1, 0)).role(3, Follower, 1);
+    cluster.send(3, 1, message(HeartbeatResponse, 1)).breaks("term-not-durable");
+    led().ping(3).conforms();
+}
+
+#[test]
+fn later_term_deposes_a_leader_by_its_next_turn() {
+    let deposed = |contract: &Contract| {
+        let mut cluster = led_with(contract);
+        cluster.campaign(2, 2, 3).sync(2).deliver(2, 1, ack(2, 0));
+        // This heartbeat may have been queued before the node handled the response.
+        cluster.send(1, 3, heartbeat(1, 0)).conforms();
+        cluster
+    };
+    deposed(&STRICT).tick(1).send(1, 3, heartbeat(1, 0)).breaks("term-ignored");
+    deposed(&STRICT).role(1, Follower, 2).tick(1).send(1, 3, heartbeat(1, 0)).conforms();
+    let lenient = allowing(&[RaftVariation::DeferredSteps]);
+    deposed(&lenient).tick(1).send(1, 3, heartbeat(1, 0)).conforms();
+}
+
+#[test]
+fn durable_state_has_been_synced() {
+    led().offer(2, 2).claim_durable(2).breaks("sync-skipped");
+    fresh().campaign(1, 1, 2).claim_durable(1).breaks("sync-skipped");
+    let off_disk = Contract { uses_simulated_disk: false, ..STRICT };
+    led_with(&off_disk).offer(2, 2).claim_durable(2).conforms();
+}
+
+#[test]
+fn only_voters_campaign() {
+    let pre_vote = request(PreVote, 1, (0, 0));
+    fresh().role(4, PreCandidate, 0).send(4, 1, pre_vote).breaks("non-voter-campaigned");
+    // The promotion is reported after the role, or the removal is not committed yet.
+    fresh()
+        .role(4, PreCandidate, 0)
+        .configure(4, 1, &[1, 2, 3, 4], &[])
+        .send(4, 1, pre_vote)
+        .conforms();
+    fresh().configure(3, 1, &[1, 2], &[]).role(3, PreCandidate, 0).send(3, 1, pre_vote).conforms();
+}
+
+#[test]
+fn committed_change_is_adopted_before_campaigning() {
+    let committed = || {
+        let mut cluster = led();
+        let change = RaftEvent::Append { index: 2, term: 1, kind: EntryKind::Conf, digest: 2 };
+        cluster.report(1, change).sync(1).deliver(1, 2, append(1, (1, 1), 1, 1));
+        cluster.report(2, change).sync(2).deliver(2, 1, ack(1, 2)).commit(1, 2);
+        cluster.deliver(1, 2, heartbeat(1, 2)).commit(2, 2);
+        cluster
+    };
+    committed().campaign(2, 2, 3).breaks("campaign-outdated");
+    committed()
+        .configure(2, 2, &[1, 2, 3, 4], &[])
+        .wait(200)
+        .tick(2)
+        .role(2, PreCandidate, 1)
+        .send(2, 3, request(PreVote, 2, (2, 1)))
+        .conforms();
+}
+
+#[test]
+fn follower_waits_for_its_election_timeout() {
+    led().wait(100).tick(2).role(2, PreCandidate, 1).breaks("campaign-premature");
+    led().wait(150).tick(2).role(2, PreCandidate, 1).conforms();
+    led().drift(2).wait(100).tick(2).role(2, PreCandidate, 1).conforms();
+    led().hand_over(2).role(2, Candidate, 2).conforms();
+}
+
+#[test]
+fn election_follows_a_successful_pre_vote() {
+    fresh().role(1, Candidate, 1).breaks("pre-vote-skipped");
+    Cluster::new(&allowing(&[RaftVariation::EarlyElections])).role(1, Candidate, 1).conforms();
+    let mut cluster = fresh();
+    cluster.role(1, PreCandidate, 0).deliver(1, 2, request(PreVote, 1, (0, 0)));
+    cluster.deliver(2, 1, message(PreVoteResponse, 0).with_reject(true));
+    cluster.role(1, Candidate, 1).breaks("pre-vote-skipped");
+    fresh().campaign(1, 1, 4).breaks("pre-vote-skipped");
+}
+
+#[test]
+fn vote_request_states_a_durable_candidacy_and_the_last_entry() {
+    let vote = request(Vote, 2, (1, 1));
+    led().campaign(2, 2, 3).sync(2).send(2, 3, vote).conforms();
+    led().campaign(2, 2, 3).sync(2).send(2, 3, vote.with_log_term(2)).breaks("vote-request-wrong");
+    led().campaign(2, 2, 3).send(2, 3, vote).breaks("candidacy-not-durable");
+    let early = allowing(&[RaftVariation::EarlyVoteRequests]);
+    led_with(&early).campaign(2, 2, 3).send(2, 3, vote).conforms();
+}
+
+/// Returns a cluster in which n3, whose log is behind, has asked n2 for its vote in term 2.
+fn stale_candidate() -> Cluster {
+    let mut cluster = led();
+    cluster.replicate(2, 2).deliver(1, 3, append(1, (0, 0), 1, 0)).role(3, Follower, 1);
+    cluster.append(3, 1, 1).sync(3).deliver(3, 1, ack(1, 1));
+    cluster.wait(200).tick(3).role(3, PreCandidate, 1).deliver(3, 1, request(PreVote, 2, (2, 1)));
+    cluster.deliver(1, 3, accept(PreVoteResponse, 2));
+    cluster.vote(3, 2, 3).role(3, Candidate, 2).sync(3).request_vote(3, 2, 2);
+    cluster
+}
+
+#[test]
+fn vote_goes_to_an_up_to_date_candidate_that_asked_for_it() {
+    let grant = accept(VoteResponse, 2);
+    stale_candidate().vote(2, 2, 3).sync(2).send(2, 3, grant).breaks("vote-for-stale-log");
+    stale_candidate().send(2, 3, grant.with_reject(true)).conforms();
+    stale_candidate().vote(2, 2, 1).sync(2).send(2, 1, grant).breaks("vote-unsolicited");
+    led().wait(200).campaign(3, 1, 2).breaks("vote-for-stale-log");
+}
+
+#[test]
+fn follower_of_a_live_leader_votes_only_in_a_transfer() {
+    let asked = |after| {
+        let mut cluster = led();
+        cluster.ping(3).wait(after).deliver(2, 3, request(PreVote, 2, (1, 1)));
+        cluster.send(3, 2, accept(PreVoteResponse, 2));
+        cluster
+    };
+    asked(100).breaks("vote-despite-leader");
+    asked(150).conforms();
+    let mut cluster = led();
+    cluster.ping(3).hand_over(2).vote(2, 2, 2).role(2, Candidate, 2);
+    cluster.sync(2).request_vote(2, 2, 3).vote(3, 2, 2).sync(3);
+    cluster.send(3, 2, accept(VoteResponse, 2)).conforms();
+}
+
+#[test]
+fn vote_is_durable_before_it_is_sent() {
+    let sends_early = |contract: &Contract| {
+        let mut cluster = Cluster::new(contract);
+        cluster.campaign(1, 1, 2).sync(1).request_vote(1, 1, 2).vote(2, 1, 1);
+        cluster.send(2, 1, accept(VoteResponse, 1));
+        cluster
+    };
+    sends_early(&STRICT).breaks("vote-not-durable");
+    sends_early(&allowing(&RaftVariation::ALL)).breaks("vote-not-durable");
+    sends_early(&Contract { restart: RestartContract::Volatile, ..STRICT }).conforms();
+    sends_early(&Contract { disabled_rules: &["spec/vote-not-durable"], ..STRICT }).conforms();
+    let other = Contract { disabled_rules: &["spec/ack-not-durable"], ..STRICT };
+    sends_early(&other).breaks("vote-not-durable");
+}
+
+#[test]
+fn eligible_candidate_gets_the_vote() {
+    let refusal = message(VoteResponse, 1).with_reject(true);
+    let asked = |contract: &Contract| {
+        let mut cluster = Cluster::new(contract);
+        cluster.campaign(1, 1, 2).sync(1).request_vote(1, 1, 2);
+        cluster
+    };
+    asked(&STRICT).send(2, 1, refusal).breaks("vote-refused");
+    asked(&STRICT).vote(2, 1, 3).send(2, 1, refusal).conforms();
+    asked(&allowing(&[RaftVariation::SelectiveVotes])).send(2, 1, refusal).conforms();
+}
+
+#[test]
+fn leader_has_received_votes_from_every_majority() {
+    let candidate = || {
+        let mut cluster = fresh();
+        cluster.campaign(1, 1, 2).sync(1).request_vote(1, 1, 2).vote(2, 1, 1).sync(2);
+        cluster
+    };
+    let grant = accept(VoteResponse, 1);
+    candidate().send(2, 1, grant).role(1, Leader, 1).breaks("elected-without-quorum");
+    let mut joint = candidate();
+    joint.configure(1, 1, &[1, 2], &[1, 3, 4]).deliver(2, 1, grant);
+    joint.role(1, Leader, 1).breaks("elected-without-quorum");
+}
+
+#[test]
+fn opaque_message_counts_as_a_vote_only_if_its_sender_voted() {
+    let elected = |candidate| {
+        let mut cluster = Cluster::new(&allowing(&RaftVariation::ALL));
+        cluster.role(1, Candidate, 1).vote(2, 1, candidate);
+        cluster.deliver(2, 1, MessageSummary::new(Other)).role(1, Leader, 1);
+        cluster
+    };
+    elected(1).conforms();
+    elected(3).breaks("elected-without-quorum");
+}
+
+#[test]
+fn isolated_leader_steps_down() {
+    let rounds = |count, responder| {
+        let mut cluster = led();
+        cluster.deliver(1, 4, append(1, (0, 0), 1, 0)).role(4, Follower, 1).append(4, 1, 1);
+        cluster.sync(4).deliver(4, 1, ack(1, 1));
+        (0..count).for_each(|_| _ = cluster.tick(1).ping(responder));
+        cluster
+    };
+    rounds(40, 4).breaks("quorum-unchecked");
+    rounds(30, 4).conforms();
+    rounds(40, 2).conforms();
+}
+
+#[test]
+fn only_the_leader_replicates_and_only_its_own_log() {
+    led().send(2, 3, append(1, (0, 0), 1, 0)).breaks("not-leader");
+    led().send(1, 3, append(1, (0, 0), 2, 0)).breaks("replication-wrong");
+    led().send(1, 3, request(Snapshot, 1, (1, 2))).breaks("replication-wrong");
+    led().send(1, 3, request(Snapshot, 1, (1, 1))).conforms();
+    led_with(&allowing(&[RaftVariation::LateEvents]))
+        .send(1, 3, append(1, (0, 0), 2, 0))
+        .conforms();
+}
+
+#[test]
+fn responsive_follower_is_sent_the_entries_that_it_lacks() {
+    let rounds = |cluster: &mut Cluster| (0..12).for_each(|_| _ = cluster.tick(1).ping(3));
+    let mut cluster = led();
+    rounds(&mut cluster);
+    cluster.breaks("replication-stalled");
+    // The leader is waiting for the outcome of a snapshot.
+    let mut cluster = led();
+    rounds(cluster.send(1, 3, request(Snapshot, 1, (1, 1))));
+    cluster.conforms();
+}
+
+/// Returns a cluster in which n1 leads term 2, and n2 has entries 1 to 3 of term 1. n1 has
+/// committed none but the first, and has verified n2's log up to index 2.
+fn reelected() -> Cluster {
+    let mut cluster = led();
+    cluster.replicate(2, 2).replicate(2, 3).role(1, Follower, 1).elect(1, 2, 2);
+    cluster.deliver(1, 2, append(2, (1, 1), 1, 1));
+    cluster
+}
+
+#[test]
+fn ack_covers_a_verified_durable_prefix() {
+    reelected().send(2, 1, ack(2, 2)).conforms();
+    reelected().send(2, 1, ack(2, 3)).breaks("ack-unjustified");
+    led().offer(2, 2).send(2, 1, ack(1, 2)).breaks("ack-not-durable");
+    led().offer(2, 2).sync(2).send(2, 1, ack(1, 3)).breaks("ack-mismatch");
+    let mut cluster = reelected();
+    cluster.append(2, 4, 1).sync(2).append(1, 4, 2).deliver(1, 2, append(2, (4, 2), 0, 1));
+    cluster.send(2, 1, ack(2, 4)).breaks("ack-mismatch");
+}
+
+#[test]
+fn acknowledged_entries_stay_until_the_next_leader() {
+    let (truncate, response) = (RaftEvent::Truncate { from: 3 }, message(HeartbeatResponse, 1));
+    let mut cluster = led();
+    cluster.replicate(2, 2).replicate(2, 3).report(2, truncate);
+    cluster.send(2, 1, response).breaks("ack-revoked");
+    reelected().report(2, truncate).send(2, 1, ack(2, 2)).conforms();
+}
+
+#[test]
+fn snapshot_does_not_replace_a_longer_log() {
+    let install = |index| RaftEvent::SnapshotInstalled { index, term: Some(1), digest: None };
+    led().offer(2, 2).report(2, install(1)).breaks("snapshot-redundant");
+    led().replicate(2, 2).commit(1, 2).report(1, install(1)).breaks("snapshot-redundant");
+    led().report(3, install(1)).conforms();
+}
+
+#[test]
+fn leader_commits_what_a_quorum_acknowledged_in_its_term() {
+    led().offer(2, 2).sync(2).send(2, 1, ack(1, 2)).commit(1, 2).breaks("commit-unjustified");
+    reelected().commit(1, 3).breaks("commit-unjustified");
+    // An acknowledgment without an index may cover anything.
+    led().offer(2, 2).sync(2).deliver(2, 1, accept(AppendResponse, 1)).commit(1, 2).conforms();
+}
+
+#[test]
+fn follower_commits_what_is_declared_and_verified() {
+    led().commit(2, 1).breaks("commit-unjustified");
+    led().deliver(1, 2, heartbeat(1, 1)).commit(2, 1).conforms();
+    let told = |summary| {
+        let mut cluster = reelected();
+        cluster.append(1, 4, 2).sync(1).deliver(1, 3, append(2, (0, 0), 4, 1)).role(3, Follower, 2);
+        cluster.append(3, 1, 1).append(3, 2, 1).append(3, 3, 1).append(3, 4, 2).sync(3);
+        cluster.deliver(3, 1, ack(2, 4)).commit(1, 4).deliver(1, 2, summary).commit(2, 3);
+        cluster
+    };
+    told(append(2, (3, 1), 0, 4)).conforms();
+    told(message(Append, 2)).conforms();
+    told(append(2, (2, 1), 0, 4)).breaks("commit-unjustified");
+    // The consistency check fails, because n2 lacks entry 4.
+    told(append(2, (4, 2), 0, 4)).breaks("commit-unjustified");
+}
+
+#[test]
+fn advertised_commit_index_is_committed_and_safe_for_the_recipient() {
+    led().replicate(2, 2).send(1, 2, heartbeat(1, 2)).breaks("commit-overstated");
+    led().replicate(2, 2).send(1, 3, request(Snapshot, 1, (2, 1))).breaks("commit-overstated");
+    led().send(1, 3, heartbeat(1, 1)).breaks("heartbeat-overcommits");
+    led_with(&allowing(&[RaftVariation::UncappedHeartbeats]))
+        .send(1, 3, heartbeat(1, 1))
+        .conforms();
+}
+
+#[test]
+fn new_leader_commits_before_it_changes_the_voters() {
+    reelected().append(1, 4, 2).configure(1, 4, &[1, 2], &[]).breaks("change-premature");
+    reelected().append(1, 4, 2).configure(1, 4, &[1, 2], &[1, 2, 3]).conforms();
+    led().append(1, 2, 1).configure(1, 2, &[1, 2], &[]).conforms();
+}
+
+#[test]
+fn transfer_target_has_caught_up() {
+    let (transfer, timeout) = (|to| RaftEvent::Transfer { to }, message(TimeoutNow, 1));
+    led().report(1, transfer(3)).send(1, 3, timeout).breaks("transfer-premature");
+    led().report(1, transfer(2)).send(1, 2, timeout).conforms();
+    led().send(1, 2, timeout).breaks("transfer-unrequested");
+    let ended = RaftEvent::TransferEnded { to: 2, moved: false };
+    led()
+        .report(1, transfer(2))
+        .report(1, ended)
+        .send(1, 2, timeout)
+        .breaks("transfer-unrequested");
+}
+
+#[test]
+fn read_covers_the_inherited_entries() {
+    let confirmed = || {
+        let mut cluster = reelected();
+        cluster.request_read(1).deliver(1, 2, heartbeat(2, 0));
+        cluster.deliver(2, 1, message(HeartbeatResponse, 2));
+        cluster
+    };
+    confirmed().serve_read(1, ReadPath::ReadIndex, 1).breaks("read-premature");
+    confirmed().serve_read(1, ReadPath::ReadIndex, 3).conforms();
+    confirmed().send(1, 2, message(ReadIndexResponse, 2).with_index(1)).breaks("read-premature");
+}
+
+#[test]
+fn read_is_confirmed_by_a_round_that_began_after_it() {
+    let (path, response) = (ReadPath::ReadIndex, message(HeartbeatResponse, 1));
+    led().request_read(1).ping(2).serve_read(1, path, 1).conforms();
+    led().request_read(1).serve_read(1, ReadPath::Local, 1).conforms();
+    led().request_read(1).ping(4).serve_read(1, path, 1).breaks("read-unconfirmed");
+    let mut early = led();
+    early.deliver(1, 2, heartbeat(1, 0)).request_read(1).deliver(2, 1, response);
+    early.serve_read(1, path, 1).breaks("read-unconfirmed");
+    let mut joint = led();
+    joint.configure(1, 1, &[1, 2], &[1, 3, 4]).request_read(1).ping(2);
+    joint.serve_read(1, path, 1).breaks("read-unconfirmed");
+}
+
+#[test]
+fn follower_read_is_confirmed_by_the_leaders_quorum() {
+    let read = |contract: &Contract, confirmer| {
+        let mut cluster = led_with(contract);
+        cluster.request_read(2).deliver(2, 1, MessageSummary::new(ReadIndex)).ping(confirmer);
+        cluster.deliver(1, 2, message(ReadIndexResponse, 1).with_index(1));
+        cluster.serve_read(2, ReadPath::FollowerReadIndex, 1);
+        cluster
+    };
+    read(&STRICT, 3).conforms();
+    read(&STRICT, 4).breaks("read-unconfirmed");
+    read(&allowing(&[RaftVariation::ExtendedLeases]), 4).conforms();
+}
+
+#[test]
+fn lease_ends_with_the_election_timeout_or_a_transfer() {
+    let read =
+        |cluster: &mut Cluster| _ = cluster.request_read(1).serve_read(1, ReadPath::Lease, 1);
+    for (after, expected) in [(140, &[][..]), (160, &["lease-expired"])] {
+        let mut cluster = led();
+        read(cluster.wait(after));
+        assert_eq!(cluster.broken_rules(), expected);
+    }
+    let mut cluster = led();
+    read(cluster.hand_over(2));
+    cluster.breaks("lease-expired");
+}
+
+#[test]
+fn requests_are_answered_once_the_disk_is_idle() {
+    let busy = |cluster: &mut Cluster| {
+        for _ in 0..8 {
+            cluster.deliver(1, 4, heartbeat(1, 0)).send(4, 1, message(HeartbeatResponse, 1));
+        }
+    };
+    let asked = || {
+        let mut cluster = fresh();
+        cluster.campaign(2, 1, 3).sync(2).request_vote(2, 1, 4).sync(4).elect(1, 1, 3);
+        cluster
+    };
+    let mut ignored = asked();
+    busy(&mut ignored);
+    ignored.breaks("request-ignored");
+    let mut answered = asked();
+    busy(answered.vote(4, 1, 2).sync(4).send(4, 2, accept(VoteResponse, 1)));
+    answered.conforms();
+}
+
+#[test]
+fn granted_pre_vote_repeats_the_proposed_term() {
+    let mut cluster = led();
+    cluster.wait(200).deliver(3, 2, request(PreVote, 2, (1, 1)));
+    cluster.send(2, 3, accept(PreVoteResponse, 1)).breaks("vote-unsolicited");
+}
+
+#[test]
+fn leader_counts_itself_only_once_its_entry_is_durable() {
+    let acknowledged = |followers: &[u64]| {
+        let mut cluster = led();
+        cluster.append(1, 2, 1);
+        for &id in followers {
+            cluster.deliver(1, id, append(1, (0, 0), 2, 1)).role(id, Follower, 1);
+            cluster.append(id, 1, 1).append(id, 2, 1).sync(id).deliver(id, 1, ack(1, 2));
+        }
+        cluster
+    };
+    acknowledged(&[2]).commit(1, 2).breaks("commit-not-durable");
+    acknowledged(&[2]).sync(1).commit(1, 2).conforms();
+    acknowledged(&[2, 3]).commit(1, 2).conforms();
+}
+
+#[test]
+fn read_request_may_be_forwarded_by_a_third_node() {
+    let mut cluster = led();
+    let read = MessageSummary::new(ReadIndex);
+    cluster.request_read(2).deliver(2, 3, read).deliver(3, 1, read).ping(3);
+    cluster.deliver(1, 2, message(ReadIndexResponse, 1).with_index(1));
+    cluster.serve_read(2, ReadPath::FollowerReadIndex, 1).conforms();
+}
