@@ -31,8 +31,9 @@ func main() {
 			squall.CanTransfer, squall.LeaseReads, squall.ToleratesPartialPartitions,
 		},
 		Events: squall.AllEvents(),
+		// With async-storage-writes, early vote requests are a known bug that would hide all others.
 		Variations: []squall.Variation{
-			squall.ExtendedLeases, squall.DeferredSteps, squall.LateEvents,
+			squall.EarlyVoteRequests, squall.ExtendedLeases, squall.DeferredSteps, squall.LateEvents,
 		},
 		Honors: []string{"election_timeout", "heartbeat_interval", "pre_vote", "check_quorum", "snapshot_every", "catch_up_entries", "read_mode"},
 		Options: []squall.Option{
