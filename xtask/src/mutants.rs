@@ -61,7 +61,8 @@ pub(crate) struct Mutants {
     /// The Cargo profile; `test` builds much faster, but runs about four times slower
     #[arg(long, default_value = "release", value_parser = ["release", "test"])]
     profile: String,
-    /// Measure this binary from an earlier run, such as one of another commit, instead of building
+    /// Measure a binary from an earlier run instead of building one. It reads the scenarios from
+    /// the working tree
     #[arg(long, value_name = "PATH")]
     squall: Option<PathBuf>,
 }
@@ -150,6 +151,8 @@ struct Search {
     /// The number of seeds that ran, up to and including the first that failed.
     seeds: u64,
     cpu_seconds: f64,
+    /// The runs that also fail without the mutant, and therefore don't count.
+    false_alarms: Vec<String>,
 }
 
 impl Mutants {
@@ -166,13 +169,14 @@ impl Mutants {
         all.retain(|mutant| packages.contains(&mutant.package));
         let binaries = self.binaries(sh, &all)?;
 
-        let (mut results, mut mislabeled) = (Vec::new(), Vec::new());
+        let (mut results, mut mislabeled, mut false_alarms) = (vec![], vec![], BTreeSet::new());
         let mut sets = BTreeMap::<_, Vec<Search>>::new();
         println!("{:<58} {:>6} {:>7}  Result", "Mutant", "Seeds", "CPU (s)");
         for mutant in all.iter().filter(|mutant| is_selected(mutant)) {
             let out = repo::scratch(sh, &format!("mutant-results/{}", mutant.name))?;
             let search = self.search(sh, &binaries[mutant.package], mutant, &out)?;
-            let Search { finding, seeds, cpu_seconds } = &search;
+            let Search { finding, seeds, cpu_seconds, .. } = &search;
+            false_alarms.extend(search.false_alarms.clone());
             let outcome = match (finding, &mutant.survives, &mutant.source) {
                 (Some(found), ..) => format!("{} in {}", found["sig"], found["scenario"]),
                 (None, Some(reason), _) => format!("equivalent: {reason}"),
@@ -190,6 +194,7 @@ impl Mutants {
         for (set, searches) in sets {
             println!("{}: {}", set_name(set), detection_rate(&searches));
         }
+        ensure!(false_alarms.is_empty(), "these runs fail without a mutant: {false_alarms:?}");
         ensure!(mislabeled.is_empty(), "marked as equivalent, but killed: {mislabeled:?}");
         repo::verify_explanations(sh, &results)
     }
@@ -221,83 +226,82 @@ impl Mutants {
         for stage in stages {
             let budget = f64::from(self.budget) / stage.len() as f64;
             for scenario in &stage {
-                sh.remove_path(out)?;
-                let search = self.sweep(sh, squall, mutant, (scenario, budget), out)?;
-                total.seeds += search.seeds;
-                total.cpu_seconds += search.cpu_seconds;
-                if search.finding.is_some() {
-                    return Ok(Search { finding: search.finding, ..total });
+                let (mut seed, deadline) = (self.seed, total.cpu_seconds + budget);
+                while total.cpu_seconds < deadline {
+                    sh.remove_path(out)?;
+                    let remaining = deadline - total.cpu_seconds;
+                    let search = sweep(sh, squall, mutant, (scenario, seed, remaining), out)?;
+                    total.seeds += search.seeds;
+                    total.cpu_seconds += search.cpu_seconds;
+                    let Some(finding) = search.finding else { break };
+                    let failed = finding["seed"].to_string();
+                    let control = cmd!(sh, "{squall} run {scenario} --seed {failed}");
+                    if repo::verdict(control)?.0 != repo::VIOLATION {
+                        return Ok(Search { finding: Some(finding), ..total });
+                    }
+                    total.false_alarms.push(format!("{scenario} --seed {failed}"));
+                    seed += search.seeds;
                 }
             }
         }
         Ok(total)
     }
+}
 
-    /// Runs a sweep until a seed fails or the CPU budget is spent.
-    ///
-    /// `--budget` would measure wall-clock time, which depends on the machine's load. The time to
-    /// write the report after a failure is not counted.
-    fn sweep(
-        &self,
-        sh: &Shell,
-        squall: &Path,
-        mutant: &Mutant,
-        (scenario, budget): (&str, f64),
-        out: &Path,
-    ) -> Result<Search> {
-        // No machine gets through this many seeds within the budget.
-        let (seed, count) = (self.seed.to_string(), (self.budget * 200).to_string());
-        let sweep = cmd!(sh, "{squall} sweep {scenario} --seed {seed} -n {count} --chunk 1 -x")
-            .args(["-j1", "--verify=none", "--wall-limit=60s", "--format=json", "--out"])
-            .arg(out)
-            .env("SQUALL_MUTANT", &mutant.name);
-        let log = out.with_extension("log");
-        let mut child =
-            Command::from(sweep).stdout(Stdio::piped()).stderr(fs::File::create(&log)?).spawn()?;
-        let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
-        let (sender, lines) = mpsc::channel();
-        thread::spawn(move || stdout.lines().try_for_each(|line| sender.send(line)));
+/// Runs a sweep until a seed fails or the CPU budget is spent.
+///
+/// `--budget` would measure wall-clock time, which depends on the machine's load. The time to
+/// write the report after a failure is not counted.
+fn sweep(
+    sh: &Shell,
+    squall: &Path,
+    mutant: &Mutant,
+    (scenario, seed, budget): (&str, u64, f64),
+    out: &Path,
+) -> Result<Search> {
+    // No machine gets through this many seeds within the budget.
+    let (seed, count) = (seed.to_string(), (budget as u64 * 200 + 200).to_string());
+    let sweep = cmd!(sh, "{squall} sweep {scenario} --seed {seed} -n {count} --chunk 1 -x")
+        .args(["-j1", "--verify=none", "--wall-limit=60s", "--format=json", "--out"])
+        .arg(out)
+        .env("SQUALL_MUTANT", &mutant.name);
+    let log = out.with_extension("log");
+    let mut child =
+        Command::from(sweep).stdout(Stdio::piped()).stderr(fs::File::create(&log)?).spawn()?;
+    let stdout = BufReader::new(child.stdout.take().expect("stdout is piped"));
+    let (sender, lines) = mpsc::channel();
+    thread::spawn(move || stdout.lines().try_for_each(|line| sender.send(line)));
 
-        let (mut search, mut is_spent) = (Search::default(), false);
-        loop {
-            let record: Value = match lines.recv_timeout(Duration::from_millis(250)) {
-                Ok(line) => serde_json::from_str(&line?)?,
-                Err(RecvTimeoutError::Timeout) => Value::Null,
-                Err(RecvTimeoutError::Disconnected) => break,
-            };
-            if is_spent || search.finding.is_some() {
-                continue;
-            }
-            search.cpu_seconds = repo::process_tree_cpu_ticks(child.id())? as f64 / 100.0;
-            is_spent = search.cpu_seconds > budget;
-            if is_spent {
-                let pid = child.id().to_string();
-                cmd!(sh, "sh -c 'kill $0' {pid}").quiet().run()?;
-            } else if record["type"] == "finding" && record["verdict"] == "fail" {
-                search.finding = Some(record);
-            }
-        }
-        let status = child.wait()?;
-        let has_result = is_spent || search.finding.is_some() || status.success();
-        ensure!(
-            has_result,
-            "{}: the sweep failed with {status}; see {}",
-            mutant.name,
-            log.display()
-        );
-        let Some(finding) = &search.finding else {
-            let is_chunk = |path: &&PathBuf| path.extension().is_some_and(|end| end == "jsonl");
-            // One chunk is the sweep's self-test.
-            let seeds = sh.read_dir(out)?.iter().filter(is_chunk).count().saturating_sub(1) as u64;
-            return Ok(Search { seeds, ..search });
+    let (mut search, mut is_spent) = (Search::default(), false);
+    loop {
+        let record: Value = match lines.recv_timeout(Duration::from_millis(250)) {
+            Ok(line) => serde_json::from_str(&line?)?,
+            Err(RecvTimeoutError::Timeout) => Value::Null,
+            Err(RecvTimeoutError::Disconnected) => break,
         };
-        search.seeds = finding["chunk"].as_u64().context("a finding has no chunk")? + 1;
-        let seed = finding["seed"].to_string();
-        let control = cmd!(sh, "{squall} run {scenario} --seed {seed}");
-        let line = control.to_string();
-        ensure!(repo::verdict(control)?.0 != repo::VIOLATION, "`{line}` fails without a mutant");
-        Ok(search)
+        if is_spent || search.finding.is_some() {
+            continue;
+        }
+        search.cpu_seconds = repo::process_tree_cpu_ticks(child.id())? as f64 / 100.0;
+        is_spent = search.cpu_seconds > budget;
+        if is_spent {
+            let pid = child.id().to_string();
+            cmd!(sh, "sh -c 'kill $0' {pid}").quiet().run()?;
+        } else if record["type"] == "finding" && record["verdict"] == "fail" {
+            search.finding = Some(record);
+        }
     }
+    let status = child.wait()?;
+    let has_result = is_spent || search.finding.is_some() || status.success();
+    ensure!(has_result, "{}: the sweep failed with {status}; see {}", mutant.name, log.display());
+    let Some(finding) = &search.finding else {
+        let is_chunk = |path: &&PathBuf| path.extension().is_some_and(|end| end == "jsonl");
+        // One chunk is the sweep's self-test.
+        let seeds = sh.read_dir(out)?.iter().filter(is_chunk).count().saturating_sub(1) as u64;
+        return Ok(Search { seeds, ..search });
+    };
+    search.seeds = finding["chunk"].as_u64().context("a finding has no chunk")? + 1;
+    Ok(search)
 }
 
 fn is_named(mutant: &Mutant, name: &str) -> bool {
