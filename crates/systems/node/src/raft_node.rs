@@ -355,6 +355,7 @@ impl RaftNode {
     ///
     /// * A removed node that missed its removal starts elections forever (*thesis §4.2.3*). Its log
     ///   is behind, so its requests would be rejected anyway, and only their term has an effect.
+    ///   A node without a leader must still adopt that term, or it would fall behind its peers.
     /// * Without either feature, the library ignores a leader of an earlier term and expects an
     ///   election to depose it. But a learner starts none, and peers with check-quorum ignore it.
     ///   The node therefore reports its term to that leader.
@@ -370,6 +371,7 @@ impl RaftNode {
             raft.msgs.push(Message { msg_type, from, to, term, ..Message::default() });
         }
         message.get_msg_type() == MessageType::MsgRequestVote
+            && raft.leader_id != raft::INVALID_ID
             && !self.conf.contains(message.from)
             && !raft.raft_log.is_up_to_date(message.index, message.log_term)
     }
