@@ -38,7 +38,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         description: "the leader keeps its lease during a leadership transfer or a membership change",
         origin: "Squall's reference node before c8c9c58; etcd-io/raft #166",
         trigger: "the old leader serves reads after transferring leadership, before its lease expires",
-        expected: &["lease", "read-freshness", "linearizable"],
+        expected: &["spec/lease-expired", "lease", "read-freshness", "linearizable"],
         scenario: "lease-storm",
         max_seeds: 100,
         injection: InjectionPoint::Options(|options| options.semantics.lease = LeaseScope::Term),

@@ -39,7 +39,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         description: "pre-vote and check-quorum are disabled",
         origin: "the etcd outage at Cloudflare, 2020-11-02",
         trigger: "a one-way or partial partition persists",
-        expected: &["liveness"],
+        expected: &["spec/pre-vote-skipped", "liveness"],
         scenario: "lasting-cuts",
         max_seeds: 20,
         injection: InjectionPoint::Options(|options| {

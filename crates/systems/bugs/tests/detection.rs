@@ -224,11 +224,31 @@ fn unknown_bug_is_rejected_with_a_suggestion() {
 }
 
 #[test]
-fn send_before_persist_is_detected_without_a_crash() {
-    let bug = Some("send-before-persist".to_owned());
-    let steady = Scenario { injected_bug: bug, ..scenario("steady") };
-    let early = "commit-quorum/not-durable";
-    assert!(signatures(&steady, 0).iter().any(|signature| signature == early));
+fn protocol_bugs_fail_at_the_faulty_step_without_any_fault() {
+    for (bug, rule) in [
+        ("send-before-persist-votes", "spec/candidacy-not-durable"),
+        ("send-before-persist-appends", "spec/ack-not-durable"),
+        ("vote-not-persisted", "spec/sync-skipped"),
+        ("apply-before-commit", "spec/commit-unjustified"),
+    ] {
+        let mut steady = Scenario { injected_bug: Some(bug.to_owned()), ..scenario("steady") };
+        steady.limits.stop_on_violation = true;
+        assert_eq!(explained_signatures(&steady, 0).first().map(String::as_str), Some(rule));
+    }
+}
+
+#[test]
+fn damage_is_detected_without_the_specification() {
+    for (bug, name, check) in [
+        ("send-before-persist", "steady", "commit-quorum/not-durable"),
+        ("no-fsync", "crashes", "sut/halt"),
+    ] {
+        let mut scenario = Scenario { injected_bug: Some(bug.to_owned()), ..scenario(name) };
+        scenario.system_options.set("check-spec", squall_system::options::OptionValue::Flag(false));
+        scenario.limits.stop_on_violation = true;
+        let found = signatures(&scenario, 1);
+        assert!(found.first().is_some_and(|first| first.starts_with(check)), "{bug}: {found:?}");
+    }
 }
 
 #[test]

@@ -45,6 +45,10 @@ system_options! {
         /// The format in which the node writes commands and snapshots. Format 1 imitates an older
         /// release and doesn't support chunked snapshots. Every node reads both formats.
         pub format: u64 = 2, OptionKind::Int(1, 2), per node;
+        /// Whether the node is held to the Raft specification. Turn this off to see the damage that
+        /// an injected bug causes, instead of its first faulty step.
+        pub check_spec: bool = true, OptionKind::Flag,
+            sample Sampling::Excluded("it only turns off a check");
         /// The maximum number of unacknowledged append messages per follower.
         pub inflight_appends_max: u32 = 256, OptionKind::Int(1, 256), per node,
             // One entry per round trip cannot keep up with the clients' retries.

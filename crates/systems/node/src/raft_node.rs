@@ -131,7 +131,7 @@ impl System for RaftNode {
             settings: Config::SUPPORT,
             segment_entries_max: config.segment_entries_max(),
             variations: &[],
-            disabled_rules: &[],
+            disabled_rules: if config.check_spec { &[] } else { &["spec/*"] },
             capabilities: Capabilities {
                 delete: true,
                 cas: true,

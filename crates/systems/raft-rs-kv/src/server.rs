@@ -204,9 +204,14 @@ impl<B: Backend> Server<B> {
     fn process_ready(&mut self, environment: &mut impl Environment) -> Result<(), BoxError> {
         let mut ready = self.node.ready();
         environment.on_ready(&self.node, &ready);
-        self.send(ready.take_messages(), environment);
+        // A leader may replicate while it writes, but a sole voter wins before its term is durable.
+        let mut messages = ready.take_messages();
+        if self.node.store().hard_state.term == self.node.raft.term {
+            self.send(std::mem::take(&mut messages), environment);
+        }
         self.persist(&ready)?;
         environment.on_persisted(ready.number());
+        self.send(messages, environment);
         self.send(ready.take_persisted_messages(), environment);
         for confirmed in ready.take_read_states() {
             let id = u64::from_le_bytes(confirmed.request_ctx[..].try_into()?);

@@ -7,7 +7,7 @@ use crate::test_dir::TestDir;
 /// directory.
 const LINES: &[&str] = &[
     "squall --version",
-    "squall run swarm --seed 27 --inject-bug send-before-persist-votes",
+    "squall run crashes --seed 1 --inject-bug send-before-persist-votes",
     "squall run chaos --seed 7",
     "squall run swarm --seed 7 --dry-run",
     "squall run steady --seed -1",

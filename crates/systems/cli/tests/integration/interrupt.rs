@@ -201,7 +201,8 @@ fn interrupted_corpus_verify_prints_completed_results() {
 #[test]
 fn interrupted_shrink_saves_best_case() {
     let tmp = TestDir::empty("interrupted-shrink");
-    let found = ["run", "power-cuts", "--inject-bug", "no-fsync", "--seed"];
+    let found =
+        ["run", "power-cuts", "--inject-bug", "no-fsync", "--set=node.check-spec=false", "--seed"];
     let seed = (0..20).find(|seed| {
         let seed = seed.to_string();
         let run = [&found[..], &[seed.as_str(), "--trace", "t.jsonl", "--no-verify"]].concat();
@@ -271,7 +272,7 @@ fn hash_child_exits_when_stdin_closes() {
 #[test]
 fn interrupted_benchmark_writes_no_results() {
     let tmp = TestDir::empty("interrupted-gauntlet");
-    tmp.write("faults.toml", "about = 'calm'\n[limits]\nduration = '10s'\n");
+    tmp.write("faults.toml", "about = 'calm'\nnode.check-spec = false\nlimits.duration = '10s'\n");
     let arguments = [
         "gauntlet",
         "send-before-persist-votes",

@@ -252,9 +252,9 @@ fn stop_on_violation_gives_short_replayable_trace() {
 fn failure_output_includes_the_cause_from_inspect() {
     let tmp = TestDir::with_scenarios("cause");
     let result =
-        tmp.run(&["run", "swarm", "--seed", "74", "--inject-bug", "send-before-persist-votes"]);
+        tmp.run(&["run", "crashes", "--seed", "1", "--inject-bug", "send-before-persist-votes"]);
     assert_eq!(result.code, 100, "{result:?}");
-    assert!(result.stdout.contains("vote-persistence/forgotten"), "{result:?}");
+    assert!(result.stdout.contains("spec/candidacy-not-durable"), "{result:?}");
     let reason = tmp.run(&["inspect", "latest", "--why", "--format", "json"]).json();
     let output = result.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(

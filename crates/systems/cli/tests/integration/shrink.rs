@@ -6,7 +6,8 @@ use crate::run::failing;
 use crate::test_dir::TestDir;
 
 /// A failure that takes only a few hundred short runs to shrink.
-const FAILING_RUN: [&str; 6] = ["run", "crashes", "--inject-bug", "no-fsync", "--seed", "1"];
+const FAILING_RUN: [&str; 7] =
+    ["run", "crashes", "--inject-bug", "no-fsync", "--seed", "1", "--set=node.check-spec=false"];
 
 #[test]
 fn shrink_produces_a_short_reproducible_case() {

@@ -96,8 +96,8 @@ fn finds_crash_timing_bugs() {
         ("hardstate-before-snapshot", "sut/halt#corrupt"),
         ("restore-after-replay", "state-machine-safety/apply-mismatch"),
     ] {
-        let plan =
-            short(24, &[("inject-bug", id)]).unwrap_or_else(|error| panic!("{id}: {error:?}"));
+        let plan = short(24, &[("inject-bug", id), ("node.check-spec", "false")])
+            .unwrap_or_else(|error| panic!("{id}: {error:?}"));
         let mut found = BTreeSet::new();
         // Stop at the first shard that finds the bug.
         for part in 1..=16 {

@@ -8,7 +8,9 @@ use squall_testbed::shrink::{DEFAULT_BUDGET, ShrinkResult, shrink};
 fn swarm(bug: &str) -> Scenario {
     let text = include_str!("../../../../../scenarios/swarm.toml");
     let bug = ("inject-bug".to_owned(), bug.to_owned());
-    parse_scenario("swarm.toml", text, &[bug]).expect("valid built-in scenario")
+    // The specification would end most runs before any fault, leaving little to shrink.
+    let late = ("node.check-spec".to_owned(), "false".to_owned());
+    parse_scenario("swarm.toml", text, &[bug, late]).expect("valid built-in scenario")
 }
 
 /// Returns the plan and signature of the first failing seed.

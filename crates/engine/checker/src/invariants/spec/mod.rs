@@ -36,7 +36,7 @@ invariant! {
     "spec" needs Leader, AppendMessage {
         /// a follower moved to a term that no message had told it about (Raft §5.1, thesis §9.6)
         TermUnjustified = "term-unjustified" from [ROLE, RECOVERED],
-        /// a node led or followed a leader in a term that was not durable (Raft figure 2)
+        /// a node led, or accepted an append, in a term that was not durable (Raft figure 2)
         TermNotDurable = "term-not-durable" from [PERSISTED, RECOVERED],
         /// a node carried on after it learned of a later term or a winning rival (Raft §5.1, §5.2)
         TermIgnored = "term-ignored" from [ROLE, CONF],

@@ -86,7 +86,9 @@ impl Step<'_> {
             Heartbeat if self.act_as_leader(to, message) => self.send_heartbeat(to, message),
             TimeoutNow if self.act_as_leader(to, message) => self.hand_over(to, term),
             AppendResponse if is_accepted => self.acknowledge(to, term, message.index),
-            HeartbeatResponse if message.reject != Some(true) => self.follow_leader(to, term),
+            HeartbeatResponse if message.reject != Some(true) => {
+                self.reset_election_timer(to, term)
+            }
             ReadIndexResponse => self.issue_read_index(to, message),
             // ANCHOR_END: messages
             MessageKind::ReadIndex => message.origins = self.knowledge.readers,
@@ -240,7 +242,7 @@ impl Step<'_> {
         }
     }
 
-    /// A term is durable before the node leads it or responds to its leader.
+    /// A term is durable before the node leads it or accepts an append in it.
     fn term_is_durable(&mut self, to: NodeId, term: u64) {
         if let Some((durable, _, seq)) = self.knowledge.durable_vote
             && durable < term
@@ -661,16 +663,12 @@ impl Step<'_> {
         }
     }
 
-    fn follow_leader(&mut self, to: NodeId, term: u64) {
-        self.term_is_durable(to, term);
-        self.reset_election_timer(to, term);
-    }
-
     /// A follower acknowledges only a durable prefix that is known to match its leader's log.
     fn acknowledge(&mut self, to: NodeId, term: u64, index: Option<u64>) {
         // Some libraries acknowledge index 0 to tell a stale leader about a later term.
         if index != Some(0) {
-            self.follow_leader(to, term);
+            self.term_is_durable(to, term);
+            self.reset_election_timer(to, term);
         }
         let Some(index @ 1..) = index else { return };
         let (state, log, leader) = (self.state, &self.state.log, &self.replicas[to]);

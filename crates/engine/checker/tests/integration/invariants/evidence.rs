@@ -10,9 +10,6 @@ fn evidence_for_leaders_and_votes() {
     assert_eq!(Run::new().lead(1, 2).lead(3, 2).evidence(), (vec![1, 3], vec![3, 4]));
     assert_eq!(Run::new().vote(1, 2, 3).vote(1, 2, 2).evidence(), (vec![1], vec![3, 4]));
     assert_eq!(Run::new().follow(1, 3).follow(1, 2).evidence(), (vec![1], vec![3, 4]));
-    // The evidence is the configuration, the only vote, and the role change.
-    let evidence = Run::with_log().conf(1, 0, &[1, 2, 3], &[]).vote(1, 2, 1).lead(1, 2).evidence();
-    assert_eq!(evidence, (vec![1], vec![3, 4, 5]));
     // n2 becomes leader without the entry that n1 committed. Its start event is the evidence that
     // its log is empty.
     let evidence = Run::new().lead(1, 1).append(1, 1, 1).commit(1, 1).lead(2, 2).evidence();

@@ -72,7 +72,8 @@ impl Cluster {
     }
 
     fn input(&mut self, node: NodeId, kind: EventKind) -> &mut Self {
-        self.event(node, kind).turns[node as usize] = self.seq - 1;
+        let seq = self.seq;
+        self.event(node, kind).turns[node as usize] = seq;
         self
     }
 

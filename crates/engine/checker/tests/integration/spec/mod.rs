@@ -41,11 +41,12 @@ fn terms_come_from_messages() {
 }
 
 #[test]
-fn term_is_durable_before_the_node_follows_its_leader() {
+fn term_is_durable_before_the_node_accepts_an_append() {
     let mut cluster = led();
-    cluster.deliver(1, 3, heartbeat(1, 0)).role(3, Follower, 1);
-    cluster.send(3, 1, message(HeartbeatResponse, 1)).breaks("term-not-durable");
-    led().ping(3).conforms();
+    cluster.deliver(1, 3, append(1, (0, 0), 1, 0)).role(3, Follower, 1);
+    // A response to a heartbeat promises nothing.
+    cluster.send(3, 1, message(HeartbeatResponse, 1)).conforms();
+    cluster.send(3, 1, accept(AppendResponse, 1)).breaks("term-not-durable");
 }
 
 #[test]
