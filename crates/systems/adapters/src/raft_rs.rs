@@ -96,10 +96,11 @@ impl System for Node {
             ..Replica::CAPABILITIES
         };
         // A leader sends new entries before `Replica` has reported them.
-        let variations: &[_] = match mode {
-            DriverMode::Leases => &[LateEvents, ExtendedLeases],
-            DriverMode::RandomOptions => &[LateEvents, SelectiveVotes],
-            _ => &[LateEvents],
+        let variations: &[_] = match (uses_leases, config.variant.1.priorities) {
+            (false, false) => &[LateEvents],
+            (false, true) => &[LateEvents, SelectiveVotes],
+            (true, false) => &[LateEvents, ExtendedLeases],
+            (true, true) => &[LateEvents, ExtendedLeases, SelectiveVotes],
         };
         Contract { capabilities, settings, variations, ..Replica::CONTRACT }
     }
