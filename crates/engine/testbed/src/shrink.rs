@@ -445,6 +445,16 @@ impl<'a> Search<'a> {
     /// Runs a candidate. Returns `None` unless it reproduces the failure with at most the given
     /// weight.
     fn evaluate(&mut self, candidate: ShrinkCandidate, weight_max: u64) -> Option<Reproduction> {
+        self.evaluate_within(candidate, weight_max, u64::MAX)
+    }
+
+    /// Like [`Search::evaluate`], but also cuts the run off after `events_max` events.
+    fn evaluate_within(
+        &mut self,
+        candidate: ShrinkCandidate,
+        weight_max: u64,
+        events_max: u64,
+    ) -> Option<Reproduction> {
         if self.is_stopped {
             return None;
         }
@@ -460,6 +470,7 @@ impl<'a> Search<'a> {
         let headroom = weight_max.saturating_sub(self.best.size.weight()).min(2_000);
         let events = self.best.size.events;
         limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + 100);
+        limits.events_max = limits.events_max.min(events_max);
         limits.steps_max = limits.steps_max.min(2 * self.best.steps + 5_000);
         // In a long run, the linearizability search can take longer than the simulation.
         let skips_search =

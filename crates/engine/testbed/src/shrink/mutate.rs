@@ -18,6 +18,7 @@ use squall_system::options::{Delay, MILLISECOND};
 
 use super::ShrinkCandidate;
 use super::cluster::without_node;
+use crate::deadlines::Deadlines;
 
 /// The small changes that [`variant`] chooses from. The most useful ones are listed several times.
 const MUTATIONS: &[fn(&mut Scenario, &mut RngStream)] = &[
@@ -70,6 +71,7 @@ pub(super) fn variant(
 pub(super) fn excerpt(
     parent: &ShrinkCandidate,
     end: Nanos,
+    is_stall: bool,
     rng: &mut RngStream,
 ) -> ShrinkCandidate {
     let mut child = trimmed(parent, end);
@@ -77,7 +79,14 @@ pub(super) fn excerpt(
     let scenario = &mut child.scenario;
     select_faults(scenario, rng);
     close_gaps(scenario, rng);
+    if is_stall && end <= parent.scenario.limits.duration {
+        wait_for_stall(scenario, rng);
+    }
     let Scenario { workload, cluster, .. } = scenario;
+    // A short run has few chances to hit a fault point, so it needs all of them enabled.
+    if cluster.buggify > 0 && rng.uniform_below(2) == 0 {
+        cluster.buggify = 1_000_000;
+    }
     if workload.script.is_empty() {
         cluster.clients = cluster.clients.min(*rng.choose(&[0, 1, 1, 1, 2, 2, 3, 5]));
         workload.readers = rng.uniform_between(0, workload.readers.min(cluster.clients));
@@ -205,6 +214,15 @@ fn close_gaps(scenario: &mut Scenario, rng: &mut RngStream) {
         };
         resize_interval(scenario, gap[0], gap[1], limit.min(gap[1] - gap[0]));
     }
+}
+
+/// Extends the fault phase until a stall that begins with the last fault can be reported.
+fn wait_for_stall(scenario: &mut Scenario, rng: &mut RngStream) {
+    let timeout = scenario.node.election_timeout();
+    let last = scenario.faults.iter().map(|fault| fault.at + fault.duration).max();
+    let outage = Deadlines::new(&scenario.limits, timeout).outage();
+    let slack = timeout.saturating_mul(rng.uniform_between(1, 4));
+    scenario.limits.duration = last.unwrap_or(0).saturating_add(outage).saturating_add(slack);
 }
 
 /// Resizes the interval between two consecutive faults or operations, usually making it shorter.
@@ -399,6 +417,24 @@ mod tests {
     }
 
     #[test]
+    fn excerpt_of_a_stall_lasts_long_enough_to_report_it() {
+        let text = r#"
+            about = "x"
+            limits.duration = "10s"
+            fault = [{ crash = { at = "5s", for = "1s", node = "n1" } }]
+        "#;
+        let scenario = parse_scenario("s.toml", text, &[]).expect("valid scenario");
+        let parent = ShrinkCandidate { scenario, seed: 0 };
+        let mut rng = KeyedRng::new(1).stream(StreamKey::Other(1));
+        for _ in 0..20 {
+            let Scenario { faults, limits, .. } =
+                excerpt(&parent, 9_500 * MILLISECOND, true, &mut rng).scenario;
+            let healed = faults.iter().map(|fault| fault.at + fault.duration).max().unwrap_or(0);
+            assert!(limits.duration > healed + limits.available_within);
+        }
+    }
+
+    #[test]
     fn descendants_are_valid_and_no_harsher_than_the_original() {
         let scripted = r#"
             about = "x"
@@ -417,8 +453,10 @@ mod tests {
                 let mut child = ShrinkCandidate::from_plan(&crate::build_plan(&scenario, seed));
                 let old = child.scenario.clone();
                 for _ in 0..10 {
-                    let derive = *rng.choose(&[variant, variant, variant, excerpt]);
-                    child = derive(&child, 5_000 * MILLISECOND, &mut rng);
+                    child = match rng.uniform_below(8) {
+                        kind @ 0..2 => excerpt(&child, 5_000 * MILLISECOND, kind == 0, &mut rng),
+                        _ => variant(&child, 5_000 * MILLISECOND, &mut rng),
+                    };
                     let new = &child.scenario;
                     parse_scenario("s.toml", &new.to_json_document().to_string(), &[])
                         .expect("valid candidate");

@@ -15,9 +15,13 @@ use std::collections::VecDeque;
 
 use squall_sim::{KeyedRng, RngStream, StreamKey};
 
+use super::constraints::is_stall;
 use super::{LONG_RUN_EVENTS, Reproduction, Search, mutate, pin};
 
 const POOL_SIZE: usize = 12;
+
+/// The smallest number of events after which an excerpt is cut off.
+const EXCERPT_EVENTS: u64 = 1_000;
 
 /// A round ends after at most this many events without progress.
 const ROUND_EVENTS: u64 = 1_000_000;
@@ -66,7 +70,7 @@ impl RandomSearch {
         self.pool.retain(|run| run.size.weight() <= weight_max);
         // A long run has the most to gain from a leap, and a short one from small steps.
         let is_excerpt = match search.best.size.events > LONG_RUN_EVENTS {
-            true => self.excerpt_events <= self.variant_events,
+            true => self.excerpt_events <= 3 * self.variant_events,
             false => 3 * self.excerpt_events <= self.variant_events,
         };
         let parent = match self.rng.uniform_below(6) {
@@ -77,12 +81,20 @@ impl RandomSearch {
             _ if self.pool.is_empty() => &search.best,
             _ => &self.pool[self.rng.uniform_below(self.pool.len() as u64) as usize],
         };
-        let derive = if is_excerpt { mutate::excerpt } else { mutate::variant };
-        let child = derive(&parent.candidate, parent.end, &mut self.rng);
+        let Reproduction { candidate, end, signature, .. } = parent;
+        let child = match is_excerpt {
+            true => mutate::excerpt(candidate, *end, is_stall(signature), &mut self.rng),
+            false => mutate::variant(candidate, *end, &mut self.rng),
+        };
         let has_new_seed = child.seed != parent.candidate.seed;
 
+        // A few long excerpts would use up the events of hundreds of short ones. Each doubling of
+        // the cutoff is therefore half as likely, as in Luby's restart strategy.
+        let doublings = self.rng.uniform_below(1 << 16).trailing_zeros().min(16);
+        let events_max = if is_excerpt { EXCERPT_EVENTS << doublings } else { u64::MAX };
+        let weight_max = if has_new_seed { weight_max } else { weight - 1 };
         let before = search.events;
-        let failure = search.evaluate(child, if has_new_seed { weight_max } else { weight - 1 });
+        let failure = search.evaluate_within(child, weight_max, events_max);
         let spent = if is_excerpt { &mut self.excerpt_events } else { &mut self.variant_events };
         *spent += search.events - before;
         if let Some(failure) = failure.as_ref().filter(|_| has_new_seed) {
