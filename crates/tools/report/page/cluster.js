@@ -15,7 +15,7 @@ function renderState(page) {
 }
 
 function rowOfState(page, name, id, state) {
-  const row = element('tr', undefined, page.isInvolved(id) ? { class: 'named' } : {});
+  const row = element('tr', undefined, page.isMarked(id) ? { class: 'named' } : {});
   row.append(element('th', name, { scope: 'row' }));
   const cells = state ? cellsOf(state) : ['-', '', '', '', '', ''];
   const before = page.shown.get(name);
@@ -61,7 +61,10 @@ function logWindow(last, focus) {
 function renderLogs({ run, cursor, followsViolation }) {
   const states = run.about.nodes.map((id) => [id, stateAfter(run, id, cursor)]).filter(([, state]) => state?.terms?.length);
   find('#logs').hidden = !states.length;
-  const focus = run.about.violation?.index;
+  const { violation } = run.about;
+  // If a node has stopped making progress, show where its log ends.
+  const lagging = violation?.kind === 'not-converged' ? states.find(([id]) => id === violation.nodes[0]) : undefined;
+  const focus = violation?.index ?? lagging?.[1].last?.[0];
   const last = Math.max(0, ...states.map(([, state]) => state.last?.[0] ?? 0));
   const indexes = logWindow(last, followsViolation && focus);
   find('#log-title').textContent = indexes.includes(focus) ? `Logs around index ${focus}` : 'End of the logs';

@@ -58,7 +58,8 @@ function labelMessages(pen, lanes, shown) {
     });
     const isCause = pen.page.causes.has(sent) || pen.page.causes.has(ended);
     if (!offsets.length) continue;
-    pen.label(text, 0, 0, { size: 10, rank: isCause ? 8 : 3, color: isCause ? pen.ink.ink : pen.ink.soft, offsets });
+    const color = isCause ? pen.ink.ink : pen.ink.soft;
+    pen.label(text, 0, 0, { size: 10, rank: isCause ? 8 : 3, color, offsets, optional: true });
   }
 }
 

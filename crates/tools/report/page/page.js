@@ -75,6 +75,16 @@ class Page {
       ? this.run.laneOf.get(operation.client) === id || operation.node === id : this.run.events[pos].node === id);
   }
 
+  /**
+   * Returns true if the lane of a node or client should be marked. Of the nodes, these are the ones
+   * that the findings name, because the evidence often involves innocent nodes too.
+   */
+  isMarked(id) {
+    const { why, nodes } = this.run.about;
+    const named = (why?.findings ?? []).map(({ node }) => node).filter(Boolean);
+    return named.length && nodes.includes(id) ? named.includes(id) : this.isInvolved(id);
+  }
+
   // User actions.
 
   /** Sets the visible range, in axis coordinates, clamped to the run. */

@@ -63,6 +63,7 @@ function renderWhy(page) {
     [paragraph(collapsePadding(fact.text)), eventList(page, fact.evidence, fact.seq)]);
   find('#cause').replaceChildren(...(findings.length ? findings
     : [element('p', 'The trace establishes no cause beyond the violation itself.')]));
+  if (run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
   // A section that only repeats the numbered steps adds nothing.
   const isStep = ({ kind, seq }) => kind !== 'State' && run.steps.some(({ pos }) => run.events[pos].seq === seq);
@@ -168,7 +169,7 @@ function operationSummary(run, operation) {
 }
 
 function eventSummary(run, pos) {
-  return [element('strong', `${actor(run, pos)} ${describe(run, pos)}`), element('br'),
+  return [element('strong', `${actor(run, pos)} ${describe(run, pos)}`.replace(/^-- /, '')), element('br'),
     element('time', shortTime(run.time[pos]))];
 }
 

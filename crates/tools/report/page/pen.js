@@ -98,7 +98,7 @@ class Pen {
   /**
    * Queues a label. Options: `rank` is its priority, `fill` is a background color, `inside` is the
    * right edge that it must not cross, and `offsets` lists candidate positions relative to (x, y)
-   * in order of preference.
+   * in order of preference. An `optional` label is dropped if it would be cut off.
    */
   label(text, x, y, options = {}) {
     this.labels.push({ text, x, y, rank: 0, color: this.ink.ink, size: 11, ...options });
@@ -126,13 +126,13 @@ class Pen {
   /**
    * Returns the candidate boxes for a label as [left, top, right, bottom], in order of preference.
    */
-  boxesOf({ x, y, size, keep, inside = Infinity, offsets }, width) {
+  boxesOf({ x, y, size, keep, optional, inside = Infinity, offsets }, width) {
     const boxAt = (x, y) => [x - 2, y - size * 0.7, x + width + 2, y + size * 0.7];
     if (offsets) {
       // A negative side, which defaults to the horizontal offset, right-aligns the label.
       const boxes = offsets.map(([right, down, side = right]) => boxAt(x + right - (side < 0 ? width : 0), y + down));
       const isWhole = ([left, , right]) => left >= this.left && right <= this.right + 4;
-      return boxes.some(isWhole) ? boxes.filter(isWhole) : boxes;
+      return optional || boxes.some(isWhole) ? boxes.filter(isWhole) : boxes;
     }
     if (keep) x = Math.max(this.left, Math.min(x, this.right - width));
     return x + width > inside ? [] : [boxAt(x, y)];

@@ -91,7 +91,7 @@ function drawNames(pen) {
     c.fillText(`run ${page.letter}`, 8, 12);
   }
   for (const [id, { y }] of [...pen.nodes, ...pen.clients]) {
-    const isNamed = page.isInvolved(id);
+    const isNamed = page.isMarked(id);
     c.font = `${isNamed ? '700' : '500'} 13px ${SANS}`;
     c.fillStyle = isNamed ? ink.bad : ink.ink;
     const cited = run.steps.findLast(({ operation }) => run.laneOf.get(operation?.client) === id);
