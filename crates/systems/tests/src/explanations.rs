@@ -770,6 +770,7 @@ impl<'a> Check<'a> {
                 EventKind::DiskContents { found, .. } => found.refused.is_some(),
                 kind => {
                     kind.terminates_node()
+                        && self.sent(node, seq).all(|sent| sent.sent < self.step.cause)
                         && self.events.get(self.step.cause as usize)?.kind.name() == "node.start"
                 }
             },

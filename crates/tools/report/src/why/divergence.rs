@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{NodeId, NodeSet, RaftEvent};
+use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent};
 use squall_trace::Event;
 
 use super::fact::{Claim, Fact};
@@ -115,7 +115,7 @@ fn origin<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
                 return Some(earlier);
             }
             Some(RaftEvent::SnapshotInstalled { index: at, .. }) if at == index => {
-                let message = trace.snapshot_message(holder, earlier.seq)?;
+                let message = trace.last_received(holder, MessageKind::Snapshot, earlier.seq)?;
                 message.fields.index.filter(|sent| *sent == index)?;
                 (holder, found) = (message.from, Some(message.sent));
             }

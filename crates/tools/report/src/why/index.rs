@@ -240,10 +240,14 @@ impl<'a> TraceIndex<'a> {
         deliveries.filter_map(|delivery| Some((SentMessage::of(self.cause(delivery)?)?, delivery)))
     }
 
-    /// Returns the last snapshot message that a node received.
-    pub(super) fn snapshot_message(&self, node: NodeId, before: u64) -> Option<SentMessage<'a>> {
-        let mut received = self.received(node, 0..before).map(|(message, _)| message);
-        received.rfind(|message| message.fields.kind == MessageKind::Snapshot)
+    /// Returns the last message of the given kind that a node received.
+    pub(super) fn last_received(
+        &self,
+        node: NodeId,
+        kind: MessageKind,
+        before: u64,
+    ) -> Option<SentMessage<'a>> {
+        self.received(node, 0..before).map(|(sent, _)| sent).rfind(|sent| sent.fields.kind == kind)
     }
 
     /// Returns the network events for a sent message: deliveries, drops, duplications and

@@ -78,15 +78,14 @@ pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Expla
 
 /// Returns the violation with the given signature, and the event that reported it.
 ///
-/// If `signature` is `None`, returns the earliest violation. Violations are ordered by the last
-/// event that they cite.
+/// If `signature` is `None`, returns the earliest violation.
 fn find_violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
 ) -> Result<(&'a Event, &'a Violation), String> {
     let all = || events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
     let Some(signature) = signature else {
-        let first = all().min_by_key(|(_, found)| found.core.last().copied().unwrap_or(u64::MAX));
+        let first = all().min_by_key(|(_, found)| (found.at, found.core.last().copied()));
         return first.ok_or_else(|| "the trace contains no violation".to_owned());
     };
     let is_wanted =
@@ -126,7 +125,8 @@ impl<'a> Builder<'_, 'a> {
             );
         } else {
             self.list(ExplanationSection::CITED, cited.iter().copied());
-            self.steps(&cited, ops);
+            let served = cited.last().and_then(|last| last.kind.subject().op);
+            self.steps(&cited, if ops.is_empty() { served.as_slice() } else { ops });
         }
     }
 
@@ -290,10 +290,10 @@ impl<'a> Builder<'_, 'a> {
         let trace = self.trace;
         let failed = cited.iter().copied().filter(|event| match &event.kind {
             EventKind::DiskContents { found, .. } => found.refused.is_some(),
-            EventKind::Halt { .. } | EventKind::Panic { .. } => {
-                trace.cause(event).is_some_and(|input| {
-                    matches!(input.kind, EventKind::Start { incarnation: 1.., .. })
-                })
+            EventKind::Halt { node, .. } | EventKind::Panic { node, .. } => {
+                let input = trace.cause(event).map(|input| &input.kind);
+                matches!(input, Some(EventKind::Start { incarnation: 1.., .. }))
+                    && trace.current(*node, Topic::Sent, event.seq).next().is_none()
             }
             _ => false,
         });
@@ -383,27 +383,17 @@ impl<'a> Builder<'_, 'a> {
         let nodes = nodes.union(node_set(findings.iter().filter_map(|fact| fact.node)));
         self.explanation.findings = findings;
         let shown = self.explanation.facts().flat_map(|fact| &fact.evidence);
-        let named: BTreeSet<_> =
-            shown.filter_map(|seq| trace.event(*seq)?.kind.subject().fault).collect();
-        let mut faults: Vec<&Event> = trace
-            .until(last.seq)
-            .iter()
-            .rev()
-            .filter(|event| match &event.kind {
-                EventKind::FaultStart { fault, detail, .. } => {
-                    named.contains(fault)
-                        || detail.nodes.is_empty()
-                        || !detail.nodes.intersection(nodes).is_empty()
-                }
-                _ => false,
-            })
-            .collect();
-        faults.sort_by_key(|start| {
-            !start.kind.subject().fault.is_some_and(|fault| named.contains(&fault))
-        });
+        let fault_of = |event: &Event| event.kind.subject().fault;
+        let named: BTreeSet<_> = shown.filter_map(|seq| fault_of(trace.event(*seq)?)).collect();
+        let is_related = |event: &&Event| {
+            let EventKind::FaultStart { fault, detail, .. } = &event.kind else { return false };
+            let is_near = detail.nodes.is_empty() || !detail.nodes.intersection(nodes).is_empty();
+            is_near || named.contains(fault)
+        };
+        let mut faults = Vec::from_iter(trace.until(last.seq).iter().rev().filter(is_related));
+        faults.sort_by_key(|start| !fault_of(start).is_some_and(|fault| named.contains(&fault)));
         faults.truncate(MAX_FINDINGS);
-        let ids: BTreeSet<_> =
-            faults.iter().filter_map(|start| start.kind.subject().fault).collect();
+        let ids: BTreeSet<_> = faults.iter().copied().filter_map(fault_of).collect();
         let ends = trace.until(last.seq).iter().filter(
             |event| matches!(event.kind, EventKind::FaultEnd { fault, .. } if ids.contains(&fault)),
         );
@@ -453,6 +443,7 @@ fn first_sign<'a>(trace: &TraceIndex<'a>, cited: &[&'a Event], last: &'a Event) 
         input.and_then(|input| trace.cause(input)).filter(|sent| SentMessage::of(sent).is_some());
     let role = trace.role(node, last.seq).map(|(_, event)| event);
     let fact = Fact::new(last, Claim::FirstSign {}).citing(cited.iter().copied());
+    let fact = fact.citing(rules::dependencies(trace, last));
     (cited.iter().all(is_local) || SentMessage::of(last).is_some())
         .then(|| fact.citing([input, sent, role].into_iter().flatten()))
 }
@@ -462,7 +453,11 @@ fn first_sign<'a>(trace: &TraceIndex<'a>, cited: &[&'a Event], last: &'a Event) 
 fn chain<'a>(trace: &TraceIndex<'a>, last: &'a Event) -> Vec<&'a Event> {
     let causes =
         std::iter::successors(Some(last), |event| rules::reason(trace, event)).take(MAX_EVENTS);
-    sorted(causes.flat_map(|event| {
+    // Of a client's retries, only the one that got through matters.
+    let is_attempt = |event: &Event| matches!(event.kind, EventKind::Attempt { .. });
+    let mut causes: Vec<&Event> = causes.collect();
+    causes.dedup_by(|earlier, later| is_attempt(earlier) && is_attempt(later));
+    sorted(causes.into_iter().flat_map(|event| {
         let tampering = trace.transit(event).filter(|later| {
             matches!(later.kind, EventKind::Duplicate { .. } | EventKind::Corrupt { .. })
                 && later.seq < last.seq

@@ -4,7 +4,7 @@
 //! the blame: each one compares a single step with the state of the node that took it.
 //! [`dependencies`] finds the steps that are worth checking.
 
-use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent, RaftEventKind, Role};
+use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent, RaftEventKind, ReadPath, Role};
 use squall_trace::{Event, EventKind};
 
 use super::fact::{Claim, EntryPosition, Fact};
@@ -50,7 +50,10 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
             vec![entry(index), commits.find(|commit| commit.kind.subject().index >= Some(index))]
         }
         Some(RaftEvent::SnapshotInstalled { .. }) => {
-            vec![trace.snapshot_message(node, seq).map(|message| message.sent)]
+            vec![trace.last_received(node, MessageKind::Snapshot, seq).map(|m| m.sent)]
+        }
+        Some(RaftEvent::Read { path: ReadPath::FollowerReadIndex, .. }) => {
+            vec![trace.last_received(node, MessageKind::ReadIndexResponse, seq).map(|m| m.sent)]
         }
         Some(RaftEvent::Read { .. }) => {
             let latest = |peer| trace.received(node, 0..seq).rfind(|(sent, _)| sent.from == peer);
@@ -65,9 +68,6 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
             last_sent(&[MessageKind::AppendResponse]),
         ],
         _ => match (&event.kind, SentMessage::of(event)) {
-            (EventKind::DiskContents { .. }, _) => {
-                vec![trace.history(node, Topic::Persisted, 0..seq).next_back()]
-            }
             (EventKind::Halt { .. } | EventKind::Panic { .. }, _) => {
                 let removed = removals(trace, node, 0..seq).next_back();
                 vec![trigger(trace, event), last_sent(&[MessageKind::AppendResponse]), removed]

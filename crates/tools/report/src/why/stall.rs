@@ -9,12 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use squall_history::Outcome;
-use squall_system::{EntryKind, MessageKind, Nanos, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{EntryKind, HaltReason, MessageKind, Nanos, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::{DropReason, Event, EventKind};
 
 use super::fact::{Claim, DisplayTime, Fact};
 use super::index::{SentMessage, Topic, TraceIndex, node_of, node_set, raft};
 use super::rules;
+use super::storage::last_data_loss_fault;
 
 /// The minimum number of occurrences for an event to count as repeating.
 const MIN_REPEATS: usize = 3;
@@ -165,17 +166,21 @@ impl<'t, 'a> Stall<'t, 'a> {
         }
         facts.extend(self.reachable.iter().filter_map(|node| self.not_applying(node)));
         // A node that is down matters only if the others are not stuck for a reason of their own.
-        let stops = (if facts.is_empty() { members.union(affected) } else { affected })
-            .iter()
-            .filter_map(|node| trace.history(node, Topic::Process, 0..end).next_back());
-        let halts = stops
-            .filter(|stop| matches!(stop.kind, EventKind::Halt { .. } | EventKind::Panic { .. }));
-        facts.extend(
-            halts.map(|halt| {
-                Fact::new(halt, Claim::StayedDown {}).citing(rules::trigger(trace, halt))
-            }),
-        );
+        let suspects = if facts.is_empty() { members.union(affected) } else { affected };
+        facts.extend(suspects.iter().filter_map(|node| self.stayed_down(node)));
         facts
+    }
+
+    /// Finds that a node stopped by itself, although it was not removed and had lost no data.
+    fn stayed_down(&self, node: NodeId) -> Option<Fact> {
+        let stop = self.trace.history(node, Topic::Process, 0..self.window.end).next_back()?;
+        let is_unexpected = match stop.kind {
+            EventKind::Halt { reason: HaltReason::Removed, .. } => false,
+            EventKind::Halt { .. } => last_data_loss_fault(self.trace, node, stop.seq).is_none(),
+            _ => matches!(stop.kind, EventKind::Panic { .. }),
+        };
+        let fact = Fact::new(stop, Claim::StayedDown {});
+        is_unexpected.then(|| fact.citing(rules::trigger(self.trace, stop)))
     }
 
     /// Returns the highest term that has a reachable leader, and that leader.

@@ -3,7 +3,8 @@
 use squall_history::{OpId, Outcome};
 use squall_report::why::{Claim, ExplainTarget, Explanation, Fact, explain_failure};
 use squall_system::{
-    EffectKind, EntryKind, MessageKind, MessageSummary, NodeSet, Op, RaftEvent, ReadPath, Role,
+    EffectKind, EntryKind, HaltReason, MessageKind, MessageSummary, NodeSet, Op, RaftEvent,
+    ReadPath, Role,
 };
 use squall_trace::{CrashKind, EventKind, MessageId, Phase};
 
@@ -354,7 +355,7 @@ fn failed_recovery(script: &str, complaint: &str) -> Vec<&'static str> {
     trace.crash(1, CrashKind::Power);
     let start = trace.start(1, 2);
     trace.because(start);
-    let reason = squall_system::HaltReason::Corrupt;
+    let reason = HaltReason::Corrupt;
     trace.add(EventKind::Halt { node: 1, reason, detail: complaint.into() });
     let mut claims = claims(&trace.explain(&[]));
     assert_eq!(claims.pop(), Some("FailedToRecover"), "{script}");
@@ -386,6 +387,35 @@ fn harmless_or_unrelated_unsynced_changes_are_not_blamed() {
         ("fail wal/1; write wal/1; sync wal/1; persisted 1", "wal/1 is corrupt"),
     ] {
         assert_eq!(failed_recovery(script, complaint), [""; 0], "{script}");
+    }
+}
+
+#[test]
+fn node_that_has_sent_a_message_has_recovered() {
+    let mut trace = TraceBuilder::cluster(2);
+    let start = trace.start(1, 1);
+    trace.because(start);
+    trace.send((1, 2), MessageKind::Heartbeat, 1, 0);
+    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail: "".into() });
+    assert_eq!(claims(&trace.explain(&[])), [""; 0]);
+}
+
+#[test]
+fn stall_is_not_blamed_on_a_node_that_had_to_stop() {
+    for (reason, is_wiped, is_blamed) in [
+        (HaltReason::Corrupt, false, true),
+        (HaltReason::Corrupt, true, false),
+        (HaltReason::Removed, false, false),
+    ] {
+        let mut trace = TraceBuilder::cluster(3);
+        if is_wiped {
+            trace.disk_fault(3, squall_system::DiskFault::Wipe);
+        }
+        trace.add(EventKind::Halt { node: 3, reason, detail: "".into() });
+        trace.deliver((1, 2), MessageKind::Heartbeat, 0, 0);
+        trace.violation("liveness", "no-leader", &[], &[]);
+        let explanation = explain_failure(&trace.events, &ExplainTarget::Violation(None)).unwrap();
+        assert_eq!(claims(&explanation).contains(&"StayedDown"), is_blamed, "{reason:?}");
     }
 }
 
