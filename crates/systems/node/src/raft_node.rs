@@ -342,38 +342,35 @@ impl RaftNode {
             // check, but it forgets the leader on restart and when it sees a higher term.
             return;
         }
-        if self.guard_term(&message) {
-            return;
-        }
+        self.report_later_term(&message);
         // The library only rejects messages meant for another configuration.
         let _ = self.raw.step(*message);
         self.observe(effects);
     }
 
-    /// Stands in for pre-vote and check-quorum if they are disabled. Returns whether the message
-    /// must be dropped.
+    /// Tells the sender of a message from an earlier term about this node's term, if nothing else
+    /// would.
     ///
-    /// * A removed node that missed its removal starts elections forever (*thesis §4.2.3*). Its log
-    ///   is behind, so its requests would be rejected anyway, and only their term has an effect.
-    ///   A node without a leader must still adopt that term, or it would fall behind its peers.
-    /// * Without either feature, the library ignores a leader of an earlier term and expects an
-    ///   election to depose it. But a learner starts none, and peers with check-quorum ignore it.
-    ///   The node therefore reports its term to that leader.
-    fn guard_term(&mut self, message: &Message) -> bool {
+    /// The library ignores such a vote request, and without pre-vote and check-quorum also such a
+    /// leader. It expects this node's own election to spread the term. But a learner starts none, a
+    /// candidate only contacts the voters that it knows, and peers with check-quorum ignore it.
+    fn report_later_term(&mut self, message: &Message) {
         let raft = &mut self.raw.raft;
-        if raft.pre_vote && raft.check_quorum || self.config.semantics.unguarded_terms {
-            return false;
+        if message.term >= raft.term || self.config.semantics.unguarded_terms {
+            return;
         }
-        let is_ignored = message.term < raft.term && !raft.pre_vote && !raft.check_quorum;
-        if is_ignored && message::is_from_leader(message) {
+        let is_stuck = if message.get_msg_type() == MessageType::MsgRequestVote {
+            raft.raft_log.is_up_to_date(message.index, message.log_term)
+                && !(raft.promotable() && self.conf.is_voter(message.from))
+        } else {
+            message::is_from_leader(message) && !raft.pre_vote && !raft.check_quorum
+        };
+        if is_stuck {
+            // An empty acknowledgment, which is also what the library uses for this purpose.
             let (from, to, term) = (self.id, message.from, raft.term);
             let msg_type = MessageType::MsgAppendResponse;
             raft.msgs.push(Message { msg_type, from, to, term, ..Message::default() });
         }
-        message.get_msg_type() == MessageType::MsgRequestVote
-            && raft.leader_id != raft::INVALID_ID
-            && !self.conf.contains(message.from)
-            && !raft.raft_log.is_up_to_date(message.index, message.log_term)
     }
 
     fn role(&self) -> Role {
